@@ -141,10 +141,10 @@ async fn welcome(arrival: Arrival, socket: TcpStream, tls: TlsAcceptor, leaves: 
     }
     // A client that has vanished must not hold its connection for ever.
     dhow_outbound::keep_alive(&socket);
-    let (is_raw, has_streams) = {
+    let (is_raw, is_passthrough, has_streams) = {
         let routing = arrival.routing.borrow();
         let listener = routing.routes.table.listeners.get(&arrival.port);
-        listener.map_or((false, false), |listener| (listener.is_raw, listener.has_streams()))
+        listener.map(|listener| (listener.is_raw, listener.is_passthrough, listener.has_streams())).unwrap_or_default()
     };
     if is_raw {
         // Without a route the client is turned away.
@@ -154,11 +154,11 @@ async fn welcome(arrival: Arrival, socket: TcpStream, tls: TlsAcceptor, leaves: 
     if !arrival.is_tls {
         return converse(arrival, socket, None, leaves).await;
     }
-    let socket = if has_streams {
+    let socket = if is_passthrough || has_streams {
         let Ok(Ok(host)) = timeout(HANDSHAKE_MAX, stream::server_name(&socket)).await else { return };
         match stream::pass_on(&arrival, socket, &host).await {
-            Ok(()) => return,
-            Err(socket) => socket,
+            Err(socket) if !is_passthrough => socket,
+            _ => return,
         }
     } else {
         socket

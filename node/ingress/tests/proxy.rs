@@ -359,3 +359,18 @@ async fn streams_are_passed_on_as_they_are() {
     let mut late = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     assert_eq!(late.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
 }
+
+#[tokio::test]
+async fn tls_never_ends_at_a_port_that_only_passes_it_on() {
+    let listeners = json!([{"name": "tls", "port": 7000, "protocol": "TLS", "tls": {"mode": "Passthrough"}}]);
+    let gateway = json!({"metadata": {"namespace": "a", "name": "g"},
+        "spec": {"gatewayClassName": "dhow", "listeners": listeners}});
+    let route = json!({"metadata": {"namespace": "a", "name": "t"}, "spec": {"parentRefs": [{"name": "g"}],
+        "hostnames": ["shop.test"], "rules": [{"backendRefs": [{"name": "shop", "port": 80}]}]}});
+    for routes in [vec![], vec![("tls".to_owned(), route)]] {
+        let world = World::new(&["shop"]).await;
+        world.serve_gateway(&gateway, &routes);
+        let greeted = world::greet_by_tls(world.port(7000).await, "other.test").await;
+        assert!(greeted.is_err(), "with {} routes", routes.len());
+    }
+}

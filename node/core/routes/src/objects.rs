@@ -171,6 +171,8 @@ impl Objects {
         for (port, protocol) in &resolved.ports {
             let listener = builder.listen(*port, !matches!(protocol, ListenerProtocol::Http | ListenerProtocol::Tcp));
             listener.is_raw = *protocol == ListenerProtocol::Tcp;
+            // That one is the port of Ingresses too.
+            listener.is_passthrough = *protocol == ListenerProtocol::Tls && *port != HTTPS;
         }
         for (port, host, secret, gateway) in resolved.keys {
             builder.listen(port, true).certificates.push((host, secret.clone()));

@@ -25,6 +25,8 @@ pub struct Listener {
     pub is_tls: bool,
     /// Whether it passes on all that comes, whatever that is.
     pub is_raw: bool,
+    /// Whether TLS never ends here: a client for whose host there is no route is turned away.
+    pub is_passthrough: bool,
     streams: Option<Box<Listener>>,
     exact: BTreeMap<Box<str>, Paths>,
     /// By what follows the star: `.example.com`.
