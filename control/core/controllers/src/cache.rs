@@ -2,7 +2,9 @@
 //! indexes that make each reconcile's cost depend on what it looks after, not on the size of the cluster.
 
 use crate::controllers::called_service;
-use crate::views::{Claim, Class, Label, Node, Pod, Truth, View, Viewed, Volume, has_lost_pods, resource, view_after};
+use crate::views::{
+    Claim, Class, Label, Node, Pod, ReplicaSet, Truth, View, Viewed, Volume, has_lost_pods, resource, view_after,
+};
 use dhow_api::kinds::{DEFINITIONS, Kinds};
 use dhow_api::selector::LabelSelector;
 use dhow_state::{Change, Key, Object};
@@ -99,6 +101,7 @@ pub(crate) struct Cache {
     /// With the pods themselves: a controller of thousands walks through them at each of its turns.
     pods_by_controller: BTreeMap<String, BTreeMap<Key, Arc<Pod>>>,
     pods_without_controller: BTreeSet<Key>,
+    sets_without_controller: BTreeSet<Key>,
     pods_by_node: BTreeMap<String, BTreeSet<Key>>,
     /// Pods by their namespace and each of their labels.
     pods_by_label: BTreeMap<String, BTreeSet<Key>>,
@@ -195,6 +198,11 @@ impl Cache {
         }
         self.link_pod(key, old.and_then(|side| side.get::<Pod>()), new.and_then(|side| side.get::<Pod>()));
         self.link_storage(key, old, new);
+        match seen.views::<ReplicaSet>() {
+            (_, Some(set)) if set.controller.is_none() => drop(self.sets_without_controller.insert(key.clone())),
+            (Some(_), _) => drop(self.sets_without_controller.remove(key)),
+            (None, _) => {}
+        }
     }
 
     fn link_pod(&mut self, key: &Key, old: Option<&Arc<Pod>>, new: Option<&Arc<Pod>>) {
@@ -445,10 +453,30 @@ impl Cache {
 
     /// The pods of a namespace that have no managing owner.
     pub(crate) fn orphans<'a, 'b>(&'a self, namespace: &'b str) -> impl Iterator<Item = &'a Arc<Pod>> + use<'a, 'b> {
-        self.pods_without_controller
-            .range(Key::new(resource::PODS, namespace, "")..)
-            .take_while(move |key| &*key.namespace == namespace)
-            .filter_map(|key| self.get(key))
+        self.among(&self.pods_without_controller, namespace)
+    }
+
+    /// The replica sets of a namespace that have no managing owner.
+    pub(crate) fn orphan_sets<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Arc<ReplicaSet>> {
+        self.among(&self.sets_without_controller, namespace)
+    }
+
+    /// The replica sets that an object manages, by name.
+    pub(crate) fn sets_of<'a>(&'a self, owner: &'a Object) -> impl Iterator<Item = &'a Arc<ReplicaSet>> {
+        let keys = self.dependents.get(&owner.index.uid).into_iter().flatten();
+        let sets =
+            keys.filter(|key| key.namespace == owner.key.namespace).filter_map(|key| self.get::<ReplicaSet>(key));
+        sets.filter(|set| set.controller.as_ref() == Some(&owner.index.uid))
+    }
+
+    /// The objects of one namespace among those with these keys.
+    fn among<'a, 'b, T: Viewed + 'a>(
+        &'a self,
+        keys: &'a BTreeSet<Key>,
+        namespace: &'b str,
+    ) -> impl Iterator<Item = &'a Arc<T>> + use<'a, 'b, T> {
+        let from = keys.range(Key::new(T::RESOURCE, namespace, "")..);
+        from.take_while(move |key| &*key.namespace == namespace).filter_map(|key| self.get(key))
     }
 
     /// The pods of a namespace that have a label.
@@ -526,7 +554,7 @@ impl Cache {
     }
 
     /// Returns the number of entries of each map.
-    pub(crate) fn sizes(&self) -> [(&'static str, usize); 16] {
+    pub(crate) fn sizes(&self) -> [(&'static str, usize); 17] {
         [
             ("objects", self.objects.values().map(BTreeMap::len).sum()),
             ("uids", self.by_uid.len()),
@@ -534,6 +562,7 @@ impl Cache {
             ("groups", self.group_revision.len()),
             ("pod controllers", self.pods_by_controller.len()),
             ("pods without controller", self.pods_without_controller.len()),
+            ("sets without controller", self.sets_without_controller.len()),
             ("nodes with pods", self.pods_by_node.len()),
             ("labels of pods", self.pods_by_label.len()),
             ("finished pods", self.finished_pods.len()),
@@ -560,6 +589,7 @@ impl Cache {
             ("dependents", format!("{:?}", self.dependents)),
             ("pods by controller", format!("{:?}", of_controllers.collect::<Vec<_>>())),
             ("pods without controller", format!("{:?}", self.pods_without_controller)),
+            ("sets without controller", format!("{:?}", self.sets_without_controller)),
             ("pods by node", format!("{:?}", self.pods_by_node)),
             ("pods by label", format!("{:?}", self.pods_by_label)),
             ("finished pods", format!("{:?}", self.finished_pods)),

@@ -142,6 +142,13 @@ impl Plan {
     }
 }
 
+/// The write that gives an object the status of `tree`.
+pub(crate) fn status_of(object: &Object, mut tree: Tree) -> Write {
+    let mut whole = object.without(&["status"]);
+    whole["status"] = tree["status"].take();
+    Write::UpdateStatus { tree: whole }
+}
+
 /// The deletion of an object in this life of it.
 pub(crate) fn delete(object: &Object, propagation: Propagation) -> Write {
     delete_within(object, propagation, None)

@@ -80,14 +80,34 @@ impl Object {
         serde_json::from_slice(&self.json).expect("the text of a stored object was read once already")
     }
 
-    /// The value of a top-level field as a tree; what is missing reads as null.
-    pub fn part(&self, field: &str) -> Tree {
-        match json::place(&self.json, field) {
-            Some(json::Place::Value(at)) => {
-                serde_json::from_slice(&self.json[at]).expect("the text of a stored object was read once already")
-            }
-            _ => Tree::Null,
+    /// The text of the value at a path of field names (`"spec.template"`).
+    pub fn text(&self, path: &str) -> Option<&[u8]> {
+        match json::place(&self.json, path)? {
+            json::Place::Value(at) => Some(&self.json[at]),
+            json::Place::Behind { .. } => None,
         }
+    }
+
+    /// The same value as a tree; what is missing reads as null.
+    pub fn part(&self, path: &str) -> Tree {
+        let read = |text| serde_json::from_slice(text).expect("the text of a stored object was read once already");
+        self.text(path).map_or(Tree::Null, read)
+    }
+
+    /// A tree with nothing but that value, at its path.
+    pub fn only(&self, path: &str) -> Tree {
+        path.rsplit('.').fold(self.part(path), |value, field| Tree::from_iter([(field, value)]))
+    }
+
+    /// The whole object as a tree, with null for the values at some paths, which are not read.
+    pub fn without(&self, paths: &[&str]) -> Tree {
+        let mut text = self.json.clone();
+        for path in paths {
+            if let Some(place @ json::Place::Value(_)) = json::place(&text, path) {
+                text = json::put(&text, &place, path, b"null").into();
+            }
+        }
+        serde_json::from_slice(&text).expect("the text of a stored object was read once already")
     }
 
     /// The object's text with other values at some paths of field names. Everything else stays as it is, letter by letter,

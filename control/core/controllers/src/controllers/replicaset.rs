@@ -6,7 +6,7 @@ use super::pods;
 use crate::cache::{Cache, Seen};
 use crate::conditions::{condition, remove_condition, set_condition};
 use crate::io::Write;
-use crate::plan::{Controller, Ctx, Plan};
+use crate::plan::{Controller, Ctx, Plan, status_of};
 use crate::views::{Counts, Pod, ReplicaSet, ReplicationController, Viewed, resource};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
@@ -150,9 +150,7 @@ fn adopt_and_release(ctx: &Ctx<'_>, set: &ReplicaSet, strays: &[&Arc<Pod>], plan
 fn create(ctx: &Ctx<'_>, set: &ReplicaSet, missing: usize, plan: &mut Plan) {
     // After a refusal one pod tries the way for the others.
     let burst = if ctx.history.failures > 0 { 1 } else { BURST_MAX };
-    let tree = set.object.tree();
-    let template = meta::at(&tree, "spec.template").unwrap_or(&Tree::Null);
-    let pod = pods::from_template(&set.object, template);
+    let pod = pods::from_template(&set.object, &set.object.part("spec.template"));
     pods::create_many(ctx, &set.object, pod, missing.min(burst), plan);
 }
 
@@ -166,11 +164,11 @@ fn shrink(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], surplus: usize, p
 }
 
 fn write_status(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], terminating: Option<i64>, plan: &mut Plan) {
-    let tree = set.object.tree();
+    let (tree, template) = (set.object.only("status"), set.object.part("spec.template.metadata"));
     let count = |test: &dyn Fn(&Pod) -> bool| i64::try_from(pods.iter().filter(|pod| test(pod)).count()).unwrap_or(0);
     let (replicas, failure) = (count(&|_| true), failure(ctx, &tree));
     let available = count(&|pod| pod.available(set.min_ready_s, ctx.now));
-    let labels: Vec<(&str, &str)> = meta::texts(&tree, "spec.template.metadata.labels").collect();
+    let labels: Vec<(&str, &str)> = meta::texts(&template, "labels").collect();
     let counts = Counts {
         observed: set.generation,
         replicas,
@@ -193,7 +191,7 @@ fn write_status(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], terminating
         plan.again_in(pods::next_available_ms(ctx.now, set.min_ready_s, pods.iter().copied()));
     }
     if counts != set.status || failure.is_some() {
-        plan.write(Write::UpdateStatus { tree: with_status(tree, counts, failure) });
+        plan.write(status_of(&set.object, with_status(tree, counts, failure)));
     }
 }
 

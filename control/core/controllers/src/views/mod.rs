@@ -146,11 +146,12 @@ views! {
     Ingress: INGRESSES,
 }
 
-/// The same where an object of its name has a view. Pods change most often, and share with their former view what is the
-/// same.
+/// The same where an object of its name has a view. Kinds that change often share with their former view what is the same.
 pub(crate) fn view_after(object: &Arc<Object>, old: Option<&View>) -> View {
     match old {
         Some(View::Pod(old)) => View::Pod(Arc::new(Pod::read_after(object, Some(old)))),
+        Some(View::ReplicaSet(old)) => View::ReplicaSet(Arc::new(ReplicaSet::read_after(object, Some(old)))),
+        Some(View::Deployment(old)) => View::Deployment(Arc::new(Deployment::read_after(object, Some(old)))),
         _ => view(object),
     }
 }

@@ -8,6 +8,10 @@ use dhow_state::Object;
 use dhow_types::Time;
 use std::sync::Arc;
 
+const TEMPLATE: &str = "spec.template";
+/// Most of the text of a workload.
+const BULK: [&str; 2] = ["metadata.managedFields", TEMPLATE];
+
 /// Written on replica sets by the deployment controller.
 pub(crate) mod annotation {
     pub(crate) const REVISION: &str = "deployment.kubernetes.io/revision";
@@ -158,7 +162,12 @@ impl Counts {
 
 impl ReplicaSet {
     pub(super) fn read(object: &Arc<Object>) -> Self {
-        let tree = object.tree();
+        Self::read_after(object, None)
+    }
+
+    /// The same with the former view of an object of its name.
+    pub(super) fn read_after(object: &Arc<Object>, old: Option<&Self>) -> Self {
+        let tree = object.without(&BULK);
         let number = |key: &str| meta::annotation(&tree, key).and_then(|text| text.parse::<i64>().ok());
         let text = |key: &str| meta::annotation(&tree, key).filter(|text| !text.is_empty());
         ReplicaSet {
@@ -169,7 +178,7 @@ impl ReplicaSet {
             replicas: meta::int(&tree, "spec.replicas").unwrap_or(1),
             min_ready_s: meta::int(&tree, "spec.minReadySeconds").unwrap_or(0),
             selector: selector(&tree),
-            template: Arc::new(Template::of(meta::at(&tree, "spec.template").unwrap_or(&Tree::Null))),
+            template: template(object, old.map(|old| (&*old.object, &old.template))),
             revision: number(annotation::REVISION).unwrap_or(0),
             desired: number(annotation::DESIRED),
             max: number(annotation::MAX),
@@ -185,7 +194,12 @@ impl ReplicaSet {
 
 impl Deployment {
     pub(super) fn read(object: &Arc<Object>) -> Self {
-        let tree = object.tree();
+        Self::read_after(object, None)
+    }
+
+    /// The same with the former view of an object of its name.
+    pub(super) fn read_after(object: &Arc<Object>, old: Option<&Self>) -> Self {
+        let tree = object.without(&BULK);
         let replicas = meta::int(&tree, "spec.replicas").unwrap_or(1);
         let recreate = meta::text(&tree, "spec.strategy.type") == "Recreate";
         let rolling = |field: &str, round| {
@@ -223,10 +237,18 @@ impl Deployment {
             steps: meta::annotation(&tree, annotation::STEPS).map(str::to_owned),
             selector: selector(&tree),
             selects_all: no_terms("spec.selector.matchLabels") && no_terms("spec.selector.matchExpressions"),
-            template: Arc::new(Template::of(meta::at(&tree, "spec.template").unwrap_or(&Tree::Null))),
+            template: template(object, old.map(|old| (&*old.object, &old.template))),
             collisions: meta::int(&tree, "status.collisionCount").unwrap_or(0),
             status: Counts::parse(&tree),
         }
+    }
+}
+
+/// The template of an object: the old one if its text is the same, as after each write of the status.
+fn template(object: &Object, old: Option<(&Object, &Arc<Template>)>) -> Arc<Template> {
+    match old {
+        Some((old, template)) if old.text(TEMPLATE) == object.text(TEMPLATE) => Arc::clone(template),
+        _ => Arc::new(Template::of(&object.part(TEMPLATE))),
     }
 }
 

@@ -273,6 +273,20 @@ fn a_set_that_was_adopted_serves_by_its_own_measure() {
 }
 
 #[test]
+fn a_set_is_released_and_adopted_by_its_labels() {
+    let mut world = World::new(14, &["n1"]);
+    world.create(deployment("web", 1, "web:1", json!({})));
+    world.settle();
+    let name = meta::name(&world.list("replicasets.apps")[0]).to_owned();
+    for (app, owner) in [("other", None), ("web", Some("web"))] {
+        world.edit("replicasets.apps", &name, |tree| meta::set_label(tree, "app", app));
+        world.settle();
+        let set = world.get("replicasets.apps", "default", &name).unwrap();
+        assert_eq!(meta::controller_of(&set).map(|owner| owner.name).as_deref(), owner, "as `{app}`");
+    }
+}
+
+#[test]
 fn a_name_that_is_taken_counts_as_a_collision() {
     let mut world = World::new(11, &["n1"]);
     world.create(deployment("web", 1, "web:1", json!({})));

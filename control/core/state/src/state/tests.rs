@@ -415,3 +415,16 @@ fn objects_of_a_new_kind_can_be_selected_at_once() {
     state.apply(3, &Txn::one(gone)).unwrap();
     assert!(state.kinds().by_group_resource("widgets.example.com").is_none());
 }
+
+#[test]
+fn parts_of_an_object_are_read_alone_or_left_out() {
+    let text = br#"{"metadata":{"name":"a"},"spec":{"template":{"x":"}"},"replicas":2}}"#;
+    let object = Object::restore(key("things//a"), Revision(1), Bytes::from_static(text)).unwrap();
+    assert_eq!(object.text("spec.template"), Some(&br#"{"x":"}"}"#[..]));
+    assert_eq!((object.text("spec.paused"), object.text("status.ready")), (None, None));
+    assert_eq!(object.only("spec.replicas").to_string(), r#"{"spec":{"replicas":2}}"#);
+    assert_eq!(
+        object.without(&["spec.template", "spec.paused", "status.ready"]).to_string(),
+        r#"{"metadata":{"name":"a"},"spec":{"template":null,"replicas":2}}"#
+    );
+}

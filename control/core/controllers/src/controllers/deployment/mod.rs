@@ -127,12 +127,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
 
 impl<'a> Rollout<'a> {
     fn new(ctx: &'a Ctx<'a>, deployment: &'a Deployment) -> Self {
-        let mut sets: Vec<Arc<ReplicaSet>> = ctx
-            .cache
-            .all::<ReplicaSet>(&deployment.object.key.namespace)
-            .filter(|set| set.controller.as_deref() == Some(deployment.uid()))
-            .cloned()
-            .collect();
+        let mut sets: Vec<Arc<ReplicaSet>> = ctx.cache.sets_of(&deployment.object).cloned().collect();
         sets.sort_by(|a, b| (a.created, a.name()).cmp(&(b.created, b.name())));
         let new = sets.iter().find(|set| set.template == deployment.template).map(|set| set.uid().to_owned());
         Self {

@@ -12,6 +12,7 @@ use dhow_state::Key;
 use serde_json::json;
 use std::collections::BTreeMap;
 
+const ANNOTATIONS: &str = "metadata.annotations";
 /// Annotations of a deployment that its replica sets do not take over.
 const NOT_COPIED: [&str; 6] = [
     "kubectl.kubernetes.io/last-applied-configuration",
@@ -35,16 +36,12 @@ pub(super) fn adopt_and_release(ctx: &Ctx<'_>, deployment: &Deployment, plan: &m
     if deployment.deleting() {
         return false;
     }
-    for set in ctx.cache.all::<ReplicaSet>(&deployment.object.key.namespace).filter(|set| !set.deleting()) {
-        match &set.controller {
-            None if selects(deployment, set) => {
-                plan.write(Write::Update { tree: adoption::adopted(&set.object, &deployment.object) });
-            }
-            Some(uid) if uid == deployment.uid() && !selects(deployment, set) => {
-                plan.write(Write::Update { tree: adoption::released(&set.object, deployment.uid()) });
-            }
-            _ => {}
-        }
+    let orphans = ctx.cache.orphan_sets(&deployment.object.key.namespace);
+    for set in orphans.filter(|set| !set.deleting() && selects(deployment, set)) {
+        plan.write(Write::Update { tree: adoption::adopted(&set.object, &deployment.object) });
+    }
+    for set in ctx.cache.sets_of(&deployment.object).filter(|set| !set.deleting() && !selects(deployment, set)) {
+        plan.write(Write::Update { tree: adoption::released(&set.object, deployment.uid()) });
     }
     !plan.writes.is_empty()
 }
@@ -59,7 +56,7 @@ impl Rollout<'_> {
             }
             return;
         };
-        let mut change = SetChange::default();
+        let (mut change, annotations) = (SetChange::default(), set.object.only(ANNOTATIONS));
         if set.revision < revision {
             change.annotations.insert(annotation::REVISION, revision.to_string());
             if set.marks != Marks::default() {
@@ -68,15 +65,14 @@ impl Rollout<'_> {
                     [annotation::STEP, annotation::STEP_SINCE, annotation::ABORTED].map(|key| (key, String::new())),
                 );
             }
-            let tree = set.object.tree();
             if set.revision > 0 {
-                let history = meta::annotation(&tree, annotation::REVISION_HISTORY).unwrap_or("");
+                let history = meta::annotation(&annotations, annotation::REVISION_HISTORY).unwrap_or("");
                 let comma = if history.is_empty() { "" } else { "," };
                 let history = format!("{history}{comma}{}", set.revision);
                 change.annotations.insert(annotation::REVISION_HISTORY, history);
             }
         }
-        change.copied = self.annotations_to_copy(&set.object.tree());
+        change.copied = self.annotations_to_copy(&annotations);
         if set.min_ready_s != self.deployment.min_ready_s {
             change.min_ready_s = Some(self.deployment.min_ready_s);
         }
@@ -91,7 +87,7 @@ impl Rollout<'_> {
 
     /// The deployment's annotations that the set lacks or has otherwise.
     fn annotations_to_copy(&self, set: &Tree) -> BTreeMap<String, String> {
-        let deployment = self.deployment.object.tree();
+        let deployment = self.deployment.object.only(ANNOTATIONS);
         meta::annotations(&deployment)
             .filter(|(key, value)| !NOT_COPIED.contains(key) && meta::annotation(set, key) != Some(value))
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -100,7 +96,6 @@ impl Rollout<'_> {
 
     fn create_set(&mut self, revision: i64) {
         let deployment = self.deployment;
-        let tree = deployment.object.tree();
         let hash = deployment.template.hash(deployment.collisions);
         let name = format!("{}-{hash}", deployment.object.key.name);
         let key = Key::new(resource::REPLICA_SETS, &*deployment.object.key.namespace, name.as_str());
@@ -110,9 +105,9 @@ impl Rollout<'_> {
             return;
         }
         let replicas = self.room_for_new(0);
-        let mut template = meta::at(&tree, "spec.template").cloned().unwrap_or(Tree::Null);
+        let mut template = deployment.object.part("spec.template");
         meta::set_label(&mut template, POD_TEMPLATE_HASH, &hash);
-        let mut selector = meta::at(&tree, "spec.selector").cloned().unwrap_or(Tree::Null);
+        let mut selector = deployment.object.part("spec.selector");
         set_entry(&mut selector, "matchLabels", POD_TEMPLATE_HASH, &hash);
         let mut set = json!({
             "apiVersion": "apps/v1", "kind": "ReplicaSet",
@@ -177,13 +172,14 @@ impl Rollout<'_> {
             }
             None => meta::annotation(self.created.as_ref()?, annotation::REVISION)?.to_owned(),
         };
-        let mut tree = self.deployment.object.tree();
+        let annotations = self.deployment.object.only(ANNOTATIONS);
         if self.deployment.deleting()
             || revision == "0"
-            || meta::annotation(&tree, annotation::REVISION) == Some(&revision)
+            || meta::annotation(&annotations, annotation::REVISION) == Some(&revision)
         {
             return None;
         }
+        let mut tree = self.deployment.object.tree();
         meta::set_annotation(&mut tree, annotation::REVISION, &revision);
         Some(tree)
     }

@@ -4,6 +4,7 @@ use super::Rollout;
 use super::steps::Stage;
 use crate::conditions::{condition, remove_condition, set_condition};
 use crate::io::Write;
+use crate::plan::status_of;
 use crate::views::{Counts, Truth};
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
@@ -47,7 +48,7 @@ impl Rollout<'_> {
         if collided {
             return;
         }
-        let old = self.deployment.object.tree();
+        let old = self.deployment.object.only("status");
         let mut tree = old.clone();
         let counts = self.counts();
         write_counts(&mut tree, &counts);
@@ -61,7 +62,7 @@ impl Rollout<'_> {
         if !self.is_complete() && self.plan.puts_off_status(self.ctx, is_first, STATUS_INTERVAL_MS) {
             return;
         }
-        self.plan.write(Write::UpdateStatus { tree });
+        self.plan.write(status_of(&self.deployment.object, tree));
     }
 
     fn availability(&self, counts: &Counts) -> Says {
@@ -78,7 +79,7 @@ impl Rollout<'_> {
     /// A replica set that cannot make pods is the deployment's trouble too.
     fn say_failure(&self, tree: &mut Tree) {
         let failing = self.new_set().into_iter().chain(&self.sets).find_map(|set| {
-            let tree = set.object.tree();
+            let tree = set.object.only("status.conditions");
             let failure = condition(&tree, "ReplicaFailure")?;
             Some(meta::text(failure, "message").to_owned())
         });
