@@ -34,7 +34,10 @@ impl Crew {
         let crew = self.clone();
         async move {
             let mut future = pin!(Some(future));
-            let (mut output, mut work) = (None, FuturesUnordered::new());
+            let mut output = None;
+            // A set that has polled all its futures wakes its task again, and with it a second thread, for nothing. With one
+            // that is never ready it does so only when there is more to do.
+            let mut work = FuturesUnordered::from_iter([std::future::pending().boxed()]);
             let turn = |cx: &mut Context<'_>| {
                 crew.lock().is_polled = true;
                 if let Some(running) = future.as_mut().as_pin_mut()
@@ -44,7 +47,7 @@ impl Crew {
                     future.set(None);
                 }
                 crew.go_on(cx, &mut work);
-                if !work.is_empty() {
+                if work.len() > 1 {
                     return Poll::Pending;
                 }
                 output.take().map_or(Poll::Pending, Poll::Ready)
