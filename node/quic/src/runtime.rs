@@ -5,10 +5,11 @@
 
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
+use tokio::task::yield_now;
 
 #[derive(Debug)]
 pub(crate) struct Gathering;
@@ -45,8 +46,8 @@ impl Future for Courteous {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.has_waited = !self.has_waited;
         if self.has_waited {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
+            // Not by waking itself: so it would pass the tasks that other threads have woken, as those of pods do.
+            ready!(pin!(yield_now()).poll(cx));
         }
         self.task.as_mut().poll(cx)
     }
@@ -66,6 +67,10 @@ mod tests {
         };
         Gathering.spawn(Box::pin(say("connection")));
         tokio::spawn(say("stream"));
-        assert_eq!([heard.recv().await, heard.recv().await], [Some("stream"), Some("connection")]);
+        let here = tokio::runtime::Handle::current();
+        let pod = say("pod's stream");
+        std::thread::spawn(move || here.spawn(pod)).join().unwrap();
+        let heard = [heard.recv().await, heard.recv().await, heard.recv().await];
+        assert_eq!(heard[2], Some("connection"), "{heard:?}");
     }
 }
