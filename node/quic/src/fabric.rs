@@ -92,6 +92,8 @@ type Peer = watch::Sender<Link>;
 struct Link {
     /// The connection that is used: the newest one, as a peer calls only if it has none that answers.
     kept: Option<Kept>,
+    /// All that have not ended: older and silent ones may still carry streams.
+    served: Vec<Connection>,
     dial: Dial,
 }
 
@@ -252,6 +254,8 @@ impl Inner {
 
     fn keep(&self, node: &NodeName, kept: Kept) {
         let path = if kept.connection.is_relayed() { Path::Relayed } else { Path::Direct };
+        // What the node has said over a link that died never came.
+        self.switch.forget_far_workloads(node);
         self.peer(node).send_modify(|link| link.kept = Some(kept));
         self.note(node, path);
     }
@@ -260,10 +264,13 @@ impl Inner {
         self.paths.send_if_modified(|paths| paths.insert(node.clone(), path) != Some(path));
     }
 
-    /// Forgets the link to a node if it has ended.
+    /// Forgets the links to a node that have ended.
     fn tidy(&self, node: &NodeName) {
         let peer = self.peer(node);
-        peer.send_if_modified(|link| link.kept.take_if(|kept| kept.connection.is_closed()).is_some());
+        peer.send_modify(|link| {
+            link.kept.take_if(|kept| kept.connection.is_closed());
+            link.served.retain(|connection| !connection.is_closed());
+        });
         if peer.borrow().kept.is_none() {
             self.paths.send_if_modified(|paths| paths.remove(node).is_some());
         }
@@ -414,9 +421,8 @@ impl Remote for Way {
     fn tell_changed(&self, ip: IpAddr) {
         let Some(inner) = self.0.upgrade() else { return };
         let peers: Vec<Arc<Peer>> = inner.peers.lock().values().cloned().collect();
-        for peer in peers {
-            // A peer that has no link yet knows nothing of the pod.
-            let Some(Kept { connection, .. }) = peer.borrow().kept.clone() else { continue };
+        // A peer without a link forgets what it knows when it gets one.
+        for connection in peers.iter().flat_map(|peer| peer.borrow().served.clone()) {
             // Each for itself: one that is slow keeps the news from no other.
             inner.spawn(async move {
                 let told =
@@ -459,6 +465,7 @@ enum Event {
 
 /// Serves a node over a connection until that ends.
 async fn serve_node(inner: Arc<Inner>, node: NodeName, connection: Connection) {
+    inner.peer(&node).send_modify(|link| link.served.push(connection.clone()));
     let taken = |addr: Option<SocketAddr>| {
         tracing::debug!(%node, ?addr, "another path to a node is taken");
         inner.note(&node, if addr.is_some() { Path::Direct } else { Path::Relayed });

@@ -11,7 +11,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, Extend
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 fn at(text: &str) -> SocketAddr {
     text.parse().unwrap()
@@ -84,6 +84,22 @@ impl Node {
             hostname: ip.into(),
             service_account: "default".into(),
         })
+    }
+
+    fn label(&self, pod: &str, app: &str) {
+        let labels = vec![("app".to_owned(), app.to_owned())];
+        self.switch
+            .set_workload(&Uid::new(pod), Workload { namespace: "default".into(), labels, ..Workload::default() });
+    }
+
+    /// From now on its pods call, and are called by, pods with this label alone.
+    fn allow_only(&self, app: &str) {
+        let peers = json!([{"podSelector": {"matchLabels": {"app": app}}}]);
+        let spec = json!({
+            "podSelector": {}, "policyTypes": ["Ingress", "Egress"], "ingress": [{"from": peers}], "egress": [{"to": peers}],
+        });
+        let policy = json!({"metadata": {"name": "p", "namespace": "default"}, "spec": spec});
+        self.switch.apply(Update::policy(&policy).unwrap());
     }
 
     async fn stop(self) {
@@ -206,22 +222,14 @@ async fn what_a_pod_is_now_is_heard_at_once() {
     n1.learn(&[("n0", "10.64.128.0/18", silent.local_addr().unwrap())]);
     let (client, server) = (n1.pod("10.64.0.2"), n2.pod("10.64.64.2"));
     let listener = server.listen(at("0.0.0.0:80"), 64).unwrap();
-    let name = |app: &str| {
-        let labels = vec![("app".to_owned(), app.to_owned())];
-        let workload = Workload { namespace: "default".into(), labels, ..Workload::default() };
-        n1.switch.set_workload(&Uid::new("10.64.0.2"), workload);
-    };
-    name("client");
-    let from = json!([{"from": [{"podSelector": {"matchLabels": {"app": "client"}}}]}]);
-    let policy =
-        json!({"metadata": {"name": "p", "namespace": "default"}, "spec": {"podSelector": {}, "ingress": from}});
-    n2.switch.apply(Update::policy(&policy).unwrap());
+    n1.label("10.64.0.2", "client");
+    n2.allow_only("client");
     let mut call = client.connect(at("10.64.64.2:80")).await.unwrap();
     let _answer = listener.accept().await.unwrap();
     let vain = tokio::spawn(client.connect(at("10.64.128.2:80")));
     // Its first packet shows that the node is being dialled.
     silent.recv(&mut [0; 2000]).await.unwrap();
-    name("stranger");
+    n1.label("10.64.0.2", "stranger");
     let ended = tokio::time::timeout(std::time::Duration::from_secs(3), call.read_u8()).await;
     assert!(ended.expect("the news are on their way").is_err());
     vain.abort();
@@ -229,31 +237,49 @@ async fn what_a_pod_is_now_is_heard_at_once() {
     n2.stop().await;
 }
 
+/// Passes packets on to an address, and back to who sent last. They wait while `is_open` is false, and are lost once it is
+/// dropped.
+struct Way {
+    addr: SocketAddr,
+    is_open: watch::Sender<bool>,
+}
+
+impl Way {
+    async fn to(addr: SocketAddr) -> Way {
+        let here = async || tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let (near, far) = (here().await, here().await);
+        far.connect(addr).await.unwrap();
+        let (addr, (is_open, mut open)) = (near.local_addr().unwrap(), watch::channel(true));
+        tokio::spawn(async move {
+            let (mut there, mut back, mut caller) = (vec![0; 65_536], vec![0; 65_536], None);
+            loop {
+                let is_open = *open.borrow();
+                tokio::select! {
+                    biased;
+                    changed = open.changed() => if changed.is_err() { return },
+                    Ok((len, from)) = near.recv_from(&mut there), if is_open => {
+                        caller = Some(from);
+                        far.send(&there[..len]).await.unwrap();
+                    }
+                    Ok(len) = far.recv(&mut back), if is_open => {
+                        near.send_to(&back[..len], caller.unwrap()).await.unwrap();
+                    }
+                }
+            }
+        });
+        Way { addr, is_open }
+    }
+}
+
 /// Two nodes with a pod each, `10.64.0.2` and `10.64.64.2`. The link that the second one has dialled has died without a word.
 async fn two_with_a_silent_link(ca: &Ca) -> (Node, Node) {
     let (n1, n2) = two(ca);
-    let here = async || tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let (near, far) = (here().await, here().await);
-    far.connect(n1.addr).await.unwrap();
-    n2.learn(&[("n1", "10.64.0.0/18", near.local_addr().unwrap())]);
-    let way = tokio::spawn(async move {
-        let (mut there, mut back, mut caller) = (vec![0; 65_536], vec![0; 65_536], None);
-        loop {
-            tokio::select! {
-                Ok((len, from)) = near.recv_from(&mut there) => {
-                    caller = Some(from);
-                    far.send(&there[..len]).await.unwrap();
-                }
-                Ok(len) = far.recv(&mut back) => {
-                    near.send_to(&back[..len], caller.unwrap()).await.unwrap();
-                }
-            }
-        }
-    });
+    let way = Way::to(n1.addr).await;
+    n2.learn(&[("n1", "10.64.0.0/18", way.addr)]);
     let (a, b) = (n1.pod("10.64.0.2"), n2.pod("10.64.64.2"));
+    n2.label("10.64.64.2", "friend");
     let _listener = a.listen(at("0.0.0.0:80"), 64).unwrap();
     b.connect(at("10.64.0.2:80")).await.unwrap();
-    way.abort();
     (n1, n2)
 }
 
@@ -267,14 +293,50 @@ async fn a_silent_link_makes_no_stranger_of_a_pod() {
     let (n1, n2) = two_with_a_silent_link(&ca).await;
     let server = n2.pod("10.64.64.3");
     let _listener = server.listen(at("0.0.0.0:80"), 64).unwrap();
-    let labels = vec![("app".to_owned(), "server".to_owned())];
-    let workload = Workload { namespace: "default".into(), labels, ..Workload::default() };
-    n2.switch.set_workload(&Uid::new("10.64.64.3"), workload);
-    let to = json!([{"to": [{"podSelector": {"matchLabels": {"app": "server"}}}]}]);
-    let spec = json!({"podSelector": {}, "policyTypes": ["Egress"], "egress": to});
-    n1.switch.apply(Update::policy(&json!({"metadata": {"name": "p", "namespace": "default"}, "spec": spec})).unwrap());
+    n2.label("10.64.64.3", "server");
+    n1.allow_only("server");
     let client = n1.switch.pod(&Uid::new("10.64.0.2")).unwrap();
     tokio::time::timeout(NOTICED, client.connect(at("10.64.64.3:80"))).await.unwrap().unwrap();
+    n1.stop().await;
+    n2.stop().await;
+}
+
+#[tokio::test]
+async fn what_was_said_over_a_dead_link_is_asked_again() {
+    let ca = Ca::new();
+    let (n1, n2) = two_with_a_silent_link(&ca).await;
+    let (client, server) = (n1.switch.pod(&Uid::new("10.64.0.2")), n2.switch.pod(&Uid::new("10.64.64.2")));
+    let _listener = server.unwrap().listen(at("0.0.0.0:80"), 64).unwrap();
+    n1.allow_only("friend");
+    n2.label("10.64.64.2", "stranger");
+    let call = client.unwrap().connect(at("10.64.64.2:80")).await;
+    assert_eq!(call.err(), Some(NetError::Denied));
+    n1.stop().await;
+    n2.stop().await;
+}
+
+#[tokio::test]
+async fn a_link_that_was_given_up_still_tells_what_a_pod_is_now() {
+    let ca = Ca::new();
+    let (n1, n2) = two(&ca);
+    let way = Way::to(n1.addr).await;
+    n2.learn(&[("n1", "10.64.0.0/18", way.addr)]);
+    let (server, client) = (n1.pod("10.64.0.2"), n2.pod("10.64.64.2"));
+    n2.label("10.64.64.2", "friend");
+    n1.allow_only("friend");
+    let _listener = server.listen(at("0.0.0.0:80"), 64).unwrap();
+    let mut call = client.connect(at("10.64.0.2:80")).await.unwrap();
+    way.is_open.send_replace(false);
+    let mut vain = client.connect(at("10.64.0.2:80"));
+    assert!(tokio::time::timeout(std::time::Duration::from_millis(100), &mut vain).await.is_err());
+    // No new link comes about. The first packet of the attempt shows that the old one is given up.
+    let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    n2.learn(&[("n1", "10.64.0.0/18", silent.local_addr().unwrap())]);
+    silent.recv(&mut [0; 2000]).await.unwrap();
+    n2.label("10.64.64.2", "stranger");
+    way.is_open.send_replace(true);
+    let ended = tokio::time::timeout(NOTICED, call.read_u8()).await;
+    assert!(ended.expect("the news are on their way").is_err());
     n1.stop().await;
     n2.stop().await;
 }

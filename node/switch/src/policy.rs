@@ -172,6 +172,20 @@ impl Switch {
         }
     }
 
+    /// Any pod of another node may have changed unheard: all are asked about anew.
+    pub fn forget_far_workloads(&self, node: &NodeName) {
+        {
+            let (tables, mut far) = (self.tables(), self.known().far.lock());
+            let before = far.len();
+            far.retain(|ip, _| tables.node_of(*ip) != Some(node));
+            if far.len() == before {
+                return;
+            }
+            self.known().far_changes.fetch_add(1, Ordering::Relaxed);
+        }
+        self.policies_changed();
+    }
+
     /// What the pod at an address of this node is, for another node that asks.
     pub fn workload(&self, ip: IpAddr) -> Option<Arc<Workload>> {
         self.pod_at(ip).map(|pod| pod.workload_for_others())
