@@ -77,6 +77,12 @@ impl Connection {
         self.0.connection.remote_address()
     }
 
+    /// Whether the peer runs on this machine.
+    pub fn is_local(&self) -> bool {
+        let ip = self.remote_addr().ip().to_canonical();
+        ip.is_loopback() || self.0.connection.local_ip().is_some_and(|own| own.to_canonical() == ip)
+    }
+
     /// Whether its packets pass a control node.
     pub fn is_relayed(&self) -> bool {
         NodeAddr::behind(self.remote_addr()).is_some()

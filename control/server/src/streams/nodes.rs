@@ -102,7 +102,7 @@ impl Nodes {
         let ping = |(node, link, connection): (String, u64, Connection)| {
             let packets = connection.received();
             connection.ping();
-            (node, SignOfLife { link, packets })
+            (node, SignOfLife { link, packets, is_local: connection.is_local() })
         };
         connections.into_iter().map(ping).collect()
     }

@@ -22,6 +22,8 @@ pub(crate) struct SignOfLife {
     pub(crate) link: u64,
     /// The packets that have come by it.
     pub(crate) packets: u64,
+    /// Whether the node is on this machine, and so is heard without a network.
+    pub(crate) is_local: bool,
 }
 
 /// The nodes that have had a link since this control node began to ask.
@@ -38,11 +40,13 @@ struct Life {
 impl Pulse {
     /// Takes a look at the nodes that have a link, and names those that have fallen silent since the last one.
     ///
-    /// A turn in which no node is heard does not count: then this control node was cut off, or did not run itself.
+    /// A turn in which no node is heard does not count: then this control node was cut off, or did not run itself. Nor
+    /// does one in which several nodes of other machines are silent, and only those of this one are heard.
     pub(crate) fn look(&mut self, signs: &BTreeMap<String, SignOfLife>) -> Vec<String> {
         let is_heard =
             |(node, sign): (&String, &SignOfLife)| self.0.get(node).is_none_or(|life| life.last != Some(*sign));
-        if !signs.iter().any(is_heard) {
+        let has_witnesses = signs.values().filter(|sign| !sign.is_local).count() > 1;
+        if !signs.iter().filter(|(_, sign)| !(has_witnesses && sign.is_local)).any(is_heard) {
             // Links that end now say nothing of their nodes.
             self.0.retain(|node, _| signs.contains_key(node));
             return Vec::new();
@@ -79,17 +83,20 @@ mod tests {
     use super::*;
 
     /// Looks once a letter: `a` and `b` say whether anything has come from the node of that name, by the link of the number
-    /// that stands for it; `-` that it has no link. Gives the nodes that are found silent, after how many looks.
-    fn watch(a: &str, b: &str) -> Vec<(usize, String)> {
+    /// that stands for it; `-` that it has no link. Gives the nodes that are found silent, after how many looks. A node
+    /// of this machine is always heard.
+    fn watch(a: &str, b: &str, has_local: bool) -> Vec<(usize, String)> {
         let (mut pulse, mut found) = (Pulse::default(), Vec::new());
         let mut signs: BTreeMap<String, SignOfLife> = BTreeMap::new();
         for (at, (a, b)) in a.chars().zip(b.chars()).enumerate() {
-            for (node, heard) in [("a", a), ("b", b)] {
-                let packets = at as u64;
+            for (node, heard) in [("a", a), ("b", b), ("local", if has_local { '1' } else { '-' })] {
+                let (packets, is_local) = (at as u64, node == "local");
                 match heard {
                     '-' => drop(signs.remove(node)),
                     '.' => {}
-                    link => drop(signs.insert(node.to_owned(), SignOfLife { link: u64::from(link), packets })),
+                    link => {
+                        signs.insert(node.to_owned(), SignOfLife { link: u64::from(link), packets, is_local });
+                    }
                 }
             }
             found.extend(pulse.look(&signs).into_iter().map(|node| (at, node)));
@@ -117,9 +124,18 @@ mod tests {
             ("11------", "11111111", &[(5, "a")]),
             ("11------22..", "111111111111", &[(5, "a"), (11, "a")]),
         ] {
-            let found = watch(a, b);
+            let found = watch(a, b, false);
             let found: Vec<(usize, &str)> = found.iter().map(|(at, node)| (*at, node.as_str())).collect();
             assert_eq!(found, wanted, "{a} {b}");
         }
+    }
+
+    #[test]
+    fn a_node_of_this_machine_says_nothing_of_the_network() {
+        let a_is_silent = vec![(3, "a".to_owned())];
+        assert_eq!(watch("11....11", "11....11", true), []);
+        assert_eq!(watch("11......", "11111111", true), a_is_silent);
+        // Of one alone nobody can tell.
+        assert_eq!(watch("11......", "--------", true), a_is_silent);
     }
 }
