@@ -1,5 +1,5 @@
 //! Requests a second from a pod to one on its own node: by its address, and through a Service. The same to a pod on another
-//! node. Once over kept connections, once with a connection for each request, one after the other.
+//! node.
 
 use super::{NODES, Nodes, ROUNDS, median};
 use crate::cluster::post;
@@ -8,38 +8,58 @@ use anyhow::Context as _;
 use serde_json::json;
 
 const SERVER: (&str, &str) = ("samples/hello-http/hello-http.wasm", "hello-http:1.0");
-/// Kept connections, with a request on each at a time.
-const CONNECTIONS: &str = "32";
+
+/// How the client asks, and who answers.
+struct Case {
+    name: &'static str,
+    /// Kept connections: it sends a request on each, and then reads all answers. `None` is a new one for each request.
+    connections: Option<&'static str>,
+    /// How many requests an instance answers. With many, the network is as much of a request as it can be.
+    reuse: &'static str,
+}
+
+const CASES: [Case; 4] = [
+    Case { name: "32 kept connections", connections: Some("32"), reuse: "128" },
+    Case { name: "256 kept connections", connections: Some("256"), reuse: "128" },
+    Case { name: "32, an instance each", connections: Some("32"), reuse: "1" },
+    Case { name: "a connection each", connections: None, reuse: "128" },
+];
 
 pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     let nodes = Nodes::start(NODES.len())?;
     nodes.push(SERVER.0, SERVER.1)?;
-    let mut ways = Vec::new();
-    for node in NODES {
-        // Instances that are used again, so that the network is as much of a request as it can be.
-        let container = json!({"name": "hello", "image": SERVER.1, "ports": [{"containerPort": 8080}]});
-        let ip = nodes.serve(node, node, json!({"dhow.dev/http-reuse": "128"}), container).await?;
-        ways.push(format!("{ip}:8080"));
-    }
-    ways.insert(1, service(&nodes, NODES[0]).await?);
     let millis = (seconds * 1000).to_string();
-    for (how, first, last) in [("kept connections", "ask", Some(CONNECTIONS)), ("a connection each", "ask-anew", None)]
-    {
+    for (number, case) in CASES.iter().enumerate() {
+        let ways = serve(&nodes, number, case.reuse).await?;
+        let verb = if case.connections.is_some() { "ask" } else { "ask-anew" };
         let mut rates = vec![Vec::new(); ways.len()];
         for _ in 0..ROUNDS {
             for (to, rates) in ways.iter().zip(&mut rates) {
-                let args: Vec<&str> = [first, to, &millis].into_iter().chain(last).collect();
+                let args: Vec<&str> = [verb, to, &millis].into_iter().chain(case.connections).collect();
                 rates.push(nodes.rate(&args).await?);
             }
         }
         let rates: Vec<f64> = rates.iter_mut().map(|rates| median(rates)).collect();
-        figure(&format!("HTTP to a pod of the same node, {how}"), format!("{:.0} requests/s", rates[0]));
+        figure(&format!("HTTP to a pod of the same node, {}", case.name), format!("{:.0} requests/s", rates[0]));
         for (what, rate) in ["through a Service", "to a pod of another node"].iter().zip(&rates[1..]) {
             let ratio = rate / rates[0];
             figure(&format!("  {what}"), format!("{rate:.0} requests/s, {ratio:.2} times that"));
         }
     }
     Ok(())
+}
+
+/// Starts a server on each node. Gives the address of the first, that of a Service for it, and that of the second.
+async fn serve(nodes: &Nodes, number: usize, reuse: &str) -> anyhow::Result<Vec<String>> {
+    let name = |node: &str| format!("{node}-{number}");
+    let mut ways = Vec::new();
+    for node in NODES {
+        let container = json!({"name": "hello", "image": SERVER.1, "ports": [{"containerPort": 8080}]});
+        let ip = nodes.serve(&name(node), node, json!({"dhow.dev/http-reuse": reuse}), container).await?;
+        ways.push(format!("{ip}:8080"));
+    }
+    ways.insert(1, service(nodes, &name(NODES[0])).await?);
+    Ok(ways)
 }
 
 /// Makes a Service for a pod, and gives its address.

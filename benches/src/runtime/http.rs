@@ -46,7 +46,7 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     let mut rates: Vec<Vec<f64>> = vec![Vec::new(); servers.len()];
     for _ in 0..ROUNDS {
         for (port, rates) in servers.iter().zip(&mut rates) {
-            rates.push(wrk(*port, seconds)?);
+            rates.push(wrk(*port, seconds)?.rate);
         }
     }
     let rates: Vec<f64> = rates.iter_mut().map(|rates| median(rates)).collect();
@@ -145,15 +145,31 @@ fn answering(port: u16) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(super) fn wrk(port: u16, seconds: u32) -> anyhow::Result<f64> {
+pub(super) fn wrk(port: u16, seconds: u32) -> anyhow::Result<Load> {
     let output = Command::new("wrk")
-        .args(["-t1", "-c32", &format!("-d{seconds}s"), &format!("http://127.0.0.1:{port}/")])
+        .args(["-t1", "-c32", "--latency", &format!("-d{seconds}s"), &format!("http://127.0.0.1:{port}/")])
         .output()
         .context("running wrk")?;
     let text = String::from_utf8_lossy(&output.stdout);
     if text.contains("Non-2xx") || text.contains("Socket errors") {
         println!("note: wrk saw errors:\n{text}");
     }
-    let line = text.lines().find_map(|line| line.strip_prefix("Requests/sec:"));
-    line.with_context(|| format!("wrk said:\n{text}"))?.trim().parse().context("reading wrk's figure")
+    Load::read(&text).with_context(|| format!("wrk said:\n{text}"))
+}
+
+/// What `wrk` has found.
+pub(super) struct Load {
+    /// Requests a second.
+    pub(super) rate: f64,
+    pub(super) p99_ms: f64,
+}
+
+impl Load {
+    fn read(text: &str) -> Option<Self> {
+        let behind = |word: &str| text.lines().find_map(|line| Some(line.trim().strip_prefix(word)?.trim()));
+        let p99 = behind("99%")?;
+        let in_unit = |(unit, ms): (&str, f64)| Some(p99.strip_suffix(unit)?.parse::<f64>().ok()? * ms);
+        let p99_ms = [("us", 0.001), ("ms", 1.0), ("s", 1000.0)].into_iter().find_map(in_unit)?;
+        Some(Self { rate: behind("Requests/sec:")?.parse().ok()?, p99_ms })
+    }
 }

@@ -1,9 +1,9 @@
-//! Requests a second of a hello handler through an Ingress, beside nginx and Traefik as proxies before the same pods, and beside
+//! Requests a second and p99 of a hello handler through an Ingress, beside nginx and Traefik as proxies before the same pods, and beside
 //! the way without a proxy. In turns in one run.
 //!
 //! Needs `wrk`, and as peers `nginx` and `traefik` (or the program that `TRAEFIK` names); says so where one is missing.
 
-use super::http::{deploy, runs, wrk};
+use super::http::{Load, deploy, runs, wrk};
 use super::median;
 use crate::cluster::{Cluster, post};
 use crate::figure;
@@ -48,17 +48,19 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     }
     let mut ways = vec![("an Ingress", port), ("a NodePort, without a proxy", direct)];
     ways.extend(peers.iter().map(|(name, peer)| (*name, peer.port)));
-    let mut rates = vec![Vec::new(); ways.len()];
+    let mut turns = vec![(Vec::new(), Vec::new()); ways.len()];
     for _ in 0..ROUNDS {
-        for ((_, port), rates) in ways.iter().zip(&mut rates) {
-            rates.push(wrk(*port, seconds)?);
+        for ((_, port), turns) in ways.iter().zip(&mut turns) {
+            let Load { rate, p99_ms } = wrk(*port, seconds)?;
+            turns.extend([(rate, p99_ms)]);
         }
     }
-    let rates: Vec<f64> = rates.iter_mut().map(|rates| median(rates)).collect();
-    for ((name, _), rate) in ways.iter().zip(&rates) {
-        let peers = ways[2..].iter().zip(&rates[2..]).filter(|((peer, _), _)| peer != name);
-        let ratios: String = peers.map(|((peer, _), than)| format!(", {:.2} times {peer}", rate / than)).collect();
-        figure(&format!("hello through {name}"), format!("{rate:.0} requests/s{ratios}"));
+    let loads: Vec<Load> =
+        turns.iter_mut().map(|(rates, p99s)| Load { rate: median(rates), p99_ms: median(p99s) }).collect();
+    for ((name, _), Load { rate, p99_ms }) in ways.iter().zip(&loads) {
+        let peers = ways[2..].iter().zip(&loads[2..]).filter(|((peer, _), _)| peer != name);
+        let ratios: String = peers.map(|((peer, _), than)| format!(", {:.2} times {peer}", rate / than.rate)).collect();
+        figure(&format!("hello through {name}"), format!("{rate:.0} requests/s{ratios}; p99 {p99_ms:.2} ms"));
     }
     Ok(())
 }
