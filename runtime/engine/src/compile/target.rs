@@ -106,7 +106,7 @@ impl FromStr for Target {
 }
 
 /// What must agree between those who compile and those who run: the version of the engine and its settings, and the
-/// target. As text `48.0.8-1-x86_64`.
+/// target. As text `48.0.11-1-x86_64`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CodeSettings {
     version: String,
