@@ -1,5 +1,13 @@
 //! The toolbox's own sources, compiled natively: its unit tests, and scripts with what they must say.
-#![allow(missing_docs, unreachable_pub, dead_code, unused_imports, clippy::unwrap_used, clippy::pedantic)]
+#![allow(
+    missing_docs,
+    unreachable_pub,
+    dead_code,
+    unused_imports,
+    clippy::unwrap_used,
+    clippy::pedantic,
+    clippy::mod_module_files
+)]
 
 #[path = "../guest/src/applets/mod.rs"]
 pub mod applets;
