@@ -1,0 +1,89 @@
+//! Skipping a test whose prerequisites are missing.
+//!
+//! The test harness has no outcome for "skipped", and it hides what a passing test prints. The notices are therefore
+//! written straight to the standard error of the process.
+
+use std::fmt::Display;
+use std::io::Write;
+use std::panic::Location;
+
+/// Set to `1` to turn a missing tool into a failure, as CI does.
+const REQUIRE_TOOLS: &str = "DHOW_REQUIRE_TOOLS";
+
+/// A feature of the machine that no installation can provide. These are the only reasons to skip a test in CI.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Capability {
+    Root,
+    /// Permission to create mount or network namespaces.
+    Namespaces,
+    Ipv6,
+    /// A writable file system in memory, such as `/dev/shm`.
+    Tmpfs,
+}
+
+/// Reports that the calling test is skipped because a tool is missing. The caller then returns.
+///
+/// # Panics
+///
+/// If `DHOW_REQUIRE_TOOLS` is `1`.
+#[track_caller]
+pub fn skip(reason: impl Display) {
+    let is_required = std::env::var_os(REQUIRE_TOOLS).is_some_and(|value| value == "1");
+    assert!(!is_required, "{reason}, and {REQUIRE_TOOLS}=1 does not allow skipping this test");
+    report(&reason);
+}
+
+/// Reports that the calling test is skipped because the machine lacks a capability. The caller then returns.
+#[track_caller]
+pub fn skip_unsupported(capability: Capability) {
+    report(&match capability {
+        Capability::Root => "it must run as root",
+        Capability::Namespaces => "this machine does not allow creating namespaces",
+        Capability::Ipv6 => "this machine has no IPv6",
+        Capability::Tmpfs => "this machine has no writable tmpfs",
+    });
+}
+
+#[track_caller]
+fn report(reason: &dyn Display) {
+    let thread = std::thread::current();
+    // One write, so that the notices of parallel tests do not interleave.
+    let notice = format!("SKIPPED {} ({}): {reason}\n", thread.name().unwrap_or("a test"), Location::caller());
+    std::io::stderr().write_all(notice.as_bytes()).expect("standard error is writable");
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+    use crate::CommandExt;
+
+    /// Tells the test, when it runs itself as a child process, what is missing.
+    const MISSING: &str = "DHOW_TESTING_MISSING";
+
+    #[test]
+    fn a_skip_is_visible_and_a_missing_tool_fails_where_tools_are_required() {
+        match std::env::var(MISSING).as_deref() {
+            Ok("tool") => return skip("`oar` is not installed"),
+            Ok(_) => return skip_unsupported(Capability::Ipv6),
+            Err(_) => {}
+        }
+        let name = std::thread::current().name().unwrap().to_owned();
+        for (missing, required, notice) in [
+            ("tool", "0", Some("`oar` is not installed")),
+            ("tool", "1", None),
+            ("capability", "0", Some("this machine has no IPv6")),
+            ("capability", "1", Some("this machine has no IPv6")),
+        ] {
+            let mut child = Command::new(std::env::current_exe().unwrap());
+            child.args(["--exact", &name]).env(MISSING, missing).env(REQUIRE_TOOLS, required);
+            let output = child.output_in_time().unwrap();
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.success(), notice.is_some(), "{missing}, {required}: {output:?}");
+            if let Some(notice) = notice {
+                assert!(stderr.starts_with(&format!("SKIPPED {name} (")) && stderr.contains(notice), "{stderr}");
+            }
+        }
+    }
+}
