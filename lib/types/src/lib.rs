@@ -4,13 +4,17 @@
 //! Invariants: nothing here reads a clock, draws a random number, or does I/O. `Time` comes from an edge; an [`Rng`]
 //! comes from a seed. A type lives here only when two crates must agree on it.
 
+mod backoff;
 mod chain;
+mod duration;
 mod ip_pair;
 mod machine;
 mod rng;
 mod time;
 
+pub use backoff::Backoff;
 pub use chain::Chain;
+pub use duration::{duration_ms, duration_ns};
 pub use ip_pair::IpPair;
 pub use machine::Machine;
 pub use rng::Rng;

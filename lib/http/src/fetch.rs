@@ -1,0 +1,136 @@
+//! Requests to a URL, each over a new connection, through the environment's proxy if one applies.
+
+use crate::Error;
+use crate::exchange::{BoxError, collect, send, set_host, to_origin_form};
+use bytes::Bytes;
+use dhow_outbound::Proxies;
+use http::header::PROXY_AUTHORIZATION;
+use http::{HeaderValue, Request, Response};
+use http_body::Body;
+use hyper::body::Incoming;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+
+/// The transport that the caller expects. A URL with the other scheme is rejected, so a URL from an untrusted source
+/// cannot turn TLS off.
+#[derive(Clone, Debug)]
+pub enum Transport {
+    /// For `http://`.
+    Plain,
+    /// For `https://`.
+    Tls(Arc<ClientConfig>),
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// Sends a request to its absolute URL and reads a response body of at most `limit` bytes.
+pub async fn fetch<B>(request: Request<B>, transport: &Transport, limit: usize) -> Result<Response<Bytes>, Error>
+where
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    fetch_with(request, transport, |response| collect(response, limit)).await?
+}
+
+/// Sends a request to its absolute URL and passes the response to `read`.
+pub async fn fetch_with<B, F: Future>(
+    mut request: Request<B>,
+    transport: &Transport,
+    read: impl FnOnce(Response<Incoming>) -> F,
+) -> Result<F::Output, Error>
+where
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    let stream = connect(&mut request, transport, Proxies::system()).await?;
+    send(stream, request, read).await
+}
+
+/// Opens a connection for a request, and rewrites the request for the peer at its other end.
+async fn connect<B>(
+    request: &mut Request<B>,
+    transport: &Transport,
+    proxies: &Proxies,
+) -> Result<Box<dyn Stream>, Error> {
+    let uri = request.uri().clone();
+    let invalid = || Error::Url(uri.clone());
+    let (tls, default_port) = match (uri.scheme_str(), transport) {
+        (Some("http"), Transport::Plain) => (None, 80),
+        (Some("https"), Transport::Tls(config)) => (Some(config), 443),
+        _ => return Err(invalid()),
+    };
+    let host = uri.host().ok_or_else(invalid)?.trim_matches(['[', ']']);
+    let port = uri.port_u16().unwrap_or(default_port);
+    let socket = match proxies.for_host(tls.is_some(), host, port) {
+        // Many proxies allow `CONNECT` only to port 443, so plain requests go to the proxy with their absolute URL.
+        Some(proxy) if tls.is_none() => {
+            set_host(request);
+            if let Some(credentials) = proxy.authorization().and_then(|text| HeaderValue::try_from(text).ok()) {
+                request.headers_mut().insert(PROXY_AUTHORIZATION, credentials);
+            }
+            return Ok(Box::new(proxy.connect().await.map_err(Error::Connect)?));
+        }
+        Some(proxy) => proxy.tunnel(host, port).await,
+        None => dhow_outbound::connect(host, port).await,
+    };
+    let socket = socket.map_err(Error::Connect)?;
+    to_origin_form(request);
+    let Some(config) = tls else { return Ok(Box::new(socket)) };
+    let name = ServerName::try_from(host.to_owned()).map_err(|_| invalid())?;
+    Ok(Box::new(TlsConnector::from(config.clone()).connect(name, socket).await.map_err(Error::Tls)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exchange::tests::{get, respond};
+    use tokio::net::TcpListener;
+
+    fn tls() -> Transport {
+        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions().unwrap();
+        Transport::Tls(Arc::new(builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()))
+    }
+
+    #[tokio::test]
+    async fn requests_use_the_proxy_except_for_loopback() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let proxies = Proxies::read(|name| (name != "NO_PROXY").then(|| format!("http://u:p@{address}")));
+        for (url, transport, line, has_credentials) in [
+            ("http://a.test/b", Transport::Plain, "GET http://a.test/b HTTP/1.1", true),
+            ("https://a.test/b", tls(), "CONNECT a.test:443 HTTP/1.1", true),
+            (&format!("http://{address}/b"), Transport::Plain, "GET /b HTTP/1.1", false),
+        ] {
+            let client = async {
+                let mut request = get(url);
+                let stream = connect(&mut request, &transport, &proxies).await?;
+                send(stream, request, |response| collect(response, 0)).await?
+            };
+            let server = async { respond(listener.accept().await.unwrap().0, "HTTP/1.1 200 OK\r\n\r\n").await };
+            let both = tokio::time::timeout(std::time::Duration::from_secs(30), async { tokio::join!(client, server) });
+            let (result, head) = both.await.unwrap();
+            assert_eq!((head.lines().next(), head.contains("Basic dTpw")), (Some(line), has_credentials));
+            // The listener speaks no TLS.
+            assert!(matches!(
+                (&transport, result),
+                (Transport::Plain, Ok(_)) | (Transport::Tls(_), Err(Error::Tls(_)))
+            ));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_scheme_must_match_the_transport() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        for (scheme, transport) in [("http", tls()), ("https", Transport::Plain), ("ftp", Transport::Plain)] {
+            let result = connect(&mut get(&format!("{scheme}://{address}/")), &transport, &Proxies::default()).await;
+            assert!(matches!(result, Err(Error::Url(_))), "{scheme}");
+        }
+    }
+}
