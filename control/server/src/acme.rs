@@ -8,7 +8,9 @@ mod transport;
 
 pub(crate) use account::Authority;
 
-use crate::app::{App, CompletedWrite, now};
+use crate::admission::Admission;
+use crate::clock::now;
+use crate::store::CompletedWrite;
 use account::is_unknown_account;
 use dhow_api::kinds::{Kind, Kinds, SECRET};
 use dhow_api::status::ApiError;
@@ -90,64 +92,78 @@ fn words(problem: &Problem) -> String {
 }
 
 /// Carries out an order. A failure is written down like a success.
-pub(crate) async fn fulfil(app: &App, order: &CertificateOrder) -> Result<CompletedWrite, ApiError> {
-    let Some(authority) = &app.authority else {
+pub(crate) async fn fulfil(
+    admission: &Admission,
+    authority: Option<&Authority>,
+    order: &CertificateOrder,
+) -> Result<CompletedWrite, ApiError> {
+    let Some(authority) = authority else {
         return Err(ApiError::internal("no ACME authority is configured"));
     };
     // Before the authority hears anything: a process that ends over and over must not ask each time.
-    record(app, order, Progress::Begun).await?;
+    record(admission, order, Progress::Begun).await?;
     let http = authority.http();
-    let ended = tokio::time::timeout(ORDER_MAX, obtain(app, authority, &http, order)).await;
+    let ended = tokio::time::timeout(ORDER_MAX, obtain(admission, authority, &http, order)).await;
     let ended = ended.unwrap_or_else(|_| Err(Fault(format!("there was none after {} s", ORDER_MAX.as_secs()))));
     let (namespace, secret) = (&*order.namespace, &*order.secret);
     match ended {
         Ok(()) => {
             info!(namespace, secret, "got a certificate from the authority");
-            record(app, order, Progress::Done).await
+            record(admission, order, Progress::Done).await
         }
         Err(Fault(why)) => {
             warn!(namespace, secret, why, "got no certificate from the authority");
-            record(app, order, Progress::Failed { why: &why, not_before: http.not_before() }).await
+            record(admission, order, Progress::Failed { why: &why, not_before: http.not_before() }).await
         }
     }
 }
 
-async fn record(app: &App, order: &CertificateOrder, progress: Progress<'_>) -> Result<CompletedWrite, ApiError> {
+async fn record(
+    admission: &Admission,
+    order: &CertificateOrder,
+    progress: Progress<'_>,
+) -> Result<CompletedWrite, ApiError> {
     let tree = order.record(progress);
     let kind = Kinds::built_in().by_kind(meta::api_version(&tree), meta::kind(&tree));
     let kind = kind.ok_or_else(ApiError::no_such_path)?;
-    put(app, kind, (&order.namespace, meta::name(&tree)), |_| Ok(tree.clone())).await
+    put(admission, kind, (&order.namespace, meta::name(&tree)), |_| Ok(tree.clone())).await
 }
 
 /// Writes an object that is made of the one that is there.
 async fn put(
-    app: &App,
+    admission: &Admission,
     kind: &Kind,
     (namespace, name): (&str, &str),
     make: impl Fn(Option<Tree>) -> Result<Tree, ApiError>,
 ) -> Result<CompletedWrite, ApiError> {
     let name = Name { namespace, name };
-    app.write(kind, false, |ctx| match ctx.view.get(&plan::key_of(kind, name)) {
-        Some(found) => plan::update(ctx, kind, name, make(Some(found.tree()))?),
-        None => plan::create(ctx, kind, namespace, make(None)?),
-    })
-    .await
+    admission
+        .write(kind, false, |ctx| match ctx.view.get(&plan::key_of(kind, name)) {
+            Some(found) => plan::update(ctx, kind, name, make(Some(found.tree()))?),
+            None => plan::create(ctx, kind, namespace, make(None)?),
+        })
+        .await
 }
 
-async fn obtain(app: &App, authority: &Authority, http: &Http, order: &CertificateOrder) -> Result<(), Fault> {
+async fn obtain(
+    admission: &Admission,
+    authority: &Authority,
+    http: &Http,
+    order: &CertificateOrder,
+) -> Result<(), Fault> {
     let hosts: Vec<Identifier> = order.hosts.iter().cloned().map(Identifier::Dns).collect();
     let wanted = NewOrder::new(&hosts);
-    let mut ordered = match authority.account(app, http).await?.new_order(&wanted).await {
+    let mut ordered = match authority.account(admission, http).await?.new_order(&wanted).await {
         Err(Error::Api(problem)) if is_unknown_account(&problem) => {
-            authority.forget_account(app).await?;
-            authority.account(app, http).await?.new_order(&wanted).await?
+            authority.forget_account(admission).await?;
+            authority.account(admission, http).await?.new_order(&wanted).await?
         }
         ordered => ordered?,
     };
     let answers = answers(&mut ordered).await?;
     if let Some(first) = answers.first() {
-        record(app, order, Progress::Answering(&answers)).await?;
-        nodes::until_answered(app, first).await.map_err(Fault)?;
+        record(admission, order, Progress::Answering(&answers)).await?;
+        nodes::until_answered(admission, first).await.map_err(Fault)?;
         let mut all = ordered.authorizations();
         while let Some(one) = all.next().await {
             let mut one = one?;
@@ -170,14 +186,15 @@ async fn obtain(app: &App, authority: &Authority, http: &Http, order: &Certifica
     let chain = ordered.poll_certificate(&PATIENCE).await?;
     let facts = dhow_pki::facts_of_pem(&chain).map_err(|error| Fault(Chain(&error).to_string()))?;
     let life_ms = facts.not_after.ms_since(facts.not_before);
-    keep(app, order, IssuedCertificate { chain: &chain, key: &key, life_ms, at: now() }).await
+    keep(admission, order, IssuedCertificate { chain: &chain, key: &key, life_ms, at: now() }).await
 }
 
-async fn keep(app: &App, order: &CertificateOrder, issued: IssuedCertificate<'_>) -> Result<(), Fault> {
+async fn keep(admission: &Admission, order: &CertificateOrder, issued: IssuedCertificate<'_>) -> Result<(), Fault> {
     let foreign =
         || ApiError::conflict("secrets", &order.secret, "somebody else has put a certificate there meanwhile");
-    let written =
-        put(app, &SECRET, (&order.namespace, &order.secret), |found| order.fill(found, issued).ok_or_else(foreign));
+    let written = put(admission, &SECRET, (&order.namespace, &order.secret), |found| {
+        order.fill(found, issued).ok_or_else(foreign)
+    });
     written.await?;
     Ok(())
 }

@@ -14,41 +14,43 @@ pub(crate) use identity::{CLIENT, ensure as ensure_identity, front_proxy_ca};
 pub(crate) use learn::{follow as learn, openapi, openapi_index};
 pub(crate) use proxy::pass;
 
-use crate::app::App;
-use crate::known::{Known, Registry};
+use crate::admission::Admission;
+use crate::pki::certs::Certs;
+use crate::store::Store;
+use crate::streams::Streams;
 use dhow_api::Tree;
 use dhow_gate::Target;
-use dhow_gate::aggregation::{self, Remote, Remotes, SOURCES};
-use dhow_gate::write::View;
+use dhow_gate::aggregation::{self, Remote};
+use std::sync::Arc;
 
 /// What this member knows of aggregated servers.
-#[derive(Default)]
 pub(crate) struct Aggregation {
-    pub(crate) remotes: Known<Remotes>,
+    store: Arc<Store>,
+    certs: Arc<Certs>,
+    streams: Arc<Streams>,
+    admission: Arc<Admission>,
     learned: learn::Documents,
     identity: identity::Cached,
     links: link::Links,
 }
 
-impl Registry for Remotes {
-    const RESOURCES: &'static [&'static str] = &SOURCES;
-
-    fn read(view: &dyn View) -> Remotes {
-        Remotes::read(view)
-    }
-
-    fn is_empty(&self) -> bool {
-        self.all().is_empty()
-    }
-
-    fn known(app: &App) -> &Known<Remotes> {
-        &app.aggregation.remotes
+impl Aggregation {
+    pub(crate) fn new(certs: Arc<Certs>, streams: Arc<Streams>, admission: Arc<Admission>) -> Aggregation {
+        Aggregation {
+            store: streams.store.clone(),
+            certs,
+            streams,
+            admission,
+            learned: Default::default(),
+            identity: Default::default(),
+            links: Default::default(),
+        }
     }
 }
 
 /// The other server that a request is for, if there is one.
-pub(crate) fn remote(app: &App, target: &Target) -> Option<Remote> {
-    let remotes = app.aggregation.remotes.now()?;
+pub(crate) fn remote(aggregation: &Aggregation, target: &Target) -> Option<Remote> {
+    let remotes = aggregation.store.remotes.now()?;
     match target {
         Target::Resource(target) => remotes.find(&target.group, &target.version).cloned(),
         Target::Path(path) => {
@@ -59,15 +61,15 @@ pub(crate) fn remote(app: &App, target: &Target) -> Option<Remote> {
 }
 
 /// Adds the groups of other servers to a document of discovery.
-pub(crate) fn complete(app: &App, path: &str, document: Option<Tree>) -> Option<Tree> {
-    let Some(remotes) = app.aggregation.remotes.now() else { return document };
+pub(crate) fn complete(aggregation: &Aggregation, path: &str, document: Option<Tree>) -> Option<Tree> {
+    let Some(remotes) = aggregation.store.remotes.now() else { return document };
     if let Some(group) = path.strip_prefix("/apis/").filter(|group| !group.contains('/')) {
         return aggregation::group(document, group, &remotes);
     }
     let mut document = document?;
     if path == "/apis" {
         aggregation::add_to_groups(&mut document, &remotes);
-        aggregation::add_to_aggregated(&mut document, &remotes, &app.aggregation.learned.resources());
+        aggregation::add_to_aggregated(&mut document, &remotes, &aggregation.learned.resources());
     }
     Some(document)
 }

@@ -7,12 +7,11 @@
 mod body;
 mod file;
 
-pub(crate) use body::Copied;
-
-use crate::ServerError;
-use crate::api::answer::Answer;
-use crate::api::body::RequestBody;
-use crate::app::{App, now};
+use crate::clock::{now, seed};
+use crate::error::ServerError;
+use crate::protocol::answer::Answer;
+use crate::protocol::body::{Copied, RequestBody};
+use crate::store::Store;
 use body::Audited;
 use dhow_api::decode::{self, Media, Validation};
 use dhow_api::status::ApiError;
@@ -48,6 +47,7 @@ pub struct AuditConfig {
 
 /// The log of a control node.
 pub(crate) struct Audit {
+    store: Arc<Store>,
     policy: Policy,
     file: Mutex<LogFile>,
 }
@@ -69,7 +69,7 @@ tokio::task_local! {
 
 /// What is written down of one request.
 pub(crate) struct Record {
-    app: Arc<App>,
+    audit: Arc<Audit>,
     decision: Decision,
     info: RequestInfo,
     received: Time,
@@ -81,7 +81,7 @@ pub(crate) struct Record {
 }
 
 impl Audit {
-    pub(crate) fn open(config: &AuditConfig) -> Result<Audit, ServerError> {
+    pub(crate) fn open(config: &AuditConfig, store: Arc<Store>) -> Result<Audit, ServerError> {
         let failed = |path: &Path| {
             let path = path.to_owned();
             move |source| ServerError::Io { path, source }
@@ -96,7 +96,7 @@ impl Audit {
             return Err(refused(faults.join("; ")));
         }
         let file = LogFile::open(config, now()).map_err(failed(&config.path))?;
-        Ok(Audit { policy, file: Mutex::new(file) })
+        Ok(Audit { store, policy, file: Mutex::new(file) })
     }
 
     fn write(&self, event: &Tree) {
@@ -113,8 +113,8 @@ pub(crate) struct Scope(Option<Arc<OnceLock<Record>>>);
 type Handled<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 impl Scope {
-    pub(crate) fn new(app: &App) -> Scope {
-        Scope(app.audit.is_some().then(Arc::default))
+    pub(crate) fn new(audit: Option<&Audit>) -> Scope {
+        Scope(audit.is_some().then(Arc::default))
     }
 
     pub(crate) fn handle<'a, T: 'a>(&self, handled: Handled<'a, T>) -> Handled<'a, T> {
@@ -188,8 +188,7 @@ pub(crate) fn authorized(leave: &Result<(), ApiError>) {
 }
 
 /// Begins the record of a request, if the policy wants one. `user` is nobody if the caller has shown a bad credential.
-pub(crate) fn begin(app: &Arc<App>, user: Option<&User>, info: &RequestInfo, request: &mut Request<RequestBody>) {
-    let Some(audit) = &app.audit else { return };
+pub(crate) fn begin(audit: &Arc<Audit>, user: Option<&User>, info: &RequestInfo, request: &mut Request<RequestBody>) {
     let nobody = User { groups: Vec::new(), name: String::new(), ..User::anonymous() };
     let decision = audit.policy.decide(user.unwrap_or(&nobody), info);
     if decision.level == Level::None {
@@ -199,7 +198,7 @@ pub(crate) fn begin(app: &Arc<App>, user: Option<&User>, info: &RequestInfo, req
     let headers = request.headers();
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let id = match text(AUDIT_ID) {
-        "" => Rng::new(crate::app::seed().unwrap_or_default()).uuid(),
+        "" => Rng::new(seed().unwrap_or_default()).uuid(),
         given => given.to_owned(),
     };
     let mut event = json!({
@@ -238,7 +237,8 @@ pub(crate) fn begin(app: &Arc<App>, user: Option<&User>, info: &RequestInfo, req
         }
     }
     let (info, event) = (info.clone(), Mutex::new(event));
-    let record = Record { app: app.clone(), decision, info, received, event, request: request_copy, response, media };
+    let record =
+        Record { audit: audit.clone(), decision, info, received, event, request: request_copy, response, media };
     record.write(Stage::RequestReceived);
     with_slot(record);
 }
@@ -273,7 +273,7 @@ impl Record {
         if self.decision.omit_stages.contains(&stage) {
             return;
         }
-        let Some(audit) = &self.app.audit else { return };
+
         let mut event = self.event().clone();
         event["stage"] = stage.as_str().into();
         // At the end, as upstream has them.
@@ -283,7 +283,7 @@ impl Record {
         if let Some(annotations) = annotations {
             event["annotations"] = annotations;
         }
-        audit.write(&event);
+        self.audit.write(&event);
     }
 
     /// Notes what was sent and answered, and that it is over.
@@ -302,7 +302,7 @@ impl Record {
             read(&bytes, media)
         });
         if let Some(object) = response.as_ref().filter(|object| meta::kind(object) != "Status") {
-            for (key, value) in audit_pod_security(&self.app.view(), object) {
+            for (key, value) in audit_pod_security(&self.audit.store.view(), object) {
                 let mut event = self.event();
                 meta::map_of(meta::map_of(&mut event).entry("annotations").or_insert(Tree::Null))
                     .insert(key.to_owned(), value.into());

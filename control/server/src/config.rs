@@ -1,6 +1,12 @@
 //! The settings of a control node.
 
-use crate::{AcmeConfig, AuditConfig, AuthenticationConfig, BackupConfig, Compile, Join, pki};
+use crate::access::issuers::AuthenticationConfig;
+use crate::acme::AcmeConfig;
+use crate::audit::AuditConfig;
+use crate::backup::BackupConfig;
+use crate::images::compiled::Compile;
+use crate::membership::join::Join;
+use crate::pki;
 use dhow_spans::Tracer;
 use std::net::SocketAddr;
 use std::path::PathBuf;

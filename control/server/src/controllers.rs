@@ -1,12 +1,15 @@
 //! Runs the controllers on the leader. Every change of the state goes in; every write that they plan takes the same
 //! path as a client's request, and its result goes back in.
 
-use crate::acme;
-use crate::api::{accounts, measures};
-use crate::app::{App, CompletedWrite, now, seed};
-use crate::pki::certs;
+use crate::access::{Access, accounts};
+use crate::acme::{self, Authority};
+use crate::admission::{Admission, webhooks};
+use crate::clock::{now, seed};
+use crate::metrics::{Metrics, autoscaling};
+use crate::pki::certs::{self, Certs};
+use crate::store::{CompletedWrite, Store};
+use crate::streams::Streams;
 use crate::streams::pulse::{PING_EVERY_MS, Pulse};
-use crate::webhooks;
 use dhow_api::kinds::{Kind, POD};
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
@@ -50,14 +53,26 @@ type Written = (WriteId, Result<Option<Revision>, WriteFault>);
 /// own.
 const PANIC_REST: Duration = Duration::from_secs(1);
 
+/// The parts of the server that carry out the controllers' writes and measurements.
+pub(crate) struct Executor {
+    pub(crate) store: Arc<Store>,
+    pub(crate) certs: Arc<Certs>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) streams: Arc<Streams>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) metrics: Arc<Metrics>,
+    /// Issues certificates for Ingresses.
+    pub(crate) authority: Option<Authority>,
+}
+
 /// Runs the controllers whenever this member leads, until told to stop. When they cannot keep up with the changes, they
 /// begin anew. Two members that both take themselves for the leader for a moment do no harm: every write names the
 /// revision that it was decided on.
-pub(crate) async fn run(app: Arc<App>, config: Config) {
-    while app.until_leader().await {
+pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
+    while executor.store.until_leader().await {
         // The state of a new leader may lack what the old one has acknowledged last.
-        if app.replica.barrier().await.is_err() {
-            app.machines_stop.or(tokio::time::sleep(PANIC_REST)).await;
+        if executor.store.replica.barrier().await.is_err() {
+            executor.store.machines_stop.or(tokio::time::sleep(PANIC_REST)).await;
             continue;
         }
         let mut run = Run {
@@ -69,9 +84,9 @@ pub(crate) async fn run(app: Arc<App>, config: Config) {
             pulse: Pulse::default(),
             wishes: Vec::new(),
         };
-        if AssertUnwindSafe(run.until_lagged(&app)).catch_unwind().await.is_err() {
+        if AssertUnwindSafe(run.until_lagged(&executor)).catch_unwind().await.is_err() {
             error!("the controllers panicked and begin anew");
-            app.machines_stop.or(tokio::time::sleep(PANIC_REST)).await;
+            executor.store.machines_stop.or(tokio::time::sleep(PANIC_REST)).await;
         }
     }
 }
@@ -101,19 +116,19 @@ enum Event {
 }
 
 impl Run {
-    async fn until_lagged(&mut self, app: &Arc<App>) {
-        let mut changes = app.replica.watch_all();
+    async fn until_lagged(&mut self, executor: &Arc<Executor>) {
+        let mut changes = executor.store.replica.watch_all();
         for object in std::mem::take(&mut changes.objects) {
             self.handle(In::Changed(Arc::new(initial(object))));
         }
         self.handle(In::Synced);
-        let mut deposed = std::pin::pin!(app.until_deposed());
+        let mut deposed = std::pin::pin!(executor.store.until_deposed());
         let mut pings = tokio::time::interval(Duration::from_millis(PING_EVERY_MS));
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             self.wake_if_due();
-            self.start_writes(app);
-            self.start_measures(app);
+            self.start_writes(executor);
+            self.start_measures(executor);
             let rest = self.rest();
             let event = tokio::select! {
                 biased;
@@ -145,7 +160,7 @@ impl Run {
                 }
                 Event::Written(written) => self.written(written),
                 Event::Measured(question, answer) => self.handle(In::Measured { question, answer }),
-                Event::Ping => self.look_for_silent_nodes(app),
+                Event::Ping => self.look_for_silent_nodes(executor),
             }
             while let Some(Ok(written)) = self.writes.try_join_next() {
                 self.written(written);
@@ -153,8 +168,8 @@ impl Run {
         }
     }
 
-    fn look_for_silent_nodes(&mut self, app: &App) {
-        for node in self.pulse.look(&app.nodes.ping()) {
+    fn look_for_silent_nodes(&mut self, executor: &Executor) {
+        for node in self.pulse.look(&executor.streams.nodes.ping()) {
             warn!(%node, "a node has fallen silent");
             // Its last lease may have come in through another control node a moment later than its last packet here.
             let since = now() - PING_EVERY_MS;
@@ -188,29 +203,29 @@ impl Run {
         self.machine.next_wake().map_or(REST_MAX, |due| Duration::from_millis(due.ms_since(at)).min(REST_MAX))
     }
 
-    fn start_measures(&mut self, app: &Arc<App>) {
+    fn start_measures(&mut self, executor: &Arc<Executor>) {
         while self.measures.len() < MEASURES_MAX
             && let Some(question) = self.questions.pop_front()
         {
-            let app = app.clone();
+            let executor = executor.clone();
             self.measures.spawn(async move {
-                let answer = measures::answer(&app, &question).await;
+                let answer = autoscaling::answer(&executor.metrics, &question).await;
                 (question, answer)
             });
         }
     }
 
-    fn start_writes(&mut self, app: &Arc<App>) {
-        let writes_max = if app.webhooks.now().is_some() { ASKED_WRITES_MAX } else { WRITES_MAX };
+    fn start_writes(&mut self, executor: &Arc<Executor>) {
+        let writes_max = if executor.store.webhooks.now().is_some() { ASKED_WRITES_MAX } else { WRITES_MAX };
         while self.writes.len() < writes_max {
             let Some((id, by, write)) = self.waiting.pop_front() else { return };
-            let app = app.clone();
+            let executor = executor.clone();
             // In a box, for it is large and moved several times on its way into a task.
             self.writes.spawn(Box::pin(webhooks::acting(by, async move {
                 if matches!(write, Write::Event { .. }) {
                     tokio::time::sleep(EVENT_REST).await;
                 }
-                let result = carry_out(&app, write).await;
+                let result = carry_out(&executor, write).await;
                 if let Err(error) = &result {
                     debug!(by, code = error.code, message = %error.message, "a controller's write was refused");
                 }
@@ -237,13 +252,13 @@ fn fault(error: ApiError) -> WriteFault {
     }
 }
 
-fn kind_of(app: &App, tree: &Tree) -> Result<Kind, ApiError> {
-    let kinds = app.kinds();
+fn kind_of(executor: &Executor, tree: &Tree) -> Result<Kind, ApiError> {
+    let kinds = executor.store.kinds();
     kinds.by_kind(meta::api_version(tree), meta::kind(tree)).cloned().ok_or_else(ApiError::no_such_path)
 }
 
-fn kind_named(app: &App, resource: &str) -> Result<Kind, ApiError> {
-    app.kinds().by_group_resource(resource).cloned().ok_or_else(ApiError::no_such_path)
+fn kind_named(executor: &Executor, resource: &str) -> Result<Kind, ApiError> {
+    executor.store.kinds().by_group_resource(resource).cloned().ok_or_else(ApiError::no_such_path)
 }
 
 fn name_of(tree: &Tree) -> Name<'_> {
@@ -251,54 +266,70 @@ fn name_of(tree: &Tree) -> Name<'_> {
 }
 
 /// Carries out one write of a controller, as if a client had asked for it.
-async fn carry_out(app: &App, write: Write) -> Result<CompletedWrite, ApiError> {
+async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, ApiError> {
     match write {
-        Write::Create { tree } => create(app, &tree).await,
+        Write::Create { tree } => create(executor, &tree).await,
         Write::CreateLike { series, name } => {
-            let kind = &kind_of(app, &series.tree)?;
+            let kind = &kind_of(executor, &series.tree)?;
             let Series { tree, first } = &*series;
-            app.write(kind, false, |ctx| plan::create_like(ctx, kind, tree, &name, first)).await
+            executor.admission.write(kind, false, |ctx| plan::create_like(ctx, kind, tree, &name, first)).await
         }
         Write::Update { tree } => {
-            let kind = &kind_of(app, &tree)?;
-            app.write(kind, false, |ctx| plan::update(ctx, kind, name_of(&tree), tree.clone())).await
+            let kind = &kind_of(executor, &tree)?;
+            executor.admission.write(kind, false, |ctx| plan::update(ctx, kind, name_of(&tree), tree.clone())).await
         }
         Write::SignToken { mut tree } => {
-            let kind = &kind_of(app, &tree)?;
-            tree["stringData"]["token"] = accounts::token_for_secret(app, &tree)?.into();
-            app.write(kind, false, |ctx| plan::update(ctx, kind, name_of(&tree), tree.clone())).await
+            let kind = &kind_of(executor, &tree)?;
+            tree["stringData"]["token"] = accounts::token_for_secret(&executor.access, &tree)?.into();
+            executor.admission.write(kind, false, |ctx| plan::update(ctx, kind, name_of(&tree), tree.clone())).await
         }
         Write::ApproveCertificate { tree } => {
-            let (kind, approved) = (&kind_of(app, &tree)?, certificates::approve_by_itself(tree, &app.view())?);
+            let (kind, approved) =
+                (&kind_of(executor, &tree)?, certificates::approve_by_itself(tree, &executor.store.view())?);
             let name = name_of(&approved);
-            app.write(kind, false, |ctx| plan::update_part(ctx, kind, name, approved.clone(), Part::Approval)).await
+            executor
+                .admission
+                .write(kind, false, |ctx| plan::update_part(ctx, kind, name, approved.clone(), Part::Approval))
+                .await
         }
         Write::SignCertificate { tree } => {
-            let (kind, signed) = (&kind_of(app, &tree)?, certs::sign_request(app, tree));
-            app.write(kind, false, |ctx| plan::update_part(ctx, kind, name_of(&signed), signed.clone(), Part::Status))
+            let (kind, signed) = (&kind_of(executor, &tree)?, certs::sign_request(&executor.certs, tree));
+            executor
+                .admission
+                .write(kind, false, |ctx| plan::update_part(ctx, kind, name_of(&signed), signed.clone(), Part::Status))
                 .await
         }
         // Seldom, and much larger than all others.
-        Write::OrderCertificate { order } => Box::pin(acme::fulfil(app, &order)).await,
+        Write::OrderCertificate { order } => {
+            Box::pin(acme::fulfil(&executor.admission, executor.authority.as_ref(), &order)).await
+        }
         Write::UpdateStatus { tree } => {
-            let kind = &kind_of(app, &tree)?;
-            app.write(kind, false, |ctx| plan::update_part(ctx, kind, name_of(&tree), tree.clone(), Part::Status)).await
+            let kind = &kind_of(executor, &tree)?;
+            executor
+                .admission
+                .write(kind, false, |ctx| plan::update_part(ctx, kind, name_of(&tree), tree.clone(), Part::Status))
+                .await
         }
         Write::Resize { tree } => {
-            app.write(&POD, false, |ctx| plan::update_part(ctx, &POD, name_of(&tree), tree.clone(), Part::Resize)).await
+            executor
+                .admission
+                .write(&POD, false, |ctx| plan::update_part(ctx, &POD, name_of(&tree), tree.clone(), Part::Resize))
+                .await
         }
         Write::Scale { resource, namespace, name, replicas } => {
-            let kind = &kind_named(app, &resource)?;
+            let kind = &kind_named(executor, &resource)?;
             let (name, scale) = (Name { namespace: &namespace, name: &name }, json!({"spec": {"replicas": replicas}}));
-            app.write(kind, false, |ctx| plan::update_scale(ctx, kind, name, &scale)).await
+            executor.admission.write(kind, false, |ctx| plan::update_scale(ctx, kind, name, &scale)).await
         }
         Write::Finalize { tree } => {
-            let kind = &kind_of(app, &tree)?;
-            app.write(kind, false, |ctx| plan::update_part(ctx, kind, name_of(&tree), tree.clone(), Part::Finalize))
+            let kind = &kind_of(executor, &tree)?;
+            executor
+                .admission
+                .write(kind, false, |ctx| plan::update_part(ctx, kind, name_of(&tree), tree.clone(), Part::Finalize))
                 .await
         }
         Write::Delete { resource, namespace, name, uid, grace_s, propagation, disruption } => {
-            let kind = &kind_named(app, &resource)?;
+            let kind = &kind_named(executor, &resource)?;
             let options = DeleteOptions {
                 grace_s,
                 uid: Some(uid.as_str().to_owned()),
@@ -312,7 +343,7 @@ async fn carry_out(app: &App, write: Write) -> Result<CompletedWrite, ApiError> 
                 ..DeleteOptions::default()
             };
             let name = Name { namespace: &namespace, name: &name };
-            app.write(kind, false, |ctx| plan::delete(ctx, kind, name, &options)).await
+            executor.admission.write(kind, false, |ctx| plan::delete(ctx, kind, name, &options)).await
         }
         Write::Bind { namespace, pod, uid, node } => {
             let binding = json!({
@@ -320,7 +351,7 @@ async fn carry_out(app: &App, write: Write) -> Result<CompletedWrite, ApiError> 
                 "target": {"kind": "Node", "name": node.as_str()},
             });
             let name = Name { namespace: &namespace, name: &pod };
-            app.write(&POD, false, |ctx| plan::bind(ctx, &POD, name, &binding)).await
+            executor.admission.write(&POD, false, |ctx| plan::bind(ctx, &POD, name, &binding)).await
         }
         Write::Evict { namespace, pod, uid } => {
             let eviction = json!({
@@ -328,28 +359,31 @@ async fn carry_out(app: &App, write: Write) -> Result<CompletedWrite, ApiError> 
                 "deleteOptions": {"preconditions": {"uid": uid.as_str()}},
             });
             let name = Name { namespace: &namespace, name: &pod };
-            app.write(&POD, false, |ctx| plan::evict(ctx, &POD, name, &eviction, &Query::default())).await
+            executor
+                .admission
+                .write(&POD, false, |ctx| plan::evict(ctx, &POD, name, &eviction, &Query::default()))
+                .await
         }
         Write::Remove { resource, namespace, name, uid } => {
-            let kind = &kind_named(app, &resource)?;
+            let kind = &kind_named(executor, &resource)?;
             let name = Name { namespace: &namespace, name: &name };
-            app.write(kind, false, |ctx| plan::remove(ctx, kind, name, &uid)).await
+            executor.admission.write(kind, false, |ctx| plan::remove(ctx, kind, name, &uid)).await
         }
-        Write::Event { tree } => record_event(app, tree).await,
+        Write::Event { tree } => record_event(executor, tree).await,
     }
 }
 
-async fn create(app: &App, tree: &Tree) -> Result<CompletedWrite, ApiError> {
-    let kind = &kind_of(app, tree)?;
-    app.write(kind, false, |ctx| plan::create(ctx, kind, meta::namespace(tree), tree.clone())).await
+async fn create(executor: &Executor, tree: &Tree) -> Result<CompletedWrite, ApiError> {
+    let kind = &kind_of(executor, tree)?;
+    executor.admission.write(kind, false, |ctx| plan::create(ctx, kind, meta::namespace(tree), tree.clone())).await
 }
 
 /// Creates an event, or replaces the one of the same name whose count has grown.
-async fn record_event(app: &App, tree: Tree) -> Result<CompletedWrite, ApiError> {
-    match create(app, &tree).await {
+async fn record_event(executor: &Executor, tree: Tree) -> Result<CompletedWrite, ApiError> {
+    match create(executor, &tree).await {
         Err(error) if error.reason == Reason::AlreadyExists => {
-            let kind = &kind_of(app, &tree)?;
-            app.write(kind, false, |ctx| plan::update(ctx, kind, name_of(&tree), tree.clone())).await
+            let kind = &kind_of(executor, &tree)?;
+            executor.admission.write(kind, false, |ctx| plan::update(ctx, kind, name_of(&tree), tree.clone())).await
         }
         other => other,
     }

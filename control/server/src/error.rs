@@ -1,6 +1,9 @@
 //! Errors of starting and running a control node.
 
-use crate::Rebuild;
+mod rebuild;
+
+pub use rebuild::Rebuild;
+
 use dhow_api::status::ApiError;
 use dhow_pki::PkiError;
 use dhow_quic::QuicError;

@@ -4,22 +4,24 @@
 //! is asked for something that it has not fetched yet does so at once. So every member serves every image, and losing
 //! one loses none that the others had the time to fetch.
 
+pub(crate) mod compiled;
 mod list;
 mod sweep;
 
 pub(crate) use list::list;
 pub(crate) use sweep::run as sweep;
 
-use crate::api::answer::{self, Answer};
-use crate::api::body::RequestBody;
-use crate::app::App;
-use crate::cluster::members::client_of;
+use crate::membership::Membership;
+use crate::membership::members::client_of;
+use crate::protocol::answer::{self, Answer};
+use crate::protocol::body::RequestBody;
+use crate::store::Store;
 use bytes::Bytes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_client::Client;
 use dhow_gate::User;
-use dhow_registry::{Archive, RegistryBody};
+use dhow_registry::{Archive, Registry, RegistryBody};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Filter, From, WatchItem};
 use dhow_types::Chain;
@@ -50,6 +52,14 @@ const RETRY: Duration = Duration::from_secs(10);
 
 /// The longest such rest, after which people are told as well: no control node has the image, and somebody must push it.
 const RETRY_MAX: Duration = Duration::from_secs(600);
+
+/// This member's copy of the cluster's registry.
+pub(crate) struct Images {
+    pub(crate) store: Arc<Store>,
+    /// The members from which missing images are fetched.
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) registry: Registry,
+}
 
 /// What a name in a repository stands for: a tag, or a digest that was pushed as such.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,42 +109,42 @@ fn what(path: &str) -> What<'_> {
 }
 
 /// Answers a request for the registry.
-pub(crate) async fn handle(app: &App, user: &User, request: Request<RequestBody>) -> Result<Answer, ApiError> {
+pub(crate) async fn handle(images: &Images, user: &User, request: Request<RequestBody>) -> Result<Answer, ApiError> {
     let (path, method) = (request.uri().path().to_owned(), request.method().clone());
     let is_read = matches!(method, Method::GET | Method::HEAD);
     match what(&path) {
         What::Manifest { repository, reference } if is_read => {
-            let digest = resolve(app, repository, reference).await;
+            let digest = resolve(images, repository, reference).await;
             let path = format!("/v2/{repository}/manifests/{digest}");
-            read(app, user, &method, &path, || fetch_manifest(app, repository, &digest)).await
+            read(images, user, &method, &path, || fetch_manifest(images, repository, &digest)).await
         }
         What::Blob { repository, digest } if is_read => {
-            read(app, user, &method, &path, || fetch_blob(app, repository, digest)).await
+            read(images, user, &method, &path, || fetch_blob(images, repository, digest)).await
         }
         What::Manifest { repository, reference } if method == Method::PUT => {
-            let answer = app.registry.handle(request).await;
+            let answer = images.registry.handle(request).await;
             if answer.status().is_success() {
                 let digest = answer.headers().get(CONTENT_DIGEST).and_then(|value| value.to_str().ok());
                 let digest = digest.unwrap_or(reference).to_owned();
                 let record = Record { repository: repository.to_owned(), reference: reference.to_owned(), digest };
-                app.write_raw(Txn::one(record.put())).await?;
+                images.store.write_raw(Txn::one(record.put())).await?;
             }
             Ok(pass(answer))
         }
         What::Manifest { repository, reference } if method == Method::DELETE => {
-            let ops = forget(app, repository, reference);
+            let ops = forget(images, repository, reference);
             let is_known = !ops.is_empty();
             if is_known {
-                app.write_raw(Txn { ops }).await?;
+                images.store.write_raw(Txn { ops }).await?;
             }
-            let mut answer = pass(app.registry.handle(request).await);
+            let mut answer = pass(images.registry.handle(request).await);
             if is_known && answer.status() == StatusCode::NOT_FOUND {
                 // It had not come to this member's disk yet, and now it never will.
                 answer = answer::answer(202, "text/plain", answer::empty());
             }
             Ok(answer)
         }
-        _ => Ok(pass(app.registry.handle(request).await)),
+        _ => Ok(pass(images.registry.handle(request).await)),
     }
 }
 
@@ -147,46 +157,46 @@ fn pass(answer: Response<RegistryBody>) -> Answer {
 const TAG_WAIT: Duration = Duration::from_secs(1);
 
 /// The digest that a tag names now, by the state; a tag of a time before there were records stays a tag.
-async fn resolve(app: &App, repository: &str, reference: &str) -> String {
+async fn resolve(images: &Images, repository: &str, reference: &str) -> String {
     if reference.contains(':') {
         return reference.to_owned();
     }
-    if !matches!(tokio::time::timeout(TAG_WAIT, app.replica.barrier()).await, Ok(Ok(_))) {
+    if !matches!(tokio::time::timeout(TAG_WAIT, images.store.replica.barrier()).await, Ok(Ok(_))) {
         debug!(repository, reference, "a tag is answered as it is known here");
     }
-    let found = app.replica.state().get(&Record::key_of(repository, reference)).cloned();
+    let found = images.store.replica.state().get(&Record::key_of(repository, reference)).cloned();
     found.map_or_else(|| reference.to_owned(), |object| Record::read(&object.tree()).digest)
 }
 
 /// Reads from this member's disk, after a fetch if it is not there.
 async fn read<F: Future<Output = bool>>(
-    app: &App,
+    images: &Images,
     user: &User,
     method: &Method,
     path: &str,
     fetch: impl FnOnce() -> F,
 ) -> Result<Answer, ApiError> {
-    let answer = local(app, method.clone(), path).await;
+    let answer = local(images, method.clone(), path).await;
     // A member that asks is one that fetches: it asks the others itself.
     if answer.status() != StatusCode::NOT_FOUND || user.member().is_some() || !fetch().await {
         return Ok(pass(answer));
     }
-    Ok(pass(local(app, method.clone(), path).await))
+    Ok(pass(local(images, method.clone(), path).await))
 }
 
-async fn local(app: &App, method: Method, path: &str) -> Response<RegistryBody> {
+async fn local(images: &Images, method: Method, path: &str) -> Response<RegistryBody> {
     let mut request = Request::new(Empty::<Bytes>::new());
     *request.method_mut() = method;
     match path.parse() {
         Ok(uri) => *request.uri_mut() = uri,
         Err(error) => debug!(path, %error, "a path of the registry is malformed"),
     }
-    app.registry.handle(request).await
+    images.registry.handle(request).await
 }
 
 /// What has to go from the state with a manifest: the tag, or all that names the digest.
-fn forget(app: &App, repository: &str, reference: &str) -> Vec<Op> {
-    let state = app.replica.state();
+fn forget(images: &Images, repository: &str, reference: &str) -> Vec<Op> {
+    let state = images.store.replica.state();
     let gone = state.list(IMAGES, None).filter(|object| {
         let record = Record::read(&object.tree());
         record.repository == repository && (record.reference == reference || record.digest == reference)
@@ -195,17 +205,17 @@ fn forget(app: &App, repository: &str, reference: &str) -> Vec<Op> {
 }
 
 /// The other members that hold images, those that can be reached first.
-fn others(app: &App) -> Vec<Client> {
-    let mut others = app.known_members();
-    others.retain(|member| member.id != app.member.id && !member.witness);
-    others.sort_by_key(|member| !app.links.is_linked(member.id));
-    others.iter().filter_map(|member| client_of(app, member).ok()).collect()
+fn others(images: &Images) -> Vec<Client> {
+    let mut others = images.membership.known_members();
+    others.retain(|member| member.id != images.membership.member.id && !member.witness);
+    others.sort_by_key(|member| !images.membership.links.is_linked(member.id));
+    others.iter().filter_map(|member| client_of(&images.membership, member).ok()).collect()
 }
 
 /// Fetches a manifest with all that it refers to; whether it is here now.
-async fn fetch_manifest(app: &App, repository: &str, digest: &str) -> bool {
-    for client in others(app) {
-        match copy_manifest(app, &client, repository, digest, digest, DEPTH_MAX).await {
+async fn fetch_manifest(images: &Images, repository: &str, digest: &str) -> bool {
+    for client in others(images) {
+        match copy_manifest(images, &client, repository, digest, digest, DEPTH_MAX).await {
             Ok(()) => return true,
             Err(why) => debug!(repository, digest, server = client.server(), why, "an image was not fetched"),
         }
@@ -213,9 +223,9 @@ async fn fetch_manifest(app: &App, repository: &str, digest: &str) -> bool {
     false
 }
 
-async fn fetch_blob(app: &App, repository: &str, digest: &str) -> bool {
-    for client in others(app) {
-        match copy_blob(app, &client, repository, digest).await {
+async fn fetch_blob(images: &Images, repository: &str, digest: &str) -> bool {
+    for client in others(images) {
+        match copy_blob(images, &client, repository, digest).await {
             Ok(()) => return true,
             Err(why) => debug!(repository, digest, server = client.server(), why, "a blob was not fetched"),
         }
@@ -225,7 +235,7 @@ async fn fetch_blob(app: &App, repository: &str, digest: &str) -> bool {
 
 /// Copies a manifest and its blobs from another member, and keeps it under `reference`.
 async fn copy_manifest(
-    app: &App,
+    images: &Images,
     client: &Client,
     repository: &str,
     digest: &str,
@@ -243,23 +253,23 @@ async fn copy_manifest(
     let tree: Tree = serde_json::from_slice(&answer.body).map_err(|error| error.to_string())?;
     for part in std::iter::once(&tree["config"]).chain(meta::list(&tree, "layers")) {
         if let Some(blob) = part["digest"].as_str()
-            && !is_here(app, &format!("/v2/{repository}/blobs/{blob}")).await
+            && !is_here(images, &format!("/v2/{repository}/blobs/{blob}")).await
         {
-            copy_blob(app, client, repository, blob).await?;
+            copy_blob(images, client, repository, blob).await?;
         }
     }
     for part in meta::list(&tree, "manifests") {
         let Some(inner) = part["digest"].as_str() else { continue };
-        if depth > 0 && !is_here(app, &format!("/v2/{repository}/manifests/{inner}")).await {
-            Box::pin(copy_manifest(app, client, repository, inner, inner, depth - 1)).await?;
+        if depth > 0 && !is_here(images, &format!("/v2/{repository}/manifests/{inner}")).await {
+            Box::pin(copy_manifest(images, client, repository, inner, inner, depth - 1)).await?;
         }
     }
     let media_type = answer.headers.get(CONTENT_TYPE).cloned();
-    put_manifest(app, repository, reference, media_type, answer.body).await
+    put_manifest(images, repository, reference, media_type, answer.body).await
 }
 
 async fn put_manifest(
-    app: &App,
+    images: &Images,
     repository: &str,
     reference: &str,
     media_type: Option<http::HeaderValue>,
@@ -270,10 +280,10 @@ async fn put_manifest(
         request = request.header(CONTENT_TYPE, media_type);
     }
     let request = request.body(Full::new(bytes)).map_err(|error| error.to_string())?;
-    done(app.registry.handle(request).await).await
+    done(images.registry.handle(request).await).await
 }
 
-async fn copy_blob(app: &App, client: &Client, repository: &str, digest: &str) -> Result<(), String> {
+async fn copy_blob(images: &Images, client: &Client, repository: &str, digest: &str) -> Result<(), String> {
     let path = format!("/v2/{repository}/blobs/{digest}");
     let answer = client.stream(Method::GET, &path, "*/*", None).await.map_err(|error| Chain(&error).to_string())?;
     if !answer.status().is_success() {
@@ -281,7 +291,7 @@ async fn copy_blob(app: &App, client: &Client, repository: &str, digest: &str) -
     }
     let upload = Request::post(format!("/v2/{repository}/blobs/uploads/?digest={digest}"));
     let upload = upload.body(answer.into_body()).map_err(|error| error.to_string())?;
-    done(app.registry.handle(upload).await).await
+    done(images.registry.handle(upload).await).await
 }
 
 async fn done(answer: Response<RegistryBody>) -> Result<(), String> {
@@ -293,32 +303,32 @@ async fn done(answer: Response<RegistryBody>) -> Result<(), String> {
     Err(format!("the registry answers {status}: {}", String::from_utf8_lossy(&text)))
 }
 
-async fn is_here(app: &App, path: &str) -> bool {
-    local(app, Method::HEAD, path).await.status().is_success()
+async fn is_here(images: &Images, path: &str) -> bool {
+    local(images, Method::HEAD, path).await.status().is_success()
 }
 
 /// Keeps this member's disk in step with the records, until told to stop.
-pub(crate) async fn follow(app: Arc<App>) {
-    let stop = app.machines_stop.clone();
+pub(crate) async fn follow(images: Arc<Images>) {
+    let stop = images.store.machines_stop.clone();
     stop.or(async {
         loop {
-            follow_until_lagged(&app).await;
+            follow_until_lagged(&images).await;
             tokio::time::sleep(RETRY).await;
         }
     })
     .await;
 }
 
-async fn follow_until_lagged(app: &App) {
-    let Ok(mut watch) = app.replica.watch(Filter::new(IMAGES, None), From::Now) else { return };
+async fn follow_until_lagged(images: &Images) {
+    let Ok(mut watch) = images.store.replica.watch(Filter::new(IMAGES, None), From::Now) else { return };
     // What could not be done yet: the record, or `None` for one that is gone.
     let mut todo: BTreeMap<Key, (Record, bool)> = BTreeMap::new();
-    let present: Vec<_> = app.replica.state().list(IMAGES, None).cloned().collect();
+    let present: Vec<_> = images.store.replica.state().list(IMAGES, None).cloned().collect();
     todo.extend(present.iter().map(|object| (object.key.clone(), (Record::read(&object.tree()), true))));
     let (mut rest, mut told) = (RETRY, BTreeSet::new());
     loop {
         for (key, (record, wanted)) in std::mem::take(&mut todo) {
-            if let Err(why) = bring_in_step(app, &record, wanted).await {
+            if let Err(why) = bring_in_step(images, &record, wanted).await {
                 debug!(
                     repository = record.repository,
                     reference = record.reference,
@@ -332,7 +342,7 @@ async fn follow_until_lagged(app: &App) {
             item = watch.next() => item,
             () = tokio::time::sleep(rest), if !todo.is_empty() => {
                 rest = (rest * 2).min(RETRY_MAX);
-                if rest == RETRY_MAX || others(app).is_empty() {
+                if rest == RETRY_MAX || others(images).is_empty() {
                     tell_missing(&todo, &mut told);
                 }
                 continue;
@@ -363,16 +373,16 @@ fn tell_missing(todo: &BTreeMap<Key, (Record, bool)>, told: &mut BTreeSet<Key>) 
 
 /// The files of all images, for a backup, and the names of images that no control node has. What this member lacks is
 /// fetched first.
-pub(crate) async fn archive(app: &App) -> Result<(Archive, Vec<String>), ApiError> {
+pub(crate) async fn archive(images: &Images) -> Result<(Archive, Vec<String>), ApiError> {
     let mut missing = Vec::new();
-    for record in list::tagged(app) {
-        if let Err(why) = bring_in_step(app, &record, true).await {
+    for record in list::tagged(images) {
+        if let Err(why) = bring_in_step(images, &record, true).await {
             let name = format!("{}:{}", record.repository, record.reference);
             warn!(image = name, why, "an image is missing in a backup");
             missing.push(name);
         }
     }
-    let (registry, objects) = (app.registry.clone(), sweep::objects(app));
+    let (registry, objects) = (images.registry.clone(), sweep::objects(images));
     let archive = tokio::task::spawn_blocking(move || registry.archive(&sweep::digests_in(&objects))).await;
     let archive = archive.map_err(|error| ApiError::internal(error.to_string()))?;
     Ok((archive.map_err(|error| ApiError::internal(format!("the registry's disk: {error}")))?, missing))
@@ -391,26 +401,26 @@ pub(crate) fn missing_in<'a>(registry: &Path, records: impl IntoIterator<Item = 
     missing
 }
 
-async fn bring_in_step(app: &App, record: &Record, wanted: bool) -> Result<(), String> {
+async fn bring_in_step(images: &Images, record: &Record, wanted: bool) -> Result<(), String> {
     let Record { repository, reference, digest } = record;
     let path = format!("/v2/{repository}/manifests/{reference}");
-    let here = local(app, Method::HEAD, &path).await;
+    let here = local(images, Method::HEAD, &path).await;
     let found = here.headers().get(CONTENT_DIGEST).and_then(|value| value.to_str().ok()).map(str::to_owned);
     match (here.status().is_success(), wanted) {
         (true, true) if found.as_deref() == Some(digest) => Ok(()),
-        (true, false) => done(local(app, Method::DELETE, &path).await).await,
+        (true, false) => done(local(images, Method::DELETE, &path).await).await,
         (false, false) => Ok(()),
         (_, true) => {
-            let by_digest = local(app, Method::GET, &format!("/v2/{repository}/manifests/{digest}")).await;
+            let by_digest = local(images, Method::GET, &format!("/v2/{repository}/manifests/{digest}")).await;
             if by_digest.status().is_success() {
                 // Only the tag is another one.
                 let media_type = by_digest.headers().get(CONTENT_TYPE).cloned();
                 let bytes = by_digest.into_body().collect().await.map_err(|error| error.to_string())?.to_bytes();
-                return put_manifest(app, repository, reference, media_type, bytes).await;
+                return put_manifest(images, repository, reference, media_type, bytes).await;
             }
             let mut why = "no other member has it".to_owned();
-            for client in others(app) {
-                match copy_manifest(app, &client, repository, digest, reference, DEPTH_MAX).await {
+            for client in others(images) {
+                match copy_manifest(images, &client, repository, digest, reference, DEPTH_MAX).await {
                     Ok(()) => return Ok(()),
                     Err(error) => why = format!("{}: {error}", client.server()),
                 }
@@ -421,13 +431,13 @@ async fn bring_in_step(app: &App, record: &Record, wanted: bool) -> Result<(), S
 }
 
 /// Writes down the images of a data directory from before there were records.
-pub(crate) async fn adopt(app: &App) {
-    let catalog = read_json(app, "/v2/_catalog").await;
+pub(crate) async fn adopt(images: &Images) {
+    let catalog = read_json(images, "/v2/_catalog").await;
     let mut ops = Vec::new();
     for repository in meta::list(&catalog, "repositories").iter().filter_map(Tree::as_str) {
-        let tags = read_json(app, &format!("/v2/{repository}/tags/list")).await;
+        let tags = read_json(images, &format!("/v2/{repository}/tags/list")).await;
         for tag in meta::list(&tags, "tags").iter().filter_map(Tree::as_str) {
-            let here = local(app, Method::HEAD, &format!("/v2/{repository}/manifests/{tag}")).await;
+            let here = local(images, Method::HEAD, &format!("/v2/{repository}/manifests/{tag}")).await;
             let Some(digest) = here.headers().get(CONTENT_DIGEST).and_then(|value| value.to_str().ok()) else {
                 continue;
             };
@@ -438,13 +448,13 @@ pub(crate) async fn adopt(app: &App) {
     if ops.is_empty() {
         return;
     }
-    if let Err(error) = app.replica.write(Txn { ops }).await {
+    if let Err(error) = images.store.replica.write(Txn { ops }).await {
         warn!(error = %Chain(&error), "the images that are here are not known to other control nodes");
     }
 }
 
-async fn read_json(app: &App, path: &str) -> Tree {
-    let answer = local(app, Method::GET, path).await;
+async fn read_json(images: &Images, path: &str) -> Tree {
+    let answer = local(images, Method::GET, path).await;
     let Ok(body) = answer.into_body().collect().await else { return Tree::Null };
     serde_json::from_slice(&body.to_bytes()).unwrap_or_default()
 }

@@ -3,16 +3,32 @@
 //! [`Server::start`] opens the store, creates or joins a cluster, binds TCP and UDP on one address, and starts the
 //! tasks below.
 //!
-//! | module | what it is for |
-//! |---|---|
-//! | `api` | HTTP requests: `serve` (TLS, HTTP) → `route` → a handler |
-//! | `audit` | the audit log |
-//! | `streams` | logs, `exec`, `attach` and port-forwards, over the connections of agents |
-//! | `cluster` | members: joining, leading, leaving, links between them, backups |
-//! | `pki` | the CA's files, certificates and their renewal, the kubeconfig |
-//! | `acme` | certificates for Ingresses, from an ACME authority |
-//! | `controllers` | runs the controllers; their writes take the same path as a client's: the gate plans, the store writes |
-//! | `images`, `compiled` | the cluster's registry; code for agents without a compiler |
+//! # Layers
+//!
+//! A module imports only modules of lower layers; `tests/server/layers.rs` checks that. Each part
+//! keeps its own state, and a handler receives only the part that it needs.
+//!
+//! | layer | module | state | purpose |
+//! |---|---|---|---|
+//! | 0 | `clock`, `error`, `protocol` | | time and seeds; errors; requests, bodies and responses |
+//! | 1 | `store` | `Store` | the replica, read barriers and the write loop |
+//! | 2 | `audit` | `Audit` | the audit log |
+//! | 2 | `pki` | `Certs` | the CA, key files and certificates |
+//! | 3 | `access` | `Access` | authentication, tokens, access reviews, priority and fairness |
+//! | 3 | `streams` | `Streams` | logs, `exec`, `attach`, port-forwards and proxies, over the connections of agents |
+//! | 4 | `admission` | `Admission` | admission and conversion webhooks, as hooks of the write loop |
+//! | 5 | `api` | | handlers for stored resources |
+//! | 5 | `acme` | `Authority` | certificates for Ingresses |
+//! | 5 | `aggregation` | `Aggregation` | aggregated API servers |
+//! | 5 | `membership` | `Membership` | joining, leaving, links between control nodes, renewal of certificates |
+//! | 6 | `images` | `Images`, `Compiled` | the cluster's registry; compiled code for agents without a compiler |
+//! | 6 | `metrics` | `Metrics` | resource usage, measurements for autoscalers, Prometheus |
+//! | 7 | `backup` | `Backups` | backup and restore |
+//! | 7 | `controllers` | `Executor` | runs the controllers; their writes take the same path as a client's |
+//! | 7 | `leader` | `Leader` | the leader's other duties: default objects, promotion of learners |
+//! | 8 | `config` | `Config` | the settings |
+//! | 8 | `router` | `App` | TLS, HTTP, authorization and dispatch |
+//! | 9 | `server` | `Server` | start-up and shutdown |
 //!
 //! # Tasks
 //!
@@ -36,37 +52,45 @@
 //! * What the leader alone may do is safe if two members do it: every write names what it expects to find.
 //! * A stop is ordered: no new connections, watches end, requests drain, controllers rest, the store closes, links end.
 
-mod config;
+mod clock;
 mod error;
-mod server;
-mod start;
+mod outbound;
+mod protocol;
 
-mod api;
+mod store;
+
 mod audit;
+mod pki;
+
+mod access;
 mod streams;
+
+mod admission;
 
 mod acme;
 mod aggregation;
-mod app;
-mod bootstrap;
-mod cluster;
-mod compiled;
-mod controllers;
-mod gateway_api;
-mod images;
-mod known;
-mod outbound;
-mod pki;
-mod webhooks;
+mod api;
+mod membership;
 
+mod images;
+mod metrics;
+
+mod backup;
+mod controllers;
+mod leader;
+
+mod config;
+mod router;
+
+mod server;
+
+pub use access::issuers::{AuthenticationConfig, OidcConfig};
 pub use acme::{AcmeConfig, LETS_ENCRYPT, parse_directory, parse_email};
-pub use api::issuers::{AuthenticationConfig, OidcConfig};
 pub use audit::AuditConfig;
-pub use cluster::backups::BackupConfig;
-pub use cluster::join::Join;
-pub use cluster::rebuild::Rebuild;
-pub use cluster::restore::{Restored, restore, unfinished};
-pub use compiled::{Compile, CompileJob, CompileRefusal};
+pub use backup::BackupConfig;
+pub use backup::restore::{Restored, restore, unfinished};
 pub use config::{Config, parse_pool};
-pub use error::ServerError;
+pub use error::{Rebuild, ServerError};
+pub use images::compiled::{Compile, CompileJob, CompileRefusal};
+pub use membership::join::Join;
 pub use server::Server;

@@ -1,7 +1,6 @@
 //! Certificates: the cluster's CA, who gets which certificate, and their renewal.
 
 pub(crate) mod certs;
-pub(crate) mod kubeconfig;
 
 mod encryption;
 mod keys;

@@ -1,10 +1,14 @@
 //! A running control node, as the binary and the tests hold it.
 
-use crate::app::App;
-use crate::cluster::lead;
-use crate::cluster::members::{self, TokenFor};
-use crate::pki::{self, certs, kubeconfig};
-use crate::{Config, ServerError, start};
+mod start;
+
+use crate::config::Config;
+use crate::error::ServerError;
+use crate::membership::members::{self, TokenFor};
+use crate::membership::{follow, kubeconfig};
+use crate::pki::{self, certs};
+use crate::router::App;
+
 use dhow_pki::{Identity, San, Usage};
 use dhow_quic::Endpoint;
 use dhow_store::Replica;
@@ -54,14 +58,14 @@ impl Server {
 
     /// What this control node is called among the others.
     pub fn name(&self) -> &str {
-        &self.app.member.name
+        &self.app.membership.member.name
     }
 
     /// Waits until this control node has learnt that it was removed from its cluster: there is nothing left for it to
     /// do, and the error says what to do next.
     pub async fn removed(&self) -> ServerError {
-        lead::until_removed(&self.app).await;
-        self.app.removed()
+        follow::until_removed(&self.app.membership).await;
+        self.app.membership.removed()
     }
 
     /// Waits until this control node cannot go on: it was removed from its cluster, or its store has failed. Its
@@ -69,7 +73,7 @@ impl Server {
     pub async fn ended(&self) -> ServerError {
         tokio::select! {
             removed = self.removed() => removed,
-            failure = self.app.replica.failed() => self.app.failed(failure),
+            failure = self.app.store.replica.failed() => self.app.membership.failed(failure),
         }
     }
 
@@ -103,25 +107,25 @@ impl Server {
     pub fn issue_node_identity(&self, name: &str) -> Result<Identity, ServerError> {
         let certs = &self.app.certs;
         let identity = certs.issue(&pki::node_subject(name), &[San::Dns(name.to_owned())], Usage::Both)?;
-        let (app, cert_pem, name) = (self.app.clone(), identity.cert_pem.clone(), name.to_owned());
-        self.machines.spawn("record of a certificate", async move { certs::record(&app, &cert_pem, &name).await });
+        let (store, cert_pem, name) = (self.app.store.clone(), identity.cert_pem.clone(), name.to_owned());
+        self.machines.spawn("record of a certificate", async move { certs::record(&store, &cert_pem, &name).await });
         Ok(identity)
     }
 
     /// A new join token, as text for `dhow agent --token`; valid for a day.
     pub async fn create_join_token(&self) -> Result<String, ServerError> {
-        Ok(members::create_token(&self.app, TokenFor::Agents).await?.to_string())
+        Ok(members::create_token(&self.app.membership, TokenFor::Agents).await?.to_string())
     }
 
     /// A new token, as text for `dhow server --join … --token`; valid for a day. With a name it is good for that
     /// control node alone, and once.
     pub async fn create_member_token(&self, name: Option<&str>) -> Result<String, ServerError> {
-        Ok(members::create_token(&self.app, TokenFor::Member(name)).await?.to_string())
+        Ok(members::create_token(&self.app.membership, TokenFor::Member(name)).await?.to_string())
     }
 
     /// The store of this member, for those who embed the server or measure it.
     pub fn replica(&self) -> &Replica {
-        &self.app.replica
+        &self.app.store.replica
     }
 
     /// Stops in order: no new connections, watches end, requests drain, controllers rest, the store hands its lead over
@@ -130,7 +134,7 @@ impl Server {
         let Server { app, endpoint, tasks, machines, links, .. } = self;
         tasks.stop(STOP_DEADLINE).await;
         machines.stop(STOP_DEADLINE).await;
-        let (replica, _thread) = (app.replica.clone(), app.links.thread().clone());
+        let (replica, _thread) = (app.store.replica.clone(), app.membership.links.thread().clone());
         drop(app);
         replica.close().await;
         links.stop(STOP_DEADLINE).await;

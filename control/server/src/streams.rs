@@ -13,3 +13,16 @@ pub(crate) mod sessions;
 pub(crate) mod spdy;
 pub(crate) mod upgrade;
 pub(crate) mod websocket;
+
+use crate::store::Store;
+use dhow_tasks::Tasks;
+use nodes::Nodes;
+use std::sync::Arc;
+
+/// The connections to nodes, and the tasks that serve streams over them.
+pub(crate) struct Streams {
+    pub(crate) store: Arc<Store>,
+    pub(crate) nodes: Nodes,
+    /// Owns streams that outlive their request. Stopped after the requests, which may need them until they end.
+    pub(crate) tasks: Tasks,
+}

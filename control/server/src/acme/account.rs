@@ -2,9 +2,8 @@
 
 use super::transport::Http;
 use super::{AcmeConfig, Fault, put};
-use crate::ServerError;
-use crate::app::App;
-use crate::webhooks::system_authorities;
+use crate::admission::{Admission, system_authorities};
+use crate::error::ServerError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::Tree;
@@ -58,33 +57,33 @@ impl Authority {
     }
 
     /// The account as it was kept, or a new one.
-    pub(super) async fn account(&self, app: &App, http: &Http) -> Result<Account, Fault> {
+    pub(super) async fn account(&self, admission: &Admission, http: &Http) -> Result<Account, Fault> {
         let _turn = self.turn.lock().await;
         let AcmeConfig { email, directory, .. } = &self.config;
         let contact = format!("mailto:{email}");
         let builder = Account::builder_with_http(Box::new(http.clone()));
-        if let Some(mut kept) = self.kept(app) {
+        if let Some(mut kept) = self.kept(admission) {
             let credentials: AccountCredentials = serde_json::from_value(kept["credentials"].clone())
                 .map_err(|error| Fault(format!("Secret `{NAMESPACE}/{NAME}` is damaged, delete it: {error}")))?;
             let account = builder.from_credentials(credentials).await?;
             if kept["email"] != **email {
                 account.update_contacts(&[&contact]).await?;
                 kept["email"] = email.as_str().into();
-                self.keep(app, Some(&kept)).await?;
+                self.keep(admission, Some(&kept)).await?;
             }
             return Ok(account);
         }
         let wanted = NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
         let (account, credentials) = builder.create(&wanted, directory.clone(), None).await?;
         let credentials = serde_json::to_value(&credentials).map_err(|error| Fault(error.to_string()))?;
-        self.keep(app, Some(&json!({"email": email, "credentials": credentials}))).await?;
+        self.keep(admission, Some(&json!({"email": email, "credentials": credentials}))).await?;
         info!(directory, email, "made an account at the ACME authority");
         Ok(account)
     }
 
     /// Has the next one be made anew.
-    pub(super) async fn forget_account(&self, app: &App) -> Result<(), Fault> {
-        self.keep(app, None).await
+    pub(super) async fn forget_account(&self, admission: &Admission) -> Result<(), Fault> {
+        self.keep(admission, None).await
     }
 
     /// The entry of the Secret for this authority: one may change it and come back.
@@ -93,14 +92,14 @@ impl Authority {
         name.replace(|c: char| !c.is_ascii_alphanumeric() && !".-_".contains(c), "-")
     }
 
-    fn kept(&self, app: &App) -> Option<Tree> {
-        let secret = app.replica.state().get(&Key::new("secrets", NAMESPACE, NAME)).cloned()?.tree();
+    fn kept(&self, admission: &Admission) -> Option<Tree> {
+        let secret = admission.store.replica.state().get(&Key::new("secrets", NAMESPACE, NAME)).cloned()?.tree();
         let text = STANDARD.decode(secret["data"][self.entry()].as_str()?).ok()?;
         serde_json::from_slice(&text).ok()
     }
 
-    async fn keep(&self, app: &App, account: Option<&Tree>) -> Result<(), Fault> {
-        let written = put(app, &SECRET, (NAMESPACE, NAME), |found| {
+    async fn keep(&self, admission: &Admission, account: Option<&Tree>) -> Result<(), Fault> {
+        let written = put(admission, &SECRET, (NAMESPACE, NAME), |found| {
             let mut secret = found.unwrap_or_else(
                 || json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": NAME, "namespace": NAMESPACE}}),
             );

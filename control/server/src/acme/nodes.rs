@@ -1,6 +1,6 @@
 //! Finds out whether the nodes answer an authority, before it comes.
 
-use crate::app::App;
+use crate::admission::Admission;
 use crate::outbound;
 use bytes::Bytes;
 use dhow_controllers::{ChallengeAnswer, challenge_address};
@@ -23,11 +23,11 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 const ASKED_MAX: usize = 32;
 
 /// Waits until the nodes that listen for Ingresses answer.
-pub(super) async fn until_answered(app: &App, answer: &ChallengeAnswer) -> Result<(), String> {
+pub(super) async fn until_answered(admission: &Admission, answer: &ChallengeAnswer) -> Result<(), String> {
     let end = Instant::now() + WAIT_MAX;
     loop {
         let addresses: Vec<SocketAddr> = {
-            let state = app.replica.state();
+            let state = admission.store.replica.state();
             state.list("nodes", None).filter_map(|node| challenge_address(&node.tree())).take(ASKED_MAX).collect()
         };
         let asked = join_all(addresses.iter().map(|address| answers(*address, answer))).await;

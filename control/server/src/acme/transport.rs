@@ -1,6 +1,6 @@
 //! How the ACME library reaches the authority, and how long that wants to be left in peace.
 
-use crate::app::now;
+use crate::clock::now;
 use crate::outbound;
 use bytes::Bytes;
 use dhow_types::Time;

@@ -2,7 +2,8 @@
 //! whether their servers are well.
 
 use super::learn;
-use crate::app::{App, now};
+use crate::aggregation::Aggregation;
+use crate::clock::now;
 use dhow_api::kinds::API_SERVICE;
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
@@ -23,18 +24,18 @@ const ILL_EVERY: Duration = Duration::from_secs(2);
 const ATTEMPTS: u32 = 3;
 
 /// Keeps the APIServices until this member leads no more.
-pub(crate) async fn keep(app: &App) {
-    let mut remotes = app.aggregation.remotes.subscribe();
+pub(crate) async fn keep(aggregation: &Aggregation) {
+    let mut remotes = aggregation.store.remotes.subscribe();
     let (mut looked_at, mut next) = (Arc::<Remotes>::default(), Instant::now());
     loop {
         let now = remotes.borrow_and_update().1.clone();
-        let registered = register(app).await;
+        let registered = register(aggregation).await;
         if let Err(error) = &registered {
             debug!(%error, "the APIServices of this server could not be brought up to date, tried again");
         }
         // What is written below changes the APIServices too, which is no reason to look again.
         if Instant::now() >= next || !now.has_servers_of(&looked_at) {
-            let looks = join_all(now.all().iter().map(|remote| look(app, remote))).await;
+            let looks = join_all(now.all().iter().map(|remote| look(aggregation, remote))).await;
             next = Instant::now() + if looks.into_iter().all(|well| well) { WELL_EVERY } else { ILL_EVERY };
             looked_at = Arc::clone(&now);
         }
@@ -47,13 +48,15 @@ pub(crate) async fn keep(app: &App) {
 }
 
 /// Makes the APIServices of what this server serves, and removes those of what it served once.
-async fn register(app: &App) -> Result<(), ApiError> {
-    let wanted = aggregation::local_services(&app.kinds());
-    let found: Vec<Tree> = app.replica.state().list(API_SERVICES, None).map(|service| service.tree()).collect();
+async fn register(aggregation: &Aggregation) -> Result<(), ApiError> {
+    let wanted = aggregation::local_services(&aggregation.store.kinds());
+    let found: Vec<Tree> =
+        aggregation.store.replica.state().list(API_SERVICES, None).map(|service| service.tree()).collect();
     let is_there = |wanted: &Tree| found.iter().any(|found| meta::name(found) == meta::name(wanted));
     let missing = wanted.iter().filter(|wanted| !is_there(wanted)).map(|service| async move {
-        let created =
-            app.write(&API_SERVICE, false, |ctx| plan::create(&ctx.unasked(), &API_SERVICE, "", service.clone()));
+        let created = aggregation
+            .admission
+            .write(&API_SERVICE, false, |ctx| plan::create(&ctx.unasked(), &API_SERVICE, "", service.clone()));
         match created.await {
             Err(error) if error.reason != Reason::AlreadyExists => Err(error),
             _ => Ok(()),
@@ -63,17 +66,20 @@ async fn register(app: &App) -> Result<(), ApiError> {
     for stale in found.iter().filter(|service| aggregation::is_stale(service, &wanted)) {
         let name = Name { namespace: "", name: meta::name(stale) };
         let options = DeleteOptions { uid: Some(meta::uid(stale).to_owned()), ..DeleteOptions::default() };
-        app.write(&API_SERVICE, false, |ctx| plan::delete(&ctx.unasked(), &API_SERVICE, name, &options)).await?;
+        aggregation
+            .admission
+            .write(&API_SERVICE, false, |ctx| plan::delete(&ctx.unasked(), &API_SERVICE, name, &options))
+            .await?;
     }
     Ok(())
 }
 
 /// Looks at one server and says how it was found; `false` if it cannot serve.
-async fn look(app: &App, remote: &Remote) -> bool {
-    let fault = aggregation::find_fault(&app.view(), remote);
+async fn look(aggregation: &Aggregation, remote: &Remote) -> bool {
+    let fault = aggregation::find_fault(&aggregation.store.view(), remote);
     let health = match fault {
         Some(fault) => fault,
-        None => match ask(app, remote).await {
+        None => match ask(aggregation, remote).await {
             Ok(_) => Health { is_available: true, reason: "Passed", message: "all checks passed".to_owned() },
             Err(why) => {
                 let (namespace, name, port) = &remote.service;
@@ -82,16 +88,16 @@ async fn look(app: &App, remote: &Remote) -> bool {
             }
         },
     };
-    if let Err(error) = tell(app, remote, &health).await {
+    if let Err(error) = tell(aggregation, remote, &health).await {
         debug!(%error, service = remote.name, "how a server is could not be written");
     }
     health.is_available
 }
 
-async fn ask(app: &App, remote: &Remote) -> Result<(), String> {
+async fn ask(aggregation: &Aggregation, remote: &Remote) -> Result<(), String> {
     let mut last = Ok(());
     for _ in 0..ATTEMPTS {
-        last = learn::get(app, remote, &remote.path()).await.map(drop);
+        last = learn::get(aggregation, remote, &remote.path()).await.map(drop);
         if last.is_ok() {
             break;
         }
@@ -99,18 +105,22 @@ async fn ask(app: &App, remote: &Remote) -> Result<(), String> {
     last
 }
 
-async fn tell(app: &App, remote: &Remote, health: &Health) -> Result<(), ApiError> {
-    let Some(service) = app.replica.state().get(&Key::new(API_SERVICES, "", remote.name.as_str())).cloned() else {
+async fn tell(aggregation: &Aggregation, remote: &Remote, health: &Health) -> Result<(), ApiError> {
+    let Some(service) =
+        aggregation.store.replica.state().get(&Key::new(API_SERVICES, "", remote.name.as_str())).cloned()
+    else {
         return Ok(());
     };
     let mut tree = service.tree();
     let Some(status) = aggregation::status(&tree, health, &now().to_rfc3339()) else { return Ok(()) };
     meta::set(&mut tree, "status", status);
     let name = Name { namespace: "", name: &remote.name };
-    app.write(&API_SERVICE, false, |ctx| {
-        plan::update_part(&ctx.unasked(), &API_SERVICE, name, tree.clone(), Part::Status)
-    })
-    .await?;
+    aggregation
+        .admission
+        .write(&API_SERVICE, false, |ctx| {
+            plan::update_part(&ctx.unasked(), &API_SERVICE, name, tree.clone(), Part::Status)
+        })
+        .await?;
     info!(
         service = remote.name,
         available = health.is_available,

@@ -1,8 +1,9 @@
 //! How aggregated servers know this one: by a certificate of an authority that signs nothing else. Whoever shows one may
 //! say for whom it asks.
 
-use crate::app::{App, now};
-use crate::cluster::member::CLUSTERS;
+use crate::aggregation::Aggregation;
+use crate::clock::now;
+use crate::store::CLUSTERS;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::status::ApiError;
@@ -39,42 +40,42 @@ fn failed(error: &PkiError) -> ApiError {
 }
 
 /// Makes the authority if there is none, or none that this cluster's CA can open.
-pub(crate) async fn ensure(app: &App) -> Result<(), ApiError> {
-    let found: Option<Arc<Object>> = app.replica.state().get(&record()).cloned();
+pub(crate) async fn ensure(aggregation: &Aggregation) -> Result<(), ApiError> {
+    let found: Option<Arc<Object>> = aggregation.store.replica.state().get(&record()).cloned();
     let expect = match &found {
         None => Expect::Absent,
-        Some(found) if open(&app.certs.ca, &found.tree()).is_ok() => return Ok(()),
+        Some(found) if open(&aggregation.certs.ca, &found.tree()).is_ok() => return Ok(()),
         Some(found) => Expect::At(found.revision),
     };
     let ca = Ca::create("dhow-front-proxy-ca", now()).map_err(|error| failed(&error))?;
-    let sealed = app.certs.ca.seal(PURPOSE, ca.key_pem().unwrap_or_default().as_bytes());
+    let sealed = aggregation.certs.ca.seal(PURPOSE, ca.key_pem().unwrap_or_default().as_bytes());
     let sealed = sealed.map_err(|error| failed(&error))?;
     let spec = json!({"ca": ca.cert_pem(), "sealedKey": STANDARD.encode(sealed)});
     let value = json!({"metadata": {"name": "front-proxy"}, "spec": spec});
     let put = Op::Put { key: record(), value: value.to_string().into(), expect, expires: None };
-    app.write_raw(Txn::one(put)).await.map(drop)
+    aggregation.store.write_raw(Txn::one(put)).await.map(drop)
 }
 
 /// The authority's certificate.
-pub(crate) fn front_proxy_ca(app: &App) -> Option<String> {
-    let record = app.replica.state().get(&record()).cloned()?.tree();
+pub(crate) fn front_proxy_ca(aggregation: &Aggregation) -> Option<String> {
+    let record = aggregation.store.replica.state().get(&record()).cloned()?.tree();
     Some(meta::text(&record, "spec.ca").to_owned())
 }
 
 /// The certificate of this member, made when it is first needed.
-pub(super) fn of(app: &App) -> Result<Arc<Identity>, ApiError> {
-    let mut known = app.aggregation.identity.0.lock().unwrap_or_else(PoisonError::into_inner);
+pub(super) fn of(aggregation: &Aggregation) -> Result<Arc<Identity>, ApiError> {
+    let mut known = aggregation.identity.0.lock().unwrap_or_else(PoisonError::into_inner);
     let is_fresh =
         |identity: &Identity| facts_of_pem(&identity.cert_pem).is_ok_and(|facts| now() < facts.renew_after());
     if let Some(identity) = known.as_ref().filter(|identity| is_fresh(identity)) {
         return Ok(identity.clone());
     }
-    let record = app.replica.state().get(&record()).cloned();
+    let record = aggregation.store.replica.state().get(&record()).cloned();
     let record =
         record.ok_or_else(|| ApiError::unavailable("the authority of the front proxy is not known here yet"))?;
     let subject = Subject { common_name: CLIENT.to_owned(), organizations: Vec::new() };
-    let issued =
-        open(&app.certs.ca, &record.tree()).and_then(|ca| ca.issue(&subject, &[], Usage::Client, now(), VALID_MS));
+    let issued = open(&aggregation.certs.ca, &record.tree())
+        .and_then(|ca| ca.issue(&subject, &[], Usage::Client, now(), VALID_MS));
     let identity = Arc::new(issued.map_err(|error| failed(&error))?);
     *known = Some(identity.clone());
     Ok(identity)

@@ -1,7 +1,7 @@
 //! Learns what aggregated servers serve, before anybody asks for it.
 
 use super::{link, proxy};
-use crate::app::App;
+use crate::aggregation::Aggregation;
 use bytes::Bytes;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
@@ -50,19 +50,19 @@ impl Documents {
 }
 
 /// Learns from all servers until this one stops.
-pub(crate) async fn follow(app: Arc<App>) {
-    let mut remotes = app.aggregation.remotes.subscribe();
+pub(crate) async fn follow(aggregation: Arc<Aggregation>) {
+    let mut remotes = aggregation.store.remotes.subscribe();
     loop {
         let now = remotes.borrow_and_update().1.clone();
         let is_known = |name: &String| now.all().iter().any(|remote| remote.name == *name);
         {
-            let mut known = app.aggregation.learned.lock();
+            let mut known = aggregation.learned.lock();
             known.learned.resources.retain(|name, _| is_known(name));
             known.openapi.retain(|path, _| now.all().iter().any(|remote| remote.path()[1..] == *path));
         }
         let well = now.all().iter().filter(|remote| remote.is_available);
-        let learning = futures_util::future::join_all(well.map(|remote| learn(&app, remote)));
-        if app.machines_stop.or(learning).await.is_none() {
+        let learning = futures_util::future::join_all(well.map(|remote| learn(&aggregation, remote)));
+        if aggregation.store.machines_stop.or(learning).await.is_none() {
             return;
         }
         // The APIServices of this server itself, and the words of a status, change nothing here.
@@ -73,15 +73,15 @@ pub(crate) async fn follow(app: Arc<App>) {
                 () = tokio::time::sleep(LEARN_EVERY), if !now.all().is_empty() => true,
             }
         };
-        if app.machines_stop.or(next).await != Some(true) {
+        if aggregation.store.machines_stop.or(next).await != Some(true) {
             return;
         }
     }
 }
 
-async fn learn(app: &App, remote: &Remote) {
-    let (path, documents) = (remote.path(), &app.aggregation.learned);
-    let list = get(app, remote, &path).await.and_then(|text| {
+async fn learn(aggregation: &Aggregation, remote: &Remote) {
+    let (path, documents) = (remote.path(), &aggregation.learned);
+    let list = get(aggregation, remote, &path).await.and_then(|text| {
         serde_json::from_slice::<Tree>(&text).map_err(|error| format!("the answer is not JSON: {error}"))
     });
     match list {
@@ -96,7 +96,7 @@ async fn learn(app: &App, remote: &Remote) {
             }
         }
     }
-    match get(app, remote, &format!("/openapi/v3{path}")).await {
+    match get(aggregation, remote, &format!("/openapi/v3{path}")).await {
         Ok(text) => {
             let hash: String = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
             documents.lock().openapi.insert(path[1..].to_owned(), Document { hash, text });
@@ -106,7 +106,7 @@ async fn learn(app: &App, remote: &Remote) {
 }
 
 /// Reads a document of a server, in the name of the cluster; the error is in words.
-pub(super) async fn get(app: &App, remote: &Remote, path: &str) -> Result<Bytes, String> {
+pub(super) async fn get(aggregation: &Aggregation, remote: &Remote, path: &str) -> Result<Bytes, String> {
     let reading = async {
         let uri: Uri = path.parse().map_err(|error: http::uri::InvalidUri| error.to_string())?;
         let uri = proxy::address(remote, &uri).map_err(|error| error.message)?;
@@ -115,7 +115,7 @@ pub(super) async fn get(app: &App, remote: &Remote, path: &str) -> Result<Bytes,
             request = request.header(name, value);
         }
         let request = request.body(link::body(Empty::new())).map_err(|error| error.to_string())?;
-        let answer = link::send(app, remote, request, false).await?;
+        let answer = link::send(aggregation, remote, request, false).await?;
         let status = answer.status();
         let text = Limited::new(answer.into_body(), DOCUMENT_BYTES_MAX).collect().await;
         let text = text.map_err(|error| error.to_string())?.to_bytes();
@@ -125,9 +125,9 @@ pub(super) async fn get(app: &App, remote: &Remote, path: &str) -> Result<Bytes,
 }
 
 /// Adds the documents of other servers to the index of OpenAPI.
-pub(crate) fn openapi_index(app: &App, mut index: Tree) -> Tree {
-    if app.aggregation.remotes.now().is_some() {
-        for (path, document) in &app.aggregation.learned.lock().openapi {
+pub(crate) fn openapi_index(aggregation: &Aggregation, mut index: Tree) -> Tree {
+    if aggregation.store.remotes.now().is_some() {
+        for (path, document) in &aggregation.learned.lock().openapi {
             let url = format!("/openapi/v3/{path}?hash={}", document.hash);
             if let Some(Tree::Object(paths)) = meta::at_mut(&mut index, "paths") {
                 paths.insert(path.clone(), json!({"serverRelativeURL": url}));
@@ -138,7 +138,7 @@ pub(crate) fn openapi_index(app: &App, mut index: Tree) -> Tree {
 }
 
 /// The OpenAPI document of another server.
-pub(crate) fn openapi(app: &App, path: &str) -> Option<Bytes> {
-    app.aggregation.remotes.now()?;
-    app.aggregation.learned.lock().openapi.get(path).map(|document| document.text.clone())
+pub(crate) fn openapi(aggregation: &Aggregation, path: &str) -> Option<Bytes> {
+    aggregation.store.remotes.now()?;
+    aggregation.learned.lock().openapi.get(path).map(|document| document.text.clone())
 }

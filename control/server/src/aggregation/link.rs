@@ -1,10 +1,10 @@
 //! Connections to aggregated servers: one over HTTP/2 for all requests where a server speaks that, else one a request.
 
 use super::identity;
-use crate::api::answer::{Body, BodyError};
-use crate::app::App;
+use crate::admission::system_authorities;
+use crate::aggregation::Aggregation;
+use crate::protocol::answer::{Body, BodyError};
 use crate::streams::service;
-use crate::webhooks::system_authorities;
 use bytes::Bytes;
 use dhow_gate::aggregation::Remote;
 use dhow_pki::Trust;
@@ -46,37 +46,37 @@ impl Links {
 
 /// Sends a request to an aggregated server; the error is in words. A request to switch protocols has a connection of its own.
 pub(super) async fn send(
-    app: &App,
+    aggregation: &Aggregation,
     remote: &Remote,
     mut request: Request<Body>,
     is_upgrade: bool,
 ) -> Result<Response<Incoming>, String> {
-    if let Some(mut sender) = app.aggregation.links.find(remote).filter(|_| !is_upgrade) {
+    if let Some(mut sender) = aggregation.links.find(remote).filter(|_| !is_upgrade) {
         *request.version_mut() = Version::HTTP_2;
         return sender.send_request(request).await.map_err(|error| chain(&error));
     }
-    let connecting = connect(app, remote, is_upgrade);
+    let connecting = connect(aggregation, remote, is_upgrade);
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| "connecting took too long")??;
     let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-    let stop = app.streams.stop_token();
+    let stop = aggregation.streams.tasks.stop_token();
     if is_h2 {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).keep_alive_interval(Duration::from_secs(30));
         let (mut sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(|error| chain(&error))?;
         let connection = connection.boxed();
-        app.streams.spawn("connection to an aggregated server", async move {
+        aggregation.streams.tasks.spawn("connection to an aggregated server", async move {
             if let Some(Err(error)) = stop.or(connection).await {
                 tracing::debug!(%error, "a connection to an aggregated server ended");
             }
         });
         let kept = (remote.clone(), sender.clone());
-        app.aggregation.links.0.lock().unwrap_or_else(PoisonError::into_inner).insert(remote.name.clone(), kept);
+        aggregation.links.0.lock().unwrap_or_else(PoisonError::into_inner).insert(remote.name.clone(), kept);
         *request.version_mut() = Version::HTTP_2;
         return sender.send_request(request).await.map_err(|error| chain(&error));
     }
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| chain(&error))?;
     let connection = connection.with_upgrades().boxed();
-    app.streams.spawn("connection to an aggregated server", async move {
+    aggregation.streams.tasks.spawn("connection to an aggregated server", async move {
         if let Some(Err(error)) = stop.or(connection).await {
             tracing::debug!(%error, "a connection to an aggregated server ended");
         }
@@ -92,7 +92,7 @@ pub(super) async fn send(
 
 type TlsStream = tokio_rustls::client::TlsStream<service::Connection>;
 
-async fn connect(app: &App, remote: &Remote, is_upgrade: bool) -> Result<TlsStream, String> {
+async fn connect(aggregation: &Aggregation, remote: &Remote, is_upgrade: bool) -> Result<TlsStream, String> {
     let (namespace, name, port) = &remote.service;
     let authorities;
     let trust = match (remote.is_insecure, remote.ca_pem.as_slice()) {
@@ -103,11 +103,11 @@ async fn connect(app: &App, remote: &Remote, is_upgrade: bool) -> Result<TlsStre
         }
         (false, pem) => Trust::Bundle(pem),
     };
-    let identity = identity::of(app).map_err(|error| error.message)?;
+    let identity = identity::of(aggregation).map_err(|error| error.message)?;
     let protocols: &[&str] = if is_upgrade { &["http/1.1"] } else { &["h2", "http/1.1"] };
     let tls = dhow_pki::foreign_client_config(trust, Some(&identity), protocols).map_err(|error| chain(&error))?;
     let server = ServerName::try_from(format!("{name}.{namespace}.svc")).map_err(|error| error.to_string())?;
-    let stream = service::connect(app, namespace, name, *port).await?;
+    let stream = service::connect(&aggregation.streams, namespace, name, *port).await?;
     TlsConnector::from(Arc::new(tls)).connect(server, stream).await.map_err(|error| chain(&error))
 }
 

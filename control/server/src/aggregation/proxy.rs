@@ -1,9 +1,9 @@
 //! Passes a request on to an aggregated server, with who asks.
 
 use super::link;
-use crate::api::answer::{self, Answer};
-use crate::api::body::RequestBody;
-use crate::app::App;
+use crate::aggregation::Aggregation;
+use crate::protocol::answer::{self, Answer};
+use crate::protocol::body::RequestBody;
 use crate::streams::kubelet::pieces_of;
 use crate::streams::pod_proxy::{NOT_PASSED, switch};
 use dhow_api::status::ApiError;
@@ -17,7 +17,7 @@ const REMOTE: &str = "x-remote-";
 
 /// Answers with what the server says. Watches and other protocols pass as they come.
 pub(crate) async fn pass(
-    app: &App,
+    aggregation: &Aggregation,
     user: &User,
     remote: &Remote,
     mut request: Request<RequestBody>,
@@ -34,17 +34,17 @@ pub(crate) async fn pass(
     *passed.uri_mut() = address(remote, &head.uri)?;
     *passed.headers_mut() = headers(&head.headers, user, is_upgrade);
     let failed = |why: String| ApiError::unavailable(format!("error trying to reach service: {why}")).at_once();
-    let answer = link::send(app, remote, passed, is_upgrade).await.map_err(failed)?;
+    let answer = link::send(aggregation, remote, passed, is_upgrade).await.map_err(failed)?;
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS
         && let Some(client) = client
     {
-        return Ok(switch(app, answer, client));
+        return Ok(switch(&aggregation.streams, answer, client));
     }
     let (status, mut headers) = (answer.status(), answer.headers().clone());
     for name in &NOT_PASSED {
         headers.remove(name);
     }
-    let mut shown = Response::new(answer::streamed(pieces_of(answer, app.stop.clone())));
+    let mut shown = Response::new(answer::streamed(pieces_of(answer, aggregation.store.stop.clone())));
     (*shown.status_mut(), *shown.headers_mut()) = (status, headers);
     Ok(shown)
 }

@@ -1,9 +1,10 @@
 //! Tells whether the parts of the control plane work, as ComponentStatus objects: the store, and the controllers and the
 //! scheduler, which run wherever the leader is.
 
-use crate::api::answer::Answer;
+use crate::admission::Admission;
 use crate::api::read;
-use crate::api::route::Call;
+use crate::protocol::answer::Answer;
+use crate::protocol::request::Call;
 use dhow_api::status::ApiError;
 use dhow_gate::Verb;
 use dhow_gate::list::Page;
@@ -16,14 +17,14 @@ use std::sync::Arc;
 const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
 /// GET of one or of all.
-pub(crate) async fn handle(call: &Call<'_>, verb: Verb) -> Result<Answer, ApiError> {
+pub(crate) async fn handle(call: &Call<'_, Admission>, verb: Verb) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
-    let fault = call.app.barrier().await.err().map(|error| error.message);
+    let fault = call.state.store.barrier().await.err().map(|error| error.message);
     let health = match &fault {
         None => json!({"type": "Healthy", "status": "True", "message": "ok"}),
         Some(why) => json!({"type": "Healthy", "status": "False", "error": why}),
     };
-    let revision = call.app.replica.state().revision();
+    let revision = call.state.store.replica.state().revision();
     let object = |name: &str| {
         let tree =
             json!({"apiVersion": "v1", "kind": "ComponentStatus", "metadata": {"name": name}, "conditions": [health]});

@@ -1,9 +1,9 @@
 //! Handles GET and LIST.
 
-use crate::api::answer::{self, Answer, Style};
-use crate::api::forms;
-use crate::api::route::Call;
-use crate::app::{App, now};
+use crate::admission::{Admission, versions};
+use crate::clock::now;
+use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::request::Call;
 use bytes::Bytes;
 use dhow_api::Tree;
 use dhow_api::status::ApiError;
@@ -19,22 +19,8 @@ use serde_json::json;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Waits until the state is as new as the caller wants it: as new as any member's, or as a revision; `0` is any state.
-pub(crate) async fn settle(app: &App, at: At) -> Result<(), ApiError> {
-    let enough = match at {
-        At::Any => true,
-        At::Newest => false,
-        // This member may lag behind the one that told the revision.
-        At::NotOlderThan(revision) | At::Exact(revision) => app.replica.state().revision() >= revision,
-    };
-    if !enough {
-        app.barrier().await?;
-    }
-    Ok(())
-}
-
 /// What a GET of one object says about its age.
-fn age_of(call: &Call<'_>) -> Result<At, ApiError> {
+fn age_of(call: &Call<'_, Admission>) -> Result<At, ApiError> {
     let Some(text) = call.query.non_empty("resourceVersion") else { return Ok(At::Newest) };
     match text.parse() {
         Ok(0) => Ok(At::Any),
@@ -43,30 +29,30 @@ fn age_of(call: &Call<'_>) -> Result<At, ApiError> {
     }
 }
 
-async fn find(call: &Call<'_>) -> Result<Arc<Object>, ApiError> {
+async fn find(call: &Call<'_, Admission>) -> Result<Arc<Object>, ApiError> {
     let at = age_of(call)?;
-    settle(call.app, at).await?;
+    call.state.store.catch_up(at).await?;
     if let At::NotOlderThan(wanted) = at {
-        let current = call.app.replica.state().revision();
+        let current = call.state.store.replica.state().revision();
         if wanted > current {
             return Err(ApiError::too_large_version(wanted.0, current.0));
         }
     }
     let name = Name { namespace: &call.target.namespace, name: &call.target.name };
-    let found = call.app.replica.state().get(&key_of(call.kind, name)).cloned();
+    let found = call.state.store.replica.state().get(&key_of(call.kind, name)).cloned();
     let found = found.ok_or_else(|| ApiError::not_found(&call.kind.stored().resource(), name.name))?;
-    forms::shown_one(call.app, call.kind, found).await
+    versions::shown_one(call.state, call.kind, found).await
 }
 
 /// One object; its status sub-resource shows the same.
-pub(crate) async fn get(call: &Call<'_>) -> Result<Answer, ApiError> {
+pub(crate) async fn get(call: &Call<'_, Admission>) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let object = find(call).await?;
     Ok(show(call, accepted, &object))
 }
 
 /// An object as the client wants to read it.
-pub(crate) fn show(call: &Call<'_>, accepted: Accepted, object: &Object) -> Answer {
+pub(crate) fn show(call: &Call<'_, Admission>, accepted: Accepted, object: &Object) -> Answer {
     let style = call.style(accepted);
     match accepted.shape {
         Shape::Object | Shape::Discovery(_) => answer::stored(200, call.kind, object, style),
@@ -81,21 +67,21 @@ pub(crate) fn show(call: &Call<'_>, accepted: Accepted, object: &Object) -> Answ
 }
 
 /// The scale of a workload.
-pub(crate) async fn scale(call: &Call<'_>) -> Result<Answer, ApiError> {
+pub(crate) async fn scale(call: &Call<'_, Admission>) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let object = find(call).await?;
     Ok(answer::tree(200, &scale_of(call.kind, &answer::tree_of(call.kind, &object))?, call.style(accepted)))
 }
 
-pub(crate) async fn list(call: &Call<'_>) -> Result<Answer, ApiError> {
+pub(crate) async fn list(call: &Call<'_, Admission>) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let style = call.style(accepted);
     let options = options::list_options(call.kind, call.query)?;
     let namespace = Some(call.target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
     // Pages after the first show the state of the first, which this member must have reached.
     let at = options.resume.as_ref().map_or(options.at, |resume| At::NotOlderThan(resume.revision));
-    settle(call.app, at).await?;
-    let page = match forms::list(call.app, call.kind, namespace, &options).await {
+    call.state.store.catch_up(at).await?;
+    let page = match versions::list(call.state, call.kind, namespace, &options).await {
         Ok(page) => page,
         Err(error) => {
             let mut status = error.error.to_tree();
@@ -109,7 +95,7 @@ pub(crate) async fn list(call: &Call<'_>) -> Result<Answer, ApiError> {
 }
 
 /// Objects as the client wants to read them.
-pub(crate) fn show_list(call: &Call<'_>, accepted: Accepted, page: Page) -> Result<Answer, ApiError> {
+pub(crate) fn show_list(call: &Call<'_, Admission>, accepted: Accepted, page: Page) -> Result<Answer, ApiError> {
     let style = call.style(accepted);
     Ok(match accepted.shape {
         Shape::Table => {
@@ -132,7 +118,7 @@ pub(crate) fn show_list(call: &Call<'_>, accepted: Accepted, page: Page) -> Resu
 }
 
 /// A list of objects, unparsed where the client's style allows.
-pub(crate) fn objects(call: &Call<'_>, page: Page, style: Style) -> Result<Answer, ApiError> {
+pub(crate) fn objects(call: &Call<'_, Admission>, page: Page, style: Style) -> Result<Answer, ApiError> {
     let (kind, api_version) = (call.kind.list_kind(), call.kind.api_version());
     let meta = list_meta(&page);
     if style.is_as_stored() && page.items.iter().all(|item| call.kind.is_as_stored(item.revision)) {

@@ -1,10 +1,9 @@
 //! Writes the statuses of many pods in one request. An agent that starts thousands of pods would otherwise spend as
 //! much on requests as on their content. Each status is written, refused and shown as if it had come alone.
 
-use crate::api::answer::{self, Answer, Style};
-use crate::api::body::RequestBody;
-use crate::api::write::read_body;
-use crate::app::App;
+use crate::admission::Admission;
+use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::body::{RequestBody, read_body};
 use dhow_api::Tree;
 use dhow_api::decode::Validation;
 use dhow_api::kinds::POD;
@@ -30,7 +29,7 @@ struct Told {
 
 /// Writes statuses. Answers with a list in the same order: nothing for what is written, else the `Status` that says why
 /// not.
-pub(crate) async fn write(app: &App, user: &User, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn write(admission: &Admission, user: &User, body: RequestBody) -> Result<Answer, ApiError> {
     // Who else may write statuses does so one by one.
     let node = user.node().ok_or_else(|| ApiError::forbidden_path(&user.name, "post", STATUSES_PATH))?;
     let told: Vec<Told> = serde_json::from_slice(&read_body(body).await?)
@@ -39,7 +38,7 @@ pub(crate) async fn write(app: &App, user: &User, body: RequestBody) -> Result<A
         return Err(ApiError::bad_request(format!("{} statuses, at most {STATUSES_MAX} in one request", told.len())));
     }
     let written = told.into_iter().map(|one| async move {
-        match write_one(app, node, one).await {
+        match write_one(admission, node, one).await {
             Ok(()) => Tree::Null,
             Err(error) => error.to_tree(),
         }
@@ -47,11 +46,15 @@ pub(crate) async fn write(app: &App, user: &User, body: RequestBody) -> Result<A
     Ok(answer::tree(200, &join_all(written).await.into(), Style::PLAIN))
 }
 
-async fn write_one(app: &App, node: &str, Told { namespace, name, uid, status }: Told) -> Result<(), ApiError> {
+async fn write_one(
+    admission: &Admission,
+    node: &str,
+    Told { namespace, name, uid, status }: Told,
+) -> Result<(), ApiError> {
     let name = Name { namespace: &namespace, name: &name };
     let body = Tree::from_iter([("status", status)]);
     let patch = Patch { ty: PatchType::Strategic, body: &body, validation: Validation::Ignore, of: Part::Status };
-    let written = app.write(&POD, false, |ctx| {
+    let written = admission.write(&POD, false, |ctx| {
         if !is_bound_to(node, name, ctx.view) {
             return Err(ApiError::refused("pods", name.name, "it is not on the node that says how it is"));
         }

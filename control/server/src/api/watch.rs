@@ -1,10 +1,10 @@
 //! Handles WATCH: the present state if the client asks for it, then every change.
 
-use crate::api::answer::{self, Answer, BodyError};
-use crate::api::forms;
-use crate::api::read::{self, include};
-use crate::api::route::Call;
-use crate::app::{App, now, seed};
+use crate::admission::{Admission, versions};
+use crate::api::read::include;
+use crate::clock::{now, seed};
+use crate::protocol::answer::{self, Answer, BodyError};
+use crate::protocol::request::Call;
 use bytes::{BufMut, Bytes, BytesMut};
 use dhow_api::kinds::Kind;
 use dhow_api::status::ApiError;
@@ -34,14 +34,14 @@ const TIMEOUT_MAX_S: u64 = 365 * 24 * 3600;
 /// How many bytes of events are put into one piece of the body.
 const PIECE_BYTES: usize = 64 << 10;
 
-pub(crate) async fn watch(call: &Call<'_>) -> Result<Answer, ApiError> {
+pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Watch)?;
     let options = options::watch_options(call.kind, call.query, &call.target.name)?;
     let namespace = Some(call.target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
     let show = Show { kind: call.kind.clone(), accepted, include: include(call.query), told_columns: false };
     let content_type = accepted.encoding.stream_type();
     let initial = if options.starts_with_state() {
-        read::settle(call.app, options.at).await?;
+        call.state.store.catch_up(options.at).await?;
         Some(initial_state(call, namespace, &options.selection, options.at).await?)
     } else {
         None
@@ -50,11 +50,11 @@ pub(crate) async fn watch(call: &Call<'_>) -> Result<Answer, ApiError> {
         (Some(page), _) => page.revision,
         // This member may not have come as far: then nothing is shown until it is farther.
         (None, At::NotOlderThan(revision) | At::Exact(revision)) => revision,
-        (None, At::Newest | At::Any) => call.app.replica.state().revision(),
+        (None, At::Newest | At::Any) => call.state.store.replica.state().revision(),
     };
     let mut filter = Filter::new(call.kind.stored().resource(), namespace);
     filter.node = options.selection.node.as_deref().map(Arc::from);
-    let watch = match call.app.replica.watch(filter, From::After(after)) {
+    let watch = match call.state.store.replica.watch(filter, From::After(after)) {
         Ok(watch) => watch,
         Err(compacted) => {
             let error = ApiError::too_old(compacted.asked.0, compacted.oldest.0);
@@ -67,7 +67,7 @@ pub(crate) async fn watch(call: &Call<'_>) -> Result<Answer, ApiError> {
         None => TIMEOUT_MIN_S + seed()? % TIMEOUT_MIN_S,
     };
     let stream = Stream {
-        app: call.app.clone(),
+        admission: call.state.clone(),
         watch,
         show,
         initial: initial.as_ref().map(|page| page.items.iter().cloned().collect()).unwrap_or_default(),
@@ -78,7 +78,7 @@ pub(crate) async fn watch(call: &Call<'_>) -> Result<Answer, ApiError> {
         end: Instant::now() + Duration::from_secs(timeout_s),
         bookmark: options.bookmarks.then(|| Instant::now() + BOOKMARK_EVERY),
         phase: Phase::Open,
-        stop: call.app.stop.clone(),
+        stop: call.state.store.stop.clone(),
     };
     let pieces = futures_util::stream::unfold(stream, |mut stream| async move {
         stream.next().await.map(|piece| (Ok::<Bytes, BodyError>(piece), stream))
@@ -87,18 +87,18 @@ pub(crate) async fn watch(call: &Call<'_>) -> Result<Answer, ApiError> {
 }
 
 async fn initial_state(
-    call: &Call<'_>,
+    call: &Call<'_, Admission>,
     namespace: Option<&str>,
     selection: &Selection,
     at: At,
 ) -> Result<Page, ApiError> {
     let options = ListOptions { selection: selection.clone(), at, limit: 0, resume: None };
-    forms::list(call.app, call.kind, namespace, &options).await.map_err(|error| error.error)
+    versions::list(call.state, call.kind, namespace, &options).await.map_err(|error| error.error)
 }
 
 /// One client's watch. It is the body of its answer: it works when the client reads, and is gone when the client is.
 struct Stream {
-    app: Arc<App>,
+    admission: Arc<Admission>,
     watch: Watch,
     show: Show,
     /// Objects of the initial state that have not been shown yet.
@@ -193,7 +193,7 @@ impl Stream {
             if change.revision <= self.after {
                 continue;
             }
-            match forms::event(&self.app, &self.show.kind, &self.selection, &change).await {
+            match versions::event(&self.admission, &self.show.kind, &self.selection, &change).await {
                 Ok(None) => {}
                 Ok(Some((ty, shown))) => self.show.put(piece, ty, &shown),
                 Err(error) => {

@@ -1,19 +1,18 @@
 //! Handles POST, PUT, PATCH and DELETE: decodes the body, lets the gate plan the write, and hands it to the store.
 
-use crate::api::answer::{self, Answer, Style};
-use crate::api::body::RequestBody;
-use crate::api::forms;
+use crate::admission::{Admission, versions};
 use crate::api::read;
-use crate::api::route::{Call, header};
-use crate::app::{App, CompletedWrite, ResponseObject, now};
+use crate::clock::now;
+use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::body::{RequestBody, read_body, read_up_to};
+use crate::protocol::request::{Call, header};
+use crate::store::{CompletedWrite, ResponseObject};
 use bytes::Bytes;
-use dhow_api::Tree;
 use dhow_api::decode::{self, Decoded, Media, Validation};
 use dhow_api::kinds::{CONFIG_MAP, Subresource};
-use dhow_api::meta;
 use dhow_api::schema::Schema;
 use dhow_api::status::ApiError;
-use dhow_api::table;
+use dhow_api::{Tree, meta, table};
 use dhow_gate::bucket;
 use dhow_gate::list::Page;
 use dhow_gate::media::{self, Accepted, Endpoint, PatchType, Shape};
@@ -22,37 +21,12 @@ use dhow_gate::write::{self as plan, By, Name, Patch};
 use dhow_state::Object;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::header::USER_AGENT;
-use http_body_util::{BodyExt, Limited};
 use serde_json::json;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// The size at which a body is refused: upstream's limit.
-const BODY_BYTES_MAX: usize = 3 << 20;
 /// The same for changes of keys: 2 MiB of values as Base64, and 2,000 keys of a kibibyte with what each ConfigMap says
 /// besides. As a transaction they still fit into one.
 const CHANGES_BYTES_MAX: usize = 6 << 20;
-
-pub(crate) fn name<'a>(call: &'a Call<'_>) -> Name<'a> {
-    Name { namespace: &call.target.namespace, name: &call.target.name }
-}
-
-/// Who has not sent a body of that size by then only holds our memory.
-const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-
-pub(crate) async fn read_body(body: RequestBody) -> Result<Bytes, ApiError> {
-    read_up_to(BODY_BYTES_MAX, body).await
-}
-
-async fn read_up_to(bytes_max: usize, body: RequestBody) -> Result<Bytes, ApiError> {
-    let reading = tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect());
-    let Ok(read) = reading.await else { return Err(ApiError::timeout("the body did not come in time", 1)) };
-    match read {
-        Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(ApiError::too_large(bytes_max)),
-        Err(error) => Err(ApiError::bad_request(format!("the body cannot be read: {error}"))),
-    }
-}
 
 /// The object of a body. A plan takes its tree; if it has to be planned again, which is rare, the body is read again.
 struct Given<'a> {
@@ -74,7 +48,7 @@ impl Given<'_> {
 
 /// Reads the object of a body, and gives the warnings about it.
 async fn read_object<'a>(
-    call: &Call<'_>,
+    call: &Call<'_, Admission>,
     body: RequestBody,
     schema: impl Into<Schema<'a>>,
     validation: Validation,
@@ -86,18 +60,7 @@ async fn read_object<'a>(
     Ok((Given { tree: Some(tree), body, media, schema, validation }, warnings))
 }
 
-/// Reads an object of a type that is not stored as it is.
-pub(crate) async fn read_typed(
-    content_type: Option<&str>,
-    body: RequestBody,
-    schema: &str,
-    validation: Validation,
-) -> Result<Decoded, ApiError> {
-    let media = media::body_media(content_type)?;
-    decode::decode(&read_body(body).await?, media, Some(schema), validation)
-}
-
-fn finish(call: &Call<'_>, accepted: Accepted, done: CompletedWrite, mut warnings: Vec<String>) -> Answer {
+fn finish(call: &Call<'_, Admission>, accepted: Accepted, done: CompletedWrite, mut warnings: Vec<String>) -> Answer {
     let style = call.style(accepted);
     warnings.extend(done.warnings);
     let mut answer = match (&done.shown, accepted.shape) {
@@ -122,7 +85,7 @@ fn finish(call: &Call<'_>, accepted: Accepted, done: CompletedWrite, mut warning
 }
 
 /// Whom the fields belong to that a request writes. What agents write is the cluster's own.
-fn writer<'a>(call: &'a Call<'_>, options: &'a WriteOptions) -> By<'a> {
+fn writer<'a>(call: &'a Call<'_, Admission>, options: &'a WriteOptions) -> By<'a> {
     if call.user.node().is_some() {
         return By::Cluster;
     }
@@ -134,12 +97,12 @@ fn writer<'a>(call: &'a Call<'_>, options: &'a WriteOptions) -> By<'a> {
 }
 
 /// POST to a collection.
-pub(crate) async fn create(call: &Call<'_>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn create(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = options::write_options("CreateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, call.kind.schema(), options.validation).await?;
     let done = call
-        .app
+        .state
         .write(call.kind, options.dry_run, |ctx| {
             let (namespace, tree) = (&call.target.namespace, given.take()?);
             bucket::check(call.user, call.kind, Name { namespace, name: meta::name(&tree) }, ctx.view)?;
@@ -150,61 +113,69 @@ pub(crate) async fn create(call: &Call<'_>, body: RequestBody) -> Result<Answer,
 }
 
 /// POST of changes to keys of the buckets that a namespace's pods share.
-pub(crate) async fn change_keys(app: &App, namespace: &str, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn change_keys(admission: &Admission, namespace: &str, body: RequestBody) -> Result<Answer, ApiError> {
     let body = read_up_to(CHANGES_BYTES_MAX, body).await?;
     let mut changes = decode::decode(&body, Media::Json, None, Validation::Strict)?.tree;
     let changes = meta::map_of(&mut changes);
-    let done = app.write(&CONFIG_MAP, false, |ctx| bucket::change(ctx, namespace, changes)).await?;
+    let done = admission.write(&CONFIG_MAP, false, |ctx| bucket::change(ctx, namespace, changes)).await?;
     Ok(answer::tree(done.code, &done.shown.tree(), Style::PLAIN))
 }
 
-pub(crate) async fn update(call: &Call<'_>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn update(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = options::write_options("UpdateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, call.kind.schema(), options.validation).await?;
     let done = call
-        .app
+        .state
         .write(call.kind, options.dry_run, |ctx| {
             let ctx = ctx.by(writer(call, &options));
-            plan::update(&ctx.of(call.user), call.kind, name(call), given.take()?)
+            plan::update(&ctx.of(call.user), call.kind, call.name(), given.take()?)
         })
         .await?;
     Ok(finish(call, accepted, done, warnings))
 }
 
 /// PUT of a sub-resource that is a part of the object.
-pub(crate) async fn update_part(call: &Call<'_>, body: RequestBody, sub: Subresource) -> Result<Answer, ApiError> {
+pub(crate) async fn update_part(
+    call: &Call<'_, Admission>,
+    body: RequestBody,
+    sub: Subresource,
+) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = options::write_options("UpdateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, call.kind.schema(), options.validation).await?;
     let part = plan::Part::of(sub);
     let done = call
-        .app
+        .state
         .write(call.kind, options.dry_run, |ctx| {
             let ctx = ctx.by(writer(call, &options));
-            plan::update_part(&ctx.of(call.user), call.kind, name(call), given.take()?, part)
+            plan::update_part(&ctx.of(call.user), call.kind, call.name(), given.take()?, part)
         })
         .await?;
     Ok(finish(call, accepted, done, warnings))
 }
 
 /// PUT of `/scale`.
-pub(crate) async fn update_scale(call: &Call<'_>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn update_scale(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let options = options::write_options("UpdateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, plan::SCALE_SCHEMA, options.validation).await?;
     let tree = given.take()?;
     let done = call
-        .app
+        .state
         .write(call.kind, options.dry_run, |ctx| {
-            plan::update_scale(&ctx.by(writer(call, &options)).of(call.user), call.kind, name(call), &tree)
+            plan::update_scale(&ctx.by(writer(call, &options)).of(call.user), call.kind, call.name(), &tree)
         })
         .await?;
     Ok(finish(call, accepted, done, warnings))
 }
 
 /// PATCH of an object, a part of it, or its scale.
-pub(crate) async fn patch(call: &Call<'_>, body: RequestBody, sub: Option<Subresource>) -> Result<Answer, ApiError> {
+pub(crate) async fn patch(
+    call: &Call<'_, Admission>,
+    body: RequestBody,
+    sub: Option<Subresource>,
+) -> Result<Answer, ApiError> {
     let ty = media::patch_type(call.content_type())?;
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = options::patch_options(ty, call.query)?;
@@ -215,14 +186,14 @@ pub(crate) async fn patch(call: &Call<'_>, body: RequestBody, sub: Option<Subres
     let body = read_patch(body, ty).await?;
     let patch = Patch { ty, body: &body, validation: options.validation, of };
     let done = call
-        .app
+        .state
         .write(call.kind, options.dry_run, |ctx| match sub {
             Some(Subresource::Scale) => {
-                plan::patch_scale(&ctx.by(writer(call, &options)).of(call.user), call.kind, name(call), patch)
+                plan::patch_scale(&ctx.by(writer(call, &options)).of(call.user), call.kind, call.name(), patch)
             }
             _ => {
-                bucket::check(call.user, call.kind, name(call), ctx.view)?;
-                plan::patch(&ctx.by(writer(call, &options)).of(call.user), call.kind, name(call), patch)
+                bucket::check(call.user, call.kind, call.name(), ctx.view)?;
+                plan::patch(&ctx.by(writer(call, &options)).of(call.user), call.kind, call.name(), patch)
             }
         })
         .await?;
@@ -231,7 +202,7 @@ pub(crate) async fn patch(call: &Call<'_>, body: RequestBody, sub: Option<Subres
 
 /// Server-side apply, of an object, a part of it, or its scale.
 async fn apply(
-    call: &Call<'_>,
+    call: &Call<'_, Admission>,
     body: RequestBody,
     accepted: Accepted,
     options: &WriteOptions,
@@ -243,12 +214,12 @@ async fn apply(
     let of = sub.map_or(plan::Part::Main, plan::Part::of);
     let applied = plan::Apply { config: &config, manager: &options.manager, force: options.force, of };
     let done = call
-        .app
+        .state
         .write(call.kind, options.dry_run, |ctx| match sub {
-            Some(Subresource::Scale) => plan::apply_scale(&ctx.of(call.user), call.kind, name(call), applied),
+            Some(Subresource::Scale) => plan::apply_scale(&ctx.of(call.user), call.kind, call.name(), applied),
             _ => {
-                bucket::check(call.user, call.kind, name(call), ctx.view)?;
-                plan::apply(&ctx.of(call.user), call.kind, name(call), applied)
+                bucket::check(call.user, call.kind, call.name(), ctx.view)?;
+                plan::apply(&ctx.of(call.user), call.kind, call.name(), applied)
             }
         })
         .await?;
@@ -269,7 +240,10 @@ async fn read_patch(body: RequestBody, ty: PatchType) -> Result<Tree, ApiError> 
 }
 
 /// The body of a deletion: `DeleteOptions`, or nothing.
-async fn read_delete_options(call: &Call<'_>, body: RequestBody) -> Result<options::DeleteOptions, ApiError> {
+async fn read_delete_options(
+    call: &Call<'_, Admission>,
+    body: RequestBody,
+) -> Result<options::DeleteOptions, ApiError> {
     let bytes = read_body(body).await?;
     let tree = if bytes.iter().all(u8::is_ascii_whitespace) {
         None
@@ -285,12 +259,12 @@ const BINDING_SCHEMA: &str = "io.k8s.api.core.v1.Binding";
 const EVICTION_SCHEMA: &str = "io.k8s.api.policy.v1.Eviction";
 
 /// DELETE of one object.
-pub(crate) async fn delete(call: &Call<'_>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn delete(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = read_delete_options(call, body).await?;
     let done = call
-        .app
-        .write(call.kind, options.dry_run, |ctx| plan::delete(&ctx.of(call.user), call.kind, name(call), &options))
+        .state
+        .write(call.kind, options.dry_run, |ctx| plan::delete(&ctx.of(call.user), call.kind, call.name(), &options))
         .await?;
     Ok(finish(call, accepted, done, Vec::new()))
 }
@@ -299,18 +273,18 @@ pub(crate) async fn delete(call: &Call<'_>, body: RequestBody) -> Result<Answer,
 const DELETIONS_MAX: usize = 32;
 
 /// DELETE of a collection: one object after the other; those that somebody else deletes meanwhile are gone as wished.
-pub(crate) async fn delete_collection(call: &Call<'_>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn delete_collection(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = read_delete_options(call, body).await?;
     let list_options: ListOptions = options::list_options(call.kind, call.query)?;
     let namespace = Some(call.target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
-    read::settle(call.app, list_options.at).await?;
-    let page = forms::list(call.app, call.kind, namespace, &list_options).await.map_err(|error| error.error)?;
+    call.state.store.catch_up(list_options.at).await?;
+    let page = versions::list(call.state, call.kind, namespace, &list_options).await.map_err(|error| error.error)?;
     let options = &options;
     let deletions = page.items.into_iter().map(|object| async move {
         let name = Name { namespace: &object.key.namespace, name: &object.key.name };
         match call
-            .app
+            .state
             .write(call.kind, options.dry_run, |ctx| plan::delete(&ctx.of(call.user), call.kind, name, options))
             .await
         {
@@ -324,7 +298,7 @@ pub(crate) async fn delete_collection(call: &Call<'_>, body: RequestBody) -> Res
     let items: Vec<Option<Arc<Object>>> = stream::iter(deletions).buffered(DELETIONS_MAX).try_collect().await?;
     let page = Page {
         items: items.into_iter().flatten().collect(),
-        revision: call.app.replica.state().revision(),
+        revision: call.state.store.replica.state().revision(),
         resume: None,
         remaining: None,
     };
@@ -332,25 +306,27 @@ pub(crate) async fn delete_collection(call: &Call<'_>, body: RequestBody) -> Res
 }
 
 /// POST of a pod's `/binding`.
-pub(crate) async fn bind(call: &Call<'_>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn bind(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let WriteOptions { dry_run, validation, .. } = options::write_options("CreateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, BINDING_SCHEMA, validation).await?;
     let tree = given.take()?;
-    let done =
-        call.app.write(call.kind, dry_run, |ctx| plan::bind(&ctx.of(call.user), call.kind, name(call), &tree)).await?;
+    let done = call
+        .state
+        .write(call.kind, dry_run, |ctx| plan::bind(&ctx.of(call.user), call.kind, call.name(), &tree))
+        .await?;
     Ok(finish(call, accepted, done, warnings))
 }
 
 /// POST of a pod's `/eviction`.
-pub(crate) async fn evict(call: &Call<'_>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn evict(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let WriteOptions { dry_run, validation, .. } = options::write_options("CreateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, EVICTION_SCHEMA, validation).await?;
     let tree = given.take()?;
     let done = call
-        .app
-        .write(call.kind, dry_run, |ctx| plan::evict(&ctx.of(call.user), call.kind, name(call), &tree, call.query))
+        .state
+        .write(call.kind, dry_run, |ctx| plan::evict(&ctx.of(call.user), call.kind, call.name(), &tree, call.query))
         .await?;
     Ok(finish(call, accepted, done, warnings))
 }

@@ -1,37 +1,12 @@
 //! Copies bodies for the audit log, and tells when an answer has ended.
 
 use super::{Record, wants_response};
-use crate::api::answer::{Body as AnswerBody, BodyError};
+use crate::protocol::answer::{Body as AnswerBody, BodyError};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
-
-/// Of a larger body nothing is written down: a list of all pods of a large cluster is nobody's line to read.
-const COPY_BYTES_MAX: usize = 8 << 20;
-
-/// What has passed of a body; nothing if nobody has looked, or if it is too large.
-#[derive(Clone, Default)]
-pub(crate) struct Copied(Arc<Mutex<Option<Vec<u8>>>>);
-
-impl Copied {
-    pub(crate) fn begin(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Vec::new());
-    }
-
-    pub(crate) fn add(&self, piece: &[u8]) {
-        let mut copy = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match &mut *copy {
-            Some(bytes) if bytes.len() + piece.len() <= COPY_BYTES_MAX => bytes.extend_from_slice(piece),
-            _ => *copy = None,
-        }
-    }
-
-    pub(crate) fn take(&self) -> Option<Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take().filter(|bytes| !bytes.is_empty())
-    }
-}
 
 /// An answer's body that is written down when it has ended, or when nobody reads it any more.
 pub(super) struct Audited {

@@ -1,15 +1,15 @@
 //! Lists the cluster's images, the same on every control node.
 
 use super::{DEPTH_MAX, IMAGES, Record, read_json};
-use crate::api::answer::{self, Answer, Style};
-use crate::app::App;
+use crate::images::Images;
+use crate::protocol::answer::{self, Answer, Style};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use serde_json::json;
 
 /// The images that a tag names, by name and tag.
-pub(super) fn tagged(app: &App) -> Vec<Record> {
-    let state = app.replica.state();
+pub(super) fn tagged(images: &Images) -> Vec<Record> {
+    let state = images.store.replica.state();
     let mut records: Vec<Record> = state.list(IMAGES, None).map(|object| Record::read(&object.tree())).collect();
     drop(state);
     records.retain(|record| record.reference != record.digest);
@@ -18,27 +18,27 @@ pub(super) fn tagged(app: &App) -> Vec<Record> {
 }
 
 /// GET `/dhow/v1/images`.
-pub(crate) async fn list(app: &App) -> Result<Answer, ApiError> {
-    app.barrier().await?;
-    let mut images = Vec::new();
-    for Record { repository, reference, digest } in tagged(app) {
+pub(crate) async fn list(images: &Images) -> Result<Answer, ApiError> {
+    images.store.barrier().await?;
+    let mut listed = Vec::new();
+    for Record { repository, reference, digest } in tagged(images) {
         // An image that has not come to this member's disk yet has no size here.
-        let bytes = size_of(app, &repository, &digest, DEPTH_MAX).await;
-        images.push(json!({"name": repository, "tag": reference, "digest": digest, "bytes": bytes}));
+        let bytes = size_of(images, &repository, &digest, DEPTH_MAX).await;
+        listed.push(json!({"name": repository, "tag": reference, "digest": digest, "bytes": bytes}));
     }
-    Ok(answer::tree(200, &json!({"images": images}), Style::PLAIN))
+    Ok(answer::tree(200, &json!({"images": listed}), Style::PLAIN))
 }
 
 /// The bytes of a manifest's parts, as it tells them.
-async fn size_of(app: &App, repository: &str, digest: &str, depth: usize) -> Option<u64> {
-    let manifest = read_json(app, &format!("/v2/{repository}/manifests/{digest}")).await;
+async fn size_of(images: &Images, repository: &str, digest: &str, depth: usize) -> Option<u64> {
+    let manifest = read_json(images, &format!("/v2/{repository}/manifests/{digest}")).await;
     manifest.get("schemaVersion").or(manifest.get("mediaType"))?;
     let size = |part: &Tree| part["size"].as_u64().unwrap_or_default();
     let mut bytes = size(&manifest["config"]) + meta::list(&manifest, "layers").iter().map(size).sum::<u64>();
     for part in meta::list(&manifest, "manifests").iter().filter(|_| depth > 0) {
         bytes += size(part);
         let digest = part["digest"].as_str().unwrap_or_default();
-        bytes += Box::pin(size_of(app, repository, digest, depth - 1)).await.unwrap_or_default();
+        bytes += Box::pin(size_of(images, repository, digest, depth - 1)).await.unwrap_or_default();
     }
     Some(bytes)
 }

@@ -1,7 +1,7 @@
 //! Frees the disk of images that nothing in the cluster names any more.
 
 use super::{IMAGES, Record};
-use crate::app::App;
+use crate::images::Images;
 use dhow_registry::Keep;
 use dhow_state::{Expect, Object, Op, Txn};
 use dhow_types::Chain;
@@ -21,26 +21,26 @@ const GATHER: Duration = Duration::from_secs(5);
 const UNTAGGED_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Sweeps now and then, until told to stop.
-pub(crate) async fn run(app: Arc<App>) {
-    let stop = app.machines_stop.clone();
+pub(crate) async fn run(images: Arc<Images>) {
+    let stop = images.store.machines_stop.clone();
     stop.or(async {
         loop {
             tokio::select! {
                 () = tokio::time::sleep(SWEEP_EVERY) => {}
-                () = app.registry.sweep_wanted() => tokio::time::sleep(GATHER).await,
+                () = images.registry.sweep_wanted() => tokio::time::sleep(GATHER).await,
             }
-            sweep(&app).await;
+            sweep(&images).await;
         }
     })
     .await;
 }
 
-async fn sweep(app: &Arc<App>) {
+async fn sweep(images: &Arc<Images>) {
     // A member that lags may not know yet of a pod that needs an image.
-    if app.barrier().await.is_err() {
+    if images.store.barrier().await.is_err() {
         return;
     }
-    let (registry, objects) = (app.registry.clone(), objects(app));
+    let (registry, objects) = (images.registry.clone(), objects(images));
     let swept = tokio::task::spawn_blocking(move || {
         let untagged = if registry.is_short_of_room() { Duration::ZERO } else { UNTAGGED_AGE_MAX };
         registry.sweep(Keep { used: &digests_in(&objects), untagged })
@@ -53,28 +53,28 @@ async fn sweep(app: &Arc<App>) {
     if swept.blobs > 0 {
         info!(manifests = swept.manifests.len(), blobs = swept.blobs, bytes = swept.bytes, "removed unused images");
     }
-    if app.is_leader() {
-        forget(app, &swept.manifests).await;
+    if images.store.is_leader() {
+        forget(images, &swept.manifests).await;
     }
 }
 
 /// Removes the records of manifests that were pushed by their digest: other members would fetch them again.
-async fn forget(app: &App, digests: &[String]) {
+async fn forget(images: &Images, digests: &[String]) {
     let ops: Vec<Op> = {
-        let state = app.replica.state();
+        let state = images.store.replica.state();
         let gone = state.list(IMAGES, None).filter(|object| digests.contains(&Record::read(&object.tree()).reference));
         gone.map(|object| Op::Delete { key: object.key.clone(), expect: Expect::Present, last: None }).collect()
     };
     for op in ops {
-        if let Err(error) = app.replica.write(Txn::one(op)).await {
+        if let Err(error) = images.store.replica.write(Txn::one(op)).await {
             warn!(error = %Chain(&error), "the record of a removed image stays");
         }
     }
 }
 
 /// All objects that may name an image.
-pub(super) fn objects(app: &App) -> Vec<Arc<Object>> {
-    app.replica.state().iter().filter(|object| &*object.key.resource != IMAGES).cloned().collect()
+pub(super) fn objects(images: &Images) -> Vec<Arc<Object>> {
+    images.store.replica.state().iter().filter(|object| &*object.key.resource != IMAGES).cloned().collect()
 }
 
 /// Every digest that stands anywhere in the objects: in a pod's `image`, its status, a template, an annotation.

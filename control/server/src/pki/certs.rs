@@ -5,45 +5,35 @@
 //! witness, which does not hold the CA's key (`witness`). Every one that
 //! is made is written down, so that `dhow certificate list` can tell which end when.
 
-use crate::api::answer::{self, Answer, Style};
-use crate::api::body::RequestBody;
-use crate::api::write;
-use crate::app::{App, now, seed};
-use crate::cluster::witness;
-use crate::pki::MemberNames;
-use crate::{ServerError, pki};
+use crate::clock::now;
+use crate::error::ServerError;
+use crate::pki::{self, MemberNames};
+use crate::protocol::answer::{self, Answer, Style};
+use crate::store::Store;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_gate::user::MASTERS;
-use dhow_gate::{User, certificates};
+use dhow_gate::certificates;
 use dhow_pki::{Ca, Facts, Identity, PkiError, San, ServerCert, Subject, Usage};
 use dhow_quic::{Endpoint, Tls};
 use dhow_state::{Expect, Key, Op, Txn};
 use serde_json::json;
-use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
 
 /// The resource of the records. No kind has it.
 const CERTIFICATES: &str = "certificates.dhow.dev";
 
-/// How often this member looks whether its certificate is still right: a machine may have slept, or got another address.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
-
 /// Not all members renew at the same moment: each does it up to a tenth of the time earlier.
 const JITTER_PARTS: u64 = 10;
-
-/// The shortest time between two renewals, whatever the clock says.
-const REST: Duration = Duration::from_secs(60);
 
 /// What issues certificates, and what this member shows.
 pub(crate) struct Certs {
     pub(crate) ca: Ca,
     key_pem: String,
     subject: Subject,
-    names: MemberNames,
+    pub(crate) names: MemberNames,
     valid_ms: u64,
     shown: ServerCert,
     endpoint: Endpoint,
@@ -90,7 +80,7 @@ impl Certs {
 
     /// Whether the machine has an address by now that the certificate does not name. One that has gone does no harm. A
     /// witness cannot say what stands in its certificate.
-    fn lacks_names(&self) -> bool {
+    pub(crate) fn lacks_names(&self) -> bool {
         let current = self.current.read().unwrap_or_else(std::sync::PoisonError::into_inner);
         self.ca.key_pem().is_some() && self.names.now().iter().any(|name| !current.1.contains(name))
     }
@@ -107,7 +97,7 @@ impl Certs {
     }
 
     /// An administrator's certificate for a key that only they know.
-    fn sign_admin(&self, csr_pem: &str) -> Result<String, PkiError> {
+    pub(crate) fn sign_admin(&self, csr_pem: &str) -> Result<String, PkiError> {
         self.ca.sign_csr(csr_pem, &pki::admin_subject(), &[], Usage::Client, now(), self.valid_ms)
     }
 
@@ -117,12 +107,12 @@ impl Certs {
     }
 
     /// Makes this member's certificate anew.
-    fn make(&self, names: &[San]) -> Result<Identity, PkiError> {
+    pub(crate) fn make(&self, names: &[San]) -> Result<Identity, PkiError> {
         self.ca.issue_for(&self.key_pem, &self.subject, names, Usage::Both, now(), self.valid_ms)
     }
 
     /// Shows a certificate of this member from now on.
-    fn show(&self, identity: Identity, names: Vec<San>) -> Result<(), ServerError> {
+    pub(crate) fn show(&self, identity: Identity, names: Vec<San>) -> Result<(), ServerError> {
         self.shown.replace(&identity)?;
         let renewed = self.endpoint.renew(&quic_tls(&self.ca, &identity));
         renewed.map_err(|error| ServerError::Refused(error.to_string()))?;
@@ -137,49 +127,15 @@ impl Certs {
     }
 
     /// How long this member's certificate needs no renewal. `chance` spreads the renewals of several members.
-    fn rest(&self, chance: u64) -> Duration {
+    pub(crate) fn rest(&self, chance: u64) -> Duration {
         let Ok(facts) = dhow_pki::facts_of_pem(&self.identity().cert_pem) else { return Duration::ZERO };
         let jitter_ms = chance % (facts.renew_after().ms_since(facts.not_before) / JITTER_PARTS + 1);
         Duration::from_millis(facts.renew_after().ms_since(now()).saturating_sub(jitter_ms))
     }
 }
 
-/// Renews this member's certificate for as long as it runs.
-pub(crate) async fn keep_fresh(app: Arc<App>) {
-    record(&app, &app.certs.identity().cert_pem, &app.member.name).await;
-    // A witness that was off for long begins with a certificate that is over.
-    let (mut least, mut chance) = (Duration::ZERO, seed().unwrap_or_default());
-    loop {
-        let rest = app.certs.rest(chance).max(std::mem::replace(&mut least, REST.min(app.certs.pause())));
-        let look = rest.min(LOOK_EVERY);
-        if app.stop.or(tokio::time::sleep(look)).await.is_none() {
-            return;
-        }
-        if look < rest && !app.certs.lacks_names() {
-            continue;
-        }
-        match renew_own(&app).await {
-            Ok(()) => {
-                chance = seed().unwrap_or_default();
-                info!("renewed this control node's certificate");
-                record(&app, &app.certs.identity().cert_pem, &app.member.name).await;
-            }
-            Err(error) => warn!(error = %dhow_types::Chain(&error), "a certificate could not be renewed, tried again"),
-        }
-    }
-}
-
-async fn renew_own(app: &App) -> Result<(), ServerError> {
-    let names = app.certs.names.now();
-    let identity = match app.certs.ca.key_pem() {
-        Some(_) => app.certs.make(&names)?,
-        None => witness::renew_own(app).await?,
-    };
-    app.certs.show(identity, names)
-}
-
 /// Writes down that a certificate was made. The list is for people: a member that cannot write now goes without.
-pub(crate) async fn record(app: &App, cert_pem: &str, holder: &str) {
+pub(crate) async fn record(store: &Store, cert_pem: &str, holder: &str) {
     let facts = match dhow_pki::facts_of_pem(cert_pem) {
         Ok(facts) => facts,
         Err(error) => return warn!(%error, "a certificate of our own cannot be read"),
@@ -187,7 +143,7 @@ pub(crate) async fn record(app: &App, cert_pem: &str, holder: &str) {
     let key = key_of(&facts.subject.common_name, holder);
     let record = json!({"metadata": {"name": &*key.name}, "spec": describe(&facts, holder)});
     let put = Op::Put { key, value: record.to_string().into(), expect: Expect::Any, expires: Some(facts.not_after) };
-    if let Some(Err(error)) = app.stop.or(app.replica.write(Txn::one(put))).await {
+    if let Some(Err(error)) = store.stop.or(store.replica.write(Txn::one(put))).await {
         tracing::debug!(%error, "a certificate is not written down");
     }
 }
@@ -222,12 +178,12 @@ fn describe(facts: &Facts, holder: &str) -> Tree {
 }
 
 /// An approved request with its certificate, or with the reason why there is none.
-pub(crate) fn sign_request(app: &App, mut tree: Tree) -> Tree {
+pub(crate) fn sign_request(certs: &Certs, mut tree: Tree) -> Tree {
     let made = certificates::read(&tree).and_then(|request| {
         let uses = certificates::uses(&tree, &request)?;
-        let (from, to) = certificates::validity(&tree, now(), app.certs.valid_ms);
-        let end = dhow_pki::facts_of_pem(app.certs.ca.cert_pem()).map_or(to, |ca| to.min(ca.not_after));
-        let signed = app.certs.ca.sign_request(&request, &uses, (from, end));
+        let (from, to) = certificates::validity(&tree, now(), certs.valid_ms);
+        let end = dhow_pki::facts_of_pem(certs.ca.cert_pem()).map_or(to, |ca| to.min(ca.not_after));
+        let signed = certs.ca.sign_request(&request, &uses, (from, end));
         signed.map_err(|error| dhow_types::Chain(&error).to_string())
     });
     match made {
@@ -247,45 +203,11 @@ pub(crate) fn sign_request(app: &App, mut tree: Tree) -> Tree {
 }
 
 /// GET `/dhow/v1/certificates`: the CA, then all that were written down and are not over.
-pub(crate) fn list(app: &App) -> Result<Answer, ApiError> {
-    let ca = dhow_pki::facts_of_pem(app.certs.ca.cert_pem()).map_err(|error| ApiError::internal(error.to_string()))?;
+pub(crate) fn list(store: &Store, certs: &Certs) -> Result<Answer, ApiError> {
+    let ca = dhow_pki::facts_of_pem(certs.ca.cert_pem()).map_err(|error| ApiError::internal(error.to_string()))?;
     let mut certificates = vec![describe(&ca, "all control nodes")];
-    let state = app.replica.state();
+    let state = store.replica.state();
     certificates.extend(state.list(CERTIFICATES, None).filter_map(|record| record.tree().get("spec").cloned()));
     drop(state);
     Ok(answer::tree(200, &json!({"certificates": certificates}), Style::PLAIN))
-}
-
-/// POST `/dhow/v1/renew`: a fresh certificate for whoever shows a good one, or one that was.
-pub(crate) async fn renew(app: &App, user: &User, body: RequestBody) -> Result<Answer, ApiError> {
-    let body = write::read_body(body).await?;
-    let request: Tree = serde_json::from_slice(&body)
-        .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
-    let csr = meta::text(&request, "csr");
-    let bad = |error: PkiError| {
-        ApiError::bad_request(format!("the signing request cannot be read: {}", dhow_types::Chain(&error)))
-    };
-    let (certificate, holder) = match (user.node().or(user.expired_node()), user.member().or(user.expired_member())) {
-        (Some(node), _) => (app.certs.sign_node(node, csr).map_err(bad)?, node.to_owned()),
-        (None, Some(id)) => {
-            let member = crate::cluster::member::all(&app.replica.state()).into_iter().find(|member| member.id == id);
-            let member = member.ok_or_else(|| {
-                ApiError::bad_request(format!("member {id} was removed: join anew with an empty data directory"))
-            })?;
-            let names = member.names(&app.services);
-            (app.certs.sign_member(id, &names, csr).map_err(bad)?, member.name)
-        }
-        (None, None) if user.name == pki::admin_subject().common_name && user.is_in(MASTERS) => {
-            (app.certs.sign_admin(csr).map_err(bad)?, witness::holder_of(&request).to_owned())
-        }
-        (None, None) => {
-            return Err(ApiError::bad_request(format!(
-                "`{}` is neither a node nor a control node nor their administrator: only their certificates are renewed here",
-                user.name
-            )));
-        }
-    };
-    info!(user = user.name, "renewed a certificate");
-    record(app, &certificate, &holder).await;
-    Ok(answer::tree(200, &json!({"certificate": certificate, "ca": app.certs.ca.cert_pem()}), Style::PLAIN))
 }

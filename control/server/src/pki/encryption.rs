@@ -1,8 +1,9 @@
 //! The file of the keys by which a control node encrypts what it stores: one a line, in Base64. The first one writes;
 //! those behind it are there while something on the disk may still need them.
 
-use crate::cluster::member::CLUSTERS;
-use crate::{ServerError, pki};
+use crate::error::ServerError;
+use crate::pki;
+use crate::store::CLUSTERS;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_files::Access;

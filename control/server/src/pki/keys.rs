@@ -1,6 +1,6 @@
 //! Reads and writes the cluster's CA and this member's keys in the data directory.
 
-use crate::ServerError;
+use crate::error::ServerError;
 use dhow_files::Access;
 use dhow_pki::{Ca, Identity};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! The names that certificates are issued for.
 
-use crate::ServerError;
+use crate::error::ServerError;
 use dhow_gate::user::{CONTROL_NODES, CONTROL_USER_PREFIX, MASTERS, NODE_USER_PREFIX, NODES};
 use dhow_gate::write::ServiceRanges;
 use dhow_pki::{San, Subject};

@@ -1,7 +1,7 @@
 //! Sends requests to a pod's node: plain HTTP/1.1 on a stream of its own.
 
-use crate::api::answer::BodyError;
-use crate::app::App;
+use crate::protocol::answer::BodyError;
+use crate::streams::Streams;
 use bytes::Bytes;
 use dhow_api::kinds::Kind;
 use dhow_api::status::{ApiError, Reason};
@@ -21,37 +21,37 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much of a node's error text is passed on.
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
-pub(crate) async fn pod_of(app: &App, kind: &Kind, name: Name<'_>) -> Result<Tree, ApiError> {
-    app.barrier().await?;
-    let pod = app.replica.state().get(&key_of(kind, name)).cloned();
+pub(crate) async fn pod_of(streams: &Streams, kind: &Kind, name: Name<'_>) -> Result<Tree, ApiError> {
+    streams.store.barrier().await?;
+    let pod = streams.store.replica.state().get(&key_of(kind, name)).cloned();
     Ok(pod.ok_or_else(|| ApiError::not_found(&kind.resource(), name.name))?.tree())
 }
 
 /// Sends a request to a node. The connection lives as long as the answer's body or the upgraded stream.
 pub(crate) async fn ask(
-    app: &App,
+    streams: &Streams,
     node: &str,
     path: &str,
     upgrade: Option<&'static str>,
 ) -> Result<Response<Incoming>, ApiError> {
     let protocol = upgrade.into_iter().flat_map(|protocol| [(CONNECTION, "Upgrade"), (UPGRADE, protocol)]);
     let headers = protocol.map(|(name, value)| (name, HeaderValue::from_static(value))).collect();
-    ask_with(app, node, path, headers).await
+    ask_with(streams, node, path, headers).await
 }
 
 /// The same with these headers.
 pub(crate) async fn ask_with(
-    app: &App,
+    streams: &Streams,
     node: &str,
     path: &str,
     headers: HeaderMap,
 ) -> Result<Response<Incoming>, ApiError> {
-    let stream = app.nodes.kubelet(node).await?;
+    let stream = streams.nodes.kubelet(node).await?;
     let lost =
         |error: hyper::Error| ApiError::unavailable(format!("node {node} broke the stream off: {error}")).at_once();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(lost)?;
-    let stop = app.streams.stop_token();
-    app.streams.spawn("stream to a node", async move {
+    let stop = streams.tasks.stop_token();
+    streams.tasks.spawn("stream to a node", async move {
         if let Some(Err(error)) = stop.or(connection.with_upgrades()).await {
             tracing::debug!(%error, "a stream to a node ended");
         }

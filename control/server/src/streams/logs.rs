@@ -1,11 +1,11 @@
 //! Handles `pods/log`: passes the node's stream on, as a plain response or in WebSocket messages.
 
-use crate::api::answer::{self, Answer, BodyError};
-use crate::api::body::RequestBody;
-use crate::api::route::Call;
+use crate::protocol::answer::{self, Answer, BodyError};
+use crate::protocol::body::RequestBody;
+use crate::protocol::request::Call;
 use crate::streams::kubelet::{ask, container_of, pieces_of, pod_of, refusal};
-use crate::streams::upgrade;
 use crate::streams::websocket::{self, Encoding};
+use crate::streams::{Streams, upgrade};
 use bytes::Bytes;
 use dhow_api::meta;
 use dhow_api::status::ApiError;
@@ -26,9 +26,9 @@ const PROTOCOLS: &[(&str, Encoding)] =
     &[("binary.k8s.io", Encoding::Binary), ("base64.binary.k8s.io", Encoding::Base64), ("", Encoding::Binary)];
 
 /// GET `/log`.
-pub(crate) async fn log(call: &Call<'_>, request: Request<RequestBody>) -> Result<Answer, ApiError> {
+pub(crate) async fn log(call: &Call<'_, Streams>, request: Request<RequestBody>) -> Result<Answer, ApiError> {
     let name = Name { namespace: &call.target.namespace, name: &call.target.name };
-    let pod = pod_of(call.app, call.kind, name).await?;
+    let pod = pod_of(call.state, call.kind, name).await?;
     let container = container_of(&pod, call.query.non_empty("container"))?;
     let node = meta::text(&pod, "spec.nodeName");
     if node.is_empty() {
@@ -36,11 +36,11 @@ pub(crate) async fn log(call: &Call<'_>, request: Request<RequestBody>) -> Resul
         return respond(call, request, stream::empty());
     }
     let path = format!("/containerLogs/{}/{}/{container}{}", name.namespace, name.name, node_query(call.query));
-    let answer = ask(call.app, node, &path, None).await?;
+    let answer = ask(call.state, node, &path, None).await?;
     if !answer.status().is_success() {
         return Err(refusal(answer).await);
     }
-    respond(call, request, pieces_of(answer, call.app.stop.clone()))
+    respond(call, request, pieces_of(answer, call.state.store.stop.clone()))
 }
 
 /// The client's options in the one form that nodes of every version read.
@@ -52,7 +52,7 @@ fn node_query(query: &Query<'_>) -> String {
 }
 
 fn respond(
-    call: &Call<'_>,
+    call: &Call<'_, Streams>,
     request: Request<RequestBody>,
     pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static,
 ) -> Result<Answer, ApiError> {
@@ -60,7 +60,7 @@ fn respond(
         return Ok(answer::answer(200, "text/plain; charset=utf-8", answer::streamed(pieces)));
     }
     let (encoding, answer) = upgrade::websocket(call.headers, PROTOCOLS)?;
-    call.app.streams.spawn("log over WebSocket", async move {
+    call.state.tasks.spawn("log over WebSocket", async move {
         let client = match hyper::upgrade::on(request).await {
             Ok(client) => TokioIo::new(client),
             Err(error) => return tracing::debug!(%error, "a client did not switch to WebSocket"),

@@ -2,7 +2,6 @@
 //! connection, so that nodes behind NAT are reached too. Packets between nodes that do not reach each other take the same
 //! way. Other control nodes dial the same port.
 
-use crate::cluster::links::Links;
 use crate::streams::pulse::SignOfLife;
 use dhow_api::status::ApiError;
 use dhow_gate::user::{CONTROL_USER_PREFIX, NODE_USER_PREFIX};
@@ -59,7 +58,7 @@ impl<T: Clone> Latest<T> {
 
 impl Nodes {
     /// Takes connections until told to stop. Each is watched by one task that forgets it when it ends.
-    pub(crate) async fn accept(self, endpoint: Endpoint, links: Links, tasks: Tasks, stop: Stop) {
+    pub(crate) async fn accept(self, endpoint: Endpoint, on_member: impl Fn(Connection), tasks: Tasks, stop: Stop) {
         let mut next_id = 0;
         loop {
             let connection = tokio::select! {
@@ -68,7 +67,7 @@ impl Nodes {
             };
             let Some(connection) = connection else { return };
             if connection.peer().starts_with(CONTROL_USER_PREFIX) {
-                links.accepted(connection);
+                on_member(connection);
                 continue;
             }
             let Some(node) = connection.peer().strip_prefix(NODE_USER_PREFIX).map(str::to_owned) else {

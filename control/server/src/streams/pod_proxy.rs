@@ -1,10 +1,11 @@
 //! Passes HTTP requests on to pods and Services (`…/pods/<name>/proxy/…`, `…/services/<name>/proxy/…`), over the
 //! connection of the pod's node.
 
-use crate::api::answer::{self, Answer};
-use crate::api::body::RequestBody;
-use crate::api::route::Call;
-use crate::app::{App, seed};
+use crate::clock::seed;
+use crate::protocol::answer::{self, Answer};
+use crate::protocol::body::RequestBody;
+use crate::protocol::request::Call;
+use crate::streams::Streams;
 use crate::streams::html::{self, with_prefix};
 use crate::streams::kubelet::{pieces_of, pod_of};
 use crate::streams::port_forward::PodDialer;
@@ -51,7 +52,7 @@ struct Destination {
 }
 
 /// Any method.
-pub(crate) async fn proxy(call: &Call<'_>, mut request: Request<RequestBody>) -> Result<Answer, ApiError> {
+pub(crate) async fn proxy(call: &Call<'_, Streams>, mut request: Request<RequestBody>) -> Result<Answer, ApiError> {
     let path = request.uri().path().to_owned();
     let (prefix, rest) = split(&path);
     let Some(rest) = rest.or((!is_read(request.method())).then_some("/")) else {
@@ -74,7 +75,7 @@ pub(crate) async fn proxy(call: &Call<'_>, mut request: Request<RequestBody>) ->
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS
         && let Some(client) = client
     {
-        return Ok(switch(call.app, answer, client));
+        return Ok(switch(call.state, answer, client));
     }
     respond(call, answer, prefix, &host).await
 }
@@ -113,11 +114,11 @@ fn parse(text: &str) -> Option<(bool, &str, &str)> {
     (matches!(scheme, "" | "http" | "https") && !name.is_empty()).then_some((scheme == "https", name, port))
 }
 
-async fn pod(call: &Call<'_>) -> Result<Destination, ApiError> {
+async fn pod(call: &Call<'_, Streams>) -> Result<Destination, ApiError> {
     let asked = &call.target.name;
     let invalid = || ApiError::bad_request(format!("invalid pod request \"{asked}\""));
     let (is_tls, name, port) = parse(asked).ok_or_else(invalid)?;
-    let pod = pod_of(call.app, call.kind, Name { namespace: &call.target.namespace, name }).await?;
+    let pod = pod_of(call.state, call.kind, Name { namespace: &call.target.namespace, name }).await?;
     let first = meta::list(&pod, "spec.containers").iter().find_map(|container| {
         meta::list(container, "ports").first().and_then(|port| u16::try_from(port["containerPort"].as_u64()?).ok())
     });
@@ -132,11 +133,11 @@ async fn pod(call: &Call<'_>) -> Result<Destination, ApiError> {
     Ok(Destination { node, pod: name.to_owned(), port, is_tls })
 }
 
-async fn service(call: &Call<'_>) -> Result<Destination, ApiError> {
+async fn service(call: &Call<'_, Streams>) -> Result<Destination, ApiError> {
     let (asked, namespace) = (&call.target.name, &call.target.namespace);
     let (is_tls, name, port) =
         parse(asked).ok_or_else(|| ApiError::bad_request(format!("invalid service request \"{asked}\"")))?;
-    let service = pod_of(call.app, call.kind, Name { namespace, name }).await?;
+    let service = pod_of(call.state, call.kind, Name { namespace, name }).await?;
     let port = match port.parse::<u64>() {
         Err(_) => port,
         Ok(number) => {
@@ -151,7 +152,7 @@ async fn service(call: &Call<'_>) -> Result<Destination, ApiError> {
         Backend::Pod { node, pod, port } => Some(Destination { node, pod, port, is_tls }),
         Backend::Address(_) => None,
     };
-    let mut ready: Vec<Destination> = backends(call.app, namespace, name, port).into_iter().filter_map(pod).collect();
+    let mut ready: Vec<Destination> = backends(call.state, namespace, name, port).into_iter().filter_map(pod).collect();
     if ready.is_empty() {
         return Err(ApiError::unavailable(format!("no endpoints available for service \"{asked}\"")).at_once());
     }
@@ -179,13 +180,13 @@ fn passed_on(headers: &HeaderMap, host: &str, path: &str, is_upgrade: bool) -> H
 }
 
 async fn send(
-    call: &Call<'_>,
+    call: &Call<'_, Streams>,
     destination: Destination,
     request: Request<RequestBody>,
 ) -> Result<Response<Incoming>, ApiError> {
     let Destination { node, pod, port, is_tls } = destination;
     let failed = |why: String| ApiError::unavailable(format!("error trying to reach service: {why}")).at_once();
-    let dialer = PodDialer { app: call.app.clone(), node, namespace: call.target.namespace.clone(), pod };
+    let dialer = PodDialer { streams: call.state.clone(), node, namespace: call.target.namespace.clone(), pod };
     let stream = dialer.port(port).await.map_err(failed)?;
     let stream: Connection = if is_tls {
         // Pods have certificates of their own making; the way to them is the cluster's.
@@ -198,8 +199,8 @@ async fn send(
     };
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.map_err(|error| failed(error.to_string()))?;
-    let (stop, connection) = (call.app.streams.stop_token(), connection.with_upgrades().boxed());
-    call.app.streams.spawn("proxy to a pod", async move {
+    let (stop, connection) = (call.state.tasks.stop_token(), connection.with_upgrades().boxed());
+    call.state.tasks.spawn("proxy to a pod", async move {
         if let Some(Err(error)) = stop.or(connection).await {
             tracing::debug!(%error, "a proxied connection ended");
         }
@@ -208,12 +209,12 @@ async fn send(
 }
 
 /// Joins the client to a server that has switched to another protocol.
-pub(crate) fn switch(app: &App, answer: Response<Incoming>, client: hyper::upgrade::OnUpgrade) -> Answer {
+pub(crate) fn switch(streams: &Streams, answer: Response<Incoming>, client: hyper::upgrade::OnUpgrade) -> Answer {
     let mut switching = Response::new(answer::empty());
     *switching.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     *switching.headers_mut() = answer.headers().clone();
-    let stop = app.stop.clone();
-    app.streams.spawn("proxied upgrade", async move {
+    let stop = streams.store.stop.clone();
+    streams.tasks.spawn("proxied upgrade", async move {
         let joined = async move {
             let (client, pod) = tokio::try_join!(client, hyper::upgrade::on(answer)).map_err(std::io::Error::other)?;
             tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(pod)).await
@@ -225,7 +226,12 @@ pub(crate) fn switch(app: &App, answer: Response<Incoming>, client: hyper::upgra
     switching
 }
 
-async fn respond(call: &Call<'_>, answer: Response<Incoming>, prefix: &str, host: &str) -> Result<Answer, ApiError> {
+async fn respond(
+    call: &Call<'_, Streams>,
+    answer: Response<Incoming>,
+    prefix: &str,
+    host: &str,
+) -> Result<Answer, ApiError> {
     let (status, mut headers) = (answer.status(), answer.headers().clone());
     for name in &NOT_PASSED {
         headers.remove(name);
@@ -247,7 +253,7 @@ async fn respond(call: &Call<'_>, answer: Response<Incoming>, prefix: &str, host
         (*passed.status_mut(), *passed.headers_mut()) = (status, headers);
         return Ok(passed);
     }
-    let mut passed = Response::new(answer::streamed(pieces_of(answer, call.app.stop.clone())));
+    let mut passed = Response::new(answer::streamed(pieces_of(answer, call.state.store.stop.clone())));
     (*passed.status_mut(), *passed.headers_mut()) = (status, headers);
     Ok(passed)
 }

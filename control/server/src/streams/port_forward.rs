@@ -1,13 +1,12 @@
 //! Handles `pods/portforward`: connects a client's streams to ports of a pod.
 
-use crate::api::answer::Answer;
-use crate::api::body::RequestBody;
-use crate::api::route::Call;
-use crate::app::App;
+use crate::protocol::answer::Answer;
+use crate::protocol::body::RequestBody;
+use crate::protocol::request::Call;
 use crate::streams::kubelet::{ask, pod_of, text_of};
-use crate::streams::spdy;
 use crate::streams::upgrade::{self, Protocols};
 use crate::streams::websocket::{self, Encoding};
+use crate::streams::{Streams, spdy};
 use dhow_api::meta;
 use dhow_api::status::ApiError;
 use dhow_gate::write::Name;
@@ -43,7 +42,7 @@ const PROTOCOLS: Protocols<Protocol> = Protocols {
 /// Connects to ports of one pod.
 #[derive(Clone)]
 pub(crate) struct PodDialer {
-    pub(crate) app: Arc<App>,
+    pub(crate) streams: Arc<Streams>,
     pub(crate) node: String,
     pub(crate) namespace: String,
     pub(crate) pod: String,
@@ -52,20 +51,20 @@ pub(crate) struct PodDialer {
 impl PodDialer {
     /// Connects to a port of the pod; the error is for the user's eyes.
     pub(crate) async fn port(self, port: u16) -> Result<TokioIo<Upgraded>, String> {
-        connect_port(&self.app, &self.node, (&self.namespace, &self.pod), port).await
+        connect_port(&self.streams, &self.node, (&self.namespace, &self.pod), port).await
     }
 }
 
 /// Connects to a port of a pod, given by its namespace and name; the error is for the user's eyes.
 pub(crate) async fn connect_port(
-    app: &App,
+    streams: &Streams,
     node: &str,
     (namespace, pod): (&str, &str),
     port: u16,
 ) -> Result<TokioIo<Upgraded>, String> {
     let path = format!("/portForward/{namespace}/{pod}/{port}");
     let failed = |why: &str| format!("error forwarding port {port} to pod {pod}: {why}");
-    let answer = ask(app, node, &path, Some(NODE_PROTOCOL)).await.map_err(|error| failed(&error.message))?;
+    let answer = ask(streams, node, &path, Some(NODE_PROTOCOL)).await.map_err(|error| failed(&error.message))?;
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(failed(&text_of(answer).await));
     }
@@ -73,19 +72,23 @@ pub(crate) async fn connect_port(
 }
 
 /// GET or POST `/portforward`.
-pub(crate) async fn port_forward(call: &Call<'_>, request: Request<RequestBody>) -> Result<Answer, ApiError> {
+pub(crate) async fn port_forward(call: &Call<'_, Streams>, request: Request<RequestBody>) -> Result<Answer, ApiError> {
     let name = Name { namespace: &call.target.namespace, name: &call.target.name };
-    let pod = pod_of(call.app, call.kind, name).await?;
+    let pod = pod_of(call.state, call.kind, name).await?;
     let node = meta::text(&pod, "spec.nodeName").to_owned();
     if node.is_empty() {
         return Err(ApiError::bad_request(format!("pod {} does not have a host assigned", name.name)));
     }
     let (protocol, switch) = upgrade::negotiate(call, &PROTOCOLS)?;
     let ports = if matches!(protocol, Protocol::Channels(_)) { channel_ports(call)? } else { Vec::new() };
-    let dial =
-        PodDialer { app: call.app.clone(), node, namespace: name.namespace.to_owned(), pod: name.name.to_owned() };
-    let stop = call.app.stop.clone();
-    call.app.streams.spawn("port-forward", async move {
+    let dial = PodDialer {
+        streams: call.state.clone(),
+        node,
+        namespace: name.namespace.to_owned(),
+        pod: name.name.to_owned(),
+    };
+    let stop = call.state.store.stop.clone();
+    call.state.tasks.spawn("port-forward", async move {
         let session = async move {
             let stream = TokioIo::new(hyper::upgrade::on(request).await.map_err(io::Error::other)?);
             let dial = move |port| dial.clone().port(port);
@@ -103,7 +106,7 @@ pub(crate) async fn port_forward(call: &Call<'_>, request: Request<RequestBody>)
 }
 
 /// The ports of `?ports=80,81` or `?ports=80&ports=81`.
-fn channel_ports(call: &Call<'_>) -> Result<Vec<u16>, ApiError> {
+fn channel_ports(call: &Call<'_, Streams>) -> Result<Vec<u16>, ApiError> {
     let ports: Option<Vec<u16>> = call
         .query
         .all("ports")

@@ -1,6 +1,7 @@
 //! Connects to what is behind a Service: to a pod over the connection of its node, to anything else by its address.
 
-use crate::app::{App, seed};
+use crate::clock::seed;
+use crate::streams::Streams;
 use crate::streams::port_forward::connect_port;
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
@@ -20,8 +21,8 @@ pub(crate) enum Backend {
 }
 
 /// Connects to one of the ready backends of a port; the error is in words.
-pub(crate) async fn connect(app: &App, namespace: &str, name: &str, port: u16) -> Result<Connection, String> {
-    let service = app.replica.state().get(&Key::new("services", namespace, name)).cloned();
+pub(crate) async fn connect(streams: &Streams, namespace: &str, name: &str, port: u16) -> Result<Connection, String> {
+    let service = streams.store.replica.state().get(&Key::new("services", namespace, name)).cloned();
     let service = service.ok_or_else(|| format!("service \"{name}\" not found"))?.tree();
     if meta::text(&service, "spec.type") == "ExternalName" {
         let host = meta::text(&service, "spec.externalName");
@@ -31,13 +32,13 @@ pub(crate) async fn connect(app: &App, namespace: &str, name: &str, port: u16) -
     let ports = meta::list(&service, "spec.ports");
     let port_name = ports.iter().find(|known| meta::int(known, "port") == Some(port.into()));
     let port_name = port_name.ok_or_else(|| format!("no service port {port} found for service \"{name}\""))?;
-    let mut ready = backends(app, namespace, name, meta::text(port_name, "name"));
+    let mut ready = backends(streams, namespace, name, meta::text(port_name, "name"));
     if ready.is_empty() {
         return Err(format!("no endpoints available for service \"{name}\""));
     }
     let chosen = usize::try_from(seed().map_err(|error| error.message)?).unwrap_or_default() % ready.len();
     match ready.swap_remove(chosen) {
-        Backend::Pod { node, pod, port } => Ok(Box::new(connect_port(app, &node, (namespace, &pod), port).await?)),
+        Backend::Pod { node, pod, port } => Ok(Box::new(connect_port(streams, &node, (namespace, &pod), port).await?)),
         Backend::Address(address) => {
             let socket = dhow_outbound::connect_any(&[address]).await;
             Ok(Box::new(socket.map_err(|error| format!("dial tcp {address}: {error}"))?))
@@ -46,9 +47,9 @@ pub(crate) async fn connect(app: &App, namespace: &str, name: &str, port: u16) -
 }
 
 /// What takes connections on the port of that name.
-pub(crate) fn backends(app: &App, namespace: &str, service: &str, port: &str) -> Vec<Backend> {
+pub(crate) fn backends(streams: &Streams, namespace: &str, service: &str, port: &str) -> Vec<Backend> {
     let slices: Vec<Tree> = {
-        let state = app.replica.state();
+        let state = streams.store.replica.state();
         let slices = state.list("endpointslices.discovery.k8s.io", Some(namespace));
         slices.filter(|slice| slice.index.label(SERVICE_NAME) == Some(service)).map(|slice| slice.tree()).collect()
     };

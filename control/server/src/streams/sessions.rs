@@ -3,17 +3,17 @@
 //!
 //! A client speaks WebSocket, one message a piece, its first byte the channel; or SPDY, one stream a channel.
 
-use crate::api::answer::Answer;
-use crate::api::body::RequestBody;
-use crate::api::route::Call;
+use crate::protocol::answer::Answer;
+use crate::protocol::body::RequestBody;
+use crate::protocol::request::Call;
+use crate::streams::Streams;
 use crate::streams::kubelet::{ask, container_of, pod_of, refusal};
 use crate::streams::spdy::{self, HeaderCodec, ReceivedFrame, SentFrame};
 use crate::streams::upgrade::{self, Protocols};
 use crate::streams::websocket::{self, Encoding};
 use bytes::{Bytes, BytesMut};
-use dhow_api::Tree;
-use dhow_api::meta;
 use dhow_api::status::ApiError;
+use dhow_api::{Tree, meta};
 use dhow_client::escape;
 use dhow_gate::write::Name;
 use dhow_quic::channels::{Channel, read_frame, write_frame};
@@ -98,12 +98,12 @@ const FLAGS: [(&str, Channel); 3] =
 
 /// GET or POST `/exec` and `/attach`.
 pub(crate) async fn open(
-    call: &Call<'_>,
+    call: &Call<'_, Streams>,
     kind: SessionKind,
     request: Request<RequestBody>,
 ) -> Result<Answer, ApiError> {
     let name = Name { namespace: &call.target.namespace, name: &call.target.name };
-    let pod = pod_of(call.app, call.kind, name).await?;
+    let pod = pod_of(call.state, call.kind, name).await?;
     let phase = meta::text(&pod, "status.phase");
     if matches!(phase, "Succeeded" | "Failed") {
         let word = kind.word();
@@ -128,12 +128,12 @@ pub(crate) async fn open(
     for word in call.query.all("command") {
         path.push_str(&format!("&command={}", escape(word)));
     }
-    let answer = ask(call.app, node, &path, Some(NODE_PROTOCOL)).await?;
+    let answer = ask(call.state, node, &path, Some(NODE_PROTOCOL)).await?;
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(refusal(answer).await);
     }
-    let stop = call.app.stop.clone();
-    call.app.streams.spawn("session", async move {
+    let stop = call.state.store.stop.clone();
+    call.state.tasks.spawn("session", async move {
         let session = async move {
             let client = TokioIo::new(hyper::upgrade::on(request).await.map_err(io::Error::other)?);
             let node = TokioIo::new(hyper::upgrade::on(answer).await.map_err(io::Error::other)?);
@@ -150,7 +150,7 @@ pub(crate) async fn open(
 }
 
 /// The channels that the client asks for. A terminal has no second output.
-fn wanted(call: &Call<'_>) -> Vec<Channel> {
+fn wanted(call: &Call<'_, Streams>) -> Vec<Channel> {
     let tty = call.query.is_true("tty");
     let asked = FLAGS.iter().filter(|(flag, _)| call.query.is_true(flag)).map(|(_, channel)| *channel);
     asked.filter(|channel| !tty || *channel != Channel::Stderr).collect()

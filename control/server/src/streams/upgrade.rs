@@ -1,7 +1,8 @@
 //! Negotiates the switch from HTTP to SPDY or WebSocket, and the sub-protocol.
 
-use crate::api::answer::{self, Answer};
-use crate::api::route::{Call, header};
+use crate::protocol::answer::{self, Answer};
+use crate::protocol::request::{Call, header};
+use crate::streams::Streams;
 use dhow_api::status::ApiError;
 use http::header::{CONNECTION, HeaderName, HeaderValue, UPGRADE};
 use http::{HeaderMap, Response, StatusCode};
@@ -28,7 +29,10 @@ pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
 }
 
 /// Chooses the sub-protocol, and makes the response that switches to it.
-pub(crate) fn negotiate<T: Copy + 'static>(call: &Call<'_>, known: &Protocols<T>) -> Result<(T, Answer), ApiError> {
+pub(crate) fn negotiate<T: Copy + 'static>(
+    call: &Call<'_, Streams>,
+    known: &Protocols<T>,
+) -> Result<(T, Answer), ApiError> {
     if is_websocket(call.headers) {
         return websocket(call.headers, known.websocket);
     }

@@ -9,6 +9,7 @@ mod backups;
 mod certificates;
 mod compiled;
 mod conversion;
+mod layers;
 mod members;
 mod metrics_adapter;
 mod nodes;

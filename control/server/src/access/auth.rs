@@ -1,0 +1,217 @@
+//! Authenticates requests by client certificate or bearer token.
+
+use crate::access::{Access, accounts};
+use crate::clock::now;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use dhow_api::status::ApiError;
+use dhow_api::{Tree, meta};
+use dhow_gate::User;
+use dhow_gate::request::percent_decode;
+use dhow_gate::token::{self, Holder, ISSUER, TokenFault};
+use dhow_gate::user::BOOTSTRAPPERS;
+use dhow_gate::write::View;
+use dhow_state::Key;
+use dhow_types::Time;
+use http::HeaderMap;
+use http::header::{AUTHORIZATION, HeaderName};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+
+/// What a caller has shown when it connected.
+pub(crate) struct ClientCertificate {
+    user: User,
+    /// A connection may outlive its certificate, so every request is looked at.
+    not_after: Time,
+}
+
+/// Why a bearer's token speaks for nobody.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BearerFault {
+    /// Nobody here has made it, or it is not there any more.
+    #[error("invalid bearer token")]
+    Unknown,
+    /// It is a service account's, and does not count now or here.
+    #[error("invalid bearer token: {0}")]
+    Account(#[from] TokenFault),
+}
+
+/// What the names of the headers begin with by which a client asks to be taken for somebody else.
+const IMPERSONATE: &str = "impersonate-";
+
+/// Takes out of a request whom it asks to be taken for, as `kubectl --as` does: nobody behind this server needs to know.
+pub(crate) fn take_impersonated(headers: &mut HeaderMap) -> Option<User> {
+    let names: Vec<HeaderName> =
+        headers.keys().filter(|name| name.as_str().starts_with(IMPERSONATE)).cloned().collect();
+    if names.is_empty() {
+        return None;
+    }
+    let mut wanted = User { name: String::new(), uid: String::new(), groups: Vec::new(), extra: BTreeMap::new() };
+    for name in names {
+        let values = headers.get_all(&name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let mut values: Vec<String> = values.collect();
+        headers.remove(&name);
+        match &name.as_str()[IMPERSONATE.len()..] {
+            "user" => wanted.name = values.swap_remove(0),
+            "uid" => wanted.uid = values.swap_remove(0),
+            "group" => wanted.groups = values,
+            other => {
+                if let Some(key) = other.strip_prefix("extra-") {
+                    wanted.extra.insert(percent_decode(key).into_owned(), values);
+                }
+            }
+        }
+    }
+    Some(wanted)
+}
+
+/// The caller of a request. A bad credential is an error, no credential is nobody. A certificate counts before a token,
+/// unless it is over.
+pub(crate) fn authenticate(
+    access: &Access,
+    certificate: Option<&ClientCertificate>,
+    headers: &HeaderMap,
+) -> Result<User, ApiError> {
+    match (certificate, token(headers)) {
+        (Some(shown), _) if now() <= shown.not_after => Ok(shown.user.clone()),
+        (_, Some(token)) => {
+            let found = bearer(access, token, &[ISSUER.to_owned()]);
+            found.map(|holder| holder.user).map_err(|fault| {
+                tracing::debug!(%fault, "a request with a token is refused");
+                ApiError::unauthorized()
+            })
+        }
+        (Some(over), None) => over.user.clone().expired().ok_or_else(ApiError::unauthorized),
+        (None, None) => Ok(User::anonymous()),
+    }
+}
+
+/// Whom a token speaks for towards these audiences: a join token, which is for this server alone, or a service
+/// account's.
+pub(crate) fn bearer(access: &Access, token: &str, audiences: &[String]) -> Result<Holder, BearerFault> {
+    let (view, now) = (access.store.view(), now());
+    if let Some(user) = bootstrap_user(token, &view, now) {
+        return for_this_server(Some(user), audiences);
+    }
+    let key = accounts::key(access).map_err(|_| BearerFault::Unknown)?;
+    match key.verify::<Tree>(token) {
+        Some(claims) => Ok(token::holder(&claims, audiences, &view, now)?),
+        None => for_this_server(access.issuers.user(token), audiences),
+    }
+}
+
+/// The holder of a token that is for this server alone.
+fn for_this_server(user: Option<User>, audiences: &[String]) -> Result<Holder, BearerFault> {
+    let own = ISSUER.to_owned();
+    let user = user.filter(|_| audiences.contains(&own)).ok_or(BearerFault::Unknown)?;
+    Ok(Holder { user, audiences: vec![own] })
+}
+
+/// The token of a request, if it has one: the word behind `Bearer` and a single space. Anything else counts as no
+/// credential.
+pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
+    let mut words = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split(' ');
+    words.next().filter(|scheme| scheme.eq_ignore_ascii_case("bearer"))?;
+    words.next().filter(|token| !token.is_empty())
+}
+
+/// Who a certificate speaks for that the TLS layer has verified, all but its age.
+pub(crate) fn certificate_user(der: &[u8]) -> Option<ClientCertificate> {
+    let facts = dhow_pki::facts_of(der).ok()?;
+    let subject = facts.subject;
+    let user = || User::authenticated(subject.common_name.clone(), subject.organizations.clone());
+    (!subject.common_name.is_empty()).then(|| ClientCertificate { user: user(), not_after: facts.not_after })
+}
+
+/// The name of the Secret that holds a join token.
+pub(crate) fn token_secret_name(id: &str) -> String {
+    format!("bootstrap-token-{id}")
+}
+
+pub(crate) const TOKEN_SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
+
+/// The key of a token's Secret that names further groups of its holder, with commas between.
+pub(crate) const EXTRA_GROUPS: &str = "auth-extra-groups";
+
+/// The user of a join token `<id>.<secret>` that exists, is meant for this, and has not expired.
+fn bootstrap_user(token: &str, view: &dyn View, now: Time) -> Option<User> {
+    let (id, secret) = token.split_once('.')?;
+    let well_formed = |text: &str, len: usize| {
+        text.len() == len && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
+    };
+    if !well_formed(id, 6) || !well_formed(secret, 16) {
+        return None;
+    }
+    let tree = view.get(&Key::new("secrets", "kube-system", token_secret_name(id)))?.tree();
+    let value = |key: &str| secret_value(&tree, key);
+    let valid = meta::text(&tree, "type") == TOKEN_SECRET_TYPE
+        && !meta::is_deleting(&tree)
+        && value("token-id")? == id
+        && same(&value("token-secret")?, secret)
+        && value("usage-bootstrap-authentication").is_some_and(|usage| usage == "true")
+        && value("expiration").is_none_or(|at| Time::parse(&at).is_ok_and(|at| now < at));
+    let extra = value(EXTRA_GROUPS).unwrap_or_default();
+    let mut groups = vec![BOOTSTRAPPERS.to_owned()];
+    let extra = extra.split(',').map(str::trim).filter(|group| !group.is_empty()).map(str::to_owned);
+    groups.extend(extra);
+    // No other groups can be had by a token: with one of them in its Secret it counts for nothing, as upstream has it.
+    let is_right = groups.iter().skip(1).all(|group| is_bootstrap_group(group));
+    (valid && is_right).then(|| User::authenticated(format!("system:bootstrap:{id}"), groups))
+}
+
+fn is_bootstrap_group(group: &str) -> bool {
+    let rest = group.strip_prefix(BOOTSTRAPPERS).and_then(|rest| rest.strip_prefix(':')).unwrap_or_default();
+    let is_known = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b':' | b'-');
+    rest.len() <= 256 && rest.bytes().all(is_known) && rest.ends_with(|last: char| last.is_ascii_alphanumeric())
+}
+
+/// The text under a key of a Secret.
+pub(crate) fn secret_value(secret: &Tree, key: &str) -> Option<String> {
+    let text = meta::map(secret, "data")?.get(key)?.as_str()?;
+    String::from_utf8(STANDARD.decode(text).ok()?).ok()
+}
+
+/// Compares secrets in a time that tells nothing: by their hashes, which an attacker cannot steer.
+fn same(a: &str, b: &str) -> bool {
+    let (a, b) = (Sha256::digest(a.as_bytes()), Sha256::digest(b.as_bytes()));
+    a.iter().zip(b.iter()).fold(0u8, |difference, (a, b)| difference | (a ^ b)) == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::HeaderValue;
+
+    #[test]
+    fn a_token_is_the_word_behind_bearer() {
+        for (value, want) in [
+            ("Bearer abc", Some("abc")),
+            ("bearer abc more", Some("abc")),
+            ("Bearer", None),
+            ("Bearer  abc", None),
+            ("Basic abc", None),
+        ] {
+            let headers = HeaderMap::from_iter([(AUTHORIZATION, HeaderValue::from_static(value))]);
+            assert_eq!(token(&headers), want, "{value}");
+        }
+    }
+
+    #[test]
+    fn headers_say_whom_to_impersonate() {
+        let mut headers = HeaderMap::new();
+        assert_eq!(take_impersonated(&mut headers), None);
+        for (name, value) in [
+            ("accept", "*/*"),
+            ("impersonate-user", "jane"),
+            ("impersonate-group", "ops"),
+            ("impersonate-group", "dev"),
+            ("impersonate-extra-example.com%2fscopes", "read"),
+        ] {
+            headers.append(name, HeaderValue::from_static(value));
+        }
+        let wanted = take_impersonated(&mut headers).unwrap();
+        assert_eq!((wanted.name.as_str(), wanted.groups), ("jane", vec!["ops".to_owned(), "dev".to_owned()]));
+        assert_eq!(wanted.extra["example.com/scopes"], ["read"]);
+        assert_eq!(headers.len(), 1);
+    }
+}

@@ -1,0 +1,170 @@
+//! Lets requests in by priority level and flow (`dhow_gate::fairness`): most at once, some when it is their turn, and
+//! none beyond what can wait.
+
+use crate::access::Access;
+use crate::protocol::answer::Answer;
+use dhow_api::status::{ApiError, Details, Reason};
+use dhow_gate::audit::is_long;
+use dhow_gate::fairness::{Entry, FLOW_RESOURCES, Flows, Seats};
+use dhow_gate::write::View;
+use dhow_gate::{RequestInfo, User, Verb};
+use dhow_store::{Filter, From, WatchItem};
+use dhow_types::Revision;
+use http::HeaderValue;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// How many requests are served at a time, beside those without a limit: what upstream's defaults add up to.
+const SEATS: u32 = 600;
+
+/// Who has waited this long is sent away: its client may have given up, and others wait too.
+const WAIT_MAX: Duration = Duration::from_secs(15);
+
+/// When who is sent away shall come again.
+const RETRY_SECONDS: u32 = 1;
+
+type Tickets = Mutex<Seats<oneshot::Sender<Taken>>>;
+
+/// How requests are let in now.
+pub(crate) struct Fairness(RwLock<Arc<Generation>>);
+
+/// Levels and schemas as they were read once. Who was let in by former ones leaves by those.
+struct Generation {
+    flows: Flows,
+    seats: Arc<Tickets>,
+    /// What answers name the levels by.
+    uids: Vec<Option<HeaderValue>>,
+}
+
+impl Generation {
+    fn read(view: &dyn View) -> Arc<Generation> {
+        let flows = Flows::read(view);
+        let settings: Vec<_> = flows.levels().iter().map(|level| level.settings.clone()).collect();
+        let uids = flows.levels().iter().map(|level| HeaderValue::from_str(&level.uid).ok()).collect();
+        Arc::new(Generation { seats: Arc::new(Mutex::new(Seats::new(SEATS, &settings))), flows, uids })
+    }
+}
+
+/// A request that is served now.
+pub(crate) struct Seat {
+    /// `None`: nobody waits for it, for it has no limit.
+    _taken: Option<Taken>,
+    names: Option<[HeaderValue; 2]>,
+}
+
+/// A seat of a level. Whoever waits gets it as it is, so that one who is gone by then leaves it all the same.
+struct Taken {
+    seats: Arc<Tickets>,
+    level: usize,
+    /// Somebody else sees to it that it is left.
+    is_void: bool,
+}
+
+impl Drop for Taken {
+    fn drop(&mut self) {
+        if !self.is_void {
+            lock(&self.seats).leave(self.level);
+            call(&self.seats);
+        }
+    }
+}
+
+/// Gives free seats to those who wait.
+fn call(seats: &Arc<Tickets>) {
+    loop {
+        // The lock is not held when a ticket is answered, for who does not want the seat any more drops it.
+        let next = lock(seats).seat_next();
+        let Some((level, ticket)) = next else { return };
+        if let Err(mut taken) = ticket.send(Taken { seats: seats.clone(), level, is_void: false }) {
+            taken.is_void = true;
+            lock(seats).leave(level);
+        }
+    }
+}
+
+impl Fairness {
+    pub(crate) fn read(view: &dyn View) -> Fairness {
+        Fairness(RwLock::new(Generation::read(view)))
+    }
+
+    /// Waits until the request can be served. It is served until the seat is dropped: for a watch, until it has begun.
+    pub(crate) async fn enter(&self, user: &User, info: &RequestInfo) -> Result<Seat, ApiError> {
+        let now = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let free = Seat { _taken: None, names: None };
+        // Whoever has a shell in a pod, or follows a log, would keep a seat for hours.
+        let is_stream = is_long(info) && info.verb != Verb::Watch;
+        let Some(class) = now.flows.classify(user, info).filter(|_| !is_stream) else { return Ok(free) };
+        if now.flows.levels()[class.level].settings.is_none() {
+            return Ok(free);
+        }
+        let schema = HeaderValue::from_str(&class.schema).ok();
+        let names = schema.zip(now.uids[class.level].clone()).map(|(schema, level)| [schema, level]);
+        let mut turn = None;
+        let entry = lock(&now.seats).enter(class.level, class.flow, || {
+            let (ticket, called) = oneshot::channel();
+            turn = Some(called);
+            ticket
+        });
+        let taken = match (entry, turn) {
+            (Entry::Seated, _) => Taken { seats: now.seats.clone(), level: class.level, is_void: false },
+            (Entry::Waits, Some(called)) => {
+                let Ok(Ok(taken)) = tokio::time::timeout(WAIT_MAX, called).await else {
+                    lock(&now.seats).forget(oneshot::Sender::is_closed);
+                    return Err(too_many());
+                };
+                taken
+            }
+            _ => return Err(too_many()),
+        };
+        Ok(Seat { _taken: Some(taken), names })
+    }
+}
+
+fn too_many() -> ApiError {
+    let details = Details { retry_after_seconds: Some(RETRY_SECONDS), ..Details::default() };
+    let message = "too many requests, please try again later";
+    ApiError::new(429, Reason::TooManyRequests, message).with_details(details)
+}
+
+fn lock(seats: &Tickets) -> MutexGuard<'_, Seats<oneshot::Sender<Taken>>> {
+    seats.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Seat {
+    /// Names the level and the schema in an answer.
+    pub(crate) fn name(&self, answer: &mut Answer) {
+        if let Some([schema, level]) = &self.names {
+            answer.headers_mut().insert("x-kubernetes-pf-flowschema-uid", schema.clone());
+            answer.headers_mut().insert("x-kubernetes-pf-prioritylevel-uid", level.clone());
+        }
+    }
+}
+
+/// Follows the objects that say how requests are let in, until told to stop.
+pub(crate) async fn follow(access: Arc<Access>) {
+    let stop = access.store.machines_stop.clone();
+    stop.or(async {
+        loop {
+            // The watches begin first, so that no change is missed.
+            let [schemas, levels] =
+                FLOW_RESOURCES.map(|resource| access.store.replica.watch(Filter::new(resource, None), From::Now));
+            let read = Generation::read(&access.store.view());
+            *access.fairness.0.write().unwrap_or_else(PoisonError::into_inner) = read;
+            if let (Ok(mut schemas), Ok(mut levels)) = (schemas, levels) {
+                let mut item = Some(WatchItem::Progress(Revision(0)));
+                while let Some(WatchItem::Progress(_)) = item {
+                    item = tokio::select! {
+                        item = schemas.next() => item,
+                        item = levels.next() => item,
+                    };
+                }
+            }
+            tokio::time::sleep(REREAD_REST).await;
+        }
+    })
+    .await;
+}
+
+/// Changes gather for a moment: each new reading makes seats that nobody has taken yet.
+const REREAD_REST: Duration = Duration::from_millis(100);

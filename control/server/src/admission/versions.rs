@@ -1,0 +1,180 @@
+//! Objects of custom kinds in the version that a client asks for. Most versions differ in their names alone, and the kind
+//! makes one of another. Where they differ in more, the kind's owner has a webhook that does it: then every object is asked
+//! for here before it is shown or changed, and every text before it is stored.
+
+use super::conversion;
+use crate::admission::Admission;
+use crate::clock::now;
+use dhow_api::index::{Index, index};
+use dhow_api::kinds::{Custom, Kind};
+use dhow_api::status::ApiError;
+use dhow_api::{Tree, meta};
+use dhow_gate::list::{self, ListError, Page};
+use dhow_gate::options::{ListOptions, Selection};
+use dhow_gate::watch::{self, EventType, Shown};
+use dhow_state::{Change, Key, Object, Op, Txn};
+use dhow_types::Revision;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Asks a definition's webhook for objects in another version. The answer has as many, in the same order.
+async fn convert(
+    admission: &Admission,
+    custom: &Custom,
+    objects: Vec<Tree>,
+    api_version: &str,
+) -> Result<Vec<Tree>, ApiError> {
+    let webhook = custom.conversion_webhook().ok_or_else(|| ApiError::internal("there is no conversion webhook"))?;
+    conversion::convert(admission, webhook, &objects, api_version).await
+}
+
+/// What has a webhook that makes one version of another.
+fn with_webhook(kind: &Kind) -> Option<&Custom> {
+    kind.custom().filter(|custom| custom.conversion_webhook().is_some())
+}
+
+/// Stored objects in the version of `kind`, as far as only a webhook can make that of them.
+pub(crate) async fn shown(
+    admission: &Admission,
+    kind: &Kind,
+    mut objects: Vec<Arc<Object>>,
+) -> Result<Vec<Arc<Object>>, ApiError> {
+    let Some(custom) = with_webhook(kind) else { return Ok(objects) };
+    let api_version = kind.api_version();
+    let others = objects.iter_mut().filter_map(|object| {
+        let tree = object.tree();
+        (meta::api_version(&tree) != api_version).then_some((object, tree))
+    });
+    let (places, trees): (Vec<&mut Arc<Object>>, Vec<Tree>) = others.unzip();
+    if trees.is_empty() {
+        return Ok(objects);
+    }
+    let converted = convert(admission, custom, trees, &api_version).await?;
+    for (place, tree) in places.into_iter().zip(converted) {
+        let object = Object::restore(place.key.clone(), place.revision, tree.to_string().into());
+        let object = object.map_err(|error| ApiError::internal(format!("a conversion webhook's answer: {error}")))?;
+        let mut object = object.expiring(place.expires);
+        object.index = index(kind, &tree);
+        *place = Arc::new(object);
+    }
+    Ok(objects)
+}
+
+/// The same for one object.
+pub(crate) async fn shown_one(
+    admission: &Admission,
+    kind: &Kind,
+    object: Arc<Object>,
+) -> Result<Arc<Object>, ApiError> {
+    let mut objects = shown(admission, kind, vec![object]).await?;
+    objects.pop().ok_or_else(|| ApiError::internal("a conversion webhook has answered without the object"))
+}
+
+/// Whether objects are selected by fields that they may have only in the version of `kind`.
+fn selects_shown(kind: &Kind, selection: &Selection) -> bool {
+    with_webhook(kind).is_some() && selection.fields.is_beyond_metadata()
+}
+
+/// The objects of a list in the version of `kind`. Where only the converted ones tell whether they are wanted, they come in one
+/// page.
+pub(crate) async fn list(
+    admission: &Admission,
+    kind: &Kind,
+    namespace: Option<&str>,
+    options: &ListOptions,
+) -> Result<Page, ListError> {
+    let selection = &options.selection;
+    if !selects_shown(kind, selection) {
+        let page = list::list(&admission.store.replica.state(), kind, namespace, options, now())?;
+        return Ok(Page { items: shown(admission, kind, page.items).await?, ..page });
+    }
+    let all = ListOptions { selection: selection.by_labels(), limit: 0, ..options.clone() };
+    let page = list::list(&admission.store.replica.state(), kind, namespace, &all, now())?;
+    let mut items = shown(admission, kind, page.items).await?;
+    items.retain(|object| selection.matches(&object.key.name, &object.index));
+    Ok(Page { items, ..page })
+}
+
+/// What a watcher with this selection sees of a change, in the version of `kind`.
+pub(crate) async fn event(
+    admission: &Admission,
+    kind: &Kind,
+    selection: &Selection,
+    change: &Change,
+) -> Result<Option<(EventType, Shown)>, ApiError> {
+    if selects_shown(kind, selection) {
+        let mut forms = shown(admission, kind, change.old.iter().chain([&change.last]).cloned().collect()).await?;
+        let Some(last) = forms.pop() else { return Ok(None) };
+        let new = change.new.as_ref().map(|_| last.clone());
+        return Ok(watch::event(selection, &Change { old: forms.pop(), new, last, ..change.clone() }));
+    }
+    let Some((ty, seen)) = watch::event(selection, change) else { return Ok(None) };
+    let seen = match seen {
+        Shown::Stored(object) => Shown::Stored(shown_one(admission, kind, object).await?),
+        Shown::Left { old, revision } => Shown::Left { old: shown_one(admission, kind, old).await?, revision },
+    };
+    Ok(Some((ty, seen)))
+}
+
+/// The old objects that a plan looks at, in the version of its request. A plan is made without waiting for anybody: what it
+/// asks for in vain is converted after it, and then it is made anew.
+pub(crate) struct OldForms {
+    kind: Kind,
+    resource: String,
+    known: BTreeMap<(Key, Revision), Arc<Object>>,
+    missing: Mutex<Vec<Arc<Object>>>,
+}
+
+impl OldForms {
+    /// Those of writes to a kind; nothing if it has no webhook.
+    pub(crate) fn of(kind: &Kind) -> Option<OldForms> {
+        with_webhook(kind)?;
+        let (kind, resource) = (kind.clone(), kind.resource());
+        Some(OldForms { kind, resource, known: BTreeMap::new(), missing: Mutex::default() })
+    }
+
+    /// An object as the plan is to see it.
+    pub(crate) fn look_at(&self, object: Arc<Object>) -> Arc<Object> {
+        if *object.key.resource != *self.resource {
+            return object;
+        }
+        if let Some(known) = self.known.get(&(object.key.clone(), object.revision)) {
+            return known.clone();
+        }
+        self.missing.lock().unwrap_or_else(PoisonError::into_inner).push(object.clone());
+        object
+    }
+
+    /// Converts what a plan has missed; `false` if that was nothing.
+    pub(crate) async fn catch_up(&mut self, admission: &Admission) -> Result<bool, ApiError> {
+        let missing = std::mem::take(self.missing.get_mut().unwrap_or_else(PoisonError::into_inner));
+        if missing.is_empty() {
+            return Ok(false);
+        }
+        for object in shown(admission, &self.kind, missing).await? {
+            self.known.insert((object.key.clone(), object.revision), object);
+        }
+        Ok(true)
+    }
+
+    /// A transaction with objects as they are stored. The index of what it was planned with does not fit others.
+    pub(crate) async fn stored(
+        &self,
+        admission: &Admission,
+        mut txn: Txn,
+        index: Option<Index>,
+    ) -> Result<(Txn, Option<Index>), ApiError> {
+        let Some(custom) = with_webhook(&self.kind).filter(|custom| !custom.is_storage_version()) else {
+            return Ok((txn, index));
+        };
+        let storage = Kind::Custom(custom.storage_version()).api_version();
+        for op in txn.ops.iter_mut().filter(|op| *op.key().resource == *self.resource) {
+            let (Op::Put { value, .. } | Op::Delete { last: Some(value), .. }) = op else { continue };
+            let tree: Tree = serde_json::from_slice(value).map_err(|error| ApiError::internal(error.to_string()))?;
+            let converted = convert(admission, custom, vec![tree], &storage).await?.pop();
+            let missing = || ApiError::internal("a conversion webhook has answered without the object");
+            *value = converted.ok_or_else(missing)?.to_string().into();
+        }
+        Ok((txn, None))
+    }
+}

@@ -1,0 +1,46 @@
+//! The hint that tells an administrator how to rebuild a control node that lost its data.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+/// How a member comes back that lost its data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rebuild {
+    /// What it is called; `None` if nothing is left that says so.
+    pub name: Option<String>,
+    /// It votes and holds no objects.
+    pub witness: bool,
+    /// Another control node that holds all of its data, if any is known.
+    pub other: Option<String>,
+    /// It still has the certificate that it is known by, so it needs no token.
+    pub has_certificate: bool,
+}
+
+impl Rebuild {
+    /// For a member of which nothing is known but what it was started with.
+    pub(crate) fn unknown(name: Option<String>, witness: bool) -> Rebuild {
+        Rebuild { name, witness, other: None, has_certificate: false }
+    }
+
+    /// What there is to do, with the one command that does it, for a control node that is started with this directory
+    /// and address.
+    pub fn hint(&self, data_dir: &Path, bind: SocketAddr) -> String {
+        let Rebuild { name, witness, other, has_certificate } = self;
+        let mut command = format!("dhow server --data-dir {} --bind {bind}", data_dir.display());
+        if *witness {
+            command.push_str(" --witness");
+        }
+        command.push_str(&format!(" --join {}", other.as_deref().unwrap_or("https://IP:PORT")));
+        let mut token = String::new();
+        if !has_certificate {
+            let shown = name.as_deref().unwrap_or("NAME");
+            command.push_str(&format!(" --name {shown} --token TOKEN"));
+            let first = if name.is_none() { "`dhow member list` shows there which name is not reached, " } else { "" };
+            token = format!(" ({first}`dhow member add {shown}` prints a token there)");
+        }
+        format!(
+            "rebuild it from another control node with `{command}`{token}; if there is no other, restore a backup with \
+             `dhow restore`"
+        )
+    }
+}

@@ -1,0 +1,367 @@
+//! Creates the objects that every cluster has: the key that signs tokens, the namespaces, the Service `kubernetes` and the
+//! range that its address is from, a StorageClass, an IngressClass, the kinds of the Gateway API, the system's
+//! PriorityClasses and the default roles.
+
+use crate::access::accounts;
+use crate::aggregation;
+use crate::clock::now;
+use crate::leader::{Leader, gateway_api};
+use crate::membership::encryption;
+use crate::membership::member::Member;
+use dhow_api::kinds::{ENDPOINT_SLICE, Kinds, system_priority_classes};
+use dhow_api::status::{ApiError, Reason};
+use dhow_api::{Tree, meta};
+use dhow_gate::fairness::{default_flows, refresh_default_flow};
+use dhow_gate::options::DeleteOptions;
+use dhow_gate::rbac::refresh_default_role;
+use dhow_gate::write::{self as plan, Name, Part};
+use dhow_state::Key;
+use futures_util::future::try_join_all;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::task::JoinSet;
+use tokio::try_join;
+
+/// The Service that leads to the API.
+const SERVICE: &str = "kubernetes";
+/// The namespaces, in the order in which they are made.
+const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
+
+/// Makes what is missing, but for the Service: see [`ensure_service`]. What does not need each other is made side by side, and
+/// shares the store's group commits.
+pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
+    // In a task of their own, for another processor: they cost as much as all the others.
+    let mut definitions = JoinSet::new();
+    definitions.spawn(define_gateways(leader.clone()));
+    let namespace = |name| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+    let namespaces = try_join_all(NAMESPACES.map(|name| create_missing(leader, namespace(name))));
+    try_join!(
+        accounts::ensure_key(&leader.access),
+        aggregation::ensure_identity(&leader.aggregation),
+        encryption::ensure(&leader.membership),
+        namespaces
+    )?;
+    let roles = dhow_gate::rbac::default_roles().into_iter().map(|tree| (tree, refresh_default_role as Refresh));
+    let flows = default_flows().map(|tree| (tree, refresh_default_flow as Refresh));
+    let classes = system_priority_classes().chain([ingress_class(), local_class()]).map(|tree| (tree, keep as Refresh));
+    let renewed = try_join_all(classes.chain(roles).chain(flows).map(|(tree, refresh)| renew(leader, tree, refresh)));
+    let gateways = async {
+        // A cluster is of use without them.
+        if let Some(Ok(Err(error))) = definitions.join_next().await {
+            tracing::warn!(error = error.message, "the kinds of the Gateway API could not be defined");
+        }
+        Ok(())
+    };
+    try_join!(renewed, gateways, publish_service_range(leader), publish_authentication(leader)).map(drop)
+}
+
+/// The ranges that the addresses of Services are from. A cluster that began with one keeps it until somebody adds the second.
+async fn publish_service_range(leader: &Leader) -> Result<(), ApiError> {
+    const NAME: Name<'static> = Name { namespace: "", name: "kubernetes" };
+    let api = ("networking.k8s.io/v1", "ServiceCIDR");
+    let Some(kind) = Kinds::built_in().by_kind(api.0, api.1) else { return Ok(()) };
+    let range = json!({
+        "apiVersion": api.0, "kind": api.1, "metadata": {"name": NAME.name}, "spec": {"cidrs": leader.store.services.cidrs()},
+    });
+    create_missing(leader, range).await?;
+    let Some(found) = leader.store.replica.state().get(&plan::key_of(kind, NAME)).cloned() else { return Ok(()) };
+    let mut tree = found.tree();
+    if !meta::list(&tree, "status.conditions").is_empty() {
+        return Ok(());
+    }
+    let message = "Services get their addresses from here";
+    let condition = json!({
+        "type": "Ready", "status": "True", "reason": "", "message": message, "lastTransitionTime": now().to_rfc3339(),
+    });
+    meta::set(&mut tree, "status.conditions", json!([condition]));
+    leader
+        .admission
+        .write(kind, false, |ctx| plan::update_part(&ctx.unasked(), kind, NAME, tree.clone(), Part::Status))
+        .await
+        .map(drop)
+}
+
+/// The ConfigMap by which aggregated servers know users and this server, and the leave to read it.
+async fn publish_authentication(leader: &Leader) -> Result<(), ApiError> {
+    const NAME: &str = "extension-apiserver-authentication";
+    const READER: &str = "extension-apiserver-authentication-reader";
+    const RBAC: &str = "rbac.authorization.k8s.io";
+    let metadata = |name: &str| json!({"name": name, "namespace": "kube-system"});
+    let config = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": metadata(NAME),
+        "data": {
+            "client-ca-file": leader.certs.ca.cert_pem(),
+            "requestheader-allowed-names": json!([aggregation::CLIENT]).to_string(),
+            "requestheader-client-ca-file": aggregation::front_proxy_ca(&leader.aggregation),
+            "requestheader-extra-headers-prefix": r#"["X-Remote-Extra-"]"#,
+            "requestheader-group-headers": r#"["X-Remote-Group"]"#,
+            "requestheader-uid-headers": r#"["X-Remote-Uid"]"#,
+            "requestheader-username-headers": r#"["X-Remote-User"]"#,
+        },
+    });
+    let rule = json!({
+        "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [NAME], "verbs": ["get", "list", "watch"],
+    });
+    let role = json!({
+        "apiVersion": format!("{RBAC}/v1"), "kind": "Role", "metadata": metadata(READER), "rules": [rule],
+    });
+    let users = ["system:kube-controller-manager", "system:kube-scheduler"];
+    let binding = json!({
+        "apiVersion": format!("{RBAC}/v1"),
+        "kind": "RoleBinding",
+        "metadata": metadata(&format!("system::{READER}")),
+        "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": READER},
+        "subjects": users.map(|name| json!({"apiGroup": RBAC, "kind": "User", "name": name})),
+    });
+    try_join!(create_missing(leader, role), create_missing(leader, binding), put(leader, config)).map(drop)
+}
+
+/// Makes the Service that leads to the API, if it is missing. Fails with what is wrong and what to do about it, which
+/// is somebody else's affair: nothing else may wait for that.
+pub(crate) async fn ensure_service(leader: &Leader) -> Result<(), String> {
+    create_missing(leader, api_service(leader)).await.map_err(|error| {
+        let address = leader.store.services.api_address().to_string();
+        let state = leader.store.replica.state();
+        let mut others = state.list("services", None);
+        match others.find(|other| meta::text(&other.tree(), "spec.clusterIP") == address) {
+            Some(other) => {
+                let (namespace, name) = (&other.key.namespace, &other.key.name);
+                format!("its address {address} is that of the Service `{name}` in `{namespace}`: delete that one")
+            }
+            None => error.message,
+        }
+    })
+}
+
+/// Volumes on the disk of the node where their first pod runs, for whoever asks for no other class. Deleted, it comes
+/// back with the next leader; without its annotation it is the default one no more.
+fn local_class() -> Tree {
+    json!({
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
+        "provisioner": "dhow.dev/local",
+        "reclaimPolicy": "Delete",
+        "volumeBindingMode": "WaitForFirstConsumer",
+        "allowVolumeExpansion": true,
+    })
+}
+
+/// Brings the endpoints of the API up to date: the members that serve it, and whether each can be reached now. One that
+/// cannot stays listed as not ready: agents go on dialling it.
+pub(crate) async fn publish(leader: &Leader, members: &[(Member, bool)]) -> Result<(), ApiError> {
+    if members.is_empty() {
+        return Ok(());
+    }
+    put(leader, api_endpoints(members)).await?;
+    let slices = api_slices(members);
+    for slice in &slices {
+        put(leader, slice.clone()).await?;
+    }
+    let wanted = |name: &str| slices.iter().any(|slice| meta::name(slice) == name);
+    let stale: Vec<String> = {
+        let state = leader.store.replica.state();
+        let all = state.list("endpointslices.discovery.k8s.io", Some("default"));
+        let ours = all.filter(|slice| slice.index.label(SERVICE_NAME) == Some("kubernetes"));
+        ours.map(|slice| slice.key.name.to_string()).filter(|name| !wanted(name)).collect()
+    };
+    for name in stale {
+        let name = Name { namespace: "default", name: &name };
+        leader
+            .admission
+            .write(&ENDPOINT_SLICE, false, |ctx| {
+                plan::delete(&ctx.unasked(), &ENDPOINT_SLICE, name, &DeleteOptions::default())
+            })
+            .await?;
+    }
+    Ok(())
+}
+
+/// By which label a slice says whose it is.
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+fn api_service(leader: &Leader) -> Tree {
+    json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {
+            "name": SERVICE, "namespace": "default", "labels": {"component": "apiserver", "provider": "kubernetes"},
+        },
+        "spec": {
+            "type": "ClusterIP",
+            "clusterIP": leader.store.services.api_address().to_string(),
+            "ports": [{"name": "https", "port": 443, "protocol": "TCP", "targetPort": 6443}],
+        },
+    })
+}
+
+fn api_endpoints(members: &[(Member, bool)]) -> Tree {
+    let mut by_port: BTreeMap<u16, (Vec<Tree>, Vec<Tree>)> = BTreeMap::new();
+    for (member, ready) in members {
+        let address = json!({"ip": member.address.ip().to_string()});
+        let (good, bad) = by_port.entry(member.address.port()).or_default();
+        if *ready { good.push(address) } else { bad.push(address) }
+    }
+    let subsets = by_port.into_iter().map(|(port, (good, bad))| {
+        let mut subset = json!({});
+        if !good.is_empty() {
+            subset["addresses"] = good.into();
+        }
+        if !bad.is_empty() {
+            subset["notReadyAddresses"] = bad.into();
+        }
+        subset["ports"] = json!([{"name": "https", "port": port, "protocol": "TCP"}]);
+        subset
+    });
+    json!({
+        "apiVersion": "v1",
+        "kind": "Endpoints",
+        "metadata": {
+            "name": "kubernetes", "namespace": "default", "labels": {"endpointslice.kubernetes.io/skip-mirror": "true"},
+        },
+        "subsets": subsets.collect::<Vec<_>>(),
+    })
+}
+
+/// A slice has one family and one set of ports: members on other ports get slices of their own. The first one has the
+/// name that clients look for.
+fn api_slices(members: &[(Member, bool)]) -> Vec<Tree> {
+    let mut slices: Vec<((bool, u16), Vec<Tree>)> = Vec::new();
+    for (member, ready) in members {
+        let kind = (member.address.is_ipv4(), member.address.port());
+        let endpoint = json!({"addresses": [member.address.ip().to_string()], "conditions": {"ready": ready}});
+        match slices.iter_mut().find(|(other, _)| *other == kind) {
+            Some((_, endpoints)) => endpoints.push(endpoint),
+            None => slices.push((kind, vec![endpoint])),
+        }
+    }
+    let slices = slices.into_iter().enumerate().map(|(at, ((is_ipv4, port), endpoints))| {
+        let family = if is_ipv4 { "IPv4" } else { "IPv6" };
+        let name = match at {
+            0 => "kubernetes".to_owned(),
+            _ => format!("kubernetes-{}-{port}", family.to_ascii_lowercase()),
+        };
+        json!({
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {"name": name, "namespace": "default", "labels": {SERVICE_NAME: "kubernetes"}},
+            "addressType": family,
+            "endpoints": endpoints,
+            "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
+        })
+    });
+    slices.collect()
+}
+
+/// Defines the kinds of the Gateway API, unless somebody has done it.
+async fn define_gateways(leader: Arc<Leader>) -> Result<(), ApiError> {
+    let name = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
+    let Some(kind) = Kinds::built_in().by_kind(name.0, name.1) else { return Ok(()) };
+    let define = async |tree: Tree| {
+        let name = Name { namespace: "", name: meta::name(&tree) };
+        if leader.store.replica.state().get(&Key::new(kind.resource(), "", name.name)).is_some() {
+            return Ok(());
+        }
+        let apply = plan::Apply { config: &tree, manager: gateway_api::MANAGER, force: true, of: plan::Part::Main };
+        leader.admission.write(kind, false, |ctx| plan::apply(ctx, kind, name, apply)).await.map(drop)
+    };
+    try_join_all(gateway_api::definitions().map(define)).await.map(drop)
+}
+
+/// The class of Ingresses that nodes serve, and of those that name none. Deleted, it comes back with the next leader.
+fn ingress_class() -> Tree {
+    json!({
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "IngressClass",
+        "metadata": {"name": "dhow", "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}},
+        "spec": {"controller": "dhow.dev/ingress"},
+    })
+}
+
+/// What becomes of a default object that is there already.
+type Refresh = fn(default: &Tree, found: &Tree) -> Option<Tree>;
+
+fn keep(_: &Tree, _: &Tree) -> Option<Tree> {
+    None
+}
+
+/// Creates a default object, or brings it up to date.
+async fn renew(leader: &Leader, tree: Tree, refresh: Refresh) -> Result<(), ApiError> {
+    let Some(kind) = Kinds::built_in().by_kind(meta::api_version(&tree), meta::kind(&tree)) else { return Ok(()) };
+    let name = Name { namespace: "", name: meta::name(&tree) };
+    let found = leader.store.replica.state().get(&plan::key_of(kind, name)).cloned();
+    let Some(found) = found else { return create_missing(leader, tree).await };
+    let mut default = tree.clone();
+    kind.default(&mut default);
+    let Some(refreshed) = refresh(&default, &found.tree()) else { return Ok(()) };
+    leader
+        .admission
+        .write(kind, false, |ctx| plan::update(&ctx.unasked(), kind, name, refreshed.clone()))
+        .await
+        .map(drop)
+}
+
+async fn create_missing(leader: &Leader, tree: Tree) -> Result<(), ApiError> {
+    let Some(kind) = Kinds::built_in().by_kind(meta::api_version(&tree), meta::kind(&tree)) else { return Ok(()) };
+    match leader
+        .admission
+        .write(kind, false, |ctx| plan::create(&ctx.unasked(), kind, meta::namespace(&tree), tree.clone()))
+        .await
+    {
+        Err(error) if error.reason != Reason::AlreadyExists => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Creates or replaces; nothing is written when nothing has changed.
+async fn put(leader: &Leader, tree: Tree) -> Result<(), ApiError> {
+    let Some(kind) = Kinds::built_in().by_kind(meta::api_version(&tree), meta::kind(&tree)) else { return Ok(()) };
+    create_missing(leader, tree.clone()).await?;
+    let name = Name { namespace: meta::namespace(&tree), name: meta::name(&tree) };
+    leader.admission.write(kind, false, |ctx| plan::update(&ctx.unasked(), kind, name, tree.clone())).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_on_one_port_share_a_slice_and_the_first_has_the_services_name() {
+        let member = |id: u64, address: &str, ready: bool| {
+            let address = address.parse().unwrap();
+            (
+                Member {
+                    id,
+                    name: format!("m{id}"),
+                    address,
+                    witness: false,
+                    version: String::new(),
+                    names: Vec::new(),
+                },
+                ready,
+            )
+        };
+        let members = [
+            member(1, "192.0.2.1:6443", true),
+            member(2, "192.0.2.2:6443", false),
+            member(3, "192.0.2.2:7443", true),
+            member(4, "[2001:db8::4]:6443", true),
+        ];
+        let slices = api_slices(&members);
+        let names: Vec<&str> = slices.iter().map(meta::name).collect();
+        assert_eq!(names, ["kubernetes", "kubernetes-ipv4-7443", "kubernetes-ipv6-6443"]);
+        assert_eq!(slices[0]["endpoints"][1], json!({"addresses": ["192.0.2.2"], "conditions": {"ready": false}}));
+        let endpoints = api_endpoints(&members[..3]);
+        assert_eq!(
+            endpoints["subsets"],
+            json!([
+                {"addresses": [{"ip": "192.0.2.1"}], "notReadyAddresses": [{"ip": "192.0.2.2"}],
+                 "ports": [{"name": "https", "port": 6443, "protocol": "TCP"}]},
+                {"addresses": [{"ip": "192.0.2.2"}], "ports": [{"name": "https", "port": 7443, "protocol": "TCP"}]},
+            ])
+        );
+    }
+}

@@ -1,0 +1,100 @@
+//! Membership of control nodes: joining, leaving, the links between them, and their certificates and keys.
+
+pub(crate) mod admit;
+pub(crate) mod agents;
+pub(crate) mod encryption;
+pub(crate) mod follow;
+pub(crate) mod join;
+pub(crate) mod kubeconfig;
+pub(crate) mod links;
+pub(crate) mod member;
+pub(crate) mod members;
+pub(crate) mod rebuild;
+pub(crate) mod renewal;
+pub(crate) mod witness;
+
+use crate::admission::Admission;
+use crate::error::{Rebuild, ServerError};
+use crate::pki::StoreKeys;
+use crate::pki::certs::Certs;
+use crate::store::Store;
+use admit::ClusterSettings;
+use dhow_api::Tree;
+use dhow_api::status::ApiError;
+use dhow_store::Failure;
+use links::Links;
+use member::{Member, MemberFile};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::watch;
+
+/// This control node and its peers.
+pub(crate) struct Membership {
+    pub(crate) store: Arc<Store>,
+    pub(crate) certs: Arc<Certs>,
+    /// Writes the Secrets of join tokens.
+    pub(crate) admission: Arc<Admission>,
+    /// The keys that encrypt this member's store.
+    pub(crate) store_keys: StoreKeys,
+    /// The settings that a joining member must share.
+    pub(crate) settings: ClusterSettings,
+    /// This member.
+    pub(crate) member: Member,
+    pub(crate) links: Links,
+    /// All members, as last seen here.
+    pub(crate) members: watch::Sender<Vec<Member>>,
+    /// Held while the leader changes the membership.
+    pub(crate) member_turn: tokio::sync::Mutex<()>,
+    /// The data directory, and the contents of the member file in it.
+    pub(crate) file: Mutex<(PathBuf, MemberFile)>,
+    /// Describes this member's latest backup for its status. Backups are a higher layer, because they include images.
+    pub(crate) last_backup: Box<dyn Fn() -> Tree + Send + Sync>,
+}
+
+impl Membership {
+    /// What to tell of a member that is none any more.
+    pub(crate) fn removed(&self) -> ServerError {
+        let dir = self.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
+        let why = format!(
+            "belongs to the control node `{}`, which was removed from its cluster: {}",
+            self.member.name,
+            member::AFTER_REMOVAL
+        );
+        ServerError::Place { dir, why }
+    }
+
+    /// What to tell of a store that cannot go on.
+    pub(crate) fn failed(&self, failure: Failure) -> ServerError {
+        let Failure { why, is_loss } = failure;
+        if !is_loss {
+            return ServerError::Failed(why);
+        }
+        let dir = self.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
+        let Member { id, name, witness, .. } = &self.member;
+        // Its certificates are as good as before.
+        let rebuild = Rebuild { has_certificate: true, ..Rebuild::new(name, *witness, *id, &self.known_members()) };
+        ServerError::Lost { dir, why, rebuild }
+    }
+
+    /// All members, as they are known here.
+    pub(crate) fn known_members(&self) -> Vec<Member> {
+        self.members.borrow().clone()
+    }
+
+    /// Keeps the list of members for the next start.
+    pub(crate) fn keep_members(&self, members: Vec<Member>) -> Result<(), ServerError> {
+        let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
+        file.1.members = members;
+        file.1.save(&file.0)
+    }
+
+    /// A witness holds no objects to show, and gives no leave to write any.
+    pub(crate) fn witness_error(&self) -> ApiError {
+        let others = self.known_members().into_iter().filter(|member| !member.witness);
+        let others: Vec<String> = others.map(|member| member.url()).collect();
+        ApiError::unavailable(format!(
+            "this control node is a witness and holds no objects: ask {}",
+            others.join(" or ")
+        ))
+    }
+}

@@ -1,0 +1,128 @@
+//! Keeps this control node's list of members and its own record up to date, and detects its removal.
+
+use crate::membership::Membership;
+use crate::membership::member::{self, Member};
+use dhow_state::{Expect, Op, Txn};
+use dhow_store::{Role, WriteError};
+use dhow_types::Chain;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::{debug, error, warn};
+
+/// Interval at which this member compares its own record with the state when nothing changes.
+const RECHECK_EVERY: Duration = Duration::from_secs(3600);
+
+/// The rest before members are read anew, when the watch has ended or, on a witness, when they were asked for.
+const FOLLOW_REST: Duration = Duration::from_secs(1);
+
+/// How often a witness, which holds no objects, asks another member for the list.
+const WITNESS_ASKS_EVERY: Duration = Duration::from_secs(60);
+
+/// Says it once, and aloud, when this member is none any more.
+pub(crate) async fn tell_removal(membership: Arc<Membership>) {
+    if membership.store.machines_stop.or(until_removed(&membership)).await.is_some() {
+        error!(
+            name = membership.member.name,
+            "this control node was removed from its cluster: {}",
+            member::AFTER_REMOVAL
+        );
+    }
+}
+
+/// Waits until this member knows that it is none any more.
+pub(crate) async fn until_removed(membership: &Membership) {
+    if membership.store.role.clone().wait_for(|now| now.role == Role::Removed).await.is_err() {
+        // Its store has ended, so that nothing will be known any more.
+        std::future::pending().await
+    }
+}
+
+/// Follows who the members are, on every member: where the others listen, and that this one's own record is true.
+pub(crate) async fn follow_members(membership: Arc<Membership>) {
+    let stop = membership.store.machines_stop.clone();
+    stop.or(async {
+        loop {
+            if membership.member.witness {
+                ask_members(&membership).await;
+            } else {
+                watch_members(&membership).await;
+            }
+            tokio::time::sleep(FOLLOW_REST).await;
+        }
+    })
+    .await;
+}
+
+async fn watch_members(membership: &Membership) {
+    let filter = dhow_store::Filter::new(member::MEMBERS, None);
+    let Ok(mut watch) = membership.store.replica.watch(filter, dhow_store::From::Now) else { return };
+    loop {
+        take_members(membership, member::all(&membership.store.replica.state()));
+        // A record of this member that is not true is tried again as long as it takes.
+        let wait = match tell_truth(membership).await {
+            Ok(()) => RECHECK_EVERY,
+            Err(error) => {
+                debug!(%error, "this control node's own record is not up to date, tried again");
+                FOLLOW_REST
+            }
+        };
+        tokio::select! {
+            item = watch.next() => if !matches!(item, Some(dhow_store::WatchItem::Changes(_) | dhow_store::WatchItem::Progress(_))) { return },
+            () = tokio::time::sleep(wait) => {}
+        }
+    }
+}
+
+async fn ask_members(membership: &Membership) {
+    for other in membership.known_members().into_iter().filter(|member| member.id != membership.member.id) {
+        let Ok(client) = crate::membership::members::client_of(membership, &other) else { continue };
+        let asked = tokio::time::timeout(FOLLOW_REST * 5, client.get("/dhow/v1/members/records")).await;
+        let Ok(Ok(answer)) = asked else { continue };
+        if let Ok(members) = serde_json::from_value(answer["members"].clone()) {
+            take_members(membership, members);
+            tokio::time::sleep(WITNESS_ASKS_EVERY).await;
+            return;
+        }
+    }
+}
+
+fn take_members(membership: &Membership, members: Vec<Member>) {
+    // A member that has nothing yet knows more from its file than from its state.
+    if members.is_empty() || !members.iter().any(|member| member.id == membership.member.id) {
+        return;
+    }
+    membership.links.set_members(&members);
+    let changed = membership.members.send_if_modified(|known| {
+        let changed = *known != members;
+        known.clone_from(&members);
+        changed
+    });
+    if changed && let Err(error) = membership.keep_members(members) {
+        warn!(error = %Chain(&error), "the list of control nodes could not be kept");
+    }
+}
+
+/// Writes this member's record if it says something else than what is so: it may have come back at another address, or
+/// as another version.
+async fn tell_truth(membership: &Membership) -> Result<(), WriteError> {
+    let found = {
+        let state = membership.store.replica.state();
+        state.get(&membership.member.key()).and_then(|object| Some((member::read(object)?, object.revision)))
+    };
+    let Some((recorded, revision)) = found else { return Ok(()) };
+    if recorded == membership.member {
+        return Ok(());
+    }
+    let mut ops = vec![membership.member.put(Expect::At(revision))];
+    let (old, new) = (recorded.claims(), membership.member.claims());
+    for given_back in old.iter().filter(|what| !new.contains(what)) {
+        let key = dhow_gate::write::claims::claim_key(given_back);
+        if membership.store.replica.state().get(&key).is_some() {
+            ops.push(Op::Delete { key, expect: Expect::Present, last: None });
+        }
+    }
+    let holder = membership.member.id.to_string();
+    let taken = new.iter().filter(|what| !old.contains(what));
+    ops.extend(taken.map(|what| dhow_gate::write::claims::claim(what, &holder)));
+    membership.store.replica.write(Txn { ops }).await.map(drop)
+}

@@ -1,0 +1,117 @@
+//! Writes the administrator's kubeconfig: this control node first, then the others. A witness serves no objects, so it
+//! comes last in its own.
+
+use crate::clock::now;
+use crate::error::ServerError;
+use crate::membership::member::Member;
+use crate::membership::{Membership, witness};
+use crate::pki::{self, certs};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use dhow_pki::{Identity, Usage};
+use dhow_tasks::Tasks;
+use dhow_types::Chain;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+/// How often the administrator's certificate is looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(3600);
+
+/// `https://ip:port`, as clients on this host reach it.
+pub(crate) fn local_url(mut address: SocketAddr) -> String {
+    if address.ip().is_unspecified() {
+        address.set_ip(match address {
+            SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        });
+    }
+    format!("https://{address}")
+}
+
+/// The kubeconfig as it is now, and a task that keeps it true.
+pub(crate) fn start(
+    membership: &Arc<Membership>,
+    tasks: &Tasks,
+    admin: &Identity,
+    bound: SocketAddr,
+) -> watch::Receiver<String> {
+    let url = local_url(bound);
+    let (sender, receiver) = watch::channel(render(membership, &url, admin, &membership.known_members()));
+    tasks.spawn("kubeconfig", follow(membership.clone(), url, admin.clone(), sender));
+    receiver
+}
+
+async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, sender: watch::Sender<String>) {
+    certs::record(&membership.store, &admin.cert_pem, &membership.member.name).await;
+    let mut members = membership.members.subscribe();
+    loop {
+        let text = render(&membership, &url, &admin, &membership.known_members());
+        sender.send_if_modified(|known| {
+            let changed = *known != text;
+            *known = text;
+            changed
+        });
+        let look = LOOK_EVERY.min(membership.certs.pause());
+        let woken = membership.store.stop.or(tokio::time::timeout(look, members.changed())).await;
+        let (None | Some(Ok(Err(_)))) = woken else {
+            if is_due(&admin) {
+                match renewed(&membership, &admin).await {
+                    Ok(fresh) => {
+                        info!("renewed the administrator's certificate");
+                        certs::record(&membership.store, &fresh.cert_pem, &membership.member.name).await;
+                        admin = fresh;
+                    }
+                    Err(error) => warn!(
+                        error = %Chain(&error), "the administrator's certificate could not be renewed, tried again"
+                    ),
+                }
+            }
+            continue;
+        };
+        return;
+    }
+}
+
+async fn renewed(membership: &Membership, admin: &Identity) -> Result<Identity, ServerError> {
+    match membership.certs.ca.key_pem() {
+        Some(_) => Ok(membership.certs.issue(&pki::admin_subject(), &[], Usage::Client)?),
+        None => witness::renew_admin(membership, admin).await,
+    }
+}
+
+fn is_due(identity: &Identity) -> bool {
+    dhow_pki::facts_of_pem(&identity.cert_pem).is_ok_and(|facts| facts.renew_after() < now())
+}
+
+fn render(membership: &Membership, url: &str, admin: &Identity, members: &[Member]) -> String {
+    let others: Vec<&Member> =
+        members.iter().filter(|member| member.id != membership.member.id && !member.witness).collect();
+    let ca = STANDARD.encode(membership.certs.ca.cert_pem());
+    let mut servers: Vec<(String, String)> =
+        others.iter().map(|member| (format!("dhow-{}", member.name), member.url())).collect();
+    let own = (format!("dhow-{}", membership.member.name), url.to_owned());
+    servers.insert(if membership.member.witness { servers.len() } else { 0 }, own);
+    // The one that clients begin with.
+    "dhow".clone_into(&mut servers[0].0);
+    let urls: String = servers.iter().map(|(_, url)| format!("      - {url}\n")).collect();
+    let mut text = "apiVersion: v1\nkind: Config\nclusters:\n".to_owned();
+    for (name, server) in &servers {
+        text.push_str(&format!(
+            "- name: {name}\n  cluster:\n    server: {server}\n    certificate-authority-data: {ca}\n    \
+             extensions:\n    - name: dhow.dev/servers\n      extension:\n{urls}"
+        ));
+    }
+    text.push_str(&format!(
+        "users:\n- name: kubernetes-admin\n  user:\n    client-certificate-data: {}\n    client-key-data: {}\ncontexts:\n",
+        STANDARD.encode(&admin.cert_pem),
+        STANDARD.encode(&admin.key_pem),
+    ));
+    for (name, _) in &servers {
+        text.push_str(&format!("- name: {name}\n  context:\n    cluster: {name}\n    user: kubernetes-admin\n"));
+    }
+    text.push_str("current-context: dhow\n");
+    text
+}

@@ -1,0 +1,133 @@
+//! Answers the questions of autoscalers: what pods use, and how much is asked of them.
+//!
+//! Pods' own figures come from their nodes, as for `kubectl top`. Everything else comes from the adapters that serve metrics APIs.
+
+use crate::metrics::{Metrics, adapters};
+use dhow_api::kinds::{HTTP_ERRORS, HTTP_METRICS};
+use dhow_api::selector::LabelSelector;
+use dhow_api::{Tree, meta};
+use dhow_controllers::{Answer, Measurement, Question};
+use dhow_state::Object;
+use dhow_types::Time;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Finds out what a question asks for.
+pub(crate) async fn answer(metrics: &Metrics, question: &Question) -> Answer {
+    match question {
+        Question::Resource { namespace, selector, resource } => {
+            let read = |containers: &[Tree]| containers.iter().map(|container| use_of(container, resource)).collect();
+            of_pods(metrics, namespace, selector, read).await
+        }
+        Question::Http { namespace, selector, metric } => {
+            // A pod may have containers that answer no requests, but one has to.
+            let read = |containers: &[Tree]| {
+                let values: Vec<Value> = containers.iter().filter_map(|one| requests_of(one, metric)).collect();
+                (!values.is_empty()).then_some(values)
+            };
+            of_pods(metrics, namespace, selector, read).await
+        }
+        Question::Pods { .. } | Question::Object { .. } | Question::External { .. } => {
+            adapters::answer(metrics, question).await
+        }
+    }
+}
+
+/// A value of one container in thousandths, and the time over which it was taken.
+struct Value {
+    container: String,
+    milli: i64,
+    window_ms: u64,
+}
+
+/// What the nodes say of the containers of some pods. A pod is left out if something of it is not known yet: half of its
+/// sum would mislead.
+async fn of_pods(
+    metrics: &Metrics,
+    namespace: &str,
+    selector: &str,
+    read: impl Fn(&[Tree]) -> Option<Vec<Value>>,
+) -> Answer {
+    let selector = LabelSelector::parse(selector).map_err(|error| error.message)?;
+    let pods: Vec<Arc<Object>> = {
+        let state = metrics.store.replica.state();
+        let pods = state.list("pods", Some(namespace)).filter(|pod| selector.matches_labels(&pod.index.labels));
+        pods.cloned().collect()
+    };
+    let node = |pod: &Arc<Object>| pod.index.field("spec.nodeName").unwrap_or_default().to_owned();
+    let nodes: BTreeSet<String> = pods.iter().map(node).filter(|name| !name.is_empty()).collect();
+    let said = metrics.usage.all(metrics, nodes).await;
+    let mut values = Vec::new();
+    for pod in &pods {
+        let Some(summary) = said.get(&node(pod)) else { continue };
+        let uid = &pod.index.uid;
+        let Some(said) = meta::list(summary, "pods").iter().find(|said| meta::text(said, "podRef.uid") == uid) else {
+            continue;
+        };
+        let at = Time::parse(meta::text(said, "cpu.time")).unwrap_or_default();
+        let of_pod = read(meta::list(said, "containers")).into_iter().flatten();
+        values.extend(of_pod.map(|Value { container, milli, window_ms }| Measurement {
+            object: pod.key.name.to_string(),
+            container,
+            milli,
+            at,
+            window_ms,
+        }));
+    }
+    Ok(values)
+}
+
+fn value(container: &Tree, milli: u64, window_ms: u64) -> Option<Value> {
+    let name = meta::text(container, "name").to_owned();
+    Some(Value { container: name, milli: i64::try_from(milli).ok()?, window_ms })
+}
+
+fn number(tree: &Tree, path: &str) -> Option<u64> {
+    meta::at(tree, path)?.as_u64()
+}
+
+fn use_of(container: &Tree, resource: &str) -> Option<Value> {
+    let window_ms = number(container, "cpu.windowMilliseconds")?;
+    let milli = match resource {
+        "cpu" => number(container, "cpu.usageNanoCores")?.div_ceil(1_000_000),
+        "memory" => number(container, "memory.workingSetBytes")?.saturating_mul(1000),
+        _ => return None,
+    };
+    value(container, milli, window_ms)
+}
+
+/// The load of a container by its clients; none if it answers no requests.
+fn requests_of(container: &Tree, metric: &str) -> Option<Value> {
+    let field = match metric {
+        HTTP_ERRORS => "http.milliErrorsPerSecond",
+        metric if metric == HTTP_METRICS[0] => "http.milliRequestsPerSecond",
+        _ => "http.milliRequestsInFlight",
+    };
+    // A request that is still worked on, such as a stream of events, is reason enough to keep a pod.
+    let is_busy = field != "http.milliErrorsPerSecond" && number(container, "http.milliRequestsInFlight")? > 0;
+    let milli = number(container, field)?.max(is_busy.into());
+    value(container, milli, number(container, "http.windowMilliseconds")?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn figures_are_read_as_nodes_write_them() {
+        let container = json!({"name": "c", "cpu": {"usageNanoCores": 1_500_001, "windowMilliseconds": 15_000},
+            "memory": {"workingSetBytes": 4096},
+            "http": {"milliRequestsPerSecond": 2500, "milliRequestsInFlight": 300, "windowMilliseconds": 5_000}});
+        let read = |value: Option<Value>| value.map(|value| (value.milli, value.window_ms));
+        assert_eq!(read(use_of(&container, "cpu")), Some((2, 15_000)));
+        assert_eq!(read(use_of(&container, "memory")), Some((4_096_000, 15_000)));
+        assert_eq!(read(requests_of(&container, "http_requests_per_second")), Some((2500, 5_000)));
+        assert_eq!(read(requests_of(&container, "http_requests_in_flight")), Some((300, 5_000)));
+        assert_eq!(read(use_of(&json!({"cpu": {}}), "cpu")), None);
+        let stream = json!({"http": {"milliRequestsPerSecond": 0, "milliErrorsPerSecond": 0,
+            "milliRequestsInFlight": 1000, "windowMilliseconds": 5_000}});
+        assert_eq!(read(requests_of(&stream, "http_requests_per_second")), Some((1, 5_000)));
+        assert_eq!(read(requests_of(&stream, "http_errors_per_second")), Some((0, 5_000)));
+    }
+}

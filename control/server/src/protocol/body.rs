@@ -1,0 +1,191 @@
+//! The body of a request, kept until the response has been sent.
+//!
+//! A request is often refused before its body was read. Over HTTP/2 to drop the body then is to reset the stream, and
+//! there are clients that take a reset for a failure although the whole answer came before. So what nobody has read
+//! comes back here when it is dropped, and is read and thrown away before the answer goes out. Not later: Go's client stops
+//! sending, without an end, as soon as it sees the head of a refusal.
+
+use crate::protocol::answer::{Answer, Body as AnswerBody, BodyError};
+use bytes::Bytes;
+use dhow_api::decode::{self, Decoded, Validation};
+use dhow_api::status::ApiError;
+use dhow_gate::media;
+use http_body::{Body, Frame, SizeHint};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::time::Sleep;
+
+/// The size at which a body is refused: upstream's limit.
+const BODY_BYTES_MAX: usize = 3 << 20;
+
+/// Who has not sent a body of that size by then only holds our memory.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Of a larger body nothing is written down: a list of all pods of a large cluster is nobody's line to read.
+const COPY_BYTES_MAX: usize = 8 << 20;
+
+/// How much of an unread body is thrown away before the stream is reset after all: some times the largest object.
+const UNREAD_BYTES_MAX: usize = 16 << 20;
+
+/// How long that may take.
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Where a body goes that was not read to its end.
+type Slot = Arc<Mutex<Option<Incoming>>>;
+
+/// The body of a request.
+pub(crate) struct RequestBody {
+    body: Option<Incoming>,
+    left: Slot,
+    /// For the audit log.
+    copy: Option<Copied>,
+}
+
+/// What is left of a request's body once the request was handled.
+pub(crate) struct UnreadBody(Slot);
+
+impl RequestBody {
+    pub(crate) fn new(body: Incoming) -> (RequestBody, UnreadBody) {
+        let left = Slot::default();
+        (RequestBody { body: Some(body), left: left.clone(), copy: None }, UnreadBody(left))
+    }
+
+    /// Copies what is read of it.
+    pub(crate) fn copy_into(&mut self, copy: Copied) {
+        copy.begin();
+        self.copy = Some(copy);
+    }
+}
+
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        let unread = self.body.take().filter(|body| !body.is_end_stream());
+        *self.left.lock().unwrap_or_else(PoisonError::into_inner) = unread;
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        let frame = ready!(Pin::new(body).poll_frame(cx));
+        if let (Some(copy), Some(Ok(frame))) = (&self.copy, &frame)
+            && let Some(data) = frame.data_ref()
+        {
+            copy.add(data);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.as_ref().map(Body::size_hint).unwrap_or_default()
+    }
+}
+
+impl UnreadBody {
+    /// The same answer, once the rest of the request has come.
+    pub(crate) async fn drained_by(self, answer: Answer) -> Answer {
+        let unread = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Some(body) = unread else { return answer };
+        let mut unread = Unread { body, bytes: 0, end: Box::pin(tokio::time::sleep(UNREAD_TIMEOUT)) };
+        poll_fn(|cx| unread.poll(cx)).await;
+        answer.map(|body| Drained { body, _request: unread.body }.boxed_unsync())
+    }
+}
+
+/// An answer's body, and the request's, which is held until the answer has ended: dropped before, it could still be a reset.
+struct Drained {
+    body: AnswerBody,
+    _request: Incoming,
+}
+
+struct Unread {
+    body: Incoming,
+    bytes: usize,
+    end: Pin<Box<Sleep>>,
+}
+
+impl Unread {
+    /// Ready once there is nothing more to throw away, or too much.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while self.bytes < UNREAD_BYTES_MAX {
+            match Pin::new(&mut self.body).poll_frame(cx) {
+                Poll::Ready(Some(Ok(frame))) => self.bytes += frame.data_ref().map_or(0, Bytes::len),
+                Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(()),
+                Poll::Pending => return self.end.as_mut().poll(cx),
+            }
+        }
+        Poll::Ready(())
+    }
+}
+
+impl Body for Drained {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+pub(crate) async fn read_body(body: RequestBody) -> Result<Bytes, ApiError> {
+    read_up_to(BODY_BYTES_MAX, body).await
+}
+
+pub(crate) async fn read_up_to(bytes_max: usize, body: RequestBody) -> Result<Bytes, ApiError> {
+    let reading = tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect());
+    let Ok(read) = reading.await else { return Err(ApiError::timeout("the body did not come in time", 1)) };
+    match read {
+        Ok(body) => Ok(body.to_bytes()),
+        Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(ApiError::too_large(bytes_max)),
+        Err(error) => Err(ApiError::bad_request(format!("the body cannot be read: {error}"))),
+    }
+}
+
+/// Reads an object of a type that is not stored as it is.
+pub(crate) async fn read_typed(
+    content_type: Option<&str>,
+    body: RequestBody,
+    schema: &str,
+    validation: Validation,
+) -> Result<Decoded, ApiError> {
+    let media = media::body_media(content_type)?;
+    decode::decode(&read_body(body).await?, media, Some(schema), validation)
+}
+
+/// What has passed of a body; nothing if nobody has looked, or if it is too large.
+#[derive(Clone, Default)]
+pub(crate) struct Copied(Arc<Mutex<Option<Vec<u8>>>>);
+
+impl Copied {
+    pub(crate) fn begin(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Vec::new());
+    }
+
+    pub(crate) fn add(&self, piece: &[u8]) {
+        let mut copy = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match &mut *copy {
+            Some(bytes) if bytes.len() + piece.len() <= COPY_BYTES_MAX => bytes.extend_from_slice(piece),
+            _ => *copy = None,
+        }
+    }
+
+    pub(crate) fn take(&self) -> Option<Vec<u8>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take().filter(|bytes| !bytes.is_empty())
+    }
+}

@@ -1,0 +1,328 @@
+//! Routes a request to its handler. Refuses everything that can be refused by the request line and the credentials.
+
+mod nonresource;
+pub(crate) mod serve;
+
+use crate::access::auth::{self, ClientCertificate};
+use crate::access::{Access, accounts, reviews};
+use crate::admission::{Admission, webhooks};
+use crate::aggregation::{self, Aggregation};
+use crate::api::{components, read, watch, write};
+use crate::audit::{self, Audit};
+use crate::backup::Backups;
+use crate::images::Images;
+use crate::images::compiled::Compiled;
+use crate::membership::Membership;
+use crate::metrics::{Metrics, usage};
+use crate::pki::certs::Certs;
+use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::body::RequestBody;
+use crate::protocol::request::{Call, header, is_pretty};
+use crate::store::Store;
+use crate::streams::{Streams, logs, node_proxy, pod_proxy, port_forward, sessions};
+use dhow_api::discovery;
+use dhow_api::kinds::{COMPONENT_STATUS, Kind, Subresource};
+use dhow_api::status::ApiError;
+use dhow_gate::impersonation::impersonate;
+use dhow_gate::{Query, RequestInfo, ResourceRequest, Target, User, Verb, media, options};
+use dhow_spans::{Owner, Tracer};
+use futures_util::FutureExt;
+use http::header::{ACCEPT, AUTHORIZATION, USER_AGENT};
+use http::{Method, Request, Version};
+use hyper::body::Incoming;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::{Instrument, debug_span, warn};
+
+/// All parts of the server. Only the router and start-up see it; a handler receives the part that it needs.
+pub(crate) struct App {
+    pub(crate) store: Arc<Store>,
+    pub(crate) certs: Arc<Certs>,
+    pub(crate) audit: Option<Arc<Audit>>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) streams: Arc<Streams>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) aggregation: Arc<Aggregation>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) images: Arc<Images>,
+    pub(crate) compiled: Arc<Compiled>,
+    pub(crate) backups: Arc<Backups>,
+    pub(crate) metrics: Arc<Metrics>,
+    /// Exports a trace span for each request.
+    pub(crate) spans: Tracer,
+}
+
+/// Answers a request; every failure is a `Status`. A panic is our fault and costs one request, not the connection with
+/// all its watches.
+pub(crate) async fn handle(
+    app: Arc<App>,
+    certificate: Option<Arc<ClientCertificate>>,
+    mut request: Request<Incoming>,
+) -> Answer {
+    let mut traced = app.spans.begin(&mut request);
+    if let Some(traced) = &mut traced {
+        traced.name(span_name(&request));
+    }
+    let span = debug_span!("request", method = %request.method(), path = request.uri().path());
+    let encoding = media::status_encoding(header(request.headers(), ACCEPT));
+    let (is_head, is_h2) = (request.method() == Method::HEAD, request.version() == Version::HTTP_2);
+    let (head, body) = request.into_parts();
+    let (uri, agent) = (head.uri.clone(), head.headers.get(USER_AGENT).cloned());
+    let (body, left) = RequestBody::new(body);
+    let request = Request::from_parts(head, body);
+    // In a box, for the future is moved a few times before it runs; and the less common ways below in boxes of their
+    // own, for otherwise each request would be as large as the largest of them.
+    let scope = audit::Scope::new(app.audit.as_deref());
+    let routed = scope.handle(Box::pin(route(&app, certificate.as_deref(), request)));
+    let answer = AssertUnwindSafe(routed).catch_unwind();
+    let mut has_panicked = false;
+    let answer = async {
+        let error = match answer.await {
+            Ok(Ok(answer)) if is_head => return answer::head_of(answer),
+            Ok(Ok(answer)) => return answer,
+            Ok(Err(error)) => error,
+            Err(_) => {
+                has_panicked = true;
+                ApiError::internal("the request made the server panic, which is a fault of the server")
+            }
+        };
+        scope.refused(&error);
+        if error.code >= 500 {
+            warn!(code = error.code, message = %error.message, "a request failed");
+        }
+        let agent = agent.as_ref().and_then(|agent| agent.to_str().ok());
+        let pretty = is_pretty(&Query::parse(uri.query().unwrap_or("")), agent);
+        answer::error(&error, Style { encoding, pretty, gzip: false })
+    }
+    .instrument(span)
+    .await;
+    let answer = scope.answered(answer, has_panicked);
+    if let Some(traced) = traced {
+        traced.end(Owner::of_cluster("dhow-apiserver"), answer.status().as_u16());
+    }
+    if is_h2 { left.drained_by(answer).await } else { answer }
+}
+
+/// What requests of one sort are called together: `list pods`.
+fn span_name(request: &Request<Incoming>) -> String {
+    let (method, uri) = (request.method().as_str(), request.uri());
+    let info = RequestInfo::parse(method, uri.path(), &Query::parse(uri.query().unwrap_or("")));
+    match info.target {
+        Target::Path(_) => method.to_owned(),
+        Target::Resource(target) if target.subresource.is_empty() => {
+            format!("{} {}", info.verb.as_str(), target.resource)
+        }
+        Target::Resource(target) => format!("{} {}/{}", info.verb.as_str(), target.resource, target.subresource),
+    }
+}
+
+async fn route(
+    app: &Arc<App>,
+    certificate: Option<&ClientCertificate>,
+    mut request: Request<RequestBody>,
+) -> Result<Answer, ApiError> {
+    let (path, query_text) = (request.uri().path().to_owned(), request.uri().query().unwrap_or("").to_owned());
+    let query = Query::parse(&query_text);
+    let info = RequestInfo::parse(request.method().as_str(), &path, &query);
+    if app.membership.member.witness && (!is_for_witness(&info.target) || request.headers().contains_key(AUTHORIZATION))
+    {
+        return Err(app.membership.witness_error());
+    }
+    let user = match auth::authenticate(&app.access, certificate, request.headers()) {
+        // A token that was made at another member a moment ago may not have come here yet.
+        Err(_) if request.headers().contains_key(AUTHORIZATION) && app.store.barrier().await.is_ok() => {
+            // Nor the keys of whoever else has made it.
+            if let Some(token) = auth::token(request.headers()) {
+                app.access.issuers.learn(token).await;
+            }
+            auth::authenticate(&app.access, certificate, request.headers())
+        }
+        Ok(user) if user == User::anonymous() && !app.access.issuers.lets_in(&path) => Err(ApiError::unauthorized()),
+        other => other,
+    };
+    if let Some(audit) = &app.audit {
+        audit::begin(audit, user.as_ref().ok(), &info, &mut request);
+    }
+    let user = match auth::take_impersonated(request.headers_mut()) {
+        None => user?,
+        Some(wanted) => {
+            let user = impersonate(&user?, wanted, &app.store.view())?;
+            audit::impersonated(&user);
+            user
+        }
+    };
+    let decision = authorize(&app.store, &user, &info).await;
+    audit::authorized(&decision);
+    decision?;
+    let seat = app.access.fairness.enter(&user, &info).await?;
+    let limit = options::time_limit_ms(&info, &query)?;
+    let answering = pin!(async {
+        match aggregation::remote(&app.aggregation, &info.target) {
+            Some(remote) => Box::pin(aggregation::pass(&app.aggregation, &user, &remote, request)).await,
+            None => dispatch(app, &user, &info, &query, request).await,
+        }
+    });
+    let mut answer = match limit {
+        None => answering.await?,
+        Some(ms) => {
+            let late = |_| ApiError::timeout("request did not complete within the allotted timeout", 0).at_once();
+            tokio::time::timeout(Duration::from_millis(ms), answering).await.map_err(late)??
+        }
+    };
+    seat.name(&mut answer);
+    Ok(answer)
+}
+
+/// Hands a request that may be made to whoever answers such ones.
+async fn dispatch(
+    app: &Arc<App>,
+    user: &User,
+    info: &RequestInfo,
+    query: &Query<'_>,
+    request: Request<RequestBody>,
+) -> Result<Answer, ApiError> {
+    match &info.target {
+        Target::Path(path) => Box::pin(nonresource::handle(app, user, path, query, request)).await,
+        Target::Resource(target) if target.group == discovery::METRICS_GROUP => {
+            Box::pin(usage::handle(&app.metrics, info.verb, target, query, request.headers())).await
+        }
+        Target::Resource(target) if target.group == discovery::AUTHENTICATION_GROUP => {
+            Box::pin(accounts::review(&app.access, user, info, target, query, request)).await
+        }
+        Target::Resource(target) if target.group == discovery::AUTHORIZATION_GROUP => {
+            Box::pin(reviews::handle(&app.store, user, info, target, query, request)).await
+        }
+        Target::Resource(target) => {
+            let kinds = app.store.kinds();
+            let kind = kinds
+                .by_resource(&target.group, &target.version, &target.resource)
+                .filter(|kind| kind.namespaced() || target.namespace.is_empty())
+                .ok_or_else(ApiError::no_such_path)?;
+            let mut answer = resource((app, user), info, target, kind, query, request).await?;
+            answer::warn(&mut answer, kind.deprecation().map(str::to_owned).as_slice());
+            Ok(answer)
+        }
+    }
+}
+
+/// What a witness can answer, which holds no objects, no images, no tokens to tell anybody by, and no key to sign with.
+fn is_for_witness(target: &Target) -> bool {
+    let Target::Path(path) = target else { return false };
+    let health = ["/healthz", "/livez", "/readyz", "/version", "/cacerts", "/metrics"];
+    let own = ["/dhow/v1/members", "/dhow/v1/status"];
+    health
+        .iter()
+        .chain(&own)
+        .any(|known| path.strip_prefix(known).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')))
+}
+
+async fn authorize(store: &Store, user: &User, info: &RequestInfo) -> Result<(), ApiError> {
+    let Err(refusal) = dhow_gate::authorize_request(user, info, &store.view()) else { return Ok(()) };
+    // What a node may depends on its pods, and it may have heard of a pod from a member that is ahead of this one.
+    if user.node().is_some() && store.barrier().await.is_ok() {
+        return dhow_gate::authorize_request(user, info, &store.view());
+    }
+    Err(refusal)
+}
+
+async fn resource(
+    (app, user): (&Arc<App>, &User),
+    info: &RequestInfo,
+    target: &ResourceRequest,
+    kind: &Kind,
+    query: &Query<'_>,
+    request: Request<RequestBody>,
+) -> Result<Answer, ApiError> {
+    if !target.subresource.is_empty() {
+        return Box::pin(subresource((app, user), info, target, kind, query, request)).await;
+    }
+    let named = !target.name.is_empty();
+    let scoped = !kind.namespaced() || !target.namespace.is_empty();
+    let (parts, body) = request.into_parts();
+    let call = Call { state: &app.admission, user, query, headers: &parts.headers, kind, target };
+    match (info.verb, named) {
+        (verb @ (Verb::Get | Verb::List), _) if *kind == COMPONENT_STATUS => {
+            Box::pin(components::handle(&call, verb)).await
+        }
+        (Verb::Watch, _) => Box::pin(watch::watch(&call)).await,
+        (Verb::Get, true) if scoped => read::get(&call).await,
+        (Verb::List, false) => read::list(&call).await,
+        (Verb::Create, false) if scoped => write::create(&call, body).await,
+        (Verb::Update, true) if scoped => write::update(&call, body).await,
+        (Verb::Patch, true) if scoped => write::patch(&call, body, None).await,
+        (Verb::Delete, true) if scoped => write::delete(&call, body).await,
+        (Verb::DeleteCollection, false) if scoped && kind.verbs().contains(&"deletecollection") => {
+            Box::pin(write::delete_collection(&call, body)).await
+        }
+        _ => Err(ApiError::method_not_allowed_here()),
+    }
+}
+
+async fn subresource(
+    (app, user): (&Arc<App>, &User),
+    info: &RequestInfo,
+    target: &ResourceRequest,
+    kind: &Kind,
+    query: &Query<'_>,
+    request: Request<RequestBody>,
+) -> Result<Answer, ApiError> {
+    let sub = kind.subresource(&target.subresource).ok_or_else(ApiError::no_such_path)?;
+    if matches!(sub, Subresource::Exec | Subresource::Attach | Subresource::PortForward | Subresource::Proxy) {
+        webhooks::admit_connection(&app.admission, user, (kind, target, sub), query).await?;
+    }
+    match (sub, info.verb) {
+        (Subresource::Log, Verb::Get) => {
+            let headers = request.headers().clone();
+            let call = Call { state: &app.streams, user, query, headers: &headers, kind, target };
+            return logs::log(&call, request).await;
+        }
+        (Subresource::Proxy, Verb::Get) if kind.plural() == "nodes" => {
+            let call = Call { state: &app.streams, user, query, headers: &request.headers().clone(), kind, target };
+            return node_proxy::get(&call, request.uri().query()).await;
+        }
+        (Subresource::Proxy, _) if kind.plural() != "nodes" => {
+            let headers = request.headers().clone();
+            let call = Call { state: &app.streams, user, query, headers: &headers, kind, target };
+            return pod_proxy::proxy(&call, request).await;
+        }
+        (Subresource::PortForward, Verb::Get | Verb::Create) => {
+            let headers = request.headers().clone();
+            let call = Call { state: &app.streams, user, query, headers: &headers, kind, target };
+            return port_forward::port_forward(&call, request).await;
+        }
+        (Subresource::Exec | Subresource::Attach, Verb::Get | Verb::Create) => {
+            let headers = request.headers().clone();
+            let call = Call { state: &app.streams, user, query, headers: &headers, kind, target };
+            let session =
+                if sub == Subresource::Exec { sessions::SessionKind::Exec } else { sessions::SessionKind::Attach };
+            return sessions::open(&call, session, request).await;
+        }
+        _ => {}
+    }
+    let (parts, body) = request.into_parts();
+    let call = Call { state: &app.admission, user, query, headers: &parts.headers, kind, target };
+    match (sub, info.verb) {
+        (Subresource::Scale, Verb::Get) => read::scale(&call).await,
+        (Subresource::Scale, Verb::Update) => write::update_scale(&call, body).await,
+        (Subresource::Scale, Verb::Patch) => write::patch(&call, body, Some(sub)).await,
+        (
+            Subresource::Approval | Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize,
+            verb,
+        ) => match verb {
+            Verb::Get => read::get(&call).await,
+            Verb::Update => write::update_part(&call, body, sub).await,
+            Verb::Patch => write::patch(&call, body, Some(sub)).await,
+            _ => Err(ApiError::method_not_allowed_here()),
+        },
+        (Subresource::Binding, Verb::Create) => write::bind(&call, body).await,
+        (Subresource::Eviction, Verb::Create) => write::evict(&call, body).await,
+        (Subresource::Finalize, Verb::Update) => write::update_part(&call, body, sub).await,
+        (Subresource::Token, Verb::Create) => {
+            let call = Call { state: &app.access, user, query, headers: &parts.headers, kind, target };
+            accounts::create_token(&call, body).await
+        }
+        _ => Err(ApiError::method_not_allowed_here()),
+    }
+}

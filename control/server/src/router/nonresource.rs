@@ -1,0 +1,273 @@
+//! Serves non-resource URLs: discovery, health, version, OpenAPI, the CA, joining, and the registry.
+
+use crate::access::accounts;
+use crate::aggregation::{self, Aggregation};
+use crate::api::{statuses, write};
+use crate::backup;
+use crate::images::{self, compiled};
+use crate::membership::{agents, encryption, members, renewal};
+use crate::metrics::prometheus;
+use crate::pki::certs;
+use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::body::RequestBody;
+use crate::protocol::request::{header, style};
+use crate::router::App;
+use crate::store::Store;
+use bytes::Bytes;
+use dhow_api::kinds::Kinds;
+use dhow_api::status::ApiError;
+use dhow_api::{Tree, discovery, openapi};
+use dhow_gate::authorize::{ISSUER_PATH, JWKS_PATH};
+use dhow_gate::media::{self, Accepted, Encoding, Endpoint, Shape};
+use dhow_gate::{Query, User};
+use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
+use http::{HeaderMap, Method, Request};
+use serde_json::json;
+use std::sync::Arc;
+
+/// Where the control node runs, in Go's words.
+const PLATFORM: &str = if cfg!(target_arch = "aarch64") { "linux/arm64" } else { "linux/amd64" };
+
+/// The Kubernetes release whose API is served.
+const MINOR: &str = "36";
+
+/// Answers a request for a path that is no object.
+pub(crate) async fn handle(
+    app: &Arc<App>,
+    user: &User,
+    path: &str,
+    query: &Query<'_>,
+    request: Request<RequestBody>,
+) -> Result<Answer, ApiError> {
+    if path == "/v2" || path.starts_with("/v2/") {
+        return images::handle(&app.images, user, request).await;
+    }
+    if let Some(rest) = path.strip_prefix("/dhow/v1/") {
+        return own(app, user, rest, request).await;
+    }
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        return Err(ApiError::method_not_allowed_here());
+    }
+    let headers = request.headers();
+    match path.trim_end_matches('/') {
+        "" => root(query, headers),
+        "/version" => show(&version(), query, headers),
+        "/cacerts" => {
+            Ok(answer::answer(200, "application/x-pem-file", answer::full(app.certs.ca.cert_pem().to_owned())))
+        }
+        "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
+        "/metrics" => prometheus::page(&app.membership, &app.streams.nodes, &app.spans),
+        JWKS_PATH => accounts::jwks(&app.access),
+        ISSUER_PATH => Ok(accounts::issuer(app.membership.member.address)),
+        "/openapi/v2" => Ok(schema_v2(&app.store.kinds(), headers)),
+        "/openapi/v3" => {
+            show(&aggregation::openapi_index(&app.aggregation, openapi::v3_index(&app.store.kinds())), query, headers)
+        }
+        other => {
+            if let Some(document) = other.strip_prefix("/openapi/v3/") {
+                if let Some(text) = aggregation::openapi(&app.aggregation, document) {
+                    let style = Style { gzip: answer::accepts_gzip(headers), ..Style::PLAIN };
+                    return Ok(answer::json_bytes(200, text, style));
+                }
+                return schema(&app.store.kinds(), document, query, headers);
+            }
+            if let Some((probe, check)) = probe_of(other) {
+                return match check {
+                    "ping" | "log" => Ok(answer::text(200, "ok")),
+                    "store" | "etcd" => store_check(&app.store, probe).await,
+                    _ => Err(ApiError::no_such_path()),
+                };
+            }
+            find(&app.store.kinds(), &app.aggregation, other, query, headers)
+        }
+    }
+}
+
+/// What is Dhow's own: joining, certificates, members, backups, compiled code, buckets, statuses of many pods.
+async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBody>) -> Result<Answer, ApiError> {
+    if let Some(digest) = rest.strip_prefix("compiled/") {
+        return compiled::handle(&app.compiled, user, digest, request).await;
+    }
+    let (head, body) = request.into_parts();
+    if let (&Method::POST, Some(namespace)) = (&head.method, rest.strip_prefix("buckets/")) {
+        return write::change_keys(&app.admission, namespace, body).await;
+    }
+    match (&head.method, rest) {
+        (&Method::POST, "join") => agents::join(&app.membership, body).await,
+        (&Method::POST, "renew") => renewal::renew(&app.membership, user, body).await,
+        (&Method::POST, "statuses") => statuses::write(&app.admission, user, body).await,
+        (&Method::GET, "certificates") => {
+            app.store.barrier().await?;
+            certs::list(&app.store, &app.certs)
+        }
+        (&Method::GET, "backup") => backup::download(&app.backups, &app.images, head.uri.query().unwrap_or("")).await,
+        (&Method::GET, "encryption") => encryption::status(&app.membership).await,
+        (&Method::POST, "encryption") => encryption::rotate(&app.membership).await,
+        (&Method::GET, "images") => images::list(&app.images).await,
+        (&Method::GET, "status") => members::handle(&app.membership, user, &head.method, head.uri.path(), body).await,
+        _ if rest == "members" || rest.starts_with("members/") => {
+            members::handle(&app.membership, user, &head.method, head.uri.path(), body).await
+        }
+        (_, "join" | "renew" | "statuses" | "certificates" | "backup" | "encryption" | "images" | "status") => {
+            Err(ApiError::method_not_allowed_here())
+        }
+        _ => Err(ApiError::no_such_path()),
+    }
+}
+
+fn probe_of(path: &str) -> Option<(&str, &str)> {
+    let (probe, check) = path.strip_prefix('/')?.split_once('/')?;
+    matches!(probe, "healthz" | "livez" | "readyz").then_some((probe, check))
+}
+
+fn show(tree: &Tree, query: &Query<'_>, headers: &HeaderMap) -> Result<Answer, ApiError> {
+    let accepted = accepted(headers, Endpoint::Plain)?;
+    Ok(answer::tree(200, tree, style(query, headers, accepted)))
+}
+
+/// What a client wants to read. Documents that have no protobuf form are JSON for those who would take that too.
+fn accepted(headers: &HeaderMap, endpoint: Endpoint) -> Result<Accepted, ApiError> {
+    let accepted = media::negotiate(header(headers, ACCEPT), endpoint)?;
+    match accepted.encoding {
+        Encoding::Protobuf => Err(ApiError::not_acceptable(media::MEDIA_TYPES)),
+        Encoding::Json | Encoding::Yaml => Ok(accepted),
+    }
+}
+
+fn version() -> Tree {
+    json!({
+        "major": "1",
+        "minor": MINOR,
+        "emulationMajor": "1",
+        "emulationMinor": MINOR,
+        "minCompatibilityMajor": "1",
+        "minCompatibilityMinor": "35",
+        "gitVersion": concat!("v1.36.0+dhow.", env!("CARGO_PKG_VERSION")),
+        "gitCommit": "",
+        "gitTreeState": "clean",
+        "buildDate": "1970-01-01T00:00:00Z",
+        "goVersion": "none",
+        "compiler": "rustc",
+        "platform": PLATFORM,
+    })
+}
+
+fn root(query: &Query<'_>, headers: &HeaderMap) -> Result<Answer, ApiError> {
+    let paths = [
+        ISSUER_PATH,
+        "/api",
+        "/api/v1",
+        "/apis",
+        "/healthz",
+        "/livez",
+        "/metrics",
+        "/openapi/v2",
+        "/openapi/v3",
+        JWKS_PATH,
+        "/readyz",
+        "/v2/",
+        "/version",
+    ];
+    show(&json!({"paths": paths}), query, headers)
+}
+
+/// Discovery: all groups in one document for those who ask for that, else the classic documents.
+fn find(
+    kinds: &Kinds,
+    aggregation: &Aggregation,
+    path: &str,
+    query: &Query<'_>,
+    headers: &HeaderMap,
+) -> Result<Answer, ApiError> {
+    if matches!(path, "/api" | "/apis") {
+        let accepted = accepted(headers, Endpoint::Discovery)?;
+        let style = style(query, headers, accepted);
+        let Shape::Discovery(version) = accepted.shape else {
+            let tree = if path == "/api" { discovery::api_versions() } else { discovery::api_group_list(kinds) };
+            let tree = aggregation::complete(aggregation, path, Some(tree)).unwrap_or_default();
+            return Ok(answer::tree(200, &tree, style));
+        };
+        let version = version.as_str();
+        let tree = if path == "/api" {
+            discovery::aggregated_core(kinds, version)
+        } else {
+            discovery::aggregated_groups(kinds, version)
+        };
+        let tree = aggregation::complete(aggregation, path, Some(tree)).unwrap_or_default();
+        let mut answer = answer::tree(200, &tree, style);
+        // The content type must be the variant that was asked for: older clients find no resources otherwise.
+        let content_type = format!("application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList");
+        if let Ok(value) = HeaderValue::from_str(&content_type) {
+            answer.headers_mut().insert(CONTENT_TYPE, value);
+        }
+        return Ok(answer);
+    }
+    let tree = match path.strip_prefix("/api/") {
+        Some(version) => discovery::resource_list(kinds, "", version),
+        None => path.strip_prefix("/apis/").and_then(|rest| match rest.split_once('/') {
+            None => discovery::api_group(kinds, rest),
+            Some((group, version)) => discovery::resource_list(kinds, group, version),
+        }),
+    };
+    show(&aggregation::complete(aggregation, path, tree).ok_or_else(ApiError::no_such_path)?, query, headers)
+}
+
+/// What older clients (kubectl up to 1.28, helm 3) read schemas in.
+const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
+
+/// All schemas in one document.
+fn schema_v2(kinds: &Kinds, headers: &HeaderMap) -> Answer {
+    let gzip = answer::accepts_gzip(headers);
+    // Clients name the protobuf form with a dot or with an at sign; Go's own parser takes only the dot in an answer.
+    let accept = header(headers, ACCEPT).unwrap_or("").replace('@', ".");
+    if accept.contains(V2_PROTOBUF) {
+        let style = Style { encoding: Encoding::Protobuf, pretty: false, gzip };
+        let mut answer = answer::json_bytes(200, Bytes::from_owner(openapi::v2_protobuf(kinds)), style);
+        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(V2_PROTOBUF));
+        return answer;
+    }
+    answer::json_bytes(200, Bytes::from_owner(openapi::v2(kinds)), Style { gzip, ..Style::PLAIN })
+}
+
+/// A schema document. Its URL in the index carries its hash, so it may be kept for ever under that URL.
+fn schema(kinds: &Kinds, document: &str, query: &Query<'_>, headers: &HeaderMap) -> Result<Answer, ApiError> {
+    let hash = openapi::v3_hash(kinds, document).ok_or_else(ApiError::no_such_path)?;
+    let etag = format!("\"{hash}\"");
+    let mut answer = if header(headers, IF_NONE_MATCH) == Some(etag.as_str()) {
+        answer::answer(304, "application/json", answer::empty())
+    } else {
+        let bytes = openapi::v3_document(kinds, document).ok_or_else(ApiError::no_such_path)?;
+        answer::json_bytes(200, Bytes::from_owner(bytes), Style { gzip: answer::accepts_gzip(headers), ..Style::PLAIN })
+    };
+    if query.non_empty("hash").is_some() {
+        answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("public, immutable"));
+    }
+    if let Ok(value) = HeaderValue::from_str(&etag) {
+        answer.headers_mut().insert(ETAG, value);
+    }
+    Ok(answer)
+}
+
+/// `healthz`, `livez`, `readyz`: whether the store answers; `?verbose` says which parts were looked at.
+async fn health(store: &Store, probe: &str, query: &Query<'_>) -> Result<Answer, ApiError> {
+    let readable = if probe == "livez" { true } else { store.replica.barrier().await.is_ok() };
+    let running = probe != "readyz" || !store.stop.is_stopped();
+    let checks = [("ping", true), ("store", readable), ("running", running)];
+    let healthy = checks.iter().all(|(_, good)| *good);
+    if healthy && !query.is_true("verbose") {
+        return Ok(answer::text(200, "ok"));
+    }
+    let mut lines: String = checks
+        .iter()
+        .map(|(name, good)| if *good { format!("[+]{name} ok\n") } else { format!("[-]{name} failed\n") })
+        .collect();
+    lines.push_str(&format!("{probe} check {}\n", if healthy { "passed" } else { "failed" }));
+    Ok(answer::text(if healthy { 200 } else { 500 }, lines))
+}
+
+async fn store_check(store: &Store, probe: &str) -> Result<Answer, ApiError> {
+    match store.replica.barrier().await {
+        Ok(_) => Ok(answer::text(200, "ok")),
+        Err(error) => Ok(answer::text(500, format!("{probe}: {error}\n"))),
+    }
+}

@@ -1,0 +1,151 @@
+//! Accepts connections, does the TLS handshake, and hands each request to its handler.
+
+use crate::access::auth;
+use crate::audit::Peer;
+use crate::protocol::answer::{self, Answer, Style};
+use crate::router::App;
+use dhow_api::status::ApiError;
+use dhow_tasks::{Stop, Tasks};
+use dhow_write_batching::{Crew, Gather};
+use http::{Method, Request, Version};
+use hyper::body::{Body, Incoming};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+use tracing::{debug, warn};
+
+/// A handshake that takes longer is somebody who only holds a socket.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long requests may go on once the server stops; watches end at once.
+const DRAIN: Duration = Duration::from_secs(5);
+/// Requests at a time on one HTTP/2 connection. An agent or an informer factory has a watch for each kind; a client
+/// that creates thousands of objects waits for earlier answers instead.
+const STREAMS_MAX: u32 = 1000;
+/// The size of a request's head over HTTP/2. A selector may be long: the longest path has 64 KiB, and there may be a
+/// token.
+const HEAD_BYTES_MAX: u32 = 128 << 10;
+/// What one HTTP/2 connection may have under way towards us, so that uploads are not slowed down by round trips.
+const WINDOW_BYTES: u32 = 1 << 20;
+/// The largest body of a request that is handled in the task of its HTTP/2 connection.
+const SHORT_BYTES_MAX: u64 = 16 << 10;
+/// After an error of `accept` (no more file descriptors) the loop rests for this long instead of spinning.
+const ACCEPT_REST: Duration = Duration::from_millis(50);
+
+/// Connections at a time. Each may cost some hundred KiB of buffers; beyond this number the next client waits in the
+/// system's own queue.
+const CONNECTIONS_MAX: usize = 10_000;
+
+/// Takes connections until told to stop. Each is one task.
+pub(crate) async fn accept(listener: TcpListener, tls: TlsAcceptor, app: Arc<App>, tasks: Tasks, stop: Stop) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    loop {
+        let Some(Ok(place)) = stop.or(places.clone().acquire_owned()).await else { return };
+        let Some(accepted) = stop.or(listener.accept()).await else { return };
+        match accepted {
+            Ok((socket, peer)) => {
+                let (tls, app, stop) = (tls.clone(), app.clone(), stop.clone());
+                tasks.spawn("connection", async move {
+                    connection((socket, peer.ip()), tls, app, stop).await;
+                    drop(place);
+                });
+            }
+            Err(error) => {
+                warn!(%error, "accepting a connection failed");
+                tokio::time::sleep(ACCEPT_REST).await;
+            }
+        }
+    }
+}
+
+async fn connection((socket, peer): (TcpStream, IpAddr), tls: TlsAcceptor, app: Arc<App>, stop: Stop) {
+    if let Err(error) = socket.set_nodelay(true) {
+        debug!(%error, "the socket keeps Nagle's algorithm");
+    }
+    let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await {
+        Ok(Ok(stream)) => stream,
+        Ok(Err(error)) => return debug!(%error, "TLS handshake failed"),
+        Err(_) => return debug!("TLS handshake timed out"),
+    };
+    let (_, session) = stream.get_ref();
+    let is_h2 = session.alpn_protocol() == Some(b"h2");
+    let certificate =
+        session.peer_certificates().and_then(|chain| chain.first()).and_then(|cert| auth::certificate_user(cert));
+    let certificate = certificate.map(Arc::new);
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        if app.audit.is_some() {
+            request.extensions_mut().insert(Peer(peer));
+        }
+        let is_aside = request.version() == Version::HTTP_2 && !is_short(&request);
+        let handled = super::handle(app.clone(), certificate.clone(), request);
+        // Large, and moved several times on its way into a task.
+        Box::pin(async move { Ok::<_, Infallible>(if is_aside { aside(handled).await } else { handled.await }) })
+    });
+    let result = if is_h2 {
+        let io = Gather::new(stream);
+        let crew = Crew::default();
+        let mut builder = hyper::server::conn::http2::Builder::new(crew.clone());
+        builder
+            .timer(TokioTimer::new())
+            .max_concurrent_streams(STREAMS_MAX)
+            .max_header_list_size(HEAD_BYTES_MAX)
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(4 * WINDOW_BYTES)
+            .keep_alive_interval(Duration::from_secs(30))
+            .keep_alive_timeout(Duration::from_secs(20));
+        let mut serving = Box::pin(builder.serve_connection(TokioIo::new(io.clone()), service));
+        let served = async move {
+            tokio::select! {
+                result = serving.as_mut() => result,
+                () = stop.stopped() => {
+                    serving.as_mut().graceful_shutdown();
+                    drain(serving).await
+                }
+            }
+        };
+        io.driving(crew.driving(served)).await
+    } else {
+        let mut builder = hyper::server::conn::http1::Builder::new();
+        builder.timer(TokioTimer::new());
+        let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
+        tokio::select! {
+            result = serving.as_mut() => result,
+            () = stop.stopped() => {
+                serving.as_mut().graceful_shutdown();
+                drain(serving).await
+            }
+        }
+    };
+    if let Err(error) = result {
+        debug!(%error, "connection ended");
+    }
+}
+
+/// Whether it takes no longer to handle a request than to give it to another task: it writes one object, no large one.
+fn is_short(request: &Request<Incoming>) -> bool {
+    let is_write = matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH);
+    is_write && request.body().size_hint().upper().is_some_and(|bytes| bytes <= SHORT_BYTES_MAX)
+}
+
+/// Handles a request in a task of its own, beside the others of its connection. The task ends with this future.
+async fn aside(handled: impl Future<Output = Answer> + Send + 'static) -> Answer {
+    let mut task = JoinSet::new();
+    task.spawn(handled);
+    let answer = task.join_next().await.and_then(Result::ok);
+    // It does not panic, see `super::handle`.
+    answer.unwrap_or_else(|| {
+        let error = ApiError::internal("the request was broken off, for the server stops");
+        answer::error(&error, Style::PLAIN)
+    })
+}
+
+async fn drain(serving: impl Future<Output = hyper::Result<()>>) -> hyper::Result<()> {
+    tokio::time::timeout(DRAIN, serving).await.unwrap_or(Ok(()))
+}

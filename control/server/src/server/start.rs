@@ -1,0 +1,583 @@
+//! Starts a control node: finds out which member the data directory belongs to, opens its sockets, and starts its
+//! tasks.
+
+use crate::access::issuers::Issuers;
+use crate::access::{Access, fairness};
+use crate::acme::Authority;
+use crate::admission::Admission;
+use crate::aggregation::{self, Aggregation};
+use crate::audit::Audit;
+use crate::backup::restore::unfinished;
+use crate::backup::{self, Backups};
+use crate::clock::now;
+use crate::config::Config;
+use crate::controllers::{self, Executor};
+use crate::error::{Rebuild, ServerError};
+use crate::images::compiled::Compiled;
+use crate::images::{self, Images};
+use crate::leader::{self, Leader, bootstrap};
+use crate::membership::admit::ClusterSettings;
+use crate::membership::join::{self, FormerIdentity, Join, Joined};
+use crate::membership::links::Links;
+use crate::membership::member::{self, Cluster, ClusterId, FOUNDER, Member, MemberFile};
+use crate::membership::{Membership, encryption, follow, kubeconfig, renewal};
+use crate::metrics::Metrics;
+use crate::pki::certs::{CertificateRequest, Certs, quic_tls};
+use crate::pki::{self, IssuedCertificates, StoreKeys, StoredKeys};
+use crate::router::{App, serve};
+use crate::server::Server;
+use crate::store::{self, Store, cache, expiry};
+use crate::streams::Streams;
+use crate::streams::nodes::Nodes;
+use dhow_gate::aggregation::Remotes;
+use dhow_gate::policies::Policies;
+use dhow_gate::webhook::Webhooks;
+use dhow_gate::write::ServiceRanges;
+use dhow_gate::write::claims::CLAIMS;
+use dhow_pki::token::JoinToken;
+use dhow_pki::{Ca, Usage};
+use dhow_quic::Endpoint;
+use dhow_registry::Registry;
+use dhow_state::{Expect, Op, Txn};
+use dhow_store::{OpenError, Replica, Start, Thread};
+use dhow_tasks::{Stop, Tasks};
+use dhow_types::Chain;
+use std::net::{SocketAddr, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio_rustls::TlsAcceptor;
+use tracing::{info, warn};
+
+/// Where the API listens unless something else is said.
+const USUAL_PORT: u16 = 6443;
+
+/// How long a start waits for the others, so that it serves what they know: a leader is elected in a second, and a
+/// newcomer gets an image of the state in a few.
+const WAIT_FOR_OTHERS: Duration = Duration::from_secs(20);
+
+/// How long the certificate is good with which a member that lost its data asks to be taken in again.
+const FORMER_VALID_MS: u64 = 3600 * 1000;
+
+/// A member with its store open.
+struct Opened {
+    replica: Replica,
+    links: Links,
+    store_keys: StoreKeys,
+    kept: StoredKeys,
+    file: MemberFile,
+    member: Member,
+    /// The cluster begins with this start.
+    is_founding: bool,
+    /// Where the data of a member is that was lost.
+    set_aside: Option<PathBuf>,
+}
+
+pub(crate) async fn start(config: Config) -> Result<Server, ServerError> {
+    let services = ServiceRanges::parse(&config.service_cidr)
+        .ok_or_else(|| ServerError::ServiceCidr(config.service_cidr.clone()))?;
+    if !dhow_controllers::is_cluster_cidr(&config.cluster_cidr) {
+        return Err(ServerError::ClusterCidr(config.cluster_cidr));
+    }
+    let (listener, udp, bound) = bind_sockets(config.bind).await?;
+    let link_tasks = Tasks::new("links");
+    let opened = open(&config, bound, &link_tasks).await?;
+    let replica = opened.replica.clone();
+    let started = serve(config, opened, (listener, udp, bound), services, &link_tasks).await;
+    if started.is_err() {
+        // The store and its links hold each other: it ends by being told.
+        replica.close().await;
+        link_tasks.signal();
+    }
+    started
+}
+
+async fn serve(
+    config: Config,
+    opened: Opened,
+    (listener, udp, bound): (TcpListener, UdpSocket, SocketAddr),
+    services: ServiceRanges,
+    link_tasks: &Tasks,
+) -> Result<Server, ServerError> {
+    let valid_ms = u64::try_from(config.certificate_life.as_millis()).unwrap_or(pki::VALID_MS);
+    let (tasks, machines) = (Tasks::new("api"), Tasks::new("controllers"));
+    let Opened { replica, links, store_keys, kept: StoredKeys { ca, given }, file, member, is_founding, set_aside } =
+        opened;
+    let settings = cluster_settings(&config);
+    let store = Arc::new(Store::new(replica, services, &tasks, &machines));
+    let audit = config.audit.as_ref().map(|audit| Audit::open(audit, store.clone())).transpose()?.map(Arc::new);
+    let issuers = Issuers::open(&config.authentication)?;
+    let acme_directory = config.acme.as_ref().map(|acme| acme.directory.clone());
+    let authority = config.acme.clone().map(Authority::open).transpose()?;
+    let Config { data_dir, cluster_cidr, backups, compile, tls_sans, load_balancer_pool, packs_pods, spans, .. } =
+        config;
+    let extra = tls_sans.iter().map(|name| pki::read_san(name)).collect::<Result<Vec<_>, _>>()?;
+    if member.witness && !extra.is_empty() {
+        info!("a witness keeps the further names that it joined with: other control nodes make its certificates");
+    }
+    let own = CertificateRequest {
+        key_pem: pki::server_key(&data_dir)?,
+        subject: pki::member_subject(member.id),
+        names: pki::MemberNames::of(member.address, &services).own(bound, extra),
+        valid_ms,
+    };
+    let controllers = controllers::config(&cluster_cidr, ca.cert_pem())?;
+    let controllers = dhow_controllers::Config { load_balancer_pool, acme_directory, packs: packs_pods, ..controllers };
+    let (identity, admin) = match given {
+        Some(IssuedCertificates { identity, admin }) => (identity.clone(), admin.unwrap_or(identity)),
+        None => (own.issue(&ca)?, ca.issue(&pki::admin_subject(), &[], Usage::Client, now(), valid_ms)?),
+    };
+    let opening = {
+        // The packets of nodes pass there too, and are opened elsewhere.
+        let _entered = links.thread().enter();
+        Endpoint::on(udp, &quic_tls(&ca, &identity), links.place())
+    };
+    let endpoint = opening.map_err(|source| ServerError::Quic { address: bound, source })?;
+    links.set_endpoint(endpoint.clone());
+    links.set_replica(store.replica.clone());
+    let registry_dir = data_dir.join("registry");
+    let registry = Registry::open(&registry_dir).map_err(|source| ServerError::Io { path: registry_dir, source })?;
+    let (certs, shown) = Certs::new(ca, own, identity, endpoint.clone())?;
+    let certs = Arc::new(certs);
+    let compiled_dir = data_dir.join("compiled");
+    let compiled = Compiled::open(compiled_dir.clone(), compile, certs.clone())
+        .map_err(|source| ServerError::Io { path: compiled_dir, source })?;
+
+    let tls = dhow_pki::api_server_config(&shown, certs.ca.cert_pem(), &["h2", "http/1.1"])?;
+    let access = Arc::new(Access::new(store.clone(), certs.clone(), issuers));
+    let streams = Arc::new(Streams { store: store.clone(), nodes: Nodes::default(), tasks: link_tasks.clone() });
+    let admission = Arc::new(Admission::new(streams.clone()));
+    let aggregation = Arc::new(Aggregation::new(certs.clone(), streams.clone(), admission.clone()));
+    let metrics = Arc::new(Metrics::new(certs.clone(), streams.clone(), member.url()));
+    let backups = Arc::new(Backups::new(data_dir.join("backups"), backups));
+    let reported = backups.clone();
+    let membership = Arc::new(Membership {
+        store: store.clone(),
+        certs: certs.clone(),
+        admission: admission.clone(),
+        store_keys,
+        settings,
+        member,
+        links: links.clone(),
+        members: watch::Sender::new(file.members.clone()),
+        member_turn: tokio::sync::Mutex::new(()),
+        file: Mutex::new((data_dir, file)),
+        last_backup: Box::new(move || reported.last()),
+    });
+    let images = Arc::new(Images { store: store.clone(), membership: membership.clone(), registry });
+    let compiled = Arc::new(compiled);
+    let app = Arc::new(App {
+        store,
+        certs,
+        audit,
+        access,
+        streams,
+        admission,
+        aggregation,
+        membership,
+        images,
+        compiled,
+        backups,
+        metrics,
+        spans,
+    });
+    let on_member = move |connection| links.accepted(connection);
+    let accepting =
+        app.streams.nodes.clone().accept(endpoint.clone(), on_member, link_tasks.clone(), link_tasks.stop_token());
+    link_tasks.spawn("node connections", accepting);
+    let leader = Arc::new(leader_of(&app));
+    let prepared = settle(&leader, &app.images, is_founding).await?;
+    let kubeconfig = kubeconfig::start(&app.membership, &machines, &admin, bound);
+    run_machines(&app, &machines, endpoint.strangers());
+    if !app.membership.member.witness {
+        machines.spawn("lead", leader::run(leader, prepared));
+        machines.spawn("controllers", controllers::run(Arc::new(executor_of(&app, authority)), controllers));
+    }
+    let acceptor = TlsAcceptor::from(Arc::new(tls));
+    tasks.spawn("accept", serve::accept(listener, acceptor, app.clone(), tasks.clone(), tasks.stop_token()));
+    info!(address = %bound, member = app.membership.member.id, name = app.membership.member.name, "serving the API");
+    Ok(Server { app, bound, admin, kubeconfig, set_aside, endpoint, tasks, machines, links: link_tasks.clone() })
+}
+
+/// Says once that members or agents of another cluster call here, and what to do about it.
+async fn tell_strangers(mut strangers: watch::Receiver<u64>, stop: Stop) {
+    if let Some(Ok(_)) = stop.or(strangers.wait_for(|count| *count > 0)).await {
+        warn!(
+            "a member or agent of another cluster calls here: if this machine is to join that cluster, remove the data \
+             directory and start with `--join`; if this cluster has taken the place of that one, its agents must join anew"
+        );
+    }
+}
+
+fn leader_of(app: &App) -> Leader {
+    Leader {
+        store: app.store.clone(),
+        certs: app.certs.clone(),
+        access: app.access.clone(),
+        admission: app.admission.clone(),
+        aggregation: app.aggregation.clone(),
+        membership: app.membership.clone(),
+    }
+}
+
+fn executor_of(app: &App, authority: Option<Authority>) -> Executor {
+    Executor {
+        store: app.store.clone(),
+        certs: app.certs.clone(),
+        access: app.access.clone(),
+        streams: app.streams.clone(),
+        admission: app.admission.clone(),
+        metrics: app.metrics.clone(),
+        authority,
+    }
+}
+
+fn run_machines(app: &App, machines: &Tasks, strangers: watch::Receiver<u64>) {
+    machines.spawn("members", follow::follow_members(app.membership.clone()));
+    machines.spawn("strangers", tell_strangers(strangers, app.store.machines_stop.clone()));
+    machines.spawn("removal", follow::tell_removal(app.membership.clone()));
+    machines.spawn("certificate", renewal::keep_fresh(app.membership.clone()));
+    if app.membership.member.witness {
+        return;
+    }
+    machines.spawn("priority levels", fairness::follow(app.access.clone()));
+    machines.spawn("encryption", encryption::follow(app.membership.clone()));
+
+    machines.spawn("webhooks", cache::follow::<Webhooks>(app.store.clone()));
+    machines.spawn("admission policies", cache::follow::<Policies>(app.store.clone()));
+    machines.spawn("APIServices", cache::follow::<Remotes>(app.store.clone()));
+    machines.spawn("aggregated servers", aggregation::learn(app.aggregation.clone()));
+    machines.spawn("expiry sweep", expiry::sweep(app.store.clone()));
+    machines.spawn("images", images::follow(app.images.clone()));
+    machines.spawn("image sweep", images::sweep(app.images.clone()));
+    machines.spawn("backups", backup::run(app.backups.clone(), app.store.clone()));
+}
+
+/// Before anything is served: the first objects of a cluster of one, or, among several, what the others know. Gives the
+/// term in which this member leads and has made those objects.
+async fn settle(leader: &Arc<Leader>, images: &Images, is_founding: bool) -> Result<Option<u64>, ServerError> {
+    let now = *leader.store.role.borrow();
+    if store::leads(&now) {
+        bootstrap::ensure(leader).await?;
+        // Who keeps it says what stands in its way, and tries again.
+        bootstrap::ensure_service(leader).await.ok();
+        bootstrap::publish(leader, &[(leader.membership.member.clone(), true)]).await?;
+        if is_founding {
+            images::adopt(images).await;
+        }
+        return Ok(Some(now.term));
+    }
+    if leader.membership.member.witness {
+        return Ok(None);
+    }
+    let caught_up = tokio::time::timeout(WAIT_FOR_OTHERS, async {
+        while leader.store.replica.barrier().await.is_err() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    });
+    let in_time = tokio::select! {
+        () = follow::until_removed(&leader.membership) => return Err(leader.membership.removed()),
+        caught_up = caught_up => caught_up.is_ok(),
+    };
+    if !in_time {
+        warn!("the other control nodes are not reached yet; requests wait until more than half of all are up");
+    }
+    Ok(None)
+}
+
+/// Finds out which member this is, by its data directory or by joining, and opens its store.
+async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opened, ServerError> {
+    let dir = &config.data_dir;
+    let address = reachable(bound);
+    if let Some(name) = &config.name {
+        member::check_name(name).map_err(|why| place(dir, format!("gets no member: {why}")))?;
+    }
+    let half = unfinished(dir);
+    if half.exists() && !has_store(dir) {
+        let why = format!(
+            "was being restored when that was cut short: run `dhow restore` again, or remove `{}`",
+            half.display()
+        );
+        return Err(place(dir, why));
+    }
+    let kept = open_kept(config, address, tasks).await;
+    match (kept, &config.join) {
+        (Ok(Some(opened)), _) => Ok(opened),
+        (Err(ServerError::Lost { why, rebuild, .. }), Some(to)) => {
+            let Some(name) = &rebuild.name else {
+                let why = format!(
+                    "was a control node's, and nothing is left that says which ({why}): add `--name NAME` and a token of \
+                     `dhow member add NAME`; `dhow member list` shows which name is not reached"
+                );
+                return Err(place(dir, why));
+            };
+            warn!(why, "the data of this control node is lost: it joins anew");
+            join_anew(config, to, (address, name, rebuild.witness), former(dir), tasks).await
+        }
+        (Err(error), _) => Err(error),
+        (Ok(None), Some(_)) if has_store(dir) => Err(place(
+            dir,
+            "holds a cluster of its own: to join another one name a new directory, or start without `--join`"
+                .to_owned(),
+        )),
+        (Ok(None), Some(to)) => {
+            let name = config.name.clone().unwrap_or_else(|| own_name(address));
+            join_anew(config, to, (address, &name, config.witness), None, tasks).await
+        }
+        (Ok(None), None) => found(config, address, tasks).await,
+    }
+}
+
+/// Becomes a member, of a number that no member had before.
+async fn join_anew(
+    config: &Config,
+    to: &Join,
+    (address, name, witness): (SocketAddr, &str, bool),
+    former: Option<FormerIdentity>,
+    tasks: &Tasks,
+) -> Result<Opened, ServerError> {
+    let dir = &config.data_dir;
+    let witness = witness || config.witness;
+    let who =
+        join::Newcomer { name, address, witness, names: &config.tls_sans, settings: cluster_settings(config), former };
+    let Joined { file, kept, set_aside } = join::join(to, who, dir).await?;
+    let opened = open_member(config, file, kept, address, tasks).await?;
+    Ok(Opened { set_aside, ..opened })
+}
+
+/// What the data directory holds: `None` if it is no member's yet.
+async fn open_kept(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Option<Opened>, ServerError> {
+    let file = match MemberFile::load(&config.data_dir) {
+        Ok(None) => return Ok(None),
+        Ok(Some(file)) => file,
+        Err(error @ ServerError::Member { .. }) => {
+            let rebuild = Rebuild::unknown(config.name.clone(), config.witness);
+            return Err(lost(&config.data_dir, error.to_string(), rebuild));
+        }
+        Err(error) => return Err(error),
+    };
+    open_again(config, file, config.join.as_ref(), address, tasks).await.map(Some)
+}
+
+fn lost(dir: &Path, why: String, rebuild: Rebuild) -> ServerError {
+    let rebuild = Rebuild { has_certificate: former(dir).is_some(), ..rebuild };
+    ServerError::Lost { dir: dir.to_owned(), why, rebuild }
+}
+
+/// What a member that lost its data can still show of itself.
+fn former(dir: &Path) -> Option<FormerIdentity> {
+    let file = MemberFile::load(dir).ok()??;
+    let StoredKeys { ca, given } = pki::load(dir, file.witness).ok()??;
+    let made = || {
+        let (subject, key_pem) = (pki::member_subject(file.id), pki::server_key(dir).ok()?);
+        ca.issue_for(&key_pem, &subject, &[], Usage::Client, now(), FORMER_VALID_MS).ok()
+    };
+    let identity = given.map_or_else(made, |given| Some(given.identity))?;
+    Some(FormerIdentity { ca_pem: ca.cert_pem().to_owned(), identity })
+}
+
+fn place(dir: &Path, why: String) -> ServerError {
+    ServerError::Place { dir: dir.to_owned(), why }
+}
+
+/// The address that others are told: the machine's own, if this node listens on all.
+fn reachable(bound: SocketAddr) -> SocketAddr {
+    let ip = if bound.ip().is_unspecified() { pki::host_ip().unwrap_or(bound.ip()) } else { bound.ip() };
+    SocketAddr::new(ip, bound.port())
+}
+
+/// The machine's name; with the port, if it is not the usual one: several control nodes may run on one machine.
+fn own_name(address: SocketAddr) -> String {
+    let host = pki::host_name().unwrap_or_default().to_lowercase();
+    let host = if member::check_name(&host).is_ok() { host } else { "control".to_owned() };
+    if address.port() == USUAL_PORT { host } else { format!("{host}-{}", address.port()) }
+}
+
+fn has_store(dir: &Path) -> bool {
+    std::fs::read_dir(dir.join("store")).is_ok_and(|mut entries| entries.next().is_some())
+}
+
+/// A data directory that belongs to a member.
+async fn open_again(
+    config: &Config,
+    file: MemberFile,
+    join: Option<&Join>,
+    address: SocketAddr,
+    tasks: &Tasks,
+) -> Result<Opened, ServerError> {
+    let dir = &config.data_dir;
+    if let Some(wanted) = config.name.as_ref().filter(|wanted| **wanted != file.name) {
+        let why = format!("belongs to the control node `{}`, not to `{wanted}`: name another directory", file.name);
+        return Err(place(dir, why));
+    }
+    if config.witness && !file.witness {
+        let why = "belongs to a control node that holds objects: to make it a witness remove it at another one with \
+            `dhow member remove`, and join anew with an empty directory";
+        return Err(place(dir, why.to_owned()));
+    }
+    let gone = |why| lost(dir, why, Rebuild::new(&file.name, file.witness, file.id, &file.members));
+    let kept = match pki::load(dir, file.witness) {
+        Ok(Some(kept)) => kept,
+        Ok(None) => return Err(gone("its `pki` is gone".to_owned())),
+        Err(ServerError::Pki(error)) => return Err(gone(format!("its `pki` cannot be read: {}", Chain(&error)))),
+        Err(error) => return Err(error),
+    };
+    if !file.fresh && !has_store(dir) {
+        // It would vote again on what it had forgotten.
+        return Err(gone("its `store` is gone".to_owned()));
+    }
+    if let Some(Join { token, .. }) = join {
+        let ca_pem = kept.ca.cert_pem();
+        let other = token.trim().parse::<JoinToken>().is_ok_and(|token| !token.accepts(ca_pem).unwrap_or(true));
+        if other {
+            let why = "belongs to another cluster than the token: name another directory, or start without `--join`";
+            return Err(place(dir, why.to_owned()));
+        }
+    }
+    match open_member(config, file.clone(), kept, address, tasks).await {
+        Err(ServerError::Store(error @ OpenError::Damaged { .. })) => Err(gone(error.to_string())),
+        opened => opened.inspect(|_| {
+            if join.is_some() {
+                info!("this control node has joined before; it is not done again");
+            }
+        }),
+    }
+}
+
+async fn open_member(
+    config: &Config,
+    mut file: MemberFile,
+    kept: StoredKeys,
+    address: SocketAddr,
+    tasks: &Tasks,
+) -> Result<Opened, ServerError> {
+    let dir = &config.data_dir;
+    let cluster = file.cluster(dir)?;
+    let member = member_at(file.id, &file.name, address, file.witness);
+    let start = if file.id == FOUNDER { Start::New } else { Start::Join };
+    let (replica, links, store_keys) = open_store(config, &member, start, (cluster, &file.members), tasks).await?;
+    if std::mem::take(&mut file.fresh) {
+        file.save(dir)?;
+    }
+    Ok(Opened { replica, links, store_keys, kept, file, member, is_founding: false, set_aside: None })
+}
+
+fn member_at(id: u64, name: &str, address: SocketAddr, witness: bool) -> Member {
+    let version = env!("CARGO_PKG_VERSION").to_owned();
+    Member { id, name: name.to_owned(), address, witness, version, names: Vec::new() }
+}
+
+/// The store of a member, and its links to those that it knows of its cluster.
+async fn open_store(
+    config: &Config,
+    member: &Member,
+    start: Start,
+    (cluster, members): (ClusterId, &[Member]),
+    tasks: &Tasks,
+) -> Result<(Replica, Links, StoreKeys), ServerError> {
+    let dir = &config.data_dir;
+    let keys = StoreKeys::open(dir, config.encryption_key_file.as_deref())?;
+    let (thread, handle) = Thread::new().map_err(|source| ServerError::Io { path: dir.to_owned(), source })?;
+    let links = Links::new(member.id, cluster, members, handle, tasks);
+    let mut store = dhow_store::Config::new(dir.join("store"));
+    store.member = member.id;
+    store.start = start;
+    store.witness = member.witness;
+    store.encryption = Some(keys.encryption.clone());
+    if !member.witness {
+        // Read while the disk works: the first write needs it.
+        drop(tokio::task::spawn_blocking(dhow_api::schema::table));
+    }
+    let peers = Arc::new(links.clone());
+    let opening = tokio::task::spawn_blocking(move || Replica::open_on(thread, store, peers)).await;
+    let opened = opening.map_err(|error| ServerError::Refused(format!("opening the store: {error}")))?;
+    match opened {
+        Ok(replica) => Ok((replica, links, keys)),
+        Err(error) => {
+            if keys.is_new && matches!(error, OpenError::NoKey { .. }) {
+                keys.discard();
+            }
+            Err(error.into())
+        }
+    }
+}
+
+/// A new cluster, or one whose store is from a backup or from a version that knew no members: this member is all of it.
+async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Opened, ServerError> {
+    let dir = &config.data_dir;
+    if config.witness {
+        return Err(place(dir, "gets no member: a witness joins a cluster, it does not begin one".to_owned()));
+    }
+    let name = config.name.clone().unwrap_or_else(|| own_name(address));
+    let member = member_at(FOUNDER, &name, address, false);
+    let id = ClusterId::random()?;
+    let (replica, links, store_keys) = open_store(config, &member, Start::New, (id, &[]), tasks).await?;
+    let recorded = Cluster::of(&replica.state()).map(|(cluster, _)| cluster);
+    let ca = match (&recorded, pki::load_ca(dir)?) {
+        (Some(recorded), _) => Ca::load(&recorded.ca_cert, &recorded.ca_key)?,
+        (None, Some(kept)) => kept,
+        (None, None) => Ca::create("dhow-ca", now())?,
+    };
+    let kept = StoredKeys { ca, given: None };
+    pki::keep(dir, &pki::founding_key(dir)?, &kept)?;
+    let cluster = Cluster {
+        id: id.to_string(),
+        ca_cert: kept.ca.cert_pem().to_owned(),
+        ca_key: kept.ca.key_pem().unwrap_or_default().to_owned(),
+        next_member: recorded.map_or(FOUNDER + 1, |recorded| recorded.next_member),
+    };
+    let ops = founding(&replica, &cluster, &member);
+    let written = replica.write(Txn { ops }).await;
+    written.map_err(|error| {
+        ServerError::Refused(format!("the store does not take the cluster's first record: {error}"))
+    })?;
+    let mut file = MemberFile::new(id, &member, vec![member.clone()]);
+    file.fresh = false;
+    file.save(dir)?;
+    Ok(Opened { replica, links, store_keys, kept, file, member, is_founding: true, set_aside: None })
+}
+
+/// Whoever was a member in the backup is none of this cluster.
+fn founding(replica: &Replica, cluster: &Cluster, me: &Member) -> Vec<Op> {
+    let state = replica.state();
+    let mut ops = vec![cluster.put(Expect::Any), me.put(Expect::Any)];
+    let claims = me.claim();
+    let others = state.list(member::MEMBERS, None).filter(|object| object.key != me.key());
+    let old = state.list(CLAIMS, None).filter(|claim| claim.key.name.starts_with("member-"));
+    let (kept, gone): (Vec<_>, Vec<_>) =
+        others.chain(old).partition(|object| claims.iter().any(|claim| *claim.key() == object.key));
+    ops.extend(gone.iter().map(|object| Op::Delete { key: object.key.clone(), expect: Expect::Present, last: None }));
+    ops.extend(encryption::forget(&state));
+    ops.extend(claims.into_iter().filter(|claim| !kept.iter().any(|object| object.key == *claim.key())));
+    ops
+}
+
+/// How often a free port is looked for when the system may choose one: TCP's choice may be taken for UDP.
+const BIND_ATTEMPTS: usize = 16;
+
+/// Binds TCP and UDP to the same address.
+async fn bind_sockets(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, SocketAddr), ServerError> {
+    let failed = |source| ServerError::Bind { address: bind, source };
+    let mut attempt = 1;
+    loop {
+        let listener = TcpListener::bind(bind).await.map_err(failed)?;
+        let address = listener.local_addr().map_err(failed)?;
+        match UdpSocket::bind(address) {
+            Ok(udp) => return Ok((listener, udp, address)),
+            Err(_) if bind.port() == 0 && attempt < BIND_ATTEMPTS => attempt += 1,
+            Err(source) => return Err(failed(source)),
+        }
+    }
+}
+
+/// The ranges and the version of a control node that is started so. Those of IPv6 may differ, and older versions know none.
+fn cluster_settings(config: &Config) -> ClusterSettings {
+    let first = |ranges: &str| ranges.split(',').next().unwrap_or_default().trim().to_owned();
+    ClusterSettings {
+        service_cidr: first(&config.service_cidr),
+        cluster_cidr: first(&config.cluster_cidr),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    }
+}

@@ -1,0 +1,60 @@
+//! The replica as the gate's read-only `View`, with the cached RBAC policy.
+
+use dhow_api::kinds::Kinds;
+use dhow_gate::rbac::Policy;
+use dhow_gate::write::View;
+use dhow_state::{Key, Object};
+use dhow_store::Replica;
+use dhow_types::Revision;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// What roles allow, and the revision up to which nothing has changed that.
+#[derive(Default)]
+pub(crate) struct CachedPolicy(Mutex<Option<(Revision, Arc<Policy>)>>);
+
+/// Reading all roles anew costs less than to look through more changes than this for one of a role.
+const CHANGES_MAX: u64 = 10_000;
+
+/// The replica as the gate looks at it: the lock is held for one look-up at a time.
+pub(crate) struct ReplicaView<'a> {
+    pub(super) replica: &'a Replica,
+    pub(super) policy: &'a CachedPolicy,
+}
+
+impl View for ReplicaView<'_> {
+    fn get(&self, key: &Key) -> Option<Arc<Object>> {
+        self.replica.state().get(key).cloned()
+    }
+
+    fn list(&self, resource: &str) -> Vec<Arc<Object>> {
+        self.replica.state().list(resource, None).cloned().collect()
+    }
+
+    fn list_in(&self, resource: &str, namespace: &str) -> Vec<Arc<Object>> {
+        self.replica.state().list(resource, Some(namespace)).cloned().collect()
+    }
+
+    fn policy(&self) -> Arc<Policy> {
+        let mut known = self.policy.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let revision = {
+            let state = self.replica.state();
+            let revision = state.revision();
+            if let Some((seen, policy)) = &mut *known
+                && revision.0.checked_sub(seen.0).is_some_and(|changes| changes <= CHANGES_MAX)
+                && state.since(*seen).is_ok_and(|mut new| !new.any(|change| Policy::depends_on(&change.key.resource)))
+            {
+                *seen = revision;
+                return policy.clone();
+            }
+            revision
+        };
+        // What changes while it is read is among the changes since that revision.
+        let policy = Arc::new(Policy::read(self));
+        *known = Some((revision, policy.clone()));
+        policy
+    }
+
+    fn kinds(&self) -> Kinds {
+        self.replica.state().kinds().clone()
+    }
+}

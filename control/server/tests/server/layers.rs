@@ -1,0 +1,106 @@
+//! Checks that the crate's modules import only from lower layers, so that no import cycle crosses a folder.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The top-level modules, lowest layer first.
+const LAYERS: &[&[&str]] = &[
+    &["clock", "error", "outbound", "protocol"],
+    &["store"],
+    &["audit", "pki"],
+    &["access", "streams"],
+    &["admission"],
+    &["acme", "aggregation", "api", "membership"],
+    &["images", "metrics"],
+    &["backup", "controllers", "leader"],
+    &["config", "router"],
+    &["server"],
+];
+
+#[test]
+fn modules_import_only_from_lower_layers() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let files = sources(&root);
+    assert!(files.len() > LAYERS.concat().len(), "the sources are in {}", root.display());
+    let mut all = Vec::new();
+    for file in files {
+        let module = file.strip_prefix(&root).unwrap().with_extension("");
+        let module = module.to_str().unwrap();
+        if module != "lib" {
+            all.extend(
+                violations(module, &fs::read_to_string(&file).unwrap()).iter().map(|to| format!("{module} -> {to}")),
+            );
+        }
+    }
+    assert!(all.is_empty(), "imports that do not point to a lower layer: {all:#?}");
+}
+
+#[test]
+fn every_form_of_an_upward_import_is_found() {
+    let cases: &[(&str, &str, &[&str])] = &[
+        ("store/write", "use crate::clock::now; use crate::store::Store; use super::view;", &[]),
+        ("store/write", "use crate::router::App;", &["router"]),
+        ("store", "use crate::{clock, access::{auth, Access},\n pki};", &["access", "pki"]),
+        ("store", "fn f() { crate::audit::annotate(a, b) }", &["audit"]),
+        ("access", "use crate::streams::Streams;", &["streams"]),
+        ("store", "use crate::Server;", &["Server"]),
+        ("store", "use super::router;", &["router"]),
+        ("store/write", "use super::super::router::App;", &["router"]),
+        ("store", "// crate::router\nmod tests { use super::*; }", &[]),
+        ("store", "mod tests { use super::super::router; }", &["router"]),
+    ];
+    for (module, source, expected) in cases {
+        assert_eq!(violations(module, source), *expected, "{module}: {source}");
+    }
+}
+
+fn sources(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let files = paths.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
+}
+
+fn layer_of(name: &str) -> Option<usize> {
+    LAYERS.iter().position(|layer| layer.contains(&name))
+}
+
+/// Returns the names at the crate's root that `source` may not import. These include the re-exports of `lib.rs`, which
+/// would hide a layer.
+fn violations(module: &str, source: &str) -> Vec<String> {
+    let own = module.split('/').next().unwrap();
+    let layer = layer_of(own).unwrap_or_else(|| panic!("`{own}` is missing from LAYERS"));
+    let code: Vec<&str> = source.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+    let code = code.join("\n");
+    let (main, tests) = code.split_once("mod tests {").unwrap_or((&code, ""));
+    let depth = module.split('/').count();
+    let mut names = BTreeSet::new();
+    for (code, depth) in [(main, depth), (tests, depth + 1)] {
+        for root in ["crate::".to_owned(), "super::".repeat(depth)] {
+            names.extend(code.split(&root).skip(1).flat_map(first_segments));
+        }
+    }
+    names.retain(|name| *name != own && layer_of(name).is_none_or(|other| other >= layer));
+    names.into_iter().map(str::to_owned).collect()
+}
+
+/// Returns the first segment of the path at the start of `text`, or of each path in a `{…}` group there.
+fn first_segments(text: &str) -> Vec<&str> {
+    fn word(text: &str) -> &str {
+        text.trim_start().split(|c: char| !c.is_alphanumeric() && !"_*".contains(c)).next().unwrap()
+    }
+    if !text.starts_with('{') {
+        return vec![word(text)];
+    }
+    let (mut depth, mut names) = (0, Vec::new());
+    for (at, c) in text.char_indices() {
+        depth += i32::from(c == '{') - i32::from(c == '}');
+        match (c, depth) {
+            (_, 0) => break,
+            ('{' | ',', 1) => names.push(word(&text[at + 1..])),
+            _ => {}
+        }
+    }
+    names.retain(|name| !name.is_empty());
+    names
+}
