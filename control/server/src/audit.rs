@@ -6,6 +6,7 @@
 
 mod body;
 mod file;
+mod writer;
 
 use crate::clock::{now, seed};
 use crate::error::ServerError;
@@ -29,6 +30,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+use writer::{QUEUE_BYTES_MAX, Writer};
 
 /// Where the log goes, and what goes into it.
 #[derive(Clone, Debug)]
@@ -49,7 +52,7 @@ pub struct AuditConfig {
 pub(crate) struct Audit {
     store: Arc<Store>,
     policy: Policy,
-    file: Mutex<LogFile>,
+    writer: Writer,
 }
 
 /// The address of whoever has connected, beside a request.
@@ -95,15 +98,14 @@ impl Audit {
         if !faults.is_empty() {
             return Err(refused(faults.join("; ")));
         }
-        let file = LogFile::open(config, now()).map_err(failed(&config.path))?;
-        Ok(Audit { store, policy, file: Mutex::new(file) })
+        let mut file = LogFile::open(config, now()).map_err(failed(&config.path))?;
+        let writer = Writer::spawn(QUEUE_BYTES_MAX, move |line| file.write_line(line, now()));
+        Ok(Audit { store, policy, writer: writer.map_err(failed(&config.path))? })
     }
 
-    fn write(&self, event: &Tree) {
-        let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = file.write_line(&event.to_string(), now()) {
-            tracing::error!(%error, "the audit log cannot be written: events are lost");
-        }
+    /// Waits up to `timeout` until all events are written.
+    pub(crate) async fn close(&self, timeout: Duration) {
+        self.writer.close(timeout).await;
     }
 }
 
@@ -283,7 +285,7 @@ impl Record {
         if let Some(annotations) = annotations {
             event["annotations"] = annotations;
         }
-        self.audit.write(&event);
+        self.audit.writer.push(event.to_string());
     }
 
     /// Notes what was sent and answered, and that it is over.

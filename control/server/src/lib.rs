@@ -39,6 +39,7 @@
 //! | node connections, node connection | at stop or when the node goes | the agent dials again |
 //! | sender, link, snapshot (`links`) | at stop | see there |
 //! | controllers, lead | at stop; rest while another member leads | begin anew from the present state |
+//! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |
 //! | expiry sweep | at stop | the next sweep does it |
 //! | members, removal, strangers, images, backups, certificate, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | try again after a rest |
 //! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client asks again |

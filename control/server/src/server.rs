@@ -129,15 +129,19 @@ impl Server {
     }
 
     /// Stops in order: no new connections, watches end, requests drain, controllers rest, the store hands its lead over
-    /// and closes, the links end.
+    /// and closes, the links end, the audit log is flushed.
     pub async fn stop(self) {
         let Server { app, endpoint, tasks, machines, links, .. } = self;
         tasks.stop(STOP_DEADLINE).await;
         machines.stop(STOP_DEADLINE).await;
         let (replica, _thread) = (app.store.replica.clone(), app.membership.links.thread().clone());
+        let audit = app.audit.clone();
         drop(app);
         replica.close().await;
         links.stop(STOP_DEADLINE).await;
+        if let Some(audit) = audit {
+            audit.close(STOP_DEADLINE).await;
+        }
         endpoint.close();
         endpoint.drained().await;
     }

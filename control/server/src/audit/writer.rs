@@ -1,0 +1,147 @@
+//! Writes audit events on a dedicated thread, so that a slow disk does not stall requests.
+
+use std::io;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tracing::error;
+
+/// Maximum size of the events that wait for the disk: some 60,000 events at the level `Metadata`, or five of the largest
+/// ones. An event that does not fit is dropped and its request proceeds. The server's log reports the first dropped
+/// event at once, and their number when the disk has caught up.
+pub(super) const QUEUE_BYTES_MAX: usize = 64 << 20;
+
+/// The sending side of the queue. Dropping it lets the thread finish the queue and exit.
+pub(super) struct Writer {
+    /// `None` once the writer is closed.
+    open: Mutex<Option<Open>>,
+    counts: Arc<Counts>,
+    bytes_max: usize,
+}
+
+struct Open {
+    /// Bounded by [`Counts::queued_bytes`], because events differ in size by four orders of magnitude.
+    lines: mpsc::Sender<String>,
+    finished: oneshot::Receiver<()>,
+}
+
+#[derive(Default)]
+struct Counts {
+    /// The size of the events that are queued or being written.
+    queued_bytes: AtomicUsize,
+    /// The number of dropped events that have not been reported yet.
+    dropped: AtomicU64,
+}
+
+impl Writer {
+    /// Starts the thread, which passes each line to `write` in order.
+    pub(super) fn spawn(
+        bytes_max: usize,
+        mut write: impl FnMut(&str) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<Writer> {
+        let (lines, queue) = mpsc::channel::<String>();
+        let (finish, finished) = oneshot::channel();
+        let counts = Arc::new(Counts::default());
+        let shared = counts.clone();
+        std::thread::Builder::new().name("audit-log".to_owned()).spawn(move || {
+            for line in queue {
+                if let Err(error) = write(&line) {
+                    error!(%error, "writing to the audit log failed; the event is lost");
+                }
+                if shared.queued_bytes.fetch_sub(line.len(), Ordering::Relaxed) == line.len() {
+                    shared.report_dropped();
+                }
+            }
+            // The receiver is gone if the writer was dropped without being closed.
+            let _unobserved = finish.send(());
+        })?;
+        Ok(Writer { open: Mutex::new(Some(Open { lines, finished })), counts, bytes_max })
+    }
+
+    /// Queues a line. Never waits for the disk.
+    pub(super) fn push(&self, line: String) {
+        let bytes = line.len();
+        // An empty queue accepts an event of any size.
+        let reserve = |queued| (queued == 0 || queued + bytes <= self.bytes_max).then_some(queued + bytes);
+        if self.counts.queued_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve).is_err() {
+            if self.counts.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
+                error!(bytes_max = self.bytes_max, "the audit log's queue is full; dropping events");
+            }
+            return;
+        }
+        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        if open.as_ref().is_none_or(|open| open.lines.send(line).is_err()) {
+            self.counts.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            error!("the audit log is closed; the event is lost");
+        }
+    }
+
+    /// Waits up to `timeout` until all queued events are written. Later events are reported as lost.
+    pub(super) async fn close(&self, timeout: Duration) {
+        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Some(Open { lines, finished }) = open else { return };
+        drop(lines);
+        if !matches!(tokio::time::timeout(timeout, finished).await, Ok(Ok(()))) {
+            let bytes = self.counts.queued_bytes.load(Ordering::Relaxed);
+            error!(bytes, "flushing the audit log did not finish; queued events may be lost");
+        }
+        self.counts.report_dropped();
+    }
+}
+
+impl Counts {
+    fn report_dropped(&self) {
+        let events = self.dropped.swap(0, Ordering::Relaxed);
+        if events > 0 {
+            error!(events, "dropped audit events because the disk did not keep up");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    /// Returns a writer whose disk is stalled until the sender is dropped, and the lines that it has written.
+    fn stalled(bytes_max: usize) -> (Writer, mpsc::Sender<()>, mpsc::Receiver<String>) {
+        let ((resume, stall), (written, lines)) = (mpsc::channel(), mpsc::channel());
+        let writer = Writer::spawn(bytes_max, move |line| {
+            let _resumed = stall.recv();
+            if line == "fail" {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            written.send(line.to_owned()).map_err(io::Error::other)
+        });
+        (writer.unwrap(), resume, lines)
+    }
+
+    #[tokio::test]
+    async fn a_full_queue_counts_dropped_events_and_close_flushes_the_rest() {
+        let cases: [(&[&str], &[&str], u64); 4] = [
+            (&["one", "two", "four"], &["one", "two", "four"], 0),
+            (&["one", "two", "three", "four", "x"], &["one", "two", "four"], 2),
+            (&["larger than the queue", "x"], &["larger than the queue"], 1),
+            (&["one", "fail", "two"], &["one", "two"], 0),
+        ];
+        for (pushed, expected, dropped) in cases {
+            let (writer, resume, lines) = stalled(10);
+            pushed.iter().for_each(|line| writer.push((*line).to_owned()));
+            assert_eq!(writer.counts.dropped.load(Ordering::Relaxed), dropped, "{pushed:?}");
+            drop(resume);
+            writer.close(TIMEOUT).await;
+            assert_eq!(lines.try_iter().collect::<Vec<_>>(), expected);
+            assert_eq!(writer.counts.queued_bytes.load(Ordering::Relaxed), 0, "written events free their space");
+        }
+    }
+
+    #[tokio::test]
+    async fn close_gives_up_on_a_stalled_disk() {
+        let (writer, _resume, lines) = stalled(10);
+        writer.push("one".to_owned());
+        writer.close(Duration::from_millis(1)).await;
+        assert!(lines.try_recv().is_err());
+    }
+}
