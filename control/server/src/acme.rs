@@ -31,6 +31,9 @@ pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// How long an order may take in all.
 const ORDER_MAX: Duration = Duration::from_secs(300);
+
+/// Maximum size of a response, far above any certificate chain. A larger one fails the request.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// How long the authority may take to ask the hosts, and then to issue the certificate.
 const PATIENCE: RetryPolicy =
     RetryPolicy::new().initial_delay(Duration::from_millis(500)).timeout(Duration::from_secs(90));

@@ -5,8 +5,6 @@ mod conversion;
 pub(crate) mod versions;
 pub(crate) mod webhooks;
 
-pub(crate) use client::system_authorities;
-
 use crate::store::{CompletedWrite, Store, WriteHooks};
 use crate::streams::Streams;
 use client::Clients;

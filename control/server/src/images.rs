@@ -24,7 +24,7 @@ use dhow_gate::User;
 use dhow_registry::{Archive, Registry, RegistryBody};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Filter, From, WatchItem};
-use dhow_types::Chain;
+use dhow_types::{Backoff, Chain};
 use http::header::{CONTENT_TYPE, HeaderName};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Full};
@@ -325,7 +325,8 @@ async fn follow_until_lagged(images: &Images) {
     let mut todo: BTreeMap<Key, (Record, bool)> = BTreeMap::new();
     let present: Vec<_> = images.store.replica.state().list(IMAGES, None).cloned().collect();
     todo.extend(present.iter().map(|object| (object.key.clone(), (Record::read(&object.tree()), true))));
-    let (mut rest, mut told) = (RETRY, BTreeSet::new());
+    let mut backoff = Backoff::new(RETRY, RETRY_MAX);
+    let (mut rest, mut told) = (backoff.next_delay(), BTreeSet::new());
     loop {
         for (key, (record, wanted)) in std::mem::take(&mut todo) {
             if let Err(why) = bring_in_step(images, &record, wanted).await {
@@ -341,7 +342,7 @@ async fn follow_until_lagged(images: &Images) {
         let item = tokio::select! {
             item = watch.next() => item,
             () = tokio::time::sleep(rest), if !todo.is_empty() => {
-                rest = (rest * 2).min(RETRY_MAX);
+                rest = backoff.next_delay();
                 if rest == RETRY_MAX || others(images).is_empty() {
                     tell_missing(&todo, &mut told);
                 }
@@ -350,7 +351,8 @@ async fn follow_until_lagged(images: &Images) {
         };
         match item {
             Some(WatchItem::Changes(changes)) => {
-                rest = RETRY;
+                backoff.reset();
+                rest = backoff.next_delay();
                 for change in changes {
                     let record = Record::read(&change.last.tree());
                     todo.insert(change.key.clone(), (record, change.new.is_some()));

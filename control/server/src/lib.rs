@@ -55,7 +55,7 @@
 
 mod clock;
 mod error;
-mod outbound;
+
 mod protocol;
 
 mod store;

@@ -4,7 +4,6 @@
 
 use crate::clock::now;
 use crate::error::ServerError;
-use crate::outbound;
 use bytes::Bytes;
 use dhow_api::decode::{self, Media, Validation};
 use dhow_api::field::{Faults, Path as FieldPath};
@@ -12,7 +11,9 @@ use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::oidc::{Anonymous, Configuration, Issuer, Jwt, Mapping, Mappings, RequiredClaim};
 use dhow_gate::user::RESERVED_PREFIX;
+use dhow_http::Transport;
 use dhow_pki::{KeySet, TOKEN_ALGORITHMS};
+use dhow_types::Chain;
 use http::Request;
 use http::header::ACCEPT;
 use http_body_util::Empty;
@@ -57,6 +58,9 @@ const FETCH_REST: Duration = Duration::from_secs(10);
 
 /// How long an issuer may take to answer.
 const FETCH_MAX: Duration = Duration::from_secs(10);
+
+/// Maximum size of a discovery document or key set. A larger one fails the fetch.
+const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 /// All whose credentials count.
 #[derive(Default)]
@@ -177,17 +181,18 @@ async fn fetch(url: &str, ca_pem: &str) -> Result<Bytes, String> {
     let ca_pem = if ca_pem.is_empty() { system_authorities()? } else { ca_pem.to_owned() };
     let tls = dhow_pki::client_config(&ca_pem, None, &["http/1.1"]).map_err(|error| failed(&error))?;
     let request = Request::get(url).header(ACCEPT, "application/json").body(Empty::<Bytes>::new());
-    let answer = outbound::exchange(request.map_err(|error| failed(&error))?, tls).await;
-    let answer = answer.map_err(|error| failed(&error))?;
+    let request = request.map_err(|error| failed(&error))?;
+    let answer = dhow_http::fetch(request, &Transport::Tls(Arc::new(tls)), DOCUMENT_BYTES_MAX).await;
+    let answer = answer.map_err(|error| failed(&Chain(&error)))?;
     if answer.status().is_success() { Ok(answer.into_body()) } else { Err(failed(&answer.status())) }
 }
 
 fn system_authorities() -> Result<String, String> {
-    let found = rustls_native_certs::load_native_certs();
-    if found.certs.is_empty() {
+    let found = dhow_http::system_roots();
+    if found.is_empty() {
         return Err("this machine has no list of certificate authorities: name one for the issuer".to_owned());
     }
-    Ok(found.certs.iter().map(|cert| dhow_pki::certificate_pem(cert)).collect())
+    Ok(found.iter().map(|cert| dhow_pki::certificate_pem(cert)).collect())
 }
 
 fn setting(path: &Path, why: impl Into<String>) -> ServerError {

@@ -2,7 +2,7 @@
 
 use super::transport::Http;
 use super::{AcmeConfig, Fault, put};
-use crate::admission::{Admission, system_authorities};
+use crate::admission::Admission;
 use crate::error::ServerError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -41,7 +41,7 @@ impl Authority {
                 tls.map_err(|error| ServerError::Setting { path: path.clone(), why: error.to_string() })?
             }
             None => {
-                let all = system_authorities();
+                let all = dhow_http::system_roots();
                 if all.is_empty() {
                     let words = "this machine has no list of certificate authorities: name one by `--acme-ca-file`";
                     return Err(ServerError::Refused(words.to_owned()));

@@ -1,7 +1,7 @@
 //! Finds out whether the nodes answer an authority, before it comes.
 
+use super::RESPONSE_BYTES_MAX;
 use crate::admission::Admission;
-use crate::outbound;
 use bytes::Bytes;
 use dhow_controllers::{ChallengeAnswer, challenge_address};
 use futures_util::future::join_all;
@@ -53,7 +53,7 @@ async fn answers(address: SocketAddr, answer: &ChallengeAnswer) -> bool {
         let request = Request::get(format!("http://{host}/.well-known/acme-challenge/{token}"));
         let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
         let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
-        outbound::converse(stream, request).await
+        dhow_http::exchange(stream, request, RESPONSE_BYTES_MAX).await.map_err(|error| error.to_string())
     };
     matches!(timeout(ANSWER_MAX, ask).await, Ok(Ok(found)) if *found.body() == text.as_bytes())
 }

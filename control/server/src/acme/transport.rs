@@ -1,9 +1,10 @@
 //! How the ACME library reaches the authority, and how long that wants to be left in peace.
 
+use super::RESPONSE_BYTES_MAX;
 use crate::clock::now;
-use crate::outbound;
 use bytes::Bytes;
-use dhow_types::Time;
+use dhow_http::Transport;
+use dhow_types::{Chain, Time};
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use http_body_util::Full;
@@ -19,14 +20,14 @@ const REQUEST_MAX: Duration = Duration::from_secs(30);
 /// The requests of one order.
 #[derive(Clone)]
 pub(super) struct Http {
-    tls: ClientConfig,
+    tls: Arc<ClientConfig>,
     /// When the authority may be asked again, if it has said that.
     not_before: Arc<Mutex<Option<Time>>>,
 }
 
 impl Http {
     pub(super) fn new(tls: ClientConfig) -> Self {
-        Self { tls, not_before: Arc::default() }
+        Self { tls: Arc::new(tls), not_before: Arc::default() }
     }
 
     pub(super) fn not_before(&self) -> Option<Time> {
@@ -44,8 +45,14 @@ impl HttpClient for Http {
         let url = request.uri().to_string();
         let failed = move |why: String| Error::Other(format!("asking `{url}`: {why}").into());
         Box::pin(async move {
-            let answer = match tokio::time::timeout(REQUEST_MAX, outbound::exchange(request, http.tls)).await {
-                Ok(answer) => answer.map_err(&failed)?,
+            let transport = Transport::Tls(http.tls);
+            let answer = match tokio::time::timeout(
+                REQUEST_MAX,
+                dhow_http::fetch(request, &transport, RESPONSE_BYTES_MAX),
+            )
+            .await
+            {
+                Ok(answer) => answer.map_err(|error| failed(Chain(&error).to_string()))?,
                 Err(_) => return Err(failed(format!("no answer in {} s", REQUEST_MAX.as_secs()))),
             };
             let (status, headers) = (answer.status(), answer.headers());

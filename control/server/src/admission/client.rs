@@ -10,8 +10,6 @@ use http::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::SendRequest;
-use hyper_util::rt::TokioIo;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -28,7 +26,7 @@ const IDLE_MAX: usize = 25;
 /// How long they wait.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-type Sender = SendRequest<Full<Bytes>>;
+type Sender = dhow_http::Sender<Full<Bytes>>;
 /// A connection, and since when it waits.
 type Idle = (Instant, Sender);
 
@@ -106,13 +104,13 @@ impl Clients {
             }
         };
         let trust = match client.ca_pem.as_slice() {
-            [] => Trust::Authorities(self.system.get_or_init(system_authorities)),
+            [] => Trust::Authorities(self.system.get_or_init(dhow_http::system_roots)),
             pem => Trust::Bundle(pem),
         };
         let tls = dhow_pki::foreign_client_config(trust, None, &["http/1.1"]).map_err(|error| chain(&error))?;
         let name = ServerName::try_from(host).map_err(|error| error.to_string())?;
         let stream = TlsConnector::from(Arc::new(tls)).connect(name, stream).await.map_err(|error| chain(&error))?;
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+        let handshake = dhow_http::handshake(stream).await;
         let (sender, connection) = handshake.map_err(|error| chain(&error))?;
         let stop = streams.tasks.stop_token();
         streams.tasks.spawn("connection to a webhook", async move {
@@ -143,15 +141,6 @@ impl Clients {
             waiting.push((Instant::now(), sender));
         }
     }
-}
-
-/// The authorities of the machine.
-pub(crate) fn system_authorities() -> Vec<CertificateDer<'static>> {
-    let found = rustls_native_certs::load_native_certs();
-    for error in &found.errors {
-        tracing::warn!(%error, "a certificate authority of the system cannot be read");
-    }
-    found.certs
 }
 
 fn chain(error: &(dyn std::error::Error + 'static)) -> String {

@@ -1,7 +1,6 @@
 //! Connections to aggregated servers: one over HTTP/2 for all requests where a server speaks that, else one a request.
 
 use super::identity;
-use crate::admission::system_authorities;
 use crate::aggregation::Aggregation;
 use crate::protocol::answer::{Body, BodyError};
 use crate::streams::service;
@@ -9,11 +8,10 @@ use bytes::Bytes;
 use dhow_gate::aggregation::Remote;
 use dhow_pki::Trust;
 use futures_util::FutureExt;
-use http::header::{HOST, HeaderValue};
-use http::{Request, Response, Uri, Version};
+use http::{Request, Response, Version};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
+use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -74,18 +72,15 @@ pub(super) async fn send(
         *request.version_mut() = Version::HTTP_2;
         return sender.send_request(request).await.map_err(|error| chain(&error));
     }
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| chain(&error))?;
-    let connection = connection.with_upgrades().boxed();
+    let (mut sender, connection) = dhow_http::handshake(stream).await.map_err(|error| chain(&error))?;
+
     aggregation.streams.tasks.spawn("connection to an aggregated server", async move {
         if let Some(Err(error)) = stop.or(connection).await {
             tracing::debug!(%error, "a connection to an aggregated server ended");
         }
     });
     // This version wants the host in a header, and only the path in its first line.
-    let uri = std::mem::take(request.uri_mut());
-    let host = uri.authority().map_or("", |authority| authority.as_str());
-    request.headers_mut().insert(HOST, HeaderValue::from_str(host).map_err(|error| error.to_string())?);
-    *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+    dhow_http::to_origin_form(&mut request);
     *request.version_mut() = Version::HTTP_11;
     sender.send_request(request).await.map_err(|error| chain(&error))
 }
@@ -98,7 +93,7 @@ async fn connect(aggregation: &Aggregation, remote: &Remote, is_upgrade: bool) -
     let trust = match (remote.is_insecure, remote.ca_pem.as_slice()) {
         (true, _) => Trust::Anybody,
         (false, []) => {
-            authorities = system_authorities();
+            authorities = dhow_http::system_roots();
             Trust::Authorities(&authorities)
         }
         (false, pem) => Trust::Bundle(pem),

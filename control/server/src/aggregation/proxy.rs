@@ -5,7 +5,7 @@ use crate::aggregation::Aggregation;
 use crate::protocol::answer::{self, Answer};
 use crate::protocol::body::RequestBody;
 use crate::streams::kubelet::pieces_of;
-use crate::streams::pod_proxy::{NOT_PASSED, switch};
+use crate::streams::pod_proxy::{strip_headers, switch};
 use dhow_api::status::ApiError;
 use dhow_gate::User;
 use dhow_gate::aggregation::{Remote, user_headers};
@@ -41,9 +41,7 @@ pub(crate) async fn pass(
         return Ok(switch(&aggregation.streams, answer, client));
     }
     let (status, mut headers) = (answer.status(), answer.headers().clone());
-    for name in &NOT_PASSED {
-        headers.remove(name);
-    }
+    strip_headers(&mut headers);
     let mut shown = Response::new(answer::streamed(pieces_of(answer, aggregation.store.stop.clone())));
     (*shown.status_mut(), *shown.headers_mut()) = (status, headers);
     Ok(shown)
@@ -60,7 +58,8 @@ pub(super) fn address(remote: &Remote, asked: &Uri) -> Result<Uri, ApiError> {
 fn headers(asked: &HeaderMap, user: &User, is_upgrade: bool) -> HeaderMap {
     let mut headers = asked.clone();
     let forged: Vec<HeaderName> = asked.keys().filter(|name| name.as_str().starts_with(REMOTE)).cloned().collect();
-    for name in NOT_PASSED.iter().chain(&forged).chain([&HOST]) {
+    strip_headers(&mut headers);
+    for name in forged.iter().chain([&HOST]) {
         headers.remove(name);
     }
     for (name, value) in user_headers(user) {

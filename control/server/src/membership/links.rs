@@ -17,6 +17,7 @@ use dhow_gate::user::{CONTROL_NODES, CONTROL_USER_PREFIX};
 use dhow_quic::{BiStream, Connection, Endpoint, Opened, QuicError, StreamHeader};
 use dhow_store::{Peers, Replica, Snapshot, ThreadHandle};
 use dhow_tasks::{Stop, Tasks};
+use dhow_types::Backoff;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
@@ -42,10 +43,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// How long dialling a peer may take: it is on a network where an election takes no longer.
 const DIAL: Duration = Duration::from_secs(2);
 
-/// The rest after a dial that failed: doubled until the longest, so that a dead peer costs little and one that has come
-/// back is found soon.
-const REST_MIN: Duration = Duration::from_millis(50);
-const REST_MAX: Duration = Duration::from_secs(1);
+/// Delay before dialing an unreachable member again.
+const REDIAL: Backoff = Backoff::from_ms(50, 1_000);
 
 /// How long an image may take that makes no progress at all.
 const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
@@ -263,7 +262,7 @@ impl Links {
     }
 
     async fn send_all(&self, peer: &Arc<Peer>) {
-        let mut rest = REST_MIN;
+        let mut backoff = REDIAL;
         let mut told = false;
         loop {
             peer.queue.ready().await;
@@ -272,7 +271,7 @@ impl Links {
                     if std::mem::take(&mut told) {
                         info!(member = peer.id, "a control node is reached again");
                     }
-                    rest = REST_MIN;
+                    backoff.reset();
                     self.pump(peer, &connection, stream).await
                 }
                 Err(error) => error,
@@ -285,8 +284,7 @@ impl Links {
             if !std::mem::replace(&mut told, true) {
                 info!(member = peer.id, %error, "a control node is not reached");
             }
-            tokio::time::sleep(rest).await;
-            rest = (rest * 2).min(REST_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

@@ -13,7 +13,6 @@ use http::header::{CONNECTION, HOST, UPGRADE};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::{BodyExt, BodyStream, Empty, Limited};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use std::time::Duration;
 
 /// A node that has taken a request answers it within this time, or is taken for stuck.
@@ -49,10 +48,10 @@ pub(crate) async fn ask_with(
     let stream = streams.nodes.kubelet(node).await?;
     let lost =
         |error: hyper::Error| ApiError::unavailable(format!("node {node} broke the stream off: {error}")).at_once();
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(lost)?;
+    let (mut sender, connection) = dhow_http::handshake(stream).await.map_err(lost)?;
     let stop = streams.tasks.stop_token();
     streams.tasks.spawn("stream to a node", async move {
-        if let Some(Err(error)) = stop.or(connection.with_upgrades()).await {
+        if let Some(Err(error)) = stop.or(connection).await {
             tracing::debug!(%error, "a stream to a node ended");
         }
     });

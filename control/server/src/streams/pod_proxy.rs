@@ -13,10 +13,9 @@ use crate::streams::service::{Backend, Connection, backends};
 use dhow_api::meta;
 use dhow_api::status::ApiError;
 use dhow_gate::write::Name;
-use futures_util::FutureExt;
 use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderName,
-    HeaderValue, LOCATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
+    HeaderValue, LOCATION, UPGRADE,
 };
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Limited};
@@ -25,18 +24,6 @@ use hyper_util::rt::TokioIo;
 use std::sync::Arc;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
-
-/// Headers that are about one connection, and the credentials that were meant for this server.
-pub(crate) const NOT_PASSED: [HeaderName; 8] = [
-    AUTHORIZATION,
-    CONNECTION,
-    TE,
-    TRAILER,
-    TRANSFER_ENCODING,
-    UPGRADE,
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-];
 
 /// Pages up to this size get links that lead through the proxy; larger ones are refused.
 const PAGE_BYTES_MAX: usize = 8 << 20;
@@ -162,9 +149,7 @@ async fn service(call: &Call<'_, Streams>) -> Result<Destination, ApiError> {
 
 fn passed_on(headers: &HeaderMap, host: &str, path: &str, is_upgrade: bool) -> HeaderMap {
     let mut passed = headers.clone();
-    for name in &NOT_PASSED {
-        passed.remove(name);
-    }
+    strip_headers(&mut passed);
     // Links are rewritten in pages that are not compressed.
     passed.remove(ACCEPT_ENCODING);
     for (name, value) in [(HOST, host), (HeaderName::from_static("x-forwarded-uri"), path)] {
@@ -197,9 +182,9 @@ async fn send(
     } else {
         Box::new(stream)
     };
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+    let handshake = dhow_http::handshake(stream).await;
     let (mut sender, connection) = handshake.map_err(|error| failed(error.to_string()))?;
-    let (stop, connection) = (call.state.tasks.stop_token(), connection.with_upgrades().boxed());
+    let stop = call.state.tasks.stop_token();
     call.state.tasks.spawn("proxy to a pod", async move {
         if let Some(Err(error)) = stop.or(connection).await {
             tracing::debug!(%error, "a proxied connection ended");
@@ -233,9 +218,7 @@ async fn respond(
     host: &str,
 ) -> Result<Answer, ApiError> {
     let (status, mut headers) = (answer.status(), answer.headers().clone());
-    for name in &NOT_PASSED {
-        headers.remove(name);
-    }
+    strip_headers(&mut headers);
     let text = |name: HeaderName| answer.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
     let is_page = text(CONTENT_TYPE).split(';').next().is_some_and(|media| media.trim() == "text/html");
     if let Some(location) = headers.get_mut(LOCATION)
@@ -256,6 +239,13 @@ async fn respond(
     let mut passed = Response::new(answer::streamed(pieces_of(answer, call.state.store.stop.clone())));
     (*passed.status_mut(), *passed.headers_mut()) = (status, headers);
     Ok(passed)
+}
+
+/// Removes the headers that a proxy does not forward: the hop-by-hop headers and the credentials for this server.
+pub(crate) fn strip_headers(headers: &mut HeaderMap) {
+    for name in dhow_http::HOP_BY_HOP.iter().chain([&AUTHORIZATION]) {
+        headers.remove(name);
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// The top-level modules, lowest layer first.
 const LAYERS: &[&[&str]] = &[
-    &["clock", "error", "outbound", "protocol"],
+    &["clock", "error", "protocol"],
     &["store"],
     &["audit", "pki"],
     &["access", "streams"],

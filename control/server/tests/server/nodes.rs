@@ -4,6 +4,7 @@ use crate::rig::{admin, connect_node, dial, node, start};
 use bytes::Bytes;
 use dhow_client::Client;
 use dhow_server::Server;
+use dhow_testing::Deadline;
 use futures_util::{SinkExt, StreamExt};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
@@ -67,7 +68,9 @@ impl Cluster {
         client.create("/api/v1/namespaces/default/pods", &pod).await.unwrap();
         let cluster = Cluster { server, client, _dir: dir };
         // The node dials while we go on; until it is there, the API says so.
+        let deadline = Deadline::new("the node to connect");
         while cluster.log("?container=c").await.0 == 503 {
+            deadline.check();
             tokio::task::yield_now().await;
         }
         cluster
@@ -261,7 +264,9 @@ async fn pods_and_services_are_reached_through_the_api() {
         let location = answer.headers.get("location").map_or("", |value| value.to_str().unwrap()).to_owned();
         (answer.status.as_u16(), location, String::from_utf8_lossy(&answer.body).into_owned())
     };
+    let deadline = Deadline::new("the node to connect");
     while ask(Method::GET, "pods/p/proxy/").await.0 == 503 {
+        deadline.check();
         tokio::task::yield_now().await;
     }
     let prefix = "/api/v1/namespaces/default";

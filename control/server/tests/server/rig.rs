@@ -160,7 +160,7 @@ impl Program {
         }
         let started = command.env("PYTHONDONTWRITEBYTECODE", "1").stdout(Stdio::piped()).spawn();
         let Ok(mut process) = started else {
-            eprintln!("\n!!!!!!!! SKIPPED: there is no `python3` for {file} !!!!!!!!\n");
+            dhow_testing::skip(format!("`python3` is not installed, which runs {file}"));
             return None;
         };
         let mut port = String::new();

@@ -2,6 +2,7 @@
 
 use crate::rig::{admin, connect_node, dial, start};
 use bytes::Bytes;
+use dhow_testing::Deadline;
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -66,7 +67,9 @@ async fn a_stop_ends_watches_and_logs_in_order_and_soon() {
         json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]}});
     admin.create("/api/v1/namespaces/default/pods", &pod).await.unwrap();
     let log = "/api/v1/namespaces/default/pods/p/log?follow=true";
+    let deadline = Deadline::new("the node to connect");
     let mut followed = loop {
+        deadline.check();
         let answer = admin.stream(Method::GET, log, "*/*", None).await.unwrap();
         if answer.status().is_success() {
             break answer.into_body();
