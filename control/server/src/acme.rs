@@ -69,21 +69,21 @@ pub fn parse_directory(text: &str) -> Result<String, String> {
 
 /// Why there is no certificate, and what to do about it.
 #[derive(Debug)]
-struct Fault(String);
+struct OrderError(String);
 
-impl From<Error> for Fault {
+impl From<Error> for OrderError {
     fn from(error: Error) -> Self {
         match error {
-            Error::Api(problem) => Fault(format!("the authority refuses it: {}", words(&problem))),
-            Error::Timeout(_) => Fault("the authority has not decided in time".to_owned()),
-            other => Fault(Chain(&other).to_string()),
+            Error::Api(problem) => OrderError(format!("the authority refuses it: {}", words(&problem))),
+            Error::Timeout(_) => OrderError("the authority has not decided in time".to_owned()),
+            other => OrderError(Chain(&other).to_string()),
         }
     }
 }
 
-impl From<ApiError> for Fault {
+impl From<ApiError> for OrderError {
     fn from(error: ApiError) -> Self {
-        Fault(error.message)
+        OrderError(error.message)
     }
 }
 
@@ -95,7 +95,7 @@ fn words(problem: &Problem) -> String {
 }
 
 /// Carries out an order. A failure is written down like a success.
-pub(crate) async fn fulfil(
+pub(crate) async fn fulfill(
     admission: &Admission,
     authority: Option<&Authority>,
     order: &CertificateOrder,
@@ -107,14 +107,14 @@ pub(crate) async fn fulfil(
     record(admission, order, Progress::Begun).await?;
     let http = authority.http();
     let ended = tokio::time::timeout(ORDER_MAX, obtain(admission, authority, &http, order)).await;
-    let ended = ended.unwrap_or_else(|_| Err(Fault(format!("there was none after {} s", ORDER_MAX.as_secs()))));
+    let ended = ended.unwrap_or_else(|_| Err(OrderError(format!("there was none after {} s", ORDER_MAX.as_secs()))));
     let (namespace, secret) = (&*order.namespace, &*order.secret);
     match ended {
         Ok(()) => {
             info!(namespace, secret, "got a certificate from the authority");
             record(admission, order, Progress::Done).await
         }
-        Err(Fault(why)) => {
+        Err(OrderError(why)) => {
             warn!(namespace, secret, why, "got no certificate from the authority");
             record(admission, order, Progress::Failed { why: &why, not_before: http.not_before() }).await
         }
@@ -153,7 +153,7 @@ async fn obtain(
     authority: &Authority,
     http: &Http,
     order: &CertificateOrder,
-) -> Result<(), Fault> {
+) -> Result<(), OrderError> {
     let hosts: Vec<Identifier> = order.hosts.iter().cloned().map(Identifier::Dns).collect();
     let wanted = NewOrder::new(&hosts);
     let mut ordered = match authority.account(admission, http).await?.new_order(&wanted).await {
@@ -166,7 +166,7 @@ async fn obtain(
     let answers = answers(&mut ordered).await?;
     if let Some(first) = answers.first() {
         record(admission, order, Progress::Answering(&answers)).await?;
-        nodes::until_answered(admission, first).await.map_err(Fault)?;
+        nodes::wait_for_challenge(admission, first).await.map_err(OrderError)?;
         let mut all = ordered.authorizations();
         while let Some(one) = all.next().await {
             let mut one = one?;
@@ -179,7 +179,7 @@ async fn obtain(
     }
     let fault = match ordered.poll_ready(&PATIENCE).await {
         Ok(OrderStatus::Ready) => None,
-        Ok(_) => Some(Fault("the authority refuses the order and does not say why".to_owned())),
+        Ok(_) => Some(OrderError("the authority refuses the order and does not say why".to_owned())),
         Err(error) => Some(error.into()),
     };
     if let Some(fault) = fault {
@@ -187,12 +187,16 @@ async fn obtain(
     }
     let key = ordered.finalize().await?;
     let chain = ordered.poll_certificate(&PATIENCE).await?;
-    let facts = dhow_pki::facts_of_pem(&chain).map_err(|error| Fault(Chain(&error).to_string()))?;
+    let facts = dhow_pki::facts_of_pem(&chain).map_err(|error| OrderError(Chain(&error).to_string()))?;
     let life_ms = facts.not_after.ms_since(facts.not_before);
     keep(admission, order, IssuedCertificate { chain: &chain, key: &key, life_ms, at: now() }).await
 }
 
-async fn keep(admission: &Admission, order: &CertificateOrder, issued: IssuedCertificate<'_>) -> Result<(), Fault> {
+async fn keep(
+    admission: &Admission,
+    order: &CertificateOrder,
+    issued: IssuedCertificate<'_>,
+) -> Result<(), OrderError> {
     let foreign =
         || ApiError::conflict("secrets", &order.secret, "somebody else has put a certificate there meanwhile");
     let written = put(admission, &SECRET, (&order.namespace, &order.secret), |found| {
@@ -203,7 +207,7 @@ async fn keep(admission: &Admission, order: &CertificateOrder, issued: IssuedCer
 }
 
 /// What the authority is to find at the hosts that it does not remember.
-async fn answers(order: &mut Order) -> Result<Vec<ChallengeAnswer>, Fault> {
+async fn answers(order: &mut Order) -> Result<Vec<ChallengeAnswer>, OrderError> {
     let (mut all, mut answers) = (order.authorizations(), Vec::new());
     while let Some(one) = all.next().await {
         let mut one = one?;
@@ -212,7 +216,7 @@ async fn answers(order: &mut Order) -> Result<Vec<ChallengeAnswer>, Fault> {
         }
         let host = one.identifier().to_string();
         let Some(challenge) = one.challenge(ChallengeType::Http01) else {
-            return Err(Fault(format!("the authority does not ask `{host}` by HTTP, which is the only way here")));
+            return Err(OrderError(format!("the authority does not ask `{host}` by HTTP, which is the only way here")));
         };
         let text = challenge.key_authorization().as_str().to_owned();
         answers.push(ChallengeAnswer { host, token: challenge.token.clone(), text });
@@ -221,7 +225,7 @@ async fn answers(order: &mut Order) -> Result<Vec<ChallengeAnswer>, Fault> {
 }
 
 /// What the authority did not like at the hosts.
-async fn fault_of_hosts(order: &mut Order) -> Option<Fault> {
+async fn fault_of_hosts(order: &mut Order) -> Option<OrderError> {
     let (mut all, mut found) = (order.authorizations(), Vec::new());
     while let Some(Ok(mut one)) = all.next().await {
         let host = one.identifier().to_string();
@@ -231,7 +235,7 @@ async fn fault_of_hosts(order: &mut Order) -> Option<Fault> {
             format!("the authority did not find its answer at `{host}`, whose port 80 must lead to the nodes: {why}")
         }));
     }
-    (!found.is_empty()).then(|| Fault(found.join("; ")))
+    (!found.is_empty()).then(|| OrderError(found.join("; ")))
 }
 
 #[cfg(test)]

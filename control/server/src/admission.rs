@@ -15,8 +15,8 @@ use dhow_gate::webhook::Consultation;
 use dhow_gate::write::{Context, Plan};
 use dhow_state::{Object, Txn};
 use std::sync::Arc;
-use versions::OldForms;
-use webhooks::Asking;
+use versions::ConvertedObjects;
+use webhooks::AdmissionCalls;
 
 /// The entry point of all writes of API objects.
 pub(crate) struct Admission {
@@ -39,7 +39,12 @@ impl Admission {
         dry_run: bool,
         plan: impl FnMut(&Context<'_>) -> Result<Plan, ApiError>,
     ) -> impl Future<Output = Result<CompletedWrite, ApiError>> {
-        let hooks = Hooks { admission: self, kind, old: OldForms::of(kind), asking: Asking::begin(&self.store) };
+        let hooks = Hooks {
+            admission: self,
+            kind,
+            old: ConvertedObjects::of(kind),
+            asking: AdmissionCalls::begin(&self.store),
+        };
         self.store.write(kind, dry_run, hooks, plan)
     }
 }
@@ -49,9 +54,9 @@ struct Hooks<'a> {
     admission: &'a Admission,
     kind: &'a Kind,
     /// Present if the kind has a conversion webhook.
-    old: Option<OldForms>,
+    old: Option<ConvertedObjects>,
     /// Present if any admission webhook or policy is registered.
-    asking: Option<Box<Asking>>,
+    asking: Option<Box<AdmissionCalls>>,
 }
 
 impl WriteHooks for Hooks<'_> {
@@ -61,7 +66,7 @@ impl WriteHooks for Hooks<'_> {
 
     fn old_object(&self, object: Arc<Object>) -> Arc<Object> {
         match &self.old {
-            Some(old) => old.look_at(object),
+            Some(old) => old.converted(object),
             None => object,
         }
     }
@@ -98,6 +103,6 @@ impl WriteHooks for Hooks<'_> {
     }
 
     fn to_response(&self, object: Arc<Object>) -> impl Future<Output = Result<Arc<Object>, ApiError>> + Send {
-        versions::shown_one(self.admission, self.kind, object)
+        versions::convert_one(self.admission, self.kind, object)
     }
 }

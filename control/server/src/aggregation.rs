@@ -3,16 +3,16 @@
 //! Each member passes requests on by itself. The leader looks whether the servers are well (`health`); each member learns
 //! what they serve (`learn`), so that discovery never waits for one.
 
+mod discovery;
 mod health;
 mod identity;
-mod learn;
 mod link;
 mod proxy;
 
-pub(crate) use health::keep;
+pub(crate) use discovery::{follow as discover, openapi, openapi_index};
+pub(crate) use health::reconcile;
 pub(crate) use identity::{CLIENT, ensure as ensure_identity, front_proxy_ca};
-pub(crate) use learn::{follow as learn, openapi, openapi_index};
-pub(crate) use proxy::pass;
+pub(crate) use proxy::forward;
 
 use crate::admission::Admission;
 use crate::pki::certs::Certs;
@@ -29,7 +29,7 @@ pub(crate) struct Aggregation {
     certs: Arc<Certs>,
     streams: Arc<Streams>,
     admission: Arc<Admission>,
-    learned: learn::Documents,
+    learned: discovery::Documents,
     identity: identity::Cached,
     links: link::Links,
 }

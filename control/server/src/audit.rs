@@ -10,8 +10,8 @@ mod writer;
 
 use crate::clock::{now, seed};
 use crate::error::ServerError;
-use crate::protocol::answer::Answer;
-use crate::protocol::body::{Copied, RequestBody};
+use crate::protocol::body::{BodyCopy, RequestBody};
+use crate::protocol::response::ApiResponse;
 use crate::store::Store;
 use body::Audited;
 use dhow_api::decode::{self, Media, Validation};
@@ -78,8 +78,8 @@ pub(crate) struct Record {
     received: Time,
     /// All but the stage and its time.
     event: Mutex<Tree>,
-    request: Copied,
-    response: Copied,
+    request: BodyCopy,
+    response: BodyCopy,
     media: Option<Media>,
 }
 
@@ -142,7 +142,7 @@ impl Scope {
     }
 
     /// The same answer, which is written down when it has been sent.
-    pub(crate) fn answered(self, answer: Answer, panicked: bool) -> Answer {
+    pub(crate) fn answered(self, answer: ApiResponse, panicked: bool) -> ApiResponse {
         if self.record().is_none() {
             return answer;
         }
@@ -219,7 +219,7 @@ pub(crate) fn begin(audit: &Arc<Audit>, user: Option<&User>, info: &RequestInfo,
         _ => {}
     }
     let media = media::body_media(headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok())).ok();
-    let (request_copy, response) = (Copied::default(), Copied::default());
+    let (request_copy, response) = (BodyCopy::default(), BodyCopy::default());
     if let Target::Resource(target) = &info.target {
         let parts = [
             ("resource", &target.resource),

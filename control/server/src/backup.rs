@@ -5,7 +5,7 @@ pub(crate) mod restore;
 
 use crate::clock::now;
 use crate::images::{self, Images};
-use crate::protocol::answer::{self, Answer, BodyError};
+use crate::protocol::response::{self, ApiResponse, BodyError};
 use crate::store::Store;
 use bytes::Bytes;
 use dhow_api::status::ApiError;
@@ -135,7 +135,7 @@ fn modified(path: &Path) -> Option<Time> {
 pub(crate) async fn run(backups: Arc<Backups>, store: Arc<Store>) {
     let Some(every) = backups.config.every else { return };
     let mut rest = backups.rest(every);
-    while store.machines_stop.or(tokio::time::sleep(rest)).await.is_some() {
+    while store.background_stop.or(tokio::time::sleep(rest)).await.is_some() {
         let snapshot = store.replica.snapshot().await;
         let writer = backups.clone();
         let written = tokio::task::spawn_blocking(move || writer.write(snapshot, now())).await;
@@ -160,7 +160,7 @@ const PIECES_QUEUE_MAX: usize = 4;
 const PIECE_BYTES: usize = 256 << 10;
 
 /// GET `/dhow/v1/backup`: the state as it is now, with the cluster's images unless the query has `images=false`.
-pub(crate) async fn download(backups: &Arc<Backups>, images: &Images, query: &str) -> Result<Answer, ApiError> {
+pub(crate) async fn download(backups: &Arc<Backups>, images: &Images, query: &str) -> Result<ApiResponse, ApiError> {
     let query = Query::parse(query);
     images.store.barrier().await?;
     let snapshot = images.store.replica.snapshot().await;
@@ -182,9 +182,9 @@ pub(crate) async fn download(backups: &Arc<Backups>, images: &Images, query: &st
         }
     }));
     let download = Download { pieces, bytes: 0, backups: Some(backups.clone()) };
-    let mut answer = answer::answer(200, "application/octet-stream", answer::streamed(download));
+    let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     let warnings = missing.iter().map(|name| format!("the image {name} is missing, no control node has it"));
-    answer::warn(&mut answer, &warnings.collect::<Vec<_>>());
+    response::warn(&mut answer, &warnings.collect::<Vec<_>>());
     Ok(answer)
 }
 

@@ -9,7 +9,7 @@ use crate::metrics::{Metrics, autoscaling};
 use crate::pki::certs::{self, Certs};
 use crate::store::{CompletedWrite, Store};
 use crate::streams::Streams;
-use crate::streams::pulse::{PING_EVERY_MS, Pulse};
+use crate::streams::liveness::{Liveness, PING_EVERY_MS};
 use dhow_api::kinds::{Kind, POD};
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
@@ -69,10 +69,10 @@ pub(crate) struct Executor {
 /// begin anew. Two members that both take themselves for the leader for a moment do no harm: every write names the
 /// revision that it was decided on.
 pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
-    while executor.store.until_leader().await {
+    while executor.store.wait_until_leading().await {
         // The state of a new leader may lack what the old one has acknowledged last.
         if executor.store.replica.barrier().await.is_err() {
-            executor.store.machines_stop.or(tokio::time::sleep(PANIC_REST)).await;
+            executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
             continue;
         }
         let mut run = Run {
@@ -81,12 +81,12 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             writes: JoinSet::new(),
             questions: VecDeque::new(),
             measures: JoinSet::new(),
-            pulse: Pulse::default(),
+            pulse: Liveness::default(),
             wishes: Vec::new(),
         };
         if AssertUnwindSafe(run.until_lagged(&executor)).catch_unwind().await.is_err() {
             error!("the controllers panicked and begin anew");
-            executor.store.machines_stop.or(tokio::time::sleep(PANIC_REST)).await;
+            executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
         }
     }
 }
@@ -101,7 +101,7 @@ struct Run {
     questions: VecDeque<Question>,
     measures: JoinSet<(Question, Answer)>,
     /// Which nodes answer on their links.
-    pulse: Pulse,
+    pulse: Liveness,
     wishes: Vec<Out>,
 }
 
@@ -122,7 +122,7 @@ impl Run {
             self.handle(In::Changed(Arc::new(initial(object))));
         }
         self.handle(In::Synced);
-        let mut deposed = std::pin::pin!(executor.store.until_deposed());
+        let mut deposed = std::pin::pin!(executor.store.wait_until_deposed());
         let mut pings = tokio::time::interval(Duration::from_millis(PING_EVERY_MS));
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -221,7 +221,7 @@ impl Run {
             let Some((id, by, write)) = self.waiting.pop_front() else { return };
             let executor = executor.clone();
             // In a box, for it is large and moved several times on its way into a task.
-            self.writes.spawn(Box::pin(webhooks::acting(by, async move {
+            self.writes.spawn(Box::pin(webhooks::as_controller(by, async move {
                 if matches!(write, Write::Event { .. }) {
                     tokio::time::sleep(EVENT_REST).await;
                 }
@@ -301,7 +301,7 @@ async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, 
         }
         // Seldom, and much larger than all others.
         Write::OrderCertificate { order } => {
-            Box::pin(acme::fulfil(&executor.admission, executor.authority.as_ref(), &order)).await
+            Box::pin(acme::fulfill(&executor.admission, executor.authority.as_ref(), &order)).await
         }
         Write::UpdateStatus { tree } => {
             let kind = &kind_of(executor, &tree)?;

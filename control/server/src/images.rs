@@ -13,8 +13,8 @@ pub(crate) use sweep::run as sweep;
 
 use crate::membership::Membership;
 use crate::membership::members::client_of;
-use crate::protocol::answer::{self, Answer};
 use crate::protocol::body::RequestBody;
+use crate::protocol::response::{self, ApiResponse};
 use crate::store::Store;
 use bytes::Bytes;
 use dhow_api::status::ApiError;
@@ -109,7 +109,11 @@ fn what(path: &str) -> What<'_> {
 }
 
 /// Answers a request for the registry.
-pub(crate) async fn handle(images: &Images, user: &User, request: Request<RequestBody>) -> Result<Answer, ApiError> {
+pub(crate) async fn handle(
+    images: &Images,
+    user: &User,
+    request: Request<RequestBody>,
+) -> Result<ApiResponse, ApiError> {
     let (path, method) = (request.uri().path().to_owned(), request.method().clone());
     let is_read = matches!(method, Method::GET | Method::HEAD);
     match what(&path) {
@@ -140,7 +144,7 @@ pub(crate) async fn handle(images: &Images, user: &User, request: Request<Reques
             let mut answer = pass(images.registry.handle(request).await);
             if is_known && answer.status() == StatusCode::NOT_FOUND {
                 // It had not come to this member's disk yet, and now it never will.
-                answer = answer::answer(202, "text/plain", answer::empty());
+                answer = response::new(202, "text/plain", response::empty());
             }
             Ok(answer)
         }
@@ -148,7 +152,7 @@ pub(crate) async fn handle(images: &Images, user: &User, request: Request<Reques
     }
 }
 
-fn pass(answer: Response<RegistryBody>) -> Answer {
+fn pass(answer: Response<RegistryBody>) -> ApiResponse {
     answer.map(|body| body.map_err(Into::into).boxed_unsync())
 }
 
@@ -175,7 +179,7 @@ async fn read<F: Future<Output = bool>>(
     method: &Method,
     path: &str,
     fetch: impl FnOnce() -> F,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let answer = local(images, method.clone(), path).await;
     // A member that asks is one that fetches: it asks the others itself.
     if answer.status() != StatusCode::NOT_FOUND || user.member().is_some() || !fetch().await {
@@ -309,7 +313,7 @@ async fn is_here(images: &Images, path: &str) -> bool {
 
 /// Keeps this member's disk in step with the records, until told to stop.
 pub(crate) async fn follow(images: Arc<Images>) {
-    let stop = images.store.machines_stop.clone();
+    let stop = images.store.background_stop.clone();
     stop.or(async {
         loop {
             follow_until_lagged(&images).await;

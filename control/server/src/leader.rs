@@ -44,9 +44,9 @@ pub(crate) struct Leader {
 /// Leads whenever this member does, until told to stop. In the term `prepared`, the cluster's first objects are there
 /// already.
 pub(crate) async fn run(leader: Arc<Leader>, prepared: Option<u64>) {
-    while leader.store.until_leader().await {
+    while leader.store.wait_until_leading().await {
         tokio::select! {
-            () = leader.store.until_deposed() => debug!("this control node leads no more"),
+            () = leader.store.wait_until_deposed() => debug!("this control node leads no more"),
             () = lead(&leader, prepared) => {}
         }
     }
@@ -64,7 +64,7 @@ async fn lead(leader: &Arc<Leader>, prepared: Option<u64>) {
     tokio::select! {
         () = keep_members(leader) => {}
         () = keep_service(leader) => {}
-        () = aggregation::keep(&leader.aggregation) => {}
+        () = aggregation::reconcile(&leader.aggregation) => {}
     }
 }
 
@@ -129,14 +129,14 @@ async fn look(leader: &Leader) -> Result<Duration, String> {
         match leader.store.replica.change_members(vec![MemberChange::Promote(progress.member)]).await {
             Ok(_) => {
                 info!(member = progress.member, "a control node has caught up and votes from now on");
-                admit::spend_tokens(&leader.membership, progress.member).await;
+                admit::delete_used_tokens(&leader.membership, progress.member).await;
             }
             Err(error) => debug!(member = progress.member, %error, "a learner does not vote yet"),
         }
     }
     let known = |id: &u64| status.members.voters.contains(id) || status.members.learners.contains(id);
     if !members.iter().all(|member| known(&member.id)) {
-        members::tidy(&leader.membership).await.map_err(|error| error.message)?;
+        members::remove_orphans(&leader.membership).await.map_err(|error| error.message)?;
     }
     // As of the status: who has just been let vote is looked at once more, and is an endpoint then.
     let all_vote = members.iter().all(|member| status.members.voters.contains(&member.id));

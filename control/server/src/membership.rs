@@ -44,7 +44,7 @@ pub(crate) struct Membership {
     /// All members, as last seen here.
     pub(crate) members: watch::Sender<Vec<Member>>,
     /// Held while the leader changes the membership.
-    pub(crate) member_turn: tokio::sync::Mutex<()>,
+    pub(crate) change_lock: tokio::sync::Mutex<()>,
     /// The data directory, and the contents of the member file in it.
     pub(crate) file: Mutex<(PathBuf, MemberFile)>,
     /// Describes this member's latest backup for its status. Backups are a higher layer, because they include images.
@@ -82,7 +82,7 @@ impl Membership {
     }
 
     /// Keeps the list of members for the next start.
-    pub(crate) fn keep_members(&self, members: Vec<Member>) -> Result<(), ServerError> {
+    pub(crate) fn save_members(&self, members: Vec<Member>) -> Result<(), ServerError> {
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         file.1.members = members;
         file.1.save(&file.0)

@@ -1,5 +1,5 @@
 //! HTTP building blocks that all handlers share: requests, their bodies, and responses.
 
-pub(crate) mod answer;
 pub(crate) mod body;
 pub(crate) mod request;
+pub(crate) mod response;

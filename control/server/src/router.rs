@@ -15,9 +15,9 @@ use crate::images::compiled::Compiled;
 use crate::membership::Membership;
 use crate::metrics::{Metrics, usage};
 use crate::pki::certs::Certs;
-use crate::protocol::answer::{self, Answer, Style};
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::{Call, header, is_pretty};
+use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::Store;
 use crate::streams::{Streams, logs, node_proxy, pod_proxy, port_forward, sessions};
 use dhow_api::discovery;
@@ -60,7 +60,7 @@ pub(crate) async fn handle(
     app: Arc<App>,
     certificate: Option<Arc<ClientCertificate>>,
     mut request: Request<Incoming>,
-) -> Answer {
+) -> ApiResponse {
     let mut traced = app.spans.begin(&mut request);
     if let Some(traced) = &mut traced {
         traced.name(span_name(&request));
@@ -80,7 +80,7 @@ pub(crate) async fn handle(
     let mut has_panicked = false;
     let answer = async {
         let error = match answer.await {
-            Ok(Ok(answer)) if is_head => return answer::head_of(answer),
+            Ok(Ok(answer)) if is_head => return response::head_of(answer),
             Ok(Ok(answer)) => return answer,
             Ok(Err(error)) => error,
             Err(_) => {
@@ -94,7 +94,7 @@ pub(crate) async fn handle(
         }
         let agent = agent.as_ref().and_then(|agent| agent.to_str().ok());
         let pretty = is_pretty(&Query::parse(uri.query().unwrap_or("")), agent);
-        answer::error(&error, Style { encoding, pretty, gzip: false })
+        response::error(&error, Style { encoding, pretty, gzip: false })
     }
     .instrument(span)
     .await;
@@ -102,7 +102,7 @@ pub(crate) async fn handle(
     if let Some(traced) = traced {
         traced.end(Owner::of_cluster("dhow-apiserver"), answer.status().as_u16());
     }
-    if is_h2 { left.drained_by(answer).await } else { answer }
+    if is_h2 { left.drain_before(answer).await } else { answer }
 }
 
 /// What requests of one sort are called together: `list pods`.
@@ -122,7 +122,7 @@ async fn route(
     app: &Arc<App>,
     certificate: Option<&ClientCertificate>,
     mut request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let (path, query_text) = (request.uri().path().to_owned(), request.uri().query().unwrap_or("").to_owned());
     let query = Query::parse(&query_text);
     let info = RequestInfo::parse(request.method().as_str(), &path, &query);
@@ -135,11 +135,13 @@ async fn route(
         Err(_) if request.headers().contains_key(AUTHORIZATION) && app.store.barrier().await.is_ok() => {
             // Nor the keys of whoever else has made it.
             if let Some(token) = auth::token(request.headers()) {
-                app.access.issuers.learn(token).await;
+                app.access.issuers.refresh_keys(token).await;
             }
             auth::authenticate(&app.access, certificate, request.headers())
         }
-        Ok(user) if user == User::anonymous() && !app.access.issuers.lets_in(&path) => Err(ApiError::unauthorized()),
+        Ok(user) if user == User::anonymous() && !app.access.issuers.allows_anonymous(&path) => {
+            Err(ApiError::unauthorized())
+        }
         other => other,
     };
     if let Some(audit) = &app.audit {
@@ -160,7 +162,7 @@ async fn route(
     let limit = options::time_limit_ms(&info, &query)?;
     let answering = pin!(async {
         match aggregation::remote(&app.aggregation, &info.target) {
-            Some(remote) => Box::pin(aggregation::pass(&app.aggregation, &user, &remote, request)).await,
+            Some(remote) => Box::pin(aggregation::forward(&app.aggregation, &user, &remote, request)).await,
             None => dispatch(app, &user, &info, &query, request).await,
         }
     });
@@ -182,7 +184,7 @@ async fn dispatch(
     info: &RequestInfo,
     query: &Query<'_>,
     request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     match &info.target {
         Target::Path(path) => Box::pin(nonresource::handle(app, user, path, query, request)).await,
         Target::Resource(target) if target.group == discovery::METRICS_GROUP => {
@@ -201,7 +203,7 @@ async fn dispatch(
                 .filter(|kind| kind.namespaced() || target.namespace.is_empty())
                 .ok_or_else(ApiError::no_such_path)?;
             let mut answer = resource((app, user), info, target, kind, query, request).await?;
-            answer::warn(&mut answer, kind.deprecation().map(str::to_owned).as_slice());
+            response::warn(&mut answer, kind.deprecation().map(str::to_owned).as_slice());
             Ok(answer)
         }
     }
@@ -234,7 +236,7 @@ async fn resource(
     kind: &Kind,
     query: &Query<'_>,
     request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     if !target.subresource.is_empty() {
         return Box::pin(subresource((app, user), info, target, kind, query, request)).await;
     }
@@ -267,7 +269,7 @@ async fn subresource(
     kind: &Kind,
     query: &Query<'_>,
     request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let sub = kind.subresource(&target.subresource).ok_or_else(ApiError::no_such_path)?;
     if matches!(sub, Subresource::Exec | Subresource::Attach | Subresource::PortForward | Subresource::Proxy) {
         webhooks::admit_connection(&app.admission, user, (kind, target, sub), query).await?;

@@ -32,7 +32,7 @@ pub struct Server {
     pub(crate) endpoint: Endpoint,
     /// Connections and requests; ended first.
     pub(crate) tasks: Tasks,
-    pub(crate) machines: Tasks,
+    pub(crate) background: Tasks,
     /// Links to nodes and to other control nodes; ended last, for a store that closes hands its lead over.
     pub(crate) links: Tasks,
 }
@@ -108,7 +108,7 @@ impl Server {
         let certs = &self.app.certs;
         let identity = certs.issue(&pki::node_subject(name), &[San::Dns(name.to_owned())], Usage::Both)?;
         let (store, cert_pem, name) = (self.app.store.clone(), identity.cert_pem.clone(), name.to_owned());
-        self.machines.spawn("record of a certificate", async move { certs::record(&store, &cert_pem, &name).await });
+        self.background.spawn("record of a certificate", async move { certs::record(&store, &cert_pem, &name).await });
         Ok(identity)
     }
 
@@ -131,9 +131,9 @@ impl Server {
     /// Stops in order: no new connections, watches end, requests drain, controllers rest, the store hands its lead over
     /// and closes, the links end, the audit log is flushed.
     pub async fn stop(self) {
-        let Server { app, endpoint, tasks, machines, links, .. } = self;
+        let Server { app, endpoint, tasks, background, links, .. } = self;
         tasks.stop(STOP_DEADLINE).await;
-        machines.stop(STOP_DEADLINE).await;
+        background.stop(STOP_DEADLINE).await;
         let (replica, _thread) = (app.store.replica.clone(), app.membership.links.thread().clone());
         let audit = app.audit.clone();
         drop(app);

@@ -7,7 +7,7 @@ mod write;
 
 pub(crate) use write::{CompletedWrite, ResponseObject, WriteHooks};
 
-use cache::Known;
+use cache::Cache;
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
 use dhow_gate::aggregation::Remotes;
@@ -43,15 +43,15 @@ pub(crate) struct Store {
     pub(crate) services: ServiceRanges,
     policy: CachedPolicy,
     /// The registered admission webhooks.
-    pub(crate) webhooks: Known<Webhooks>,
+    pub(crate) webhooks: Cache<Webhooks>,
     /// The bound admission policies.
-    pub(crate) policies: Known<Policies>,
+    pub(crate) policies: Cache<Policies>,
     /// The aggregated API servers.
-    pub(crate) remotes: Known<Remotes>,
+    pub(crate) remotes: Cache<Remotes>,
     /// Ends watches and streams.
     pub(crate) stop: Stop,
     /// Ends the controllers and other background tasks, after the last request.
-    pub(crate) machines_stop: Stop,
+    pub(crate) background_stop: Stop,
 }
 
 impl Store {
@@ -61,11 +61,11 @@ impl Store {
             replica,
             services,
             policy: CachedPolicy::default(),
-            webhooks: Known::default(),
-            policies: Known::default(),
-            remotes: Known::default(),
+            webhooks: Cache::default(),
+            policies: Cache::default(),
+            remotes: Cache::default(),
             stop: requests.stop_token(),
-            machines_stop: background.stop_token(),
+            background_stop: background.stop_token(),
         }
     }
 
@@ -84,23 +84,23 @@ impl Store {
     }
 
     /// Waits until somebody leads, but no longer than that.
-    pub(crate) async fn until_led(&self, patience: Duration) {
+    pub(crate) async fn wait_for_leader(&self, patience: Duration) {
         let mut role = self.role.clone();
         // Either way, who asks looks for itself.
         let _led = tokio::time::timeout(patience, role.wait_for(|now| now.leader.is_some())).await;
     }
 
     /// Waits until this member leads; `false` when the server stops instead.
-    pub(crate) async fn until_leader(&self) -> bool {
+    pub(crate) async fn wait_until_leading(&self) -> bool {
         let mut role = self.role.clone();
-        self.machines_stop.or(role.wait_for(leads)).await.is_some_and(|waited| waited.is_ok())
+        self.background_stop.or(role.wait_for(leads)).await.is_some_and(|waited| waited.is_ok())
     }
 
     /// Waits until this member does not lead any more, or the server stops.
-    pub(crate) async fn until_deposed(&self) {
+    pub(crate) async fn wait_until_deposed(&self) {
         let mut role = self.role.clone();
         // An error means that the store is closed.
-        let _ended = self.machines_stop.or(role.wait_for(|now| !leads(now))).await;
+        let _ended = self.background_stop.or(role.wait_for(|now| !leads(now))).await;
     }
 
     /// Waits until what is read here holds every write that was acknowledged by any member. While a leader is elected
@@ -137,7 +137,7 @@ impl Store {
     /// tried without one, for consensus would wait for it beyond the end.
     async fn is_led_before(&self, end: Instant) -> bool {
         tokio::time::sleep(LEADER_REST).await;
-        self.until_led(end.saturating_duration_since(Instant::now())).await;
+        self.wait_for_leader(end.saturating_duration_since(Instant::now())).await;
         Instant::now() < end && self.role.borrow().leader.is_some()
     }
 

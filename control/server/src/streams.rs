@@ -2,12 +2,12 @@
 
 pub(crate) mod html;
 pub(crate) mod kubelet;
+pub(crate) mod liveness;
 pub(crate) mod logs;
 pub(crate) mod node_proxy;
 pub(crate) mod nodes;
 pub(crate) mod pod_proxy;
 pub(crate) mod port_forward;
-pub(crate) mod pulse;
 pub(crate) mod service;
 pub(crate) mod sessions;
 pub(crate) mod spdy;

@@ -5,9 +5,9 @@
 
 use crate::access::{Access, auth};
 use crate::clock::{now, seed};
-use crate::protocol::answer::{self, Answer};
 use crate::protocol::body::{RequestBody, read_typed};
 use crate::protocol::request::{Call, header, style};
+use crate::protocol::response::{self, ApiResponse};
 use crate::store::CLUSTERS;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -91,7 +91,7 @@ pub(crate) async fn ensure_key(access: &Access) -> Result<(), ApiError> {
 }
 
 /// POST of a service account's `/token`.
-pub(crate) async fn create_token(call: &Call<'_, Access>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn create_token(call: &Call<'_, Access>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let options = options::write_options("CreateOptions", call.query)?;
     let Decoded { tree, warnings } = read_typed(call.content_type(), body, TOKEN_REQUEST, options.validation).await?;
@@ -100,8 +100,8 @@ pub(crate) async fn create_token(call: &Call<'_, Access>, body: RequestBody) -> 
     let grant = token::plan(&call.state.store.view(), call.user, call.name(), tree, (now(), seed()?))?;
     let signed = key(call.state)?.sign(&grant.claims);
     let signed = signed.map_err(|error| ApiError::internal(Chain(&error).to_string()))?;
-    let mut answer = answer::tree(201, &grant.answer(&signed), call.style(accepted));
-    answer::warn(&mut answer, &warnings);
+    let mut answer = response::tree(201, &grant.answer(&signed), call.style(accepted));
+    response::warn(&mut answer, &warnings);
     Ok(answer)
 }
 
@@ -124,7 +124,7 @@ pub(crate) async fn review(
     target: &ResourceRequest,
     query: &Query<'_>,
     request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let is_token = match (target.version.as_str(), target.resource.as_str()) {
         (discovery::AUTHENTICATION_VERSION, "tokenreviews") => true,
         (discovery::AUTHENTICATION_VERSION, "selfsubjectreviews") => false,
@@ -147,8 +147,8 @@ pub(crate) async fn review(
         meta::set_creation_timestamp(&mut tree, now());
     }
     meta::set(&mut tree, "status", status);
-    let mut answer = answer::tree(201, &tree, style(query, &head.headers, accepted));
-    answer::warn(&mut answer, &warnings);
+    let mut answer = response::tree(201, &tree, style(query, &head.headers, accepted));
+    response::warn(&mut answer, &warnings);
     Ok(answer)
 }
 
@@ -163,7 +163,7 @@ async fn token_status(access: &Access, review: &Tree) -> Result<Tree, ApiError> 
         audiences.push(ISSUER.to_owned());
     }
     access.store.barrier().await?;
-    access.issuers.learn(token).await;
+    access.issuers.refresh_keys(token).await;
     Ok(match auth::bearer(access, token, &audiences) {
         Ok(holder) => {
             json!({"authenticated": true, "user": holder.user.info(), "audiences": holder.audiences})
@@ -173,7 +173,7 @@ async fn token_status(access: &Access, review: &Tree) -> Result<Tree, ApiError> 
 }
 
 /// GET `/openid/v1/jwks`: the public keys that tokens are checked with.
-pub(crate) fn jwks(access: &Access) -> Result<Answer, ApiError> {
+pub(crate) fn jwks(access: &Access) -> Result<ApiResponse, ApiError> {
     let key = key(access)?;
     let PublicKey { id, x, y } = key.public();
     let key = json!({"use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": "ES256", "x": x, "y": y});
@@ -181,7 +181,7 @@ pub(crate) fn jwks(access: &Access) -> Result<Answer, ApiError> {
 }
 
 /// GET `/.well-known/openid-configuration`: who issues tokens, and where the keys are.
-pub(crate) fn issuer(address: SocketAddr) -> Answer {
+pub(crate) fn issuer(address: SocketAddr) -> ApiResponse {
     // Whoever asks the issuer by its name gets to the keys as well; on a loopback, pods get nowhere else.
     let keys_at = if address.ip().is_loopback() { ISSUER.to_owned() } else { format!("https://{address}") };
     let configuration = json!({
@@ -194,8 +194,8 @@ pub(crate) fn issuer(address: SocketAddr) -> Answer {
     document("application/json", &configuration)
 }
 
-fn document(content_type: &'static str, tree: &Tree) -> Answer {
-    let mut answer = answer::answer(200, content_type, answer::full(tree.to_string()));
+fn document(content_type: &'static str, tree: &Tree) -> ApiResponse {
+    let mut answer = response::new(200, content_type, response::full(tree.to_string()));
     answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static(KEYS_KEPT));
     answer
 }

@@ -27,7 +27,7 @@ pub(crate) struct ClientCertificate {
 
 /// Why a bearer's token speaks for nobody.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum BearerFault {
+pub(crate) enum BearerError {
     /// Nobody here has made it, or it is not there any more.
     #[error("invalid bearer token")]
     Unknown,
@@ -88,12 +88,12 @@ pub(crate) fn authenticate(
 
 /// Whom a token speaks for towards these audiences: a join token, which is for this server alone, or a service
 /// account's.
-pub(crate) fn bearer(access: &Access, token: &str, audiences: &[String]) -> Result<Holder, BearerFault> {
+pub(crate) fn bearer(access: &Access, token: &str, audiences: &[String]) -> Result<Holder, BearerError> {
     let (view, now) = (access.store.view(), now());
     if let Some(user) = bootstrap_user(token, &view, now) {
         return for_this_server(Some(user), audiences);
     }
-    let key = accounts::key(access).map_err(|_| BearerFault::Unknown)?;
+    let key = accounts::key(access).map_err(|_| BearerError::Unknown)?;
     match key.verify::<Tree>(token) {
         Some(claims) => Ok(token::holder(&claims, audiences, &view, now)?),
         None => for_this_server(access.issuers.user(token), audiences),
@@ -101,9 +101,9 @@ pub(crate) fn bearer(access: &Access, token: &str, audiences: &[String]) -> Resu
 }
 
 /// The holder of a token that is for this server alone.
-fn for_this_server(user: Option<User>, audiences: &[String]) -> Result<Holder, BearerFault> {
+fn for_this_server(user: Option<User>, audiences: &[String]) -> Result<Holder, BearerError> {
     let own = ISSUER.to_owned();
-    let user = user.filter(|_| audiences.contains(&own)).ok_or(BearerFault::Unknown)?;
+    let user = user.filter(|_| audiences.contains(&own)).ok_or(BearerError::Unknown)?;
     Ok(Holder { user, audiences: vec![own] })
 }
 

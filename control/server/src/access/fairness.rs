@@ -2,7 +2,7 @@
 //! none beyond what can wait.
 
 use crate::access::Access;
-use crate::protocol::answer::Answer;
+use crate::protocol::response::ApiResponse;
 use dhow_api::status::{ApiError, Details, Reason};
 use dhow_gate::audit::is_long;
 use dhow_gate::fairness::{Entry, FLOW_RESOURCES, Flows, Seats};
@@ -133,7 +133,7 @@ fn lock(seats: &Tickets) -> MutexGuard<'_, Seats<oneshot::Sender<Taken>>> {
 
 impl Seat {
     /// Names the level and the schema in an answer.
-    pub(crate) fn name(&self, answer: &mut Answer) {
+    pub(crate) fn name(&self, answer: &mut ApiResponse) {
         if let Some([schema, level]) = &self.names {
             answer.headers_mut().insert("x-kubernetes-pf-flowschema-uid", schema.clone());
             answer.headers_mut().insert("x-kubernetes-pf-prioritylevel-uid", level.clone());
@@ -143,7 +143,7 @@ impl Seat {
 
 /// Follows the objects that say how requests are let in, until told to stop.
 pub(crate) async fn follow(access: Arc<Access>) {
-    let stop = access.store.machines_stop.clone();
+    let stop = access.store.background_stop.clone();
     stop.or(async {
         loop {
             // The watches begin first, so that no change is missed.

@@ -100,7 +100,7 @@ impl Issuers {
     }
 
     /// Whether somebody without a credential may ask for a path.
-    pub(crate) fn lets_in(&self, path: &str) -> bool {
+    pub(crate) fn allows_anonymous(&self, path: &str) -> bool {
         self.anonymous.as_ref().is_none_or(|anonymous| anonymous.may_ask(path))
     }
 
@@ -129,7 +129,7 @@ impl Issuers {
     }
 
     /// Fetches the keys of a token's issuer, unless one of those that are known has signed it.
-    pub(crate) async fn learn(&self, token: &str) {
+    pub(crate) async fn refresh_keys(&self, token: &str) {
         let Some(issuer) = self.of(token) else { return };
         if issuer.keys().verify::<Tree>(token, &issuer.jwt.algorithms).is_none() {
             issuer.fetch().await;

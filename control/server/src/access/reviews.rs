@@ -1,8 +1,8 @@
 //! Answers the group `authorization.k8s.io`: what somebody may do (`kubectl auth can-i`).
 
-use crate::protocol::answer::{self, Answer};
 use crate::protocol::body::{RequestBody, read_typed};
 use crate::protocol::request::{header, style};
+use crate::protocol::response::{self, ApiResponse};
 use crate::store::Store;
 use dhow_api::decode::Decoded;
 use dhow_api::status::ApiError;
@@ -21,7 +21,7 @@ pub(crate) async fn handle(
     target: &ResourceRequest,
     query: &Query<'_>,
     request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let review = Review::of(&target.resource).filter(|review| {
         let is_local = *review == Review::LocalAccess;
         target.version == discovery::AUTHORIZATION_VERSION && is_local != target.namespace.is_empty()
@@ -37,7 +37,7 @@ pub(crate) async fn handle(
     let Decoded { mut tree, warnings } = read_typed(content_type, body, &review.schema(), options.validation).await?;
     let status = review::answer(review, &tree, &target.namespace, user, (&store.view(), &store.kinds()))?;
     meta::set(&mut tree, "status", status);
-    let mut answer = answer::tree(201, &tree, style(query, &head.headers, accepted));
-    answer::warn(&mut answer, &warnings);
+    let mut answer = response::tree(201, &tree, style(query, &head.headers, accepted));
+    response::warn(&mut answer, &warnings);
     Ok(answer)
 }

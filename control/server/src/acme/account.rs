@@ -1,7 +1,7 @@
 //! The account at the authority: made once, and kept in a Secret for all control nodes.
 
 use super::transport::Http;
-use super::{AcmeConfig, Fault, put};
+use super::{AcmeConfig, OrderError, put};
 use crate::admission::Admission;
 use crate::error::ServerError;
 use base64::Engine as _;
@@ -57,14 +57,14 @@ impl Authority {
     }
 
     /// The account as it was kept, or a new one.
-    pub(super) async fn account(&self, admission: &Admission, http: &Http) -> Result<Account, Fault> {
+    pub(super) async fn account(&self, admission: &Admission, http: &Http) -> Result<Account, OrderError> {
         let _turn = self.turn.lock().await;
         let AcmeConfig { email, directory, .. } = &self.config;
         let contact = format!("mailto:{email}");
         let builder = Account::builder_with_http(Box::new(http.clone()));
         if let Some(mut kept) = self.kept(admission) {
             let credentials: AccountCredentials = serde_json::from_value(kept["credentials"].clone())
-                .map_err(|error| Fault(format!("Secret `{NAMESPACE}/{NAME}` is damaged, delete it: {error}")))?;
+                .map_err(|error| OrderError(format!("Secret `{NAMESPACE}/{NAME}` is damaged, delete it: {error}")))?;
             let account = builder.from_credentials(credentials).await?;
             if kept["email"] != **email {
                 account.update_contacts(&[&contact]).await?;
@@ -75,14 +75,14 @@ impl Authority {
         }
         let wanted = NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
         let (account, credentials) = builder.create(&wanted, directory.clone(), None).await?;
-        let credentials = serde_json::to_value(&credentials).map_err(|error| Fault(error.to_string()))?;
+        let credentials = serde_json::to_value(&credentials).map_err(|error| OrderError(error.to_string()))?;
         self.keep(admission, Some(&json!({"email": email, "credentials": credentials}))).await?;
         info!(directory, email, "made an account at the ACME authority");
         Ok(account)
     }
 
     /// Has the next one be made anew.
-    pub(super) async fn forget_account(&self, admission: &Admission) -> Result<(), Fault> {
+    pub(super) async fn forget_account(&self, admission: &Admission) -> Result<(), OrderError> {
         self.keep(admission, None).await
     }
 
@@ -98,7 +98,7 @@ impl Authority {
         serde_json::from_slice(&text).ok()
     }
 
-    async fn keep(&self, admission: &Admission, account: Option<&Tree>) -> Result<(), Fault> {
+    async fn keep(&self, admission: &Admission, account: Option<&Tree>) -> Result<(), OrderError> {
         let written = put(admission, &SECRET, (NAMESPACE, NAME), |found| {
             let mut secret = found.unwrap_or_else(
                 || json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": NAME, "namespace": NAMESPACE}}),

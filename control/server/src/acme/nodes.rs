@@ -23,7 +23,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 const ASKED_MAX: usize = 32;
 
 /// Waits until the nodes that listen for Ingresses answer.
-pub(super) async fn until_answered(admission: &Admission, answer: &ChallengeAnswer) -> Result<(), String> {
+pub(super) async fn wait_for_challenge(admission: &Admission, answer: &ChallengeAnswer) -> Result<(), String> {
     let end = Instant::now() + WAIT_MAX;
     loop {
         let addresses: Vec<SocketAddr> = {

@@ -61,7 +61,7 @@ pub(crate) async fn shown(
 }
 
 /// The same for one object.
-pub(crate) async fn shown_one(
+pub(crate) async fn convert_one(
     admission: &Admission,
     kind: &Kind,
     object: Arc<Object>,
@@ -110,31 +110,31 @@ pub(crate) async fn event(
     }
     let Some((ty, seen)) = watch::event(selection, change) else { return Ok(None) };
     let seen = match seen {
-        Shown::Stored(object) => Shown::Stored(shown_one(admission, kind, object).await?),
-        Shown::Left { old, revision } => Shown::Left { old: shown_one(admission, kind, old).await?, revision },
+        Shown::Stored(object) => Shown::Stored(convert_one(admission, kind, object).await?),
+        Shown::Left { old, revision } => Shown::Left { old: convert_one(admission, kind, old).await?, revision },
     };
     Ok(Some((ty, seen)))
 }
 
 /// The old objects that a plan looks at, in the version of its request. A plan is made without waiting for anybody: what it
 /// asks for in vain is converted after it, and then it is made anew.
-pub(crate) struct OldForms {
+pub(crate) struct ConvertedObjects {
     kind: Kind,
     resource: String,
     known: BTreeMap<(Key, Revision), Arc<Object>>,
     missing: Mutex<Vec<Arc<Object>>>,
 }
 
-impl OldForms {
+impl ConvertedObjects {
     /// Those of writes to a kind; nothing if it has no webhook.
-    pub(crate) fn of(kind: &Kind) -> Option<OldForms> {
+    pub(crate) fn of(kind: &Kind) -> Option<ConvertedObjects> {
         with_webhook(kind)?;
         let (kind, resource) = (kind.clone(), kind.resource());
-        Some(OldForms { kind, resource, known: BTreeMap::new(), missing: Mutex::default() })
+        Some(ConvertedObjects { kind, resource, known: BTreeMap::new(), missing: Mutex::default() })
     }
 
     /// An object as the plan is to see it.
-    pub(crate) fn look_at(&self, object: Arc<Object>) -> Arc<Object> {
+    pub(crate) fn converted(&self, object: Arc<Object>) -> Arc<Object> {
         if *object.key.resource != *self.resource {
             return object;
         }

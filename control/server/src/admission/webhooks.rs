@@ -26,7 +26,7 @@ tokio::task_local! {
 }
 
 /// Writes in the name of a controller, as far as webhooks are told.
-pub(crate) async fn acting<T>(controller: &'static str, work: impl Future<Output = T>) -> T {
+pub(crate) async fn as_controller<T>(controller: &'static str, work: impl Future<Output = T>) -> T {
     CONTROLLER.scope(controller, work).await
 }
 
@@ -43,21 +43,21 @@ fn part() -> User {
 }
 
 /// What one write asks of policies and webhooks. Nothing is made of it where there are none.
-pub(crate) struct Asking {
+pub(crate) struct AdmissionCalls {
     pub(crate) consultation: Consultation,
     end: Option<Instant>,
     questions: usize,
 }
 
-impl Asking {
-    pub(crate) fn begin(store: &Store) -> Option<Box<Asking>> {
+impl AdmissionCalls {
+    pub(crate) fn begin(store: &Store) -> Option<Box<AdmissionCalls>> {
         let (webhooks, policies) = (store.webhooks.now(), store.policies.now());
         if webhooks.is_none() && policies.is_none() {
             return None;
         }
         let (webhooks, policies) = (webhooks.unwrap_or_default(), policies.unwrap_or_default());
         let consultation = Consultation::new(webhooks, policies, store.kinds(), part());
-        Some(Box::new(Asking { consultation, end: None, questions: 0 }))
+        Some(Box::new(AdmissionCalls { consultation, end: None, questions: 0 }))
     }
 
     /// Writes down what policies want to be known of the write.
@@ -94,7 +94,7 @@ pub(crate) async fn admit_connection(
     query: &Query<'_>,
 ) -> Result<(), ApiError> {
     let (request, webhooks, kinds) = {
-        let Some(asking) = Asking::begin(&admission.store) else { return Ok(()) };
+        let Some(asking) = AdmissionCalls::begin(&admission.store) else { return Ok(()) };
         let request = Request::connect(user, kind, target, subresource, query);
         let judged = asking.consultation.judge(&request, &admission.store.view());
         asking.note();

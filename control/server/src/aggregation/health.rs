@@ -1,7 +1,7 @@
 //! What the leader does about APIServices: it registers what this server serves itself, and says in the status of the others
 //! whether their servers are well.
 
-use super::learn;
+use super::discovery;
 use crate::aggregation::Aggregation;
 use crate::clock::now;
 use dhow_api::kinds::API_SERVICE;
@@ -24,7 +24,7 @@ const ILL_EVERY: Duration = Duration::from_secs(2);
 const ATTEMPTS: u32 = 3;
 
 /// Keeps the APIServices until this member leads no more.
-pub(crate) async fn keep(aggregation: &Aggregation) {
+pub(crate) async fn reconcile(aggregation: &Aggregation) {
     let mut remotes = aggregation.store.remotes.subscribe();
     let (mut looked_at, mut next) = (Arc::<Remotes>::default(), Instant::now());
     loop {
@@ -97,7 +97,7 @@ async fn look(aggregation: &Aggregation, remote: &Remote) -> bool {
 async fn ask(aggregation: &Aggregation, remote: &Remote) -> Result<(), String> {
     let mut last = Ok(());
     for _ in 0..ATTEMPTS {
-        last = learn::get(aggregation, remote, &remote.path()).await.map(drop);
+        last = discovery::get(aggregation, remote, &remote.path()).await.map(drop);
         if last.is_ok() {
             break;
         }

@@ -2,7 +2,7 @@
 
 use super::identity;
 use crate::aggregation::Aggregation;
-use crate::protocol::answer::{Body, BodyError};
+use crate::protocol::response::{Body, BodyError};
 use crate::streams::service;
 use bytes::Bytes;
 use dhow_gate::aggregation::Remote;

@@ -2,9 +2,9 @@
 
 use super::link;
 use crate::aggregation::Aggregation;
-use crate::protocol::answer::{self, Answer};
 use crate::protocol::body::RequestBody;
-use crate::streams::kubelet::pieces_of;
+use crate::protocol::response::{self, ApiResponse};
+use crate::streams::kubelet::body_chunks;
 use crate::streams::pod_proxy::{strip_headers, switch};
 use dhow_api::status::ApiError;
 use dhow_gate::User;
@@ -16,12 +16,12 @@ use http::{HeaderMap, Request, Response, StatusCode, Uri};
 const REMOTE: &str = "x-remote-";
 
 /// Answers with what the server says. Watches and other protocols pass as they come.
-pub(crate) async fn pass(
+pub(crate) async fn forward(
     aggregation: &Aggregation,
     user: &User,
     remote: &Remote,
     mut request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     if !remote.is_available {
         return Err(ApiError::unavailable(format!("service unavailable: APIService {} is not available", remote.name))
             .at_once());
@@ -42,7 +42,7 @@ pub(crate) async fn pass(
     }
     let (status, mut headers) = (answer.status(), answer.headers().clone());
     strip_headers(&mut headers);
-    let mut shown = Response::new(answer::streamed(pieces_of(answer, aggregation.store.stop.clone())));
+    let mut shown = Response::new(response::streamed(body_chunks(answer, aggregation.store.stop.clone())));
     (*shown.status_mut(), *shown.headers_mut()) = (status, headers);
     Ok(shown)
 }

@@ -3,8 +3,8 @@
 
 use crate::admission::Admission;
 use crate::api::read;
-use crate::protocol::answer::Answer;
 use crate::protocol::request::Call;
+use crate::protocol::response::ApiResponse;
 use dhow_api::status::ApiError;
 use dhow_gate::Verb;
 use dhow_gate::list::Page;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 const COMPONENTS: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
 /// GET of one or of all.
-pub(crate) async fn handle(call: &Call<'_, Admission>, verb: Verb) -> Result<Answer, ApiError> {
+pub(crate) async fn handle(call: &Call<'_, Admission>, verb: Verb) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let fault = call.state.store.barrier().await.err().map(|error| error.message);
     let health = match &fault {

@@ -2,8 +2,8 @@
 
 use crate::admission::{Admission, versions};
 use crate::clock::now;
-use crate::protocol::answer::{self, Answer, Style};
 use crate::protocol::request::Call;
+use crate::protocol::response::{self, ApiResponse, Style};
 use bytes::Bytes;
 use dhow_api::Tree;
 use dhow_api::status::ApiError;
@@ -41,39 +41,39 @@ async fn find(call: &Call<'_, Admission>) -> Result<Arc<Object>, ApiError> {
     let name = Name { namespace: &call.target.namespace, name: &call.target.name };
     let found = call.state.store.replica.state().get(&key_of(call.kind, name)).cloned();
     let found = found.ok_or_else(|| ApiError::not_found(&call.kind.stored().resource(), name.name))?;
-    versions::shown_one(call.state, call.kind, found).await
+    versions::convert_one(call.state, call.kind, found).await
 }
 
 /// One object; its status sub-resource shows the same.
-pub(crate) async fn get(call: &Call<'_, Admission>) -> Result<Answer, ApiError> {
+pub(crate) async fn get(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let object = find(call).await?;
     Ok(show(call, accepted, &object))
 }
 
 /// An object as the client wants to read it.
-pub(crate) fn show(call: &Call<'_, Admission>, accepted: Accepted, object: &Object) -> Answer {
+pub(crate) fn show(call: &Call<'_, Admission>, accepted: Accepted, object: &Object) -> ApiResponse {
     let style = call.style(accepted);
     match accepted.shape {
-        Shape::Object | Shape::Discovery(_) => answer::stored(200, call.kind, object, style),
-        Shape::Metadata => answer::tree(200, &table::partial_metadata(&object.tree()), style),
+        Shape::Object | Shape::Discovery(_) => response::stored(200, call.kind, object, style),
+        Shape::Metadata => response::tree(200, &table::partial_metadata(&object.tree()), style),
         Shape::Table => {
-            let tree = answer::tree_of(call.kind, object);
+            let tree = response::tree_of(call.kind, object);
             let meta = json!({"resourceVersion": object.revision.to_string()});
             let table = table::table(call.kind, &[&tree], &meta, include(call.query), now(), true);
-            answer::tree(200, &table, style)
+            response::tree(200, &table, style)
         }
     }
 }
 
 /// The scale of a workload.
-pub(crate) async fn scale(call: &Call<'_, Admission>) -> Result<Answer, ApiError> {
+pub(crate) async fn scale(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let object = find(call).await?;
-    Ok(answer::tree(200, &scale_of(call.kind, &answer::tree_of(call.kind, &object))?, call.style(accepted)))
+    Ok(response::tree(200, &scale_of(call.kind, &response::tree_of(call.kind, &object))?, call.style(accepted)))
 }
 
-pub(crate) async fn list(call: &Call<'_, Admission>) -> Result<Answer, ApiError> {
+pub(crate) async fn list(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let style = call.style(accepted);
     let options = options::list_options(call.kind, call.query)?;
@@ -88,20 +88,20 @@ pub(crate) async fn list(call: &Call<'_, Admission>) -> Result<Answer, ApiError>
             if let Some(resume) = error.resume {
                 status["metadata"] = json!({"continue": resume});
             }
-            return Ok(answer::status(&error.error, &status, style));
+            return Ok(response::status(&error.error, &status, style));
         }
     };
     show_list(call, accepted, page)
 }
 
 /// Objects as the client wants to read them.
-pub(crate) fn show_list(call: &Call<'_, Admission>, accepted: Accepted, page: Page) -> Result<Answer, ApiError> {
+pub(crate) fn show_list(call: &Call<'_, Admission>, accepted: Accepted, page: Page) -> Result<ApiResponse, ApiError> {
     let style = call.style(accepted);
     Ok(match accepted.shape {
         Shape::Table => {
-            let trees = page.items.iter().map(|item| Cow::Owned(answer::tree_of(call.kind, item)));
+            let trees = page.items.iter().map(|item| Cow::Owned(response::tree_of(call.kind, item)));
             let table = table::table_of(call.kind, trees, &list_meta(&page), include(call.query), now(), true);
-            answer::tree(200, &table, style)
+            response::tree(200, &table, style)
         }
         Shape::Metadata => {
             let items: Vec<Tree> = page.items.iter().map(|item| table::partial_metadata(&item.metadata())).collect();
@@ -111,22 +111,22 @@ pub(crate) fn show_list(call: &Call<'_, Admission>, accepted: Accepted, page: Pa
                 "metadata": list_meta(&page),
                 "items": items,
             });
-            answer::tree(200, &list, style)
+            response::tree(200, &list, style)
         }
         Shape::Object | Shape::Discovery(_) => objects(call, page, style)?,
     })
 }
 
 /// A list of objects, unparsed where the client's style allows.
-pub(crate) fn objects(call: &Call<'_, Admission>, page: Page, style: Style) -> Result<Answer, ApiError> {
+pub(crate) fn objects(call: &Call<'_, Admission>, page: Page, style: Style) -> Result<ApiResponse, ApiError> {
     let (kind, api_version) = (call.kind.list_kind(), call.kind.api_version());
     let meta = list_meta(&page);
     if style.is_as_stored() && page.items.iter().all(|item| call.kind.is_as_stored(item.revision)) {
         let head = format!(r#"{{"kind":"{kind}","apiVersion":"{api_version}","metadata":{meta},"items":["#);
-        return Ok(answer::stored_list(200, Bytes::from(head), page.items, style));
+        return Ok(response::stored_list(200, Bytes::from(head), page.items, style));
     }
     if style.encoding == Encoding::Protobuf {
-        return answer::protobuf_list(call.kind, &meta, page.items, style);
+        return response::protobuf_list(call.kind, &meta, page.items, style);
     }
     let shown = |item: &Arc<Object>| {
         let mut tree = item.tree();
@@ -135,7 +135,7 @@ pub(crate) fn objects(call: &Call<'_, Admission>, page: Page, style: Style) -> R
     };
     let items: Vec<Tree> = page.items.iter().map(shown).collect();
     let list = json!({"kind": kind, "apiVersion": api_version, "metadata": meta, "items": items});
-    Ok(answer::tree(200, &list, style))
+    Ok(response::tree(200, &list, style))
 }
 
 fn list_meta(page: &Page) -> Tree {

@@ -2,8 +2,8 @@
 //! much on requests as on their content. Each status is written, refused and shown as if it had come alone.
 
 use crate::admission::Admission;
-use crate::protocol::answer::{self, Answer, Style};
 use crate::protocol::body::{RequestBody, read_body};
+use crate::protocol::response::{self, ApiResponse, Style};
 use dhow_api::Tree;
 use dhow_api::decode::Validation;
 use dhow_api::kinds::POD;
@@ -29,7 +29,7 @@ struct Told {
 
 /// Writes statuses. Answers with a list in the same order: nothing for what is written, else the `Status` that says why
 /// not.
-pub(crate) async fn write(admission: &Admission, user: &User, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn write(admission: &Admission, user: &User, body: RequestBody) -> Result<ApiResponse, ApiError> {
     // Who else may write statuses does so one by one.
     let node = user.node().ok_or_else(|| ApiError::forbidden_path(&user.name, "post", STATUSES_PATH))?;
     let told: Vec<Told> = serde_json::from_slice(&read_body(body).await?)
@@ -43,7 +43,7 @@ pub(crate) async fn write(admission: &Admission, user: &User, body: RequestBody)
             Err(error) => error.to_tree(),
         }
     });
-    Ok(answer::tree(200, &join_all(written).await.into(), Style::PLAIN))
+    Ok(response::tree(200, &join_all(written).await.into(), Style::PLAIN))
 }
 
 async fn write_one(

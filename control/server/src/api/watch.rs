@@ -3,8 +3,8 @@
 use crate::admission::{Admission, versions};
 use crate::api::read::include;
 use crate::clock::{now, seed};
-use crate::protocol::answer::{self, Answer, BodyError};
 use crate::protocol::request::Call;
+use crate::protocol::response::{self, ApiResponse, BodyError};
 use bytes::{BufMut, Bytes, BytesMut};
 use dhow_api::kinds::Kind;
 use dhow_api::status::ApiError;
@@ -34,7 +34,7 @@ const TIMEOUT_MAX_S: u64 = 365 * 24 * 3600;
 /// How many bytes of events are put into one piece of the body.
 const PIECE_BYTES: usize = 64 << 10;
 
-pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<Answer, ApiError> {
+pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Watch)?;
     let options = options::watch_options(call.kind, call.query, &call.target.name)?;
     let namespace = Some(call.target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
@@ -59,7 +59,7 @@ pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<Answer, ApiError
         Err(compacted) => {
             let error = ApiError::too_old(compacted.asked.0, compacted.oldest.0);
             let line = show.line(EventType::Error, &error.to_tree());
-            return Ok(answer::answer(200, content_type, answer::full(line)));
+            return Ok(response::new(200, content_type, response::full(line)));
         }
     };
     let timeout_s = match options.timeout_s.filter(|seconds| *seconds > 0) {
@@ -83,7 +83,7 @@ pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<Answer, ApiError
     let pieces = futures_util::stream::unfold(stream, |mut stream| async move {
         stream.next().await.map(|piece| (Ok::<Bytes, BodyError>(piece), stream))
     });
-    Ok(answer::answer(200, content_type, answer::streamed(pieces)))
+    Ok(response::new(200, content_type, response::streamed(pieces)))
 }
 
 async fn initial_state(
@@ -219,10 +219,10 @@ impl Show {
     fn put(&mut self, piece: &mut BytesMut, ty: EventType, shown: &Shown) {
         match (self.accepted, shown) {
             (Accepted { encoding: Encoding::Protobuf, .. }, Shown::Stored(object)) => {
-                return piece.put(frame(ty, answer::protobuf_of(&self.kind, object)));
+                return piece.put(frame(ty, response::protobuf_of(&self.kind, object)));
             }
             (Accepted { shape: Shape::Object, .. }, Shown::Stored(object)) => {
-                return put_line(piece, ty, &answer::text_of(&self.kind, object));
+                return put_line(piece, ty, &response::text_of(&self.kind, object));
             }
             (Accepted { encoding: Encoding::Json, shape: Shape::Object }, Shown::Left { old, revision })
                 if self.kind.is_as_stored(old.revision) =>

@@ -3,9 +3,9 @@
 use crate::admission::{Admission, versions};
 use crate::api::read;
 use crate::clock::now;
-use crate::protocol::answer::{self, Answer, Style};
 use crate::protocol::body::{RequestBody, read_body, read_up_to};
 use crate::protocol::request::{Call, header};
+use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::{CompletedWrite, ResponseObject};
 use bytes::Bytes;
 use dhow_api::decode::{self, Decoded, Media, Validation};
@@ -60,27 +60,32 @@ async fn read_object<'a>(
     Ok((Given { tree: Some(tree), body, media, schema, validation }, warnings))
 }
 
-fn finish(call: &Call<'_, Admission>, accepted: Accepted, done: CompletedWrite, mut warnings: Vec<String>) -> Answer {
+fn finish(
+    call: &Call<'_, Admission>,
+    accepted: Accepted,
+    done: CompletedWrite,
+    mut warnings: Vec<String>,
+) -> ApiResponse {
     let style = call.style(accepted);
     warnings.extend(done.warnings);
     let mut answer = match (&done.shown, accepted.shape) {
-        (ResponseObject::Object(object), Shape::Object) => answer::stored(done.code, call.kind, object, style),
+        (ResponseObject::Object(object), Shape::Object) => response::stored(done.code, call.kind, object, style),
         (ResponseObject::Object(object), Shape::Table) => {
-            let tree = answer::tree_of(call.kind, object);
+            let tree = response::tree_of(call.kind, object);
             let meta = json!({"resourceVersion": object.revision.to_string()});
             let include = read::include(call.query);
-            answer::tree(done.code, &table::table(call.kind, &[&tree], &meta, include, now(), true), style)
+            response::tree(done.code, &table::table(call.kind, &[&tree], &meta, include, now(), true), style)
         }
         (ResponseObject::Object(object), Shape::Metadata) => {
-            answer::tree(done.code, &table::partial_metadata(&object.tree()), style)
+            response::tree(done.code, &table::partial_metadata(&object.tree()), style)
         }
         (shown, _) => {
             let mut tree = shown.tree();
             call.kind.from_stored(&mut tree);
-            answer::tree(done.code, &tree, style)
+            response::tree(done.code, &tree, style)
         }
     };
-    answer::warn(&mut answer, &warnings);
+    response::warn(&mut answer, &warnings);
     answer
 }
 
@@ -97,7 +102,7 @@ fn writer<'a>(call: &'a Call<'_, Admission>, options: &'a WriteOptions) -> By<'a
 }
 
 /// POST to a collection.
-pub(crate) async fn create(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn create(call: &Call<'_, Admission>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = options::write_options("CreateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, call.kind.schema(), options.validation).await?;
@@ -113,15 +118,19 @@ pub(crate) async fn create(call: &Call<'_, Admission>, body: RequestBody) -> Res
 }
 
 /// POST of changes to keys of the buckets that a namespace's pods share.
-pub(crate) async fn change_keys(admission: &Admission, namespace: &str, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn change_keys(
+    admission: &Admission,
+    namespace: &str,
+    body: RequestBody,
+) -> Result<ApiResponse, ApiError> {
     let body = read_up_to(CHANGES_BYTES_MAX, body).await?;
     let mut changes = decode::decode(&body, Media::Json, None, Validation::Strict)?.tree;
     let changes = meta::map_of(&mut changes);
     let done = admission.write(&CONFIG_MAP, false, |ctx| bucket::change(ctx, namespace, changes)).await?;
-    Ok(answer::tree(done.code, &done.shown.tree(), Style::PLAIN))
+    Ok(response::tree(done.code, &done.shown.tree(), Style::PLAIN))
 }
 
-pub(crate) async fn update(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn update(call: &Call<'_, Admission>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = options::write_options("UpdateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, call.kind.schema(), options.validation).await?;
@@ -140,7 +149,7 @@ pub(crate) async fn update_part(
     call: &Call<'_, Admission>,
     body: RequestBody,
     sub: Subresource,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = options::write_options("UpdateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, call.kind.schema(), options.validation).await?;
@@ -156,7 +165,7 @@ pub(crate) async fn update_part(
 }
 
 /// PUT of `/scale`.
-pub(crate) async fn update_scale(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn update_scale(call: &Call<'_, Admission>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let options = options::write_options("UpdateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, plan::SCALE_SCHEMA, options.validation).await?;
@@ -175,7 +184,7 @@ pub(crate) async fn patch(
     call: &Call<'_, Admission>,
     body: RequestBody,
     sub: Option<Subresource>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let ty = media::patch_type(call.content_type())?;
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = options::patch_options(ty, call.query)?;
@@ -207,7 +216,7 @@ async fn apply(
     accepted: Accepted,
     options: &WriteOptions,
     sub: Option<Subresource>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
     let Decoded { tree: mut config, warnings } = decode::decode(&body, Media::Yaml, None, options.validation)?;
     decode::read_octals(&mut config, call.kind.schema());
@@ -259,7 +268,7 @@ const BINDING_SCHEMA: &str = "io.k8s.api.core.v1.Binding";
 const EVICTION_SCHEMA: &str = "io.k8s.api.policy.v1.Eviction";
 
 /// DELETE of one object.
-pub(crate) async fn delete(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn delete(call: &Call<'_, Admission>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = read_delete_options(call, body).await?;
     let done = call
@@ -273,7 +282,7 @@ pub(crate) async fn delete(call: &Call<'_, Admission>, body: RequestBody) -> Res
 const DELETIONS_MAX: usize = 32;
 
 /// DELETE of a collection: one object after the other; those that somebody else deletes meanwhile are gone as wished.
-pub(crate) async fn delete_collection(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn delete_collection(call: &Call<'_, Admission>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Objects)?;
     let options = read_delete_options(call, body).await?;
     let list_options: ListOptions = options::list_options(call.kind, call.query)?;
@@ -306,7 +315,7 @@ pub(crate) async fn delete_collection(call: &Call<'_, Admission>, body: RequestB
 }
 
 /// POST of a pod's `/binding`.
-pub(crate) async fn bind(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn bind(call: &Call<'_, Admission>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let WriteOptions { dry_run, validation, .. } = options::write_options("CreateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, BINDING_SCHEMA, validation).await?;
@@ -319,7 +328,7 @@ pub(crate) async fn bind(call: &Call<'_, Admission>, body: RequestBody) -> Resul
 }
 
 /// POST of a pod's `/eviction`.
-pub(crate) async fn evict(call: &Call<'_, Admission>, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn evict(call: &Call<'_, Admission>, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let accepted = call.accepted(Endpoint::Plain)?;
     let WriteOptions { dry_run, validation, .. } = options::write_options("CreateOptions", call.query)?;
     let (mut given, warnings) = read_object(call, body, EVICTION_SCHEMA, validation).await?;

@@ -1,7 +1,7 @@
 //! Copies bodies for the audit log, and tells when an answer has ended.
 
 use super::{Record, wants_response};
-use crate::protocol::answer::{Body as AnswerBody, BodyError};
+use crate::protocol::response::{Body as AnswerBody, BodyError};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;

@@ -10,8 +10,8 @@
 //! ```
 
 use crate::pki::certs::Certs;
-use crate::protocol::answer::{self, Answer, BodyError};
 use crate::protocol::body::RequestBody;
+use crate::protocol::response::{self, ApiResponse, BodyError};
 use bytes::{Bytes, BytesMut};
 use dhow_api::status::{ApiError, Reason};
 use dhow_files::{Access, NewFile};
@@ -216,7 +216,7 @@ pub(crate) async fn handle(
     user: &User,
     digest: &str,
     request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let (head, body) = request.into_parts();
     let query = Query::parse(head.uri.query().unwrap_or_default());
     let wanted = wanted(digest, query.non_empty("settings").unwrap_or_default())?;
@@ -310,7 +310,7 @@ async fn receive(compiled: &Compiled, wanted: &Wanted, mut body: RequestBody) ->
 }
 
 /// Sends code, with what the cluster says of it.
-async fn send(compiled: &Compiled, wanted: &Wanted, found: Found) -> Result<Answer, ApiError> {
+async fn send(compiled: &Compiled, wanted: &Wanted, found: Found) -> Result<ApiResponse, ApiError> {
     let Found { path, kind, digest } = found;
     let statement = CodeStatement { program: &wanted.program, settings: &wanted.settings, kind: &kind, code: &digest };
     let signature = compiled.certs.ca.sign_code(&statement).map_err(|error| {
@@ -323,7 +323,7 @@ async fn send(compiled: &Compiled, wanted: &Wanted, found: Found) -> Result<Answ
         let read = file.read_buf(&mut piece).await?;
         Ok::<_, BodyError>((read > 0).then(|| (Bytes::from(piece), file)))
     });
-    let mut answer = answer::answer(200, "application/octet-stream", answer::streamed(pieces));
+    let mut answer = response::new(200, "application/octet-stream", response::streamed(pieces));
     for (name, value) in [(KIND, kind), (DIGEST, digest), (SIGNATURE, signature), (CONTENT_LENGTH, length.to_string())]
     {
         if let Ok(value) = HeaderValue::from_str(&value) {

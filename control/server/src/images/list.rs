@@ -2,7 +2,7 @@
 
 use super::{DEPTH_MAX, IMAGES, Record, read_json};
 use crate::images::Images;
-use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::response::{self, ApiResponse, Style};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use serde_json::json;
@@ -18,7 +18,7 @@ pub(super) fn tagged(images: &Images) -> Vec<Record> {
 }
 
 /// GET `/dhow/v1/images`.
-pub(crate) async fn list(images: &Images) -> Result<Answer, ApiError> {
+pub(crate) async fn list(images: &Images) -> Result<ApiResponse, ApiError> {
     images.store.barrier().await?;
     let mut listed = Vec::new();
     for Record { repository, reference, digest } in tagged(images) {
@@ -26,7 +26,7 @@ pub(crate) async fn list(images: &Images) -> Result<Answer, ApiError> {
         let bytes = size_of(images, &repository, &digest, DEPTH_MAX).await;
         listed.push(json!({"name": repository, "tag": reference, "digest": digest, "bytes": bytes}));
     }
-    Ok(answer::tree(200, &json!({"images": listed}), Style::PLAIN))
+    Ok(response::tree(200, &json!({"images": listed}), Style::PLAIN))
 }
 
 /// The bytes of a manifest's parts, as it tells them.

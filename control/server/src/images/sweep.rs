@@ -22,7 +22,7 @@ const UNTAGGED_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Sweeps now and then, until told to stop.
 pub(crate) async fn run(images: Arc<Images>) {
-    let stop = images.store.machines_stop.clone();
+    let stop = images.store.background_stop.clone();
     stop.or(async {
         loop {
             tokio::select! {

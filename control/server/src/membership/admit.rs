@@ -19,7 +19,7 @@ use crate::membership::Membership;
 use crate::membership::member::{self, Cluster, Member};
 use crate::membership::members::{check_removal, client_of, conflict, forget, turn, unavailable};
 use crate::pki;
-use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::response::{self, ApiResponse, Style};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -129,7 +129,7 @@ pub(crate) fn attest(membership: &Membership, user: &User, body: &Bytes) -> Resu
 }
 
 /// POST `join`: takes a newcomer in as a learner. All that it needs to be a member is in the answer.
-pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<Answer, ApiError> {
+pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<ApiResponse, ApiError> {
     let request: Request = serde_json::from_slice(body)
         .map_err(|error| ApiError::bad_request(format!("the request to join cannot be understood: {error}")))?;
     let (name, witness) = (request.name.as_str(), request.witness);
@@ -180,7 +180,7 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
 }
 
 /// What a member must have.
-fn welcome(membership: &Membership, member: &Member, certificate: &str) -> Result<Answer, ApiError> {
+fn welcome(membership: &Membership, member: &Member, certificate: &str) -> Result<ApiResponse, ApiError> {
     let state = membership.store.replica.state();
     let (cluster, _) = Cluster::of(&state).ok_or_else(|| ApiError::internal("the cluster's own record is missing"))?;
     let members = member::all(&state);
@@ -200,7 +200,7 @@ fn welcome(membership: &Membership, member: &Member, certificate: &str) -> Resul
     } else {
         answer["caKey"] = json!(membership.certs.ca.key_pem());
     }
-    Ok(answer::tree(200, &answer, Style::PLAIN))
+    Ok(response::tree(200, &answer, Style::PLAIN))
 }
 
 fn read_address(text: &str) -> Result<SocketAddr, ApiError> {
@@ -438,13 +438,13 @@ pub(crate) fn is_held_by(claim: &Tree, member: &Member) -> bool {
 async fn give_up(membership: &Membership, member: &Member, former: Option<&Member>, error: ApiError) -> ApiError {
     forget(membership, member).await;
     if let Some(former) = former {
-        claim_again(membership, former).await;
+        restore_claims(membership, former).await;
     }
     error
 }
 
 /// A member's name and address are its own, also if somebody else was about to have them.
-pub(crate) async fn claim_again(membership: &Membership, member: &Member) {
+pub(crate) async fn restore_claims(membership: &Membership, member: &Member) {
     let missing: Vec<Op> = {
         let state = membership.store.replica.state();
         member.claim().into_iter().filter(|claim| state.get(claim.key()).is_none()).collect()
@@ -457,7 +457,7 @@ pub(crate) async fn claim_again(membership: &Membership, member: &Member) {
 }
 
 /// Takes the tokens away that were good for this member alone: it votes now, or is none any more.
-pub(crate) async fn spend_tokens(membership: &Membership, id: u64) {
+pub(crate) async fn delete_used_tokens(membership: &Membership, id: u64) {
     let spent: Vec<Key> = {
         let state = membership.store.replica.state();
         let secrets = state.list("secrets", Some("kube-system"));

@@ -2,8 +2,8 @@
 
 use crate::membership::Membership;
 use crate::pki::{self, certs};
-use crate::protocol::answer::{self, Answer, Style};
 use crate::protocol::body::{RequestBody, read_body};
+use crate::protocol::response::{self, ApiResponse, Style};
 use dhow_api::status::{ApiError, Details, Reason};
 use dhow_api::{Tree, meta};
 use dhow_gate::write::View;
@@ -14,7 +14,7 @@ use serde_json::json;
 const RESERVED_NAMES: [&str; 3] = [pki::QUIC_SERVER_NAME, "localhost", "kubernetes"];
 
 /// Gives a node that has a join token its certificate.
-pub(crate) async fn join(membership: &Membership, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn join(membership: &Membership, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
     let request: Tree = serde_json::from_slice(&body)
         .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
@@ -38,5 +38,5 @@ pub(crate) async fn join(membership: &Membership, body: RequestBody) -> Result<A
     })?;
     tracing::info!(node = name, "signed a node's certificate");
     certs::record(&membership.store, &certificate, name).await;
-    Ok(answer::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca.cert_pem()}), Style::PLAIN))
+    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca.cert_pem()}), Style::PLAIN))
 }

@@ -10,7 +10,7 @@
 use crate::error::ServerError;
 use crate::membership::{Membership, member};
 use crate::pki;
-use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::CLUSTERS;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -79,7 +79,7 @@ pub(crate) async fn ensure(membership: &Membership) -> Result<(), ApiError> {
 
 /// Encrypts with the shared key, whenever it changes, until told to stop.
 pub(crate) async fn follow(membership: Arc<Membership>) {
-    let stop = membership.store.machines_stop.clone();
+    let stop = membership.store.background_stop.clone();
     stop.or(async {
         loop {
             // The watch begins first, so that no change is missed.
@@ -125,7 +125,7 @@ async fn follow_once(membership: &Membership) -> Result<(), ServerError> {
 }
 
 /// POST `/dhow/v1/encryption`: begins to use a new key.
-pub(crate) async fn rotate(membership: &Membership) -> Result<Answer, ApiError> {
+pub(crate) async fn rotate(membership: &Membership) -> Result<ApiResponse, ApiError> {
     let key = pki::random_data_key().map_err(|error| ApiError::internal(error.to_string()))?;
     let shared = share(&membership.certs.ca, &key, Expect::Any);
     membership.store.write_raw(shared.map_err(|error| ApiError::internal(Chain(&error).to_string()))?).await?;
@@ -134,7 +134,7 @@ pub(crate) async fn rotate(membership: &Membership) -> Result<Answer, ApiError> 
 }
 
 /// GET `/dhow/v1/encryption`: the name of the key, and that by which everything of each control node can be read.
-pub(crate) async fn status(membership: &Membership) -> Result<Answer, ApiError> {
+pub(crate) async fn status(membership: &Membership) -> Result<ApiResponse, ApiError> {
     membership.store.barrier().await?;
     let state = membership.store.replica.state();
     let text = |key: &Key, path: &str| {
@@ -147,5 +147,5 @@ pub(crate) async fn status(membership: &Membership) -> Result<Answer, ApiError> 
         .collect();
     let answer = json!({"key": text(&record(), "spec.id"), "members": members});
     drop(state);
-    Ok(answer::tree(200, &answer, Style::PLAIN))
+    Ok(response::tree(200, &answer, Style::PLAIN))
 }

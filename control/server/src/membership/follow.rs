@@ -19,8 +19,8 @@ const FOLLOW_REST: Duration = Duration::from_secs(1);
 const WITNESS_ASKS_EVERY: Duration = Duration::from_secs(60);
 
 /// Says it once, and aloud, when this member is none any more.
-pub(crate) async fn tell_removal(membership: Arc<Membership>) {
-    if membership.store.machines_stop.or(until_removed(&membership)).await.is_some() {
+pub(crate) async fn log_removal(membership: Arc<Membership>) {
+    if membership.store.background_stop.or(until_removed(&membership)).await.is_some() {
         error!(
             name = membership.member.name,
             "this control node was removed from its cluster: {}",
@@ -39,7 +39,7 @@ pub(crate) async fn until_removed(membership: &Membership) {
 
 /// Follows who the members are, on every member: where the others listen, and that this one's own record is true.
 pub(crate) async fn follow_members(membership: Arc<Membership>) {
-    let stop = membership.store.machines_stop.clone();
+    let stop = membership.store.background_stop.clone();
     stop.or(async {
         loop {
             if membership.member.witness {
@@ -59,7 +59,7 @@ async fn watch_members(membership: &Membership) {
     loop {
         take_members(membership, member::all(&membership.store.replica.state()));
         // A record of this member that is not true is tried again as long as it takes.
-        let wait = match tell_truth(membership).await {
+        let wait = match update_own_record(membership).await {
             Ok(()) => RECHECK_EVERY,
             Err(error) => {
                 debug!(%error, "this control node's own record is not up to date, tried again");
@@ -97,14 +97,14 @@ fn take_members(membership: &Membership, members: Vec<Member>) {
         known.clone_from(&members);
         changed
     });
-    if changed && let Err(error) = membership.keep_members(members) {
+    if changed && let Err(error) = membership.save_members(members) {
         warn!(error = %Chain(&error), "the list of control nodes could not be kept");
     }
 }
 
 /// Writes this member's record if it says something else than what is so: it may have come back at another address, or
 /// as another version.
-async fn tell_truth(membership: &Membership) -> Result<(), WriteError> {
+async fn update_own_record(membership: &Membership) -> Result<(), WriteError> {
     let found = {
         let state = membership.store.replica.state();
         state.get(&membership.member.key()).and_then(|object| Some((member::read(object)?, object.revision)))

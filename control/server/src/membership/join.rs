@@ -37,7 +37,7 @@ impl std::fmt::Debug for Join {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct JoinResponse {
     id: u64,
     cluster: String,
     certificate: String,
@@ -55,7 +55,7 @@ struct Admin {
     key: String,
 }
 
-pub(crate) struct Newcomer<'a> {
+pub(crate) struct JoiningMember<'a> {
     pub(crate) name: &'a str,
     pub(crate) address: SocketAddr,
     pub(crate) witness: bool,
@@ -66,7 +66,7 @@ pub(crate) struct Newcomer<'a> {
     pub(crate) former: Option<FormerIdentity>,
 }
 
-impl Newcomer<'_> {
+impl JoiningMember<'_> {
     fn request(&self, key_pem: &str) -> Result<Bytes, ServerError> {
         let mut request = json!(self.settings);
         request["name"] = self.name.into();
@@ -101,7 +101,7 @@ pub(crate) struct Joined {
 }
 
 /// Joins, and keeps what a member must have. From then on the data directory is that member's.
-pub(crate) async fn join(join: &Join, who: Newcomer<'_>, dir: &Path) -> Result<Joined, ServerError> {
+pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Result<Joined, ServerError> {
     let server = join.server.trim_end_matches('/');
     let refused = |why: &str| ServerError::Join { server: server.to_owned(), why: why.to_owned() };
     let key_pem = dhow_pki::new_key()?;
@@ -118,7 +118,7 @@ pub(crate) async fn join(join: &Join, who: Newcomer<'_>, dir: &Path) -> Result<J
     };
     let (answer, credential) = ask(server, credential, request).await?;
     let malformed = |error: &dyn std::fmt::Display| refused(&format!("its answer cannot be understood: {error}"));
-    let answer: Answer = serde_json::from_value(answer).map_err(|error| malformed(&error))?;
+    let answer: JoinResponse = serde_json::from_value(answer).map_err(|error| malformed(&error))?;
     // What the server calls the CA must be what is trusted already.
     let is_trusted = match &credential {
         Credential::Token(token) => token.accepts(&answer.ca)?,
@@ -145,7 +145,7 @@ pub(crate) async fn join(join: &Join, who: Newcomer<'_>, dir: &Path) -> Result<J
     };
     let set_aside = rebuild::set_aside(dir)?;
     let kept = StoredKeys { ca, given };
-    pki::keep(dir, &key_pem, &kept)?;
+    pki::save(dir, &key_pem, &kept)?;
     let file = MemberFile::new(cluster, &me, answer.members);
     file.save(dir)?;
     Ok(Joined { file, kept, set_aside })

@@ -54,7 +54,7 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
             *known = text;
             changed
         });
-        let look = LOOK_EVERY.min(membership.certs.pause());
+        let look = LOOK_EVERY.min(membership.certs.renewal_interval_max());
         let woken = membership.store.stop.or(tokio::time::timeout(look, members.changed())).await;
         let (None | Some(Ok(Err(_)))) = woken else {
             if is_due(&admin) {

@@ -205,7 +205,7 @@ impl Links {
 
     /// Where the connection of a caller lives: with the links if another member listens at its address, else with the
     /// usual workers. A member that calls from elsewhere, through a NAT, is served as well and not as fast.
-    pub(crate) fn place(&self) -> impl Fn(SocketAddr) -> Handle + Send + 'static {
+    pub(crate) fn runtime_selector(&self) -> impl Fn(SocketAddr) -> Handle + Send + 'static {
         let (links, usual) = (Arc::downgrade(&self.0), self.0.workers.clone());
         move |from| {
             let links = links.upgrade();
@@ -483,7 +483,7 @@ mod tests {
         let (thread, handle) = Thread::new().unwrap();
         let tasks = Tasks::new("links");
         let links = Links::new(1, ClusterId([0; 16]), &[member(1), member(2)], handle, &tasks);
-        let place = links.place();
+        let place = links.runtime_selector();
         let placed = |port: u16| place(at(port)).runtime_flavor();
         assert_eq!((placed(2), placed(3)), (RuntimeFlavor::CurrentThread, RuntimeFlavor::MultiThread));
         // One comes and one goes.

@@ -9,8 +9,8 @@ use crate::membership::Membership;
 use crate::membership::admit::{self, BOUND_NAME, BOUND_WITNESS, JoinRequest};
 use crate::membership::member::{self, Member};
 use crate::pki::certs;
-use crate::protocol::answer::{self, Answer, Style};
 use crate::protocol::body::{RequestBody, read_body};
+use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::LEADER_WAIT;
 use bytes::Bytes;
 use dhow_api::kinds::SECRET;
@@ -55,13 +55,13 @@ pub(crate) async fn handle(
     method: &Method,
     path: &str,
     body: RequestBody,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
     if method == Method::GET && path == "/dhow/v1/members/self" {
-        return Ok(answer::tree(200, &about_self(membership).await, Style::PLAIN));
+        return Ok(response::tree(200, &about_self(membership).await, Style::PLAIN));
     }
     if method == Method::GET && path == "/dhow/v1/members/records" {
-        return Ok(answer::tree(200, &json!({"members": membership.known_members()}), Style::PLAIN));
+        return Ok(response::tree(200, &json!({"members": membership.known_members()}), Style::PLAIN));
     }
     if membership.member.witness && method != Method::GET {
         // It may not ask for it in its own name.
@@ -71,10 +71,10 @@ pub(crate) async fn handle(
     let (body, is_direct) =
         if is_join { admit::attest(membership, user, &body)? } else { (body, user.member().is_none()) };
     let patience = if method == Method::GET { LIST_WAIT } else { LEADER_WAIT };
-    membership.store.until_led(patience).await;
+    membership.store.wait_for_leader(patience).await;
     if membership.store.is_leader() && membership.store.replica.barrier().await.is_err() {
         // It was deposed and has not heard of it yet, or nobody hears it: whoever leads now tells for all.
-        membership.store.until_led(patience).await;
+        membership.store.wait_for_leader(patience).await;
     }
     if membership.store.is_leader() {
         return handle_as_leader(membership, method, path, &body).await;
@@ -87,7 +87,7 @@ pub(crate) async fn handle(
         // Without a leader the list is all the more wanted: of what this member knows by itself.
         Err(error) if error.code == 503 && method == Method::GET => {
             let status = membership.store.replica.status().await.map_err(unavailable)?;
-            Ok(answer::tree(200, &list(membership, &status, path.ends_with("/status")).await, Style::PLAIN))
+            Ok(response::tree(200, &list(membership, &status, path.ends_with("/status")).await, Style::PLAIN))
         }
         other => other,
     }
@@ -98,12 +98,12 @@ async fn handle_as_leader(
     method: &Method,
     path: &str,
     body: &Bytes,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let rest = path.strip_prefix(ROOT).map(|rest| rest.trim_matches('/'));
     match (method, rest) {
         (&Method::GET, None | Some("")) => {
             let status = membership.store.replica.status().await.map_err(unavailable)?;
-            Ok(answer::tree(200, &list(membership, &status, rest.is_none()).await, Style::PLAIN))
+            Ok(response::tree(200, &list(membership, &status, rest.is_none()).await, Style::PLAIN))
         }
         (&Method::POST, Some("")) => add(membership, body).await,
         (&Method::POST, Some("join")) => admit::join(membership, body).await,
@@ -126,7 +126,7 @@ pub(crate) fn conflict(message: String) -> ApiError {
 /// The changes of members are carried out one after the other: two that see the same state could each be harmless, and
 /// both together not.
 pub(crate) async fn turn(membership: &Membership) -> tokio::sync::MutexGuard<'_, ()> {
-    membership.member_turn.lock().await
+    membership.change_lock.lock().await
 }
 
 /// A client of another member, with this member's certificate.
@@ -141,7 +141,7 @@ pub(crate) fn client_of(membership: &Membership, member: &Member) -> Result<Clie
     })
 }
 
-async fn forward(membership: &Membership, method: &Method, path: &str, body: &Bytes) -> Result<Answer, ApiError> {
+async fn forward(membership: &Membership, method: &Method, path: &str, body: &Bytes) -> Result<ApiResponse, ApiError> {
     let none = || {
         ApiError::unavailable(
             "the control nodes have no leader now: are more than half of them running and reaching each other?",
@@ -156,7 +156,7 @@ async fn forward(membership: &Membership, method: &Method, path: &str, body: &By
         ApiError::unavailable(format!("the leader `{}` cannot be asked: {}", member.name, dhow_types::Chain(&error)))
     })?;
     let code = answered.status.as_u16();
-    Ok(answer::answer(code, "application/json", answer::full(answered.body)))
+    Ok(response::new(code, "application/json", response::full(answered.body)))
 }
 
 /// What a member tells of itself, for the leader's list.
@@ -244,7 +244,7 @@ fn role_of(member: &Member, status: &Status) -> &'static str {
 
 /// POST `{name}`: a token with which the machine of that name may join, once, also in the place of a member that is
 /// lost.
-async fn add(membership: &Membership, body: &Bytes) -> Result<Answer, ApiError> {
+async fn add(membership: &Membership, body: &Bytes) -> Result<ApiResponse, ApiError> {
     let request = read_json(body)?;
     let (name, witness) = (meta::text(&request, "name"), request["witness"] == true);
     member::check_name(name).map_err(ApiError::bad_request)?;
@@ -252,7 +252,7 @@ async fn add(membership: &Membership, body: &Bytes) -> Result<Answer, ApiError> 
     let what = if witness { TokenFor::Witness(name) } else { TokenFor::Member(Some(name)) };
     let token = create_token(membership, what).await?;
     let replaces = former.map(|former| former.id);
-    Ok(answer::tree(201, &json!({"name": name, "token": token.to_string(), "replaces": replaces}), Style::PLAIN))
+    Ok(response::tree(201, &json!({"name": name, "token": token.to_string(), "replaces": replaces}), Style::PLAIN))
 }
 
 /// What a token lets join.
@@ -305,7 +305,7 @@ fn read_json(body: &Bytes) -> Result<Tree, ApiError> {
 }
 
 /// Takes the records away of members that consensus does not know: a leader that takes one in may die in between.
-pub(crate) async fn tidy(membership: &Membership) -> Result<(), ApiError> {
+pub(crate) async fn remove_orphans(membership: &Membership) -> Result<(), ApiError> {
     let _turn = turn(membership).await;
     let status = membership.store.replica.status().await.map_err(unavailable)?;
     let members = status.members;
@@ -322,7 +322,7 @@ pub(crate) async fn tidy(membership: &Membership) -> Result<(), ApiError> {
     }
     for member in kept {
         // A newcomer that was to have its place may have claimed them.
-        admit::claim_again(membership, member).await;
+        admit::restore_claims(membership, member).await;
     }
     Ok(())
 }
@@ -356,7 +356,7 @@ fn named(membership: &Membership, name: &str) -> Result<Member, ApiError> {
 }
 
 /// POST `promote`: lets a learner vote that has caught up. It happens by itself; this is for who does not want to wait.
-async fn promote(membership: &Membership, name: &str) -> Result<Answer, ApiError> {
+async fn promote(membership: &Membership, name: &str) -> Result<ApiResponse, ApiError> {
     let member = named(membership, name)?;
     let _turn = turn(membership).await;
     let status = membership.store.replica.status().await.map_err(unavailable)?;
@@ -374,12 +374,12 @@ async fn promote(membership: &Membership, name: &str) -> Result<Answer, ApiError
     }
     membership.store.replica.change_members(vec![MemberChange::Promote(member.id)]).await.map_err(unavailable)?;
     info!(member = member.id, name = member.name, "a control node votes from now on");
-    admit::spend_tokens(membership, member.id).await;
-    Ok(answer::tree(200, &json!({"id": member.id, "name": member.name}), Style::PLAIN))
+    admit::delete_used_tokens(membership, member.id).await;
+    Ok(response::tree(200, &json!({"id": member.id, "name": member.name}), Style::PLAIN))
 }
 
 /// DELETE: lets a member go.
-async fn remove(membership: &Membership, name: &str) -> Result<Answer, ApiError> {
+async fn remove(membership: &Membership, name: &str) -> Result<ApiResponse, ApiError> {
     let member = named(membership, name)?;
     let _turn = turn(membership).await;
     let status = membership.store.replica.status().await.map_err(unavailable)?;
@@ -395,9 +395,9 @@ async fn remove(membership: &Membership, name: &str) -> Result<Answer, ApiError>
         membership.store.replica.change_members(vec![MemberChange::Remove(member.id)]).await.map_err(unavailable)?;
     }
     forget(membership, &member).await;
-    admit::spend_tokens(membership, member.id).await;
+    admit::delete_used_tokens(membership, member.id).await;
     info!(member = member.id, name = member.name, "a control node was removed");
-    Ok(answer::tree(200, &json!({"id": member.id, "name": member.name}), Style::PLAIN))
+    Ok(response::tree(200, &json!({"id": member.id, "name": member.name}), Style::PLAIN))
 }
 
 /// Refuses what would leave the cluster without a majority that is there.

@@ -5,8 +5,8 @@ use crate::error::ServerError;
 use crate::membership::{Membership, witness};
 use crate::pki;
 use crate::pki::certs::record;
-use crate::protocol::answer::{self, Answer, Style};
 use crate::protocol::body::{RequestBody, read_body};
+use crate::protocol::response::{self, ApiResponse, Style};
 
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
@@ -25,12 +25,15 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 const REST: Duration = Duration::from_secs(60);
 
 /// Renews this member's certificate for as long as it runs.
-pub(crate) async fn keep_fresh(membership: Arc<Membership>) {
+pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
     record(&membership.store, &membership.certs.identity().cert_pem, &membership.member.name).await;
     // A witness that was off for long begins with a certificate that is over.
     let (mut least, mut chance) = (Duration::ZERO, seed().unwrap_or_default());
     loop {
-        let rest = membership.certs.rest(chance).max(std::mem::replace(&mut least, REST.min(membership.certs.pause())));
+        let rest = membership
+            .certs
+            .renewal_delay(chance)
+            .max(std::mem::replace(&mut least, REST.min(membership.certs.renewal_interval_max())));
         let look = rest.min(LOOK_EVERY);
         if membership.store.stop.or(tokio::time::sleep(look)).await.is_none() {
             return;
@@ -55,11 +58,11 @@ async fn renew_own(membership: &Membership) -> Result<(), ServerError> {
         Some(_) => membership.certs.make(&names)?,
         None => witness::renew_own(membership).await?,
     };
-    membership.certs.show(identity, names)
+    membership.certs.install(identity, names)
 }
 
 /// POST `/dhow/v1/renew`: a fresh certificate for whoever shows a good one, or one that was.
-pub(crate) async fn renew(membership: &Membership, user: &User, body: RequestBody) -> Result<Answer, ApiError> {
+pub(crate) async fn renew(membership: &Membership, user: &User, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
     let request: Tree = serde_json::from_slice(&body)
         .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
@@ -91,5 +94,5 @@ pub(crate) async fn renew(membership: &Membership, user: &User, body: RequestBod
     };
     info!(user = user.name, "renewed a certificate");
     record(&membership.store, &certificate, &holder).await;
-    Ok(answer::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca.cert_pem()}), Style::PLAIN))
+    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca.cert_pem()}), Style::PLAIN))
 }

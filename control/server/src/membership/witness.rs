@@ -40,7 +40,7 @@ fn keep(membership: &Membership, change: impl FnOnce(&mut IssuedCertificates)) -
     let dir = membership.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
     let Some(mut given) = pki::load(&dir, true)?.and_then(|kept| kept.given) else { return Ok(()) };
     change(&mut given);
-    pki::keep_given(&dir, &given)
+    pki::save_issued(&dir, &given)
 }
 
 /// Who keeps an administrator's certificate, by the request for it.

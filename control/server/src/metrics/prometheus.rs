@@ -1,7 +1,7 @@
 //! The metrics of a control node for Prometheus.
 
 use crate::membership::Membership;
-use crate::protocol::answer::{self, Answer};
+use crate::protocol::response::{self, ApiResponse};
 use crate::streams::nodes::Nodes;
 use dhow_api::status::ApiError;
 use dhow_spans::Tracer;
@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 type Labels = [(&'static str, String); 1];
 
 /// GET `/metrics`, in the text format that every scraper reads.
-pub(crate) fn page(membership: &Membership, nodes: &Nodes, spans: &Tracer) -> Result<Answer, ApiError> {
+pub(crate) fn page(membership: &Membership, nodes: &Nodes, spans: &Tracer) -> Result<ApiResponse, ApiError> {
     let (role, state) = (*membership.store.role.borrow(), membership.store.replica.state());
     let mut registry = Registry::default();
     // Gauges also where a value only grows: the names of counters would get an ending.
@@ -51,5 +51,5 @@ pub(crate) fn page(membership: &Membership, nodes: &Nodes, spans: &Tracer) -> Re
     let mut page = String::new();
     text::encode(&mut page, &registry).map_err(|error| ApiError::internal(error.to_string()))?;
     // The end is marked in another format alone.
-    Ok(answer::text(200, page.trim_end_matches("# EOF\n").to_owned()))
+    Ok(response::text(200, page.trim_end_matches("# EOF\n").to_owned()))
 }

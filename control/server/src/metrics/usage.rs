@@ -6,8 +6,8 @@
 
 use crate::clock::now;
 use crate::metrics::Metrics;
-use crate::protocol::answer::{self, Answer};
 use crate::protocol::request::{header, style};
+use crate::protocol::response::{self, ApiResponse};
 use crate::streams::kubelet;
 use dhow_api::kinds::{Kind, NODE, POD};
 use dhow_api::quantity::Quantity;
@@ -92,9 +92,9 @@ impl NodeSummaries {
 }
 
 async fn ask(metrics: &Metrics, node: &str) -> Result<Tree, ApiError> {
-    let answer = kubelet::ask(&metrics.streams, node, PATH, None).await?;
+    let answer = kubelet::get(&metrics.streams, node, PATH, None).await?;
     if !answer.status().is_success() {
-        return Err(kubelet::refusal(answer).await);
+        return Err(kubelet::error_from(answer).await);
     }
     let body = Limited::new(answer.into_body(), SUMMARY_BYTES_MAX).collect().await;
     let body = body.map_err(|error| ApiError::internal(error.to_string()))?.to_bytes();
@@ -108,7 +108,7 @@ pub(crate) async fn handle(
     target: &ResourceRequest,
     query: &Query<'_>,
     headers: &HeaderMap,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let of_nodes = match (target.version.as_str(), target.resource.as_str(), target.subresource.as_str()) {
         (discovery::METRICS_VERSION, "nodes", "") if target.namespace.is_empty() => true,
         (discovery::METRICS_VERSION, "pods", "") => false,
@@ -149,11 +149,11 @@ pub(crate) async fn handle(
         if let (Tree::Object(item), Tree::Object(metrics)) = (&mut item, metrics) {
             item.extend(metrics);
         }
-        return Ok(answer::tree(200, &item, style));
+        return Ok(response::tree(200, &item, style));
     }
     let kind = format!("{word}MetricsList");
     let list = json!({"kind": kind, "apiVersion": api_version, "metadata": {}, "items": items});
-    Ok(answer::tree(200, &list, style))
+    Ok(response::tree(200, &list, style))
 }
 
 async fn find(metrics: &Metrics, kind: &Kind, target: &ResourceRequest) -> Result<Arc<Object>, ApiError> {

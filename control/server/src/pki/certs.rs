@@ -8,7 +8,7 @@
 use crate::clock::now;
 use crate::error::ServerError;
 use crate::pki::{self, MemberNames};
-use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::Store;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -112,7 +112,7 @@ impl Certs {
     }
 
     /// Shows a certificate of this member from now on.
-    pub(crate) fn show(&self, identity: Identity, names: Vec<San>) -> Result<(), ServerError> {
+    pub(crate) fn install(&self, identity: Identity, names: Vec<San>) -> Result<(), ServerError> {
         self.shown.replace(&identity)?;
         let renewed = self.endpoint.renew(&quic_tls(&self.ca, &identity));
         renewed.map_err(|error| ServerError::Refused(error.to_string()))?;
@@ -122,12 +122,12 @@ impl Certs {
 
     /// The longest time between two looks at certificates: a third of the life of those that are made here. Only a
     /// test's is so short that it matters.
-    pub(crate) fn pause(&self) -> Duration {
+    pub(crate) fn renewal_interval_max(&self) -> Duration {
         Duration::from_millis(self.valid_ms / 3)
     }
 
     /// How long this member's certificate needs no renewal. `chance` spreads the renewals of several members.
-    pub(crate) fn rest(&self, chance: u64) -> Duration {
+    pub(crate) fn renewal_delay(&self, chance: u64) -> Duration {
         let Ok(facts) = dhow_pki::facts_of_pem(&self.identity().cert_pem) else { return Duration::ZERO };
         let jitter_ms = chance % (facts.renew_after().ms_since(facts.not_before) / JITTER_PARTS + 1);
         Duration::from_millis(facts.renew_after().ms_since(now()).saturating_sub(jitter_ms))
@@ -203,11 +203,11 @@ pub(crate) fn sign_request(certs: &Certs, mut tree: Tree) -> Tree {
 }
 
 /// GET `/dhow/v1/certificates`: the CA, then all that were written down and are not over.
-pub(crate) fn list(store: &Store, certs: &Certs) -> Result<Answer, ApiError> {
+pub(crate) fn list(store: &Store, certs: &Certs) -> Result<ApiResponse, ApiError> {
     let ca = dhow_pki::facts_of_pem(certs.ca.cert_pem()).map_err(|error| ApiError::internal(error.to_string()))?;
     let mut certificates = vec![describe(&ca, "all control nodes")];
     let state = store.replica.state();
     certificates.extend(state.list(CERTIFICATES, None).filter_map(|record| record.tree().get("spec").cloned()));
     drop(state);
-    Ok(answer::tree(200, &json!({"certificates": certificates}), Style::PLAIN))
+    Ok(response::tree(200, &json!({"certificates": certificates}), Style::PLAIN))
 }

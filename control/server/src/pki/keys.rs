@@ -65,11 +65,11 @@ pub(crate) fn load(data_dir: &Path, witness: bool) -> Result<Option<StoredKeys>,
 }
 
 /// Keeps what a new member must have. Until all of it is there, the data directory is no member's.
-pub(crate) fn keep(data_dir: &Path, key_pem: &str, kept: &StoredKeys) -> Result<(), ServerError> {
+pub(crate) fn save(data_dir: &Path, key_pem: &str, kept: &StoredKeys) -> Result<(), ServerError> {
     let dir = data_dir.join(DIR);
     create_dir(&dir)?;
     if let Some(given) = &kept.given {
-        keep_given(data_dir, given)?;
+        save_issued(data_dir, given)?;
     }
     let mut files = vec![(SERVER_KEY, key_pem.as_bytes(), Access::Private)];
     files.extend(kept.ca.key_pem().map(|key_pem| (CA_KEY, key_pem.as_bytes(), Access::Private)));
@@ -78,7 +78,7 @@ pub(crate) fn keep(data_dir: &Path, key_pem: &str, kept: &StoredKeys) -> Result<
 }
 
 /// Keeps what a witness was given, now or instead of an older one. The keys stay, so whatever is interrupted fits.
-pub(crate) fn keep_given(data_dir: &Path, given: &IssuedCertificates) -> Result<(), ServerError> {
+pub(crate) fn save_issued(data_dir: &Path, given: &IssuedCertificates) -> Result<(), ServerError> {
     let dir = data_dir.join(DIR);
     if let Some(admin) = &given.admin {
         write(&dir.join(ADMIN_KEY), &admin.key_pem, Access::Private)?;

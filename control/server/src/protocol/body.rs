@@ -5,7 +5,7 @@
 //! comes back here when it is dropped, and is read and thrown away before the answer goes out. Not later: Go's client stops
 //! sending, without an end, as soon as it sees the head of a refusal.
 
-use crate::protocol::answer::{Answer, Body as AnswerBody, BodyError};
+use crate::protocol::response::{ApiResponse, Body as AnswerBody, BodyError};
 use bytes::Bytes;
 use dhow_api::decode::{self, Decoded, Validation};
 use dhow_api::status::ApiError;
@@ -43,7 +43,7 @@ pub(crate) struct RequestBody {
     body: Option<Incoming>,
     left: Slot,
     /// For the audit log.
-    copy: Option<Copied>,
+    copy: Option<BodyCopy>,
 }
 
 /// What is left of a request's body once the request was handled.
@@ -56,7 +56,7 @@ impl RequestBody {
     }
 
     /// Copies what is read of it.
-    pub(crate) fn copy_into(&mut self, copy: Copied) {
+    pub(crate) fn copy_into(&mut self, copy: BodyCopy) {
         copy.begin();
         self.copy = Some(copy);
     }
@@ -95,7 +95,7 @@ impl Body for RequestBody {
 
 impl UnreadBody {
     /// The same answer, once the rest of the request has come.
-    pub(crate) async fn drained_by(self, answer: Answer) -> Answer {
+    pub(crate) async fn drain_before(self, answer: ApiResponse) -> ApiResponse {
         let unread = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(body) = unread else { return answer };
         let mut unread = Unread { body, bytes: 0, end: Box::pin(tokio::time::sleep(UNREAD_TIMEOUT)) };
@@ -170,9 +170,9 @@ pub(crate) async fn read_typed(
 
 /// What has passed of a body; nothing if nobody has looked, or if it is too large.
 #[derive(Clone, Default)]
-pub(crate) struct Copied(Arc<Mutex<Option<Vec<u8>>>>);
+pub(crate) struct BodyCopy(Arc<Mutex<Option<Vec<u8>>>>);
 
-impl Copied {
+impl BodyCopy {
     pub(crate) fn begin(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Vec::new());
     }

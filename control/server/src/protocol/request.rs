@@ -1,6 +1,6 @@
 //! A parsed request for a resource, and the response style that its headers select.
 
-use crate::protocol::answer::{self, Style};
+use crate::protocol::response::{self, Style};
 use dhow_api::kinds::Kind;
 use dhow_api::status::ApiError;
 use dhow_gate::media::{self, Accepted, Endpoint};
@@ -51,7 +51,7 @@ impl<S> Call<'_, S> {
 /// How a client wants JSON written.
 pub(crate) fn style(query: &Query<'_>, headers: &HeaderMap, accepted: Accepted) -> Style {
     let pretty = is_pretty(query, header(headers, USER_AGENT));
-    Style { encoding: accepted.encoding, pretty, gzip: answer::accepts_gzip(headers) }
+    Style { encoding: accepted.encoding, pretty, gzip: response::accepts_gzip(headers) }
 }
 
 /// Programs whose users read the JSON themselves, by the beginning of their `User-Agent`: upstream's list.

@@ -8,9 +8,9 @@ use crate::images::{self, compiled};
 use crate::membership::{agents, encryption, members, renewal};
 use crate::metrics::prometheus;
 use crate::pki::certs;
-use crate::protocol::answer::{self, Answer, Style};
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::{header, style};
+use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
 use crate::store::Store;
 use bytes::Bytes;
@@ -38,7 +38,7 @@ pub(crate) async fn handle(
     path: &str,
     query: &Query<'_>,
     request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     if path == "/v2" || path.starts_with("/v2/") {
         return images::handle(&app.images, user, request).await;
     }
@@ -53,7 +53,7 @@ pub(crate) async fn handle(
         "" => root(query, headers),
         "/version" => show(&version(), query, headers),
         "/cacerts" => {
-            Ok(answer::answer(200, "application/x-pem-file", answer::full(app.certs.ca.cert_pem().to_owned())))
+            Ok(response::new(200, "application/x-pem-file", response::full(app.certs.ca.cert_pem().to_owned())))
         }
         "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
         "/metrics" => prometheus::page(&app.membership, &app.streams.nodes, &app.spans),
@@ -66,14 +66,14 @@ pub(crate) async fn handle(
         other => {
             if let Some(document) = other.strip_prefix("/openapi/v3/") {
                 if let Some(text) = aggregation::openapi(&app.aggregation, document) {
-                    let style = Style { gzip: answer::accepts_gzip(headers), ..Style::PLAIN };
-                    return Ok(answer::json_bytes(200, text, style));
+                    let style = Style { gzip: response::accepts_gzip(headers), ..Style::PLAIN };
+                    return Ok(response::json_bytes(200, text, style));
                 }
                 return schema(&app.store.kinds(), document, query, headers);
             }
             if let Some((probe, check)) = probe_of(other) {
                 return match check {
-                    "ping" | "log" => Ok(answer::text(200, "ok")),
+                    "ping" | "log" => Ok(response::text(200, "ok")),
                     "store" | "etcd" => store_check(&app.store, probe).await,
                     _ => Err(ApiError::no_such_path()),
                 };
@@ -84,7 +84,7 @@ pub(crate) async fn handle(
 }
 
 /// What is Dhow's own: joining, certificates, members, backups, compiled code, buckets, statuses of many pods.
-async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBody>) -> Result<Answer, ApiError> {
+async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBody>) -> Result<ApiResponse, ApiError> {
     if let Some(digest) = rest.strip_prefix("compiled/") {
         return compiled::handle(&app.compiled, user, digest, request).await;
     }
@@ -120,9 +120,9 @@ fn probe_of(path: &str) -> Option<(&str, &str)> {
     matches!(probe, "healthz" | "livez" | "readyz").then_some((probe, check))
 }
 
-fn show(tree: &Tree, query: &Query<'_>, headers: &HeaderMap) -> Result<Answer, ApiError> {
+fn show(tree: &Tree, query: &Query<'_>, headers: &HeaderMap) -> Result<ApiResponse, ApiError> {
     let accepted = accepted(headers, Endpoint::Plain)?;
-    Ok(answer::tree(200, tree, style(query, headers, accepted)))
+    Ok(response::tree(200, tree, style(query, headers, accepted)))
 }
 
 /// What a client wants to read. Documents that have no protobuf form are JSON for those who would take that too.
@@ -152,7 +152,7 @@ fn version() -> Tree {
     })
 }
 
-fn root(query: &Query<'_>, headers: &HeaderMap) -> Result<Answer, ApiError> {
+fn root(query: &Query<'_>, headers: &HeaderMap) -> Result<ApiResponse, ApiError> {
     let paths = [
         ISSUER_PATH,
         "/api",
@@ -178,14 +178,14 @@ fn find(
     path: &str,
     query: &Query<'_>,
     headers: &HeaderMap,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     if matches!(path, "/api" | "/apis") {
         let accepted = accepted(headers, Endpoint::Discovery)?;
         let style = style(query, headers, accepted);
         let Shape::Discovery(version) = accepted.shape else {
             let tree = if path == "/api" { discovery::api_versions() } else { discovery::api_group_list(kinds) };
             let tree = aggregation::complete(aggregation, path, Some(tree)).unwrap_or_default();
-            return Ok(answer::tree(200, &tree, style));
+            return Ok(response::tree(200, &tree, style));
         };
         let version = version.as_str();
         let tree = if path == "/api" {
@@ -194,7 +194,7 @@ fn find(
             discovery::aggregated_groups(kinds, version)
         };
         let tree = aggregation::complete(aggregation, path, Some(tree)).unwrap_or_default();
-        let mut answer = answer::tree(200, &tree, style);
+        let mut answer = response::tree(200, &tree, style);
         // The content type must be the variant that was asked for: older clients find no resources otherwise.
         let content_type = format!("application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList");
         if let Ok(value) = HeaderValue::from_str(&content_type) {
@@ -216,28 +216,32 @@ fn find(
 const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 
 /// All schemas in one document.
-fn schema_v2(kinds: &Kinds, headers: &HeaderMap) -> Answer {
-    let gzip = answer::accepts_gzip(headers);
+fn schema_v2(kinds: &Kinds, headers: &HeaderMap) -> ApiResponse {
+    let gzip = response::accepts_gzip(headers);
     // Clients name the protobuf form with a dot or with an at sign; Go's own parser takes only the dot in an answer.
     let accept = header(headers, ACCEPT).unwrap_or("").replace('@', ".");
     if accept.contains(V2_PROTOBUF) {
         let style = Style { encoding: Encoding::Protobuf, pretty: false, gzip };
-        let mut answer = answer::json_bytes(200, Bytes::from_owner(openapi::v2_protobuf(kinds)), style);
+        let mut answer = response::json_bytes(200, Bytes::from_owner(openapi::v2_protobuf(kinds)), style);
         answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(V2_PROTOBUF));
         return answer;
     }
-    answer::json_bytes(200, Bytes::from_owner(openapi::v2(kinds)), Style { gzip, ..Style::PLAIN })
+    response::json_bytes(200, Bytes::from_owner(openapi::v2(kinds)), Style { gzip, ..Style::PLAIN })
 }
 
 /// A schema document. Its URL in the index carries its hash, so it may be kept for ever under that URL.
-fn schema(kinds: &Kinds, document: &str, query: &Query<'_>, headers: &HeaderMap) -> Result<Answer, ApiError> {
+fn schema(kinds: &Kinds, document: &str, query: &Query<'_>, headers: &HeaderMap) -> Result<ApiResponse, ApiError> {
     let hash = openapi::v3_hash(kinds, document).ok_or_else(ApiError::no_such_path)?;
     let etag = format!("\"{hash}\"");
     let mut answer = if header(headers, IF_NONE_MATCH) == Some(etag.as_str()) {
-        answer::answer(304, "application/json", answer::empty())
+        response::new(304, "application/json", response::empty())
     } else {
         let bytes = openapi::v3_document(kinds, document).ok_or_else(ApiError::no_such_path)?;
-        answer::json_bytes(200, Bytes::from_owner(bytes), Style { gzip: answer::accepts_gzip(headers), ..Style::PLAIN })
+        response::json_bytes(
+            200,
+            Bytes::from_owner(bytes),
+            Style { gzip: response::accepts_gzip(headers), ..Style::PLAIN },
+        )
     };
     if query.non_empty("hash").is_some() {
         answer.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("public, immutable"));
@@ -249,25 +253,25 @@ fn schema(kinds: &Kinds, document: &str, query: &Query<'_>, headers: &HeaderMap)
 }
 
 /// `healthz`, `livez`, `readyz`: whether the store answers; `?verbose` says which parts were looked at.
-async fn health(store: &Store, probe: &str, query: &Query<'_>) -> Result<Answer, ApiError> {
+async fn health(store: &Store, probe: &str, query: &Query<'_>) -> Result<ApiResponse, ApiError> {
     let readable = if probe == "livez" { true } else { store.replica.barrier().await.is_ok() };
     let running = probe != "readyz" || !store.stop.is_stopped();
     let checks = [("ping", true), ("store", readable), ("running", running)];
     let healthy = checks.iter().all(|(_, good)| *good);
     if healthy && !query.is_true("verbose") {
-        return Ok(answer::text(200, "ok"));
+        return Ok(response::text(200, "ok"));
     }
     let mut lines: String = checks
         .iter()
         .map(|(name, good)| if *good { format!("[+]{name} ok\n") } else { format!("[-]{name} failed\n") })
         .collect();
     lines.push_str(&format!("{probe} check {}\n", if healthy { "passed" } else { "failed" }));
-    Ok(answer::text(if healthy { 200 } else { 500 }, lines))
+    Ok(response::text(if healthy { 200 } else { 500 }, lines))
 }
 
-async fn store_check(store: &Store, probe: &str) -> Result<Answer, ApiError> {
+async fn store_check(store: &Store, probe: &str) -> Result<ApiResponse, ApiError> {
     match store.replica.barrier().await {
-        Ok(_) => Ok(answer::text(200, "ok")),
-        Err(error) => Ok(answer::text(500, format!("{probe}: {error}\n"))),
+        Ok(_) => Ok(response::text(200, "ok")),
+        Err(error) => Ok(response::text(500, format!("{probe}: {error}\n"))),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::access::auth;
 use crate::audit::Peer;
-use crate::protocol::answer::{self, Answer, Style};
+use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
 use dhow_api::status::ApiError;
 use dhow_tasks::{Stop, Tasks};
@@ -135,14 +135,14 @@ fn is_short(request: &Request<Incoming>) -> bool {
 }
 
 /// Handles a request in a task of its own, beside the others of its connection. The task ends with this future.
-async fn aside(handled: impl Future<Output = Answer> + Send + 'static) -> Answer {
+async fn aside(handled: impl Future<Output = ApiResponse> + Send + 'static) -> ApiResponse {
     let mut task = JoinSet::new();
     task.spawn(handled);
     let answer = task.join_next().await.and_then(Result::ok);
     // It does not panic, see `super::handle`.
     answer.unwrap_or_else(|| {
         let error = ApiError::internal("the request was broken off, for the server stops");
-        answer::error(&error, Style::PLAIN)
+        response::error(&error, Style::PLAIN)
     })
 }
 

@@ -102,11 +102,11 @@ async fn serve(
     link_tasks: &Tasks,
 ) -> Result<Server, ServerError> {
     let valid_ms = u64::try_from(config.certificate_life.as_millis()).unwrap_or(pki::VALID_MS);
-    let (tasks, machines) = (Tasks::new("api"), Tasks::new("controllers"));
+    let (tasks, background) = (Tasks::new("api"), Tasks::new("controllers"));
     let Opened { replica, links, store_keys, kept: StoredKeys { ca, given }, file, member, is_founding, set_aside } =
         opened;
     let settings = cluster_settings(&config);
-    let store = Arc::new(Store::new(replica, services, &tasks, &machines));
+    let store = Arc::new(Store::new(replica, services, &tasks, &background));
     let audit = config.audit.as_ref().map(|audit| Audit::open(audit, store.clone())).transpose()?.map(Arc::new);
     let issuers = Issuers::open(&config.authentication)?;
     let acme_directory = config.acme.as_ref().map(|acme| acme.directory.clone());
@@ -132,7 +132,7 @@ async fn serve(
     let opening = {
         // The packets of nodes pass there too, and are opened elsewhere.
         let _entered = links.thread().enter();
-        Endpoint::on(udp, &quic_tls(&ca, &identity), links.place())
+        Endpoint::on(udp, &quic_tls(&ca, &identity), links.runtime_selector())
     };
     let endpoint = opening.map_err(|source| ServerError::Quic { address: bound, source })?;
     links.set_endpoint(endpoint.clone());
@@ -162,7 +162,7 @@ async fn serve(
         member,
         links: links.clone(),
         members: watch::Sender::new(file.members.clone()),
-        member_turn: tokio::sync::Mutex::new(()),
+        change_lock: tokio::sync::Mutex::new(()),
         file: Mutex::new((data_dir, file)),
         last_backup: Box::new(move || reported.last()),
     });
@@ -189,20 +189,20 @@ async fn serve(
     link_tasks.spawn("node connections", accepting);
     let leader = Arc::new(leader_of(&app));
     let prepared = settle(&leader, &app.images, is_founding).await?;
-    let kubeconfig = kubeconfig::start(&app.membership, &machines, &admin, bound);
-    run_machines(&app, &machines, endpoint.strangers());
+    let kubeconfig = kubeconfig::start(&app.membership, &background, &admin, bound);
+    spawn_background(&app, &background, endpoint.strangers());
     if !app.membership.member.witness {
-        machines.spawn("lead", leader::run(leader, prepared));
-        machines.spawn("controllers", controllers::run(Arc::new(executor_of(&app, authority)), controllers));
+        background.spawn("lead", leader::run(leader, prepared));
+        background.spawn("controllers", controllers::run(Arc::new(executor_of(&app, authority)), controllers));
     }
     let acceptor = TlsAcceptor::from(Arc::new(tls));
     tasks.spawn("accept", serve::accept(listener, acceptor, app.clone(), tasks.clone(), tasks.stop_token()));
     info!(address = %bound, member = app.membership.member.id, name = app.membership.member.name, "serving the API");
-    Ok(Server { app, bound, admin, kubeconfig, set_aside, endpoint, tasks, machines, links: link_tasks.clone() })
+    Ok(Server { app, bound, admin, kubeconfig, set_aside, endpoint, tasks, background, links: link_tasks.clone() })
 }
 
 /// Says once that members or agents of another cluster call here, and what to do about it.
-async fn tell_strangers(mut strangers: watch::Receiver<u64>, stop: Stop) {
+async fn warn_of_foreign_peers(mut strangers: watch::Receiver<u64>, stop: Stop) {
     if let Some(Ok(_)) = stop.or(strangers.wait_for(|count| *count > 0)).await {
         warn!(
             "a member or agent of another cluster calls here: if this machine is to join that cluster, remove the data \
@@ -234,25 +234,25 @@ fn executor_of(app: &App, authority: Option<Authority>) -> Executor {
     }
 }
 
-fn run_machines(app: &App, machines: &Tasks, strangers: watch::Receiver<u64>) {
-    machines.spawn("members", follow::follow_members(app.membership.clone()));
-    machines.spawn("strangers", tell_strangers(strangers, app.store.machines_stop.clone()));
-    machines.spawn("removal", follow::tell_removal(app.membership.clone()));
-    machines.spawn("certificate", renewal::keep_fresh(app.membership.clone()));
+fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u64>) {
+    background.spawn("members", follow::follow_members(app.membership.clone()));
+    background.spawn("strangers", warn_of_foreign_peers(strangers, app.store.background_stop.clone()));
+    background.spawn("removal", follow::log_removal(app.membership.clone()));
+    background.spawn("certificate", renewal::renew_periodically(app.membership.clone()));
     if app.membership.member.witness {
         return;
     }
-    machines.spawn("priority levels", fairness::follow(app.access.clone()));
-    machines.spawn("encryption", encryption::follow(app.membership.clone()));
+    background.spawn("priority levels", fairness::follow(app.access.clone()));
+    background.spawn("encryption", encryption::follow(app.membership.clone()));
 
-    machines.spawn("webhooks", cache::follow::<Webhooks>(app.store.clone()));
-    machines.spawn("admission policies", cache::follow::<Policies>(app.store.clone()));
-    machines.spawn("APIServices", cache::follow::<Remotes>(app.store.clone()));
-    machines.spawn("aggregated servers", aggregation::learn(app.aggregation.clone()));
-    machines.spawn("expiry sweep", expiry::sweep(app.store.clone()));
-    machines.spawn("images", images::follow(app.images.clone()));
-    machines.spawn("image sweep", images::sweep(app.images.clone()));
-    machines.spawn("backups", backup::run(app.backups.clone(), app.store.clone()));
+    background.spawn("webhooks", cache::follow::<Webhooks>(app.store.clone()));
+    background.spawn("admission policies", cache::follow::<Policies>(app.store.clone()));
+    background.spawn("APIServices", cache::follow::<Remotes>(app.store.clone()));
+    background.spawn("aggregated servers", aggregation::discover(app.aggregation.clone()));
+    background.spawn("expiry sweep", expiry::sweep(app.store.clone()));
+    background.spawn("images", images::follow(app.images.clone()));
+    background.spawn("image sweep", images::sweep(app.images.clone()));
+    background.spawn("backups", backup::run(app.backups.clone(), app.store.clone()));
 }
 
 /// Before anything is served: the first objects of a cluster of one, or, among several, what the others know. Gives the
@@ -314,7 +314,7 @@ async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opene
                 return Err(place(dir, why));
             };
             warn!(why, "the data of this control node is lost: it joins anew");
-            join_anew(config, to, (address, name, rebuild.witness), former(dir), tasks).await
+            join_as_new_member(config, to, (address, name, rebuild.witness), former(dir), tasks).await
         }
         (Err(error), _) => Err(error),
         (Ok(None), Some(_)) if has_store(dir) => Err(place(
@@ -324,14 +324,14 @@ async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opene
         )),
         (Ok(None), Some(to)) => {
             let name = config.name.clone().unwrap_or_else(|| own_name(address));
-            join_anew(config, to, (address, &name, config.witness), None, tasks).await
+            join_as_new_member(config, to, (address, &name, config.witness), None, tasks).await
         }
         (Ok(None), None) => found(config, address, tasks).await,
     }
 }
 
 /// Becomes a member, of a number that no member had before.
-async fn join_anew(
+async fn join_as_new_member(
     config: &Config,
     to: &Join,
     (address, name, witness): (SocketAddr, &str, bool),
@@ -340,8 +340,14 @@ async fn join_anew(
 ) -> Result<Opened, ServerError> {
     let dir = &config.data_dir;
     let witness = witness || config.witness;
-    let who =
-        join::Newcomer { name, address, witness, names: &config.tls_sans, settings: cluster_settings(config), former };
+    let who = join::JoiningMember {
+        name,
+        address,
+        witness,
+        names: &config.tls_sans,
+        settings: cluster_settings(config),
+        former,
+    };
     let Joined { file, kept, set_aside } = join::join(to, who, dir).await?;
     let opened = open_member(config, file, kept, address, tasks).await?;
     Ok(Opened { set_aside, ..opened })
@@ -521,7 +527,7 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         (None, None) => Ca::create("dhow-ca", now())?,
     };
     let kept = StoredKeys { ca, given: None };
-    pki::keep(dir, &pki::founding_key(dir)?, &kept)?;
+    pki::save(dir, &pki::founding_key(dir)?, &kept)?;
     let cluster = Cluster {
         id: id.to_string(),
         ca_cert: kept.ca.cert_pem().to_owned(),

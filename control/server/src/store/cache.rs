@@ -17,28 +17,28 @@ use tokio::sync::watch;
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Something that is read from a few resources as a whole.
-pub(crate) trait Registry: Default + Send + Sync + 'static {
+pub(crate) trait Cacheable: Default + Send + Sync + 'static {
     const RESOURCES: &'static [&'static str];
 
     fn read(view: &dyn View) -> Self;
     fn is_empty(&self) -> bool;
-    fn known(store: &Store) -> &Known<Self>;
+    fn known(store: &Store) -> &Cache<Self>;
 }
 
 /// A registry as it is now.
-pub(crate) struct Known<T> {
+pub(crate) struct Cache<T> {
     any: AtomicBool,
     /// With a revision that it holds, at least.
     now: watch::Sender<(Revision, Arc<T>)>,
 }
 
-impl<T: Default> Default for Known<T> {
-    fn default() -> Known<T> {
-        Known { any: AtomicBool::new(false), now: watch::Sender::new((Revision(0), Arc::default())) }
+impl<T: Default> Default for Cache<T> {
+    fn default() -> Cache<T> {
+        Cache { any: AtomicBool::new(false), now: watch::Sender::new((Revision(0), Arc::default())) }
     }
 }
 
-impl<T: Registry> Known<T> {
+impl<T: Cacheable> Cache<T> {
     /// The registry; nothing if it is empty.
     pub(crate) fn now(&self) -> Option<Arc<T>> {
         self.any.load(Ordering::Acquire).then(|| self.now.borrow().1.clone())
@@ -70,21 +70,21 @@ impl<T: Registry> Known<T> {
 }
 
 /// Follows the objects of a registry until the server stops.
-pub(crate) async fn follow<T: Registry>(store: Arc<Store>) {
+pub(crate) async fn follow<T: Cacheable>(store: Arc<Store>) {
     loop {
         let watches = T::RESOURCES.iter().map(|resource| store.replica.watch(Filter::new(*resource, None), From::Now));
         let Ok(mut watches) = watches.collect::<Result<Vec<Watch>, _>>() else { return };
         loop {
             T::known(&store).read(&store);
             let changed = select_all(watches.iter_mut().map(|watch| Box::pin(change(watch))));
-            match store.machines_stop.or(changed).await {
+            match store.background_stop.or(changed).await {
                 None => return,
                 Some((true, ..)) => {}
                 Some((false, ..)) => break,
             }
         }
         // Closed, or far behind: the state says all.
-        if store.machines_stop.or(tokio::time::sleep(Duration::from_millis(10))).await.is_none() {
+        if store.background_stop.or(tokio::time::sleep(Duration::from_millis(10))).await.is_none() {
             return;
         }
     }
@@ -101,7 +101,7 @@ async fn change(watch: &mut Watch) -> bool {
     }
 }
 
-impl Registry for Webhooks {
+impl Cacheable for Webhooks {
     const RESOURCES: &'static [&'static str] = &CONFIGURATIONS;
 
     fn read(view: &dyn View) -> Webhooks {
@@ -112,12 +112,12 @@ impl Registry for Webhooks {
         Webhooks::is_empty(self)
     }
 
-    fn known(store: &Store) -> &Known<Webhooks> {
+    fn known(store: &Store) -> &Cache<Webhooks> {
         &store.webhooks
     }
 }
 
-impl Registry for Policies {
+impl Cacheable for Policies {
     const RESOURCES: &'static [&'static str] = policies::RESOURCES;
 
     fn read(view: &dyn View) -> Policies {
@@ -128,12 +128,12 @@ impl Registry for Policies {
         Policies::is_empty(self)
     }
 
-    fn known(store: &Store) -> &Known<Policies> {
+    fn known(store: &Store) -> &Cache<Policies> {
         &store.policies
     }
 }
 
-impl Registry for Remotes {
+impl Cacheable for Remotes {
     const RESOURCES: &'static [&'static str] = &SOURCES;
 
     fn read(view: &dyn View) -> Remotes {
@@ -144,7 +144,7 @@ impl Registry for Remotes {
         self.all().is_empty()
     }
 
-    fn known(store: &Store) -> &Known<Remotes> {
+    fn known(store: &Store) -> &Cache<Remotes> {
         &store.remotes
     }
 }

@@ -1,6 +1,6 @@
 //! Sends requests to a pod's node: plain HTTP/1.1 on a stream of its own.
 
-use crate::protocol::answer::BodyError;
+use crate::protocol::response::BodyError;
 use crate::streams::Streams;
 use bytes::Bytes;
 use dhow_api::kinds::Kind;
@@ -20,14 +20,14 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much of a node's error text is passed on.
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
-pub(crate) async fn pod_of(streams: &Streams, kind: &Kind, name: Name<'_>) -> Result<Tree, ApiError> {
+pub(crate) async fn get_object(streams: &Streams, kind: &Kind, name: Name<'_>) -> Result<Tree, ApiError> {
     streams.store.barrier().await?;
     let pod = streams.store.replica.state().get(&key_of(kind, name)).cloned();
     Ok(pod.ok_or_else(|| ApiError::not_found(&kind.resource(), name.name))?.tree())
 }
 
 /// Sends a request to a node. The connection lives as long as the answer's body or the upgraded stream.
-pub(crate) async fn ask(
+pub(crate) async fn get(
     streams: &Streams,
     node: &str,
     path: &str,
@@ -35,11 +35,11 @@ pub(crate) async fn ask(
 ) -> Result<Response<Incoming>, ApiError> {
     let protocol = upgrade.into_iter().flat_map(|protocol| [(CONNECTION, "Upgrade"), (UPGRADE, protocol)]);
     let headers = protocol.map(|(name, value)| (name, HeaderValue::from_static(value))).collect();
-    ask_with(streams, node, path, headers).await
+    get_with_headers(streams, node, path, headers).await
 }
 
 /// The same with these headers.
-pub(crate) async fn ask_with(
+pub(crate) async fn get_with_headers(
     streams: &Streams,
     node: &str,
     path: &str,
@@ -66,7 +66,7 @@ pub(crate) async fn ask_with(
 }
 
 /// A node's refusal as a `Status`.
-pub(crate) async fn refusal(answer: Response<Incoming>) -> ApiError {
+pub(crate) async fn error_from(answer: Response<Incoming>) -> ApiError {
     let code = answer.status().as_u16();
     let text = text_of(answer).await;
     match code {
@@ -84,7 +84,7 @@ pub(crate) async fn text_of(answer: Response<Incoming>) -> String {
 }
 
 /// A node's response body, piece by piece, until the server stops.
-pub(crate) fn pieces_of(
+pub(crate) fn body_chunks(
     answer: Response<Incoming>,
     stop: Stop,
 ) -> impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static {

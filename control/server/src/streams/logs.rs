@@ -1,9 +1,9 @@
 //! Handles `pods/log`: passes the node's stream on, as a plain response or in WebSocket messages.
 
-use crate::protocol::answer::{self, Answer, BodyError};
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::Call;
-use crate::streams::kubelet::{ask, container_of, pieces_of, pod_of, refusal};
+use crate::protocol::response::{self, ApiResponse, BodyError};
+use crate::streams::kubelet::{body_chunks, container_of, error_from, get, get_object};
 use crate::streams::websocket::{self, Encoding};
 use crate::streams::{Streams, upgrade};
 use bytes::Bytes;
@@ -26,9 +26,9 @@ const PROTOCOLS: &[(&str, Encoding)] =
     &[("binary.k8s.io", Encoding::Binary), ("base64.binary.k8s.io", Encoding::Base64), ("", Encoding::Binary)];
 
 /// GET `/log`.
-pub(crate) async fn log(call: &Call<'_, Streams>, request: Request<RequestBody>) -> Result<Answer, ApiError> {
+pub(crate) async fn log(call: &Call<'_, Streams>, request: Request<RequestBody>) -> Result<ApiResponse, ApiError> {
     let name = Name { namespace: &call.target.namespace, name: &call.target.name };
-    let pod = pod_of(call.state, call.kind, name).await?;
+    let pod = get_object(call.state, call.kind, name).await?;
     let container = container_of(&pod, call.query.non_empty("container"))?;
     let node = meta::text(&pod, "spec.nodeName");
     if node.is_empty() {
@@ -36,11 +36,11 @@ pub(crate) async fn log(call: &Call<'_, Streams>, request: Request<RequestBody>)
         return respond(call, request, stream::empty());
     }
     let path = format!("/containerLogs/{}/{}/{container}{}", name.namespace, name.name, node_query(call.query));
-    let answer = ask(call.state, node, &path, None).await?;
+    let answer = get(call.state, node, &path, None).await?;
     if !answer.status().is_success() {
-        return Err(refusal(answer).await);
+        return Err(error_from(answer).await);
     }
-    respond(call, request, pieces_of(answer, call.state.store.stop.clone()))
+    respond(call, request, body_chunks(answer, call.state.store.stop.clone()))
 }
 
 /// The client's options in the one form that nodes of every version read.
@@ -55,9 +55,9 @@ fn respond(
     call: &Call<'_, Streams>,
     request: Request<RequestBody>,
     pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     if !upgrade::is_websocket(call.headers) {
-        return Ok(answer::answer(200, "text/plain; charset=utf-8", answer::streamed(pieces)));
+        return Ok(response::new(200, "text/plain; charset=utf-8", response::streamed(pieces)));
     }
     let (encoding, answer) = upgrade::websocket(call.headers, PROTOCOLS)?;
     call.state.tasks.spawn("log over WebSocket", async move {

@@ -1,19 +1,19 @@
 //! Passes requests for `/api/v1/nodes/<name>/proxy/…` (`stats/summary`, `metrics`…) on to the node.
 
-use crate::protocol::answer::{self, Answer};
 use crate::protocol::request::Call;
+use crate::protocol::response::{self, ApiResponse};
 use crate::streams::Streams;
-use crate::streams::kubelet::{ask_with, pieces_of, pod_of};
+use crate::streams::kubelet::{body_chunks, get_object, get_with_headers};
 use dhow_api::status::ApiError;
 use dhow_client::escape;
 use dhow_gate::write::Name;
 use http::header::{ACCEPT, CONTENT_TYPE};
 
 /// GET.
-pub(crate) async fn get(call: &Call<'_, Streams>, query: Option<&str>) -> Result<Answer, ApiError> {
+pub(crate) async fn get(call: &Call<'_, Streams>, query: Option<&str>) -> Result<ApiResponse, ApiError> {
     // A port may stand behind the name; a node has one place where it answers.
     let node = call.target.name.split(':').next().unwrap_or_default();
-    pod_of(call.state, call.kind, Name { namespace: "", name: node }).await?;
+    get_object(call.state, call.kind, Name { namespace: "", name: node }).await?;
     let mut path: String = call.target.rest.split('/').map(|part| format!("/{}", escape(part))).collect();
     if let Some(query) = query {
         path.push('?');
@@ -21,10 +21,10 @@ pub(crate) async fn get(call: &Call<'_, Streams>, query: Option<&str>) -> Result
     }
     // The node's metrics have several formats.
     let accepted = call.headers.get_all(ACCEPT).iter().map(|value| (ACCEPT, value.clone())).collect();
-    let said = ask_with(call.state, node, &path, accepted).await?;
+    let said = get_with_headers(call.state, node, &path, accepted).await?;
     let (status, content_type) = (said.status().as_u16(), said.headers().get(CONTENT_TYPE).cloned());
-    let pieces = pieces_of(said, call.state.store.stop.clone());
-    let mut passed = answer::answer(status, "text/plain; charset=utf-8", answer::streamed(pieces));
+    let pieces = body_chunks(said, call.state.store.stop.clone());
+    let mut passed = response::new(status, "text/plain; charset=utf-8", response::streamed(pieces));
     if let Some(content_type) = content_type {
         passed.headers_mut().insert(CONTENT_TYPE, content_type);
     }

@@ -2,7 +2,7 @@
 //! connection, so that nodes behind NAT are reached too. Packets between nodes that do not reach each other take the same
 //! way. Other control nodes dial the same port.
 
-use crate::streams::pulse::SignOfLife;
+use crate::streams::liveness::LinkActivity;
 use dhow_api::status::ApiError;
 use dhow_gate::user::{CONTROL_USER_PREFIX, NODE_USER_PREFIX};
 use dhow_quic::{BiStream, Connection, Endpoint, Relay, RelayFigures, StreamHeader};
@@ -96,12 +96,12 @@ impl Nodes {
     }
 
     /// Asks every node for a sign of life, and gives those that there were until now.
-    pub(crate) fn ping(&self) -> BTreeMap<String, SignOfLife> {
+    pub(crate) fn ping(&self) -> BTreeMap<String, LinkActivity> {
         let connections = self.lock().all();
         let ping = |(node, link, connection): (String, u64, Connection)| {
             let packets = connection.received();
             connection.ping();
-            (node, SignOfLife { link, packets, is_local: connection.is_local() })
+            (node, LinkActivity { link, packets, is_local: connection.is_local() })
         };
         connections.into_iter().map(ping).collect()
     }

@@ -2,12 +2,12 @@
 //! connection of the pod's node.
 
 use crate::clock::seed;
-use crate::protocol::answer::{self, Answer};
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::Call;
+use crate::protocol::response::{self, ApiResponse};
 use crate::streams::Streams;
 use crate::streams::html::{self, with_prefix};
-use crate::streams::kubelet::{pieces_of, pod_of};
+use crate::streams::kubelet::{body_chunks, get_object};
 use crate::streams::port_forward::PodDialer;
 use crate::streams::service::{Backend, Connection, backends};
 use dhow_api::meta;
@@ -39,7 +39,10 @@ struct Destination {
 }
 
 /// Any method.
-pub(crate) async fn proxy(call: &Call<'_, Streams>, mut request: Request<RequestBody>) -> Result<Answer, ApiError> {
+pub(crate) async fn proxy(
+    call: &Call<'_, Streams>,
+    mut request: Request<RequestBody>,
+) -> Result<ApiResponse, ApiError> {
     let path = request.uri().path().to_owned();
     let (prefix, rest) = split(&path);
     let Some(rest) = rest.or((!is_read(request.method())).then_some("/")) else {
@@ -80,8 +83,8 @@ fn split(path: &str) -> (&str, Option<&str>) {
 }
 
 /// Relative links of a page lead to the right place only if its path ends with a slash.
-fn to_directory(uri: &Uri) -> Answer {
-    let mut answer = answer::text(301, "");
+fn to_directory(uri: &Uri) -> ApiResponse {
+    let mut answer = response::text(301, "");
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     if let Ok(location) = HeaderValue::from_str(&format!("{}/{query}", uri.path())) {
         answer.headers_mut().insert(LOCATION, location);
@@ -105,7 +108,7 @@ async fn pod(call: &Call<'_, Streams>) -> Result<Destination, ApiError> {
     let asked = &call.target.name;
     let invalid = || ApiError::bad_request(format!("invalid pod request \"{asked}\""));
     let (is_tls, name, port) = parse(asked).ok_or_else(invalid)?;
-    let pod = pod_of(call.state, call.kind, Name { namespace: &call.target.namespace, name }).await?;
+    let pod = get_object(call.state, call.kind, Name { namespace: &call.target.namespace, name }).await?;
     let first = meta::list(&pod, "spec.containers").iter().find_map(|container| {
         meta::list(container, "ports").first().and_then(|port| u16::try_from(port["containerPort"].as_u64()?).ok())
     });
@@ -124,7 +127,7 @@ async fn service(call: &Call<'_, Streams>) -> Result<Destination, ApiError> {
     let (asked, namespace) = (&call.target.name, &call.target.namespace);
     let (is_tls, name, port) =
         parse(asked).ok_or_else(|| ApiError::bad_request(format!("invalid service request \"{asked}\"")))?;
-    let service = pod_of(call.state, call.kind, Name { namespace, name }).await?;
+    let service = get_object(call.state, call.kind, Name { namespace, name }).await?;
     let port = match port.parse::<u64>() {
         Err(_) => port,
         Ok(number) => {
@@ -194,8 +197,8 @@ async fn send(
 }
 
 /// Joins the client to a server that has switched to another protocol.
-pub(crate) fn switch(streams: &Streams, answer: Response<Incoming>, client: hyper::upgrade::OnUpgrade) -> Answer {
-    let mut switching = Response::new(answer::empty());
+pub(crate) fn switch(streams: &Streams, answer: Response<Incoming>, client: hyper::upgrade::OnUpgrade) -> ApiResponse {
+    let mut switching = Response::new(response::empty());
     *switching.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     *switching.headers_mut() = answer.headers().clone();
     let stop = streams.store.stop.clone();
@@ -216,7 +219,7 @@ async fn respond(
     answer: Response<Incoming>,
     prefix: &str,
     host: &str,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let (status, mut headers) = (answer.status(), answer.headers().clone());
     strip_headers(&mut headers);
     let text = |name: HeaderName| answer.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
@@ -232,11 +235,11 @@ async fn respond(
             page.map_err(|error| ApiError::unavailable(format!("the page cannot be read: {error}")).at_once())?;
         let page = html::rewrite(&page.to_bytes(), |link| with_prefix(link, prefix, host));
         headers.remove(CONTENT_LENGTH);
-        let mut passed = Response::new(answer::full(page));
+        let mut passed = Response::new(response::full(page));
         (*passed.status_mut(), *passed.headers_mut()) = (status, headers);
         return Ok(passed);
     }
-    let mut passed = Response::new(answer::streamed(pieces_of(answer, call.state.store.stop.clone())));
+    let mut passed = Response::new(response::streamed(body_chunks(answer, call.state.store.stop.clone())));
     (*passed.status_mut(), *passed.headers_mut()) = (status, headers);
     Ok(passed)
 }

@@ -1,9 +1,9 @@
 //! Handles `pods/portforward`: connects a client's streams to ports of a pod.
 
-use crate::protocol::answer::Answer;
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::Call;
-use crate::streams::kubelet::{ask, pod_of, text_of};
+use crate::protocol::response::ApiResponse;
+use crate::streams::kubelet::{get, get_object, text_of};
 use crate::streams::upgrade::{self, Protocols};
 use crate::streams::websocket::{self, Encoding};
 use crate::streams::{Streams, spdy};
@@ -64,7 +64,7 @@ pub(crate) async fn connect_port(
 ) -> Result<TokioIo<Upgraded>, String> {
     let path = format!("/portForward/{namespace}/{pod}/{port}");
     let failed = |why: &str| format!("error forwarding port {port} to pod {pod}: {why}");
-    let answer = ask(streams, node, &path, Some(NODE_PROTOCOL)).await.map_err(|error| failed(&error.message))?;
+    let answer = get(streams, node, &path, Some(NODE_PROTOCOL)).await.map_err(|error| failed(&error.message))?;
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(failed(&text_of(answer).await));
     }
@@ -72,9 +72,12 @@ pub(crate) async fn connect_port(
 }
 
 /// GET or POST `/portforward`.
-pub(crate) async fn port_forward(call: &Call<'_, Streams>, request: Request<RequestBody>) -> Result<Answer, ApiError> {
+pub(crate) async fn port_forward(
+    call: &Call<'_, Streams>,
+    request: Request<RequestBody>,
+) -> Result<ApiResponse, ApiError> {
     let name = Name { namespace: &call.target.namespace, name: &call.target.name };
-    let pod = pod_of(call.state, call.kind, name).await?;
+    let pod = get_object(call.state, call.kind, name).await?;
     let node = meta::text(&pod, "spec.nodeName").to_owned();
     if node.is_empty() {
         return Err(ApiError::bad_request(format!("pod {} does not have a host assigned", name.name)));

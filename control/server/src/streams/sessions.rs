@@ -3,11 +3,11 @@
 //!
 //! A client speaks WebSocket, one message a piece, its first byte the channel; or SPDY, one stream a channel.
 
-use crate::protocol::answer::Answer;
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::Call;
+use crate::protocol::response::ApiResponse;
 use crate::streams::Streams;
-use crate::streams::kubelet::{ask, container_of, pod_of, refusal};
+use crate::streams::kubelet::{container_of, error_from, get, get_object};
 use crate::streams::spdy::{self, HeaderCodec, ReceivedFrame, SentFrame};
 use crate::streams::upgrade::{self, Protocols};
 use crate::streams::websocket::{self, Encoding};
@@ -101,9 +101,9 @@ pub(crate) async fn open(
     call: &Call<'_, Streams>,
     kind: SessionKind,
     request: Request<RequestBody>,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let name = Name { namespace: &call.target.namespace, name: &call.target.name };
-    let pod = pod_of(call.state, call.kind, name).await?;
+    let pod = get_object(call.state, call.kind, name).await?;
     let phase = meta::text(&pod, "status.phase");
     if matches!(phase, "Succeeded" | "Failed") {
         let word = kind.word();
@@ -128,9 +128,9 @@ pub(crate) async fn open(
     for word in call.query.all("command") {
         path.push_str(&format!("&command={}", escape(word)));
     }
-    let answer = ask(call.state, node, &path, Some(NODE_PROTOCOL)).await?;
+    let answer = get(call.state, node, &path, Some(NODE_PROTOCOL)).await?;
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(refusal(answer).await);
+        return Err(error_from(answer).await);
     }
     let stop = call.state.store.stop.clone();
     call.state.tasks.spawn("session", async move {

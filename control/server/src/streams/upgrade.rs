@@ -1,7 +1,7 @@
 //! Negotiates the switch from HTTP to SPDY or WebSocket, and the sub-protocol.
 
-use crate::protocol::answer::{self, Answer};
 use crate::protocol::request::{Call, header};
+use crate::protocol::response::{self, ApiResponse};
 use crate::streams::Streams;
 use dhow_api::status::ApiError;
 use http::header::{CONNECTION, HeaderName, HeaderValue, UPGRADE};
@@ -32,7 +32,7 @@ pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
 pub(crate) fn negotiate<T: Copy + 'static>(
     call: &Call<'_, Streams>,
     known: &Protocols<T>,
-) -> Result<(T, Answer), ApiError> {
+) -> Result<(T, ApiResponse), ApiError> {
     if is_websocket(call.headers) {
         return websocket(call.headers, known.websocket);
     }
@@ -52,7 +52,7 @@ pub(crate) fn negotiate<T: Copy + 'static>(
 pub(crate) fn websocket<T: Copy + 'static>(
     headers: &HeaderMap,
     known: &'static [(&'static str, T)],
-) -> Result<(T, Answer), ApiError> {
+) -> Result<(T, ApiResponse), ApiError> {
     let key = header(headers, WS_KEY).ok_or_else(|| ApiError::bad_request("Sec-WebSocket-Key is missing"))?;
     let mut wanted: Vec<&str> = offered(headers, WS_PROTOCOL).collect();
     if wanted.is_empty() {
@@ -74,8 +74,8 @@ pub(crate) fn websocket<T: Copy + 'static>(
     Ok((*protocol, answer))
 }
 
-fn switching(protocol: &'static str) -> Answer {
-    let mut answer = Response::new(answer::empty());
+fn switching(protocol: &'static str) -> ApiResponse {
+    let mut answer = Response::new(response::empty());
     *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     answer.headers_mut().insert(UPGRADE, HeaderValue::from_static(protocol));

@@ -17,7 +17,7 @@ const UNLINKED_MAX: u32 = 3;
 
 /// What shows that a node lives: it changes whenever something comes from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SignOfLife {
+pub(crate) struct LinkActivity {
     /// The number of its link.
     pub(crate) link: u64,
     /// The packets that have come by it.
@@ -28,23 +28,23 @@ pub(crate) struct SignOfLife {
 
 /// The nodes that have had a link since this control node began to ask.
 #[derive(Debug, Default)]
-pub(crate) struct Pulse(BTreeMap<String, Life>);
+pub(crate) struct Liveness(BTreeMap<String, Life>);
 
 #[derive(Debug, Default)]
 struct Life {
-    last: Option<SignOfLife>,
+    last: Option<LinkActivity>,
     /// How many times in a row nothing has come since the last look.
     missed: u32,
 }
 
-impl Pulse {
+impl Liveness {
     /// Takes a look at the nodes that have a link, and names those that have fallen silent since the last one.
     ///
     /// A turn in which no node is heard does not count: then this control node was cut off, or did not run itself. Nor
     /// does one in which several nodes of other machines are silent, and only those of this one are heard.
-    pub(crate) fn look(&mut self, signs: &BTreeMap<String, SignOfLife>) -> Vec<String> {
+    pub(crate) fn look(&mut self, signs: &BTreeMap<String, LinkActivity>) -> Vec<String> {
         let is_heard =
-            |(node, sign): (&String, &SignOfLife)| self.0.get(node).is_none_or(|life| life.last != Some(*sign));
+            |(node, sign): (&String, &LinkActivity)| self.0.get(node).is_none_or(|life| life.last != Some(*sign));
         let has_witnesses = signs.values().filter(|sign| !sign.is_local).count() > 1;
         if !signs.iter().filter(|(_, sign)| !(has_witnesses && sign.is_local)).any(is_heard) {
             // Links that end now say nothing of their nodes.
@@ -86,8 +86,8 @@ mod tests {
     /// that stands for it; `-` that it has no link. Gives the nodes that are found silent, after how many looks. A node
     /// of this machine is always heard.
     fn watch(a: &str, b: &str, has_local: bool) -> Vec<(usize, String)> {
-        let (mut pulse, mut found) = (Pulse::default(), Vec::new());
-        let mut signs: BTreeMap<String, SignOfLife> = BTreeMap::new();
+        let (mut pulse, mut found) = (Liveness::default(), Vec::new());
+        let mut signs: BTreeMap<String, LinkActivity> = BTreeMap::new();
         for (at, (a, b)) in a.chars().zip(b.chars()).enumerate() {
             for (node, heard) in [("a", a), ("b", b), ("local", if has_local { '1' } else { '-' })] {
                 let (packets, is_local) = (at as u64, node == "local");
@@ -95,7 +95,7 @@ mod tests {
                     '-' => drop(signs.remove(node)),
                     '.' => {}
                     link => {
-                        signs.insert(node.to_owned(), SignOfLife { link: u64::from(link), packets, is_local });
+                        signs.insert(node.to_owned(), LinkActivity { link: u64::from(link), packets, is_local });
                     }
                 }
             }

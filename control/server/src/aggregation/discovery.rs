@@ -24,10 +24,10 @@ const LEARN_EVERY: Duration = Duration::from_secs(60);
 
 /// What has been learned.
 #[derive(Default)]
-pub(super) struct Documents(Mutex<Known>);
+pub(super) struct Documents(Mutex<Fetched>);
 
 #[derive(Default)]
-struct Known {
+struct Fetched {
     learned: Learned,
     /// The OpenAPI documents by their paths: `apis/wardle.example.com/v1`.
     openapi: BTreeMap<String, Document>,
@@ -40,7 +40,7 @@ struct Document {
 }
 
 impl Documents {
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, Fetched> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -62,7 +62,7 @@ pub(crate) async fn follow(aggregation: Arc<Aggregation>) {
         }
         let well = now.all().iter().filter(|remote| remote.is_available);
         let learning = futures_util::future::join_all(well.map(|remote| learn(&aggregation, remote)));
-        if aggregation.store.machines_stop.or(learning).await.is_none() {
+        if aggregation.store.background_stop.or(learning).await.is_none() {
             return;
         }
         // The APIServices of this server itself, and the words of a status, change nothing here.
@@ -73,7 +73,7 @@ pub(crate) async fn follow(aggregation: Arc<Aggregation>) {
                 () = tokio::time::sleep(LEARN_EVERY), if !now.all().is_empty() => true,
             }
         };
-        if aggregation.store.machines_stop.or(next).await != Some(true) {
+        if aggregation.store.background_stop.or(next).await != Some(true) {
             return;
         }
     }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 /// The body of every answer.
 pub(crate) type Body = UnsyncBoxBody<Bytes, BodyError>;
-pub(crate) type Answer = Response<Body>;
+pub(crate) type ApiResponse = Response<Body>;
 
 /// Bodies smaller than this are not worth compressing: upstream's threshold.
 const GZIP_BYTES_MIN: usize = 128 << 10;
@@ -73,21 +73,21 @@ pub(crate) fn streamed(pieces: impl Stream<Item = Result<Bytes, BodyError>> + Se
 }
 
 /// An answer with a content type.
-pub(crate) fn answer(code: u16, content_type: &'static str, body: Body) -> Answer {
+pub(crate) fn new(code: u16, content_type: &'static str, body: Body) -> ApiResponse {
     let mut answer = Response::new(body);
     *answer.status_mut() = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     answer
 }
 
-pub(crate) fn text(code: u16, text: impl Into<Bytes>) -> Answer {
-    let mut answer = answer(code, "text/plain; charset=utf-8", full(text));
+pub(crate) fn text(code: u16, text: impl Into<Bytes>) -> ApiResponse {
+    let mut answer = new(code, "text/plain; charset=utf-8", full(text));
     answer.headers_mut().insert("x-content-type-options", HeaderValue::from_static("nosniff"));
     answer
 }
 
 /// A tree in the client's encoding.
-pub(crate) fn tree(code: u16, tree: &Tree, style: Style) -> Answer {
+pub(crate) fn tree(code: u16, tree: &Tree, style: Style) -> ApiResponse {
     let bytes = match style.encoding {
         Encoding::Json if style.pretty => serde_json::to_vec_pretty(tree).unwrap_or_default(),
         Encoding::Json => serde_json::to_vec(tree).unwrap_or_default(),
@@ -103,7 +103,7 @@ pub(crate) fn tree(code: u16, tree: &Tree, style: Style) -> Answer {
 
 /// A stored object in the client's encoding. Its text is sent or transcoded; a tree is made only of what is to be read by
 /// people.
-pub(crate) fn stored(code: u16, kind: &Kind, object: &Object, style: Style) -> Answer {
+pub(crate) fn stored(code: u16, kind: &Kind, object: &Object, style: Style) -> ApiResponse {
     match style.encoding {
         Encoding::Json if !style.pretty => json_bytes(code, text_of(kind, object), style),
         Encoding::Protobuf => match protobuf_of(kind, object) {
@@ -155,21 +155,21 @@ fn unencodable(error: &protobuf::WireError) -> ApiError {
 }
 
 /// Bytes that are in the client's encoding already.
-pub(crate) fn json_bytes(code: u16, bytes: Bytes, style: Style) -> Answer {
+pub(crate) fn json_bytes(code: u16, bytes: Bytes, style: Style) -> ApiResponse {
     if !style.gzip || bytes.len() < GZIP_BYTES_MIN {
-        return answer(code, style.encoding.content_type(), full(bytes));
+        return new(code, style.encoding.content_type(), full(bytes));
     }
     let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 8), Compression::fast());
     let zipped = encoder.write_all(&bytes).and_then(|()| encoder.finish());
-    let Ok(zipped) = zipped else { return answer(code, style.encoding.content_type(), full(bytes)) };
-    let mut answer = answer(code, style.encoding.content_type(), full(zipped));
+    let Ok(zipped) = zipped else { return new(code, style.encoding.content_type(), full(bytes)) };
+    let mut answer = new(code, style.encoding.content_type(), full(zipped));
     answer.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     answer.headers_mut().insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     answer
 }
 
 /// The same answer to a HEAD: how long the body would be, but not the body.
-pub(crate) fn head_of(answer: Answer) -> Answer {
+pub(crate) fn head_of(answer: ApiResponse) -> ApiResponse {
     let (mut parts, body) = answer.into_parts();
     if let Some(size) = body.size_hint().exact()
         && size > 0
@@ -180,12 +180,12 @@ pub(crate) fn head_of(answer: Answer) -> Answer {
 }
 
 /// A `Status` that says what went wrong.
-pub(crate) fn error(error: &ApiError, style: Style) -> Answer {
+pub(crate) fn error(error: &ApiError, style: Style) -> ApiResponse {
     status(error, &error.to_tree(), style)
 }
 
 /// The same where the `Status` says more than the error.
-pub(crate) fn status(error: &ApiError, shown: &Tree, style: Style) -> Answer {
+pub(crate) fn status(error: &ApiError, shown: &Tree, style: Style) -> ApiResponse {
     let mut answer = tree(error.code, shown, style);
     if let Some(seconds) = error.retry_after_seconds() {
         answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
@@ -194,7 +194,7 @@ pub(crate) fn status(error: &ApiError, shown: &Tree, style: Style) -> Answer {
 }
 
 /// Sentences for the user, one `Warning` header each.
-pub(crate) fn warn(answer: &mut Answer, warnings: &[String]) {
+pub(crate) fn warn(answer: &mut ApiResponse, warnings: &[String]) {
     for warning in warnings.iter().take(WARNINGS_MAX) {
         let mut text = String::with_capacity(warning.len() + 8);
         text.push_str("299 - \"");
@@ -218,7 +218,7 @@ const WARNINGS_MAX: usize = 32;
 const LIST_PIECE_BYTES: usize = 64 << 10;
 
 /// Streams `head`, the objects' bytes with commas between, and `]}`.
-pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, style: Style) -> Answer {
+pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, style: Style) -> ApiResponse {
     if style.gzip || items.len() < 64 {
         let size = head.len() + items.iter().map(|item| item.json().len() + 1).sum::<usize>() + 2;
         let mut bytes = BytesMut::with_capacity(size);
@@ -242,7 +242,7 @@ pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, style
         }
         Some((Ok(piece.freeze()), (head, items, at)))
     });
-    answer(code, style.encoding.content_type(), streamed(pieces))
+    new(code, style.encoding.content_type(), streamed(pieces))
 }
 
 /// Up to this size a list is transcoded once and kept until it is sent; a longer one is transcoded twice, first to learn
@@ -255,7 +255,7 @@ pub(crate) fn protobuf_list(
     metadata: &Tree,
     items: Vec<Arc<Object>>,
     style: Style,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiResponse, ApiError> {
     let table = schema::table();
     let of = table.get(kind.type_name()).ok_or_else(no_protobuf)?;
     let of_list = table.by_kind(&kind.api_version(), &kind.list_kind()).ok_or_else(no_protobuf)?;
@@ -272,7 +272,7 @@ pub(crate) fn protobuf_list(
             return Ok(json_bytes(200, [head, bytes].concat().into(), style));
         }
         let pieces = [head, bytes].map(|piece| Ok(Bytes::from(piece)));
-        return Ok(answer(200, style.encoding.content_type(), streamed(futures_util::stream::iter(pieces))));
+        return Ok(new(200, style.encoding.content_type(), streamed(futures_util::stream::iter(pieces))));
     }
     let (mut scratch, mut len) = (Vec::new(), 0);
     for item in &items {
@@ -291,7 +291,7 @@ pub(crate) fn protobuf_list(
         }
         (!piece.is_empty()).then(|| (Ok(Bytes::from(piece)), (items, kind)))
     });
-    Ok(answer(200, style.encoding.content_type(), streamed(head.chain(pieces))))
+    Ok(new(200, style.encoding.content_type(), streamed(head.chain(pieces))))
 }
 
 /// Appends objects until the buffer is `full`; answers the index of the first that is not in it.
