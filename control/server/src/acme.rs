@@ -1,6 +1,7 @@
-//! Gets certificates from an ACME authority (RFC 8555), as the controllers decide.
+//! Obtains certificates from an ACME server (RFC 8555) when the controllers order them.
 //!
-//! The authority asks for a text at each host, on port 80. An Ingress has it, which all nodes serve within milliseconds.
+//! The server validates each host with an HTTP-01 challenge on port 80. The response is published as an Ingress, which
+//! all nodes serve within milliseconds.
 
 mod account;
 mod nodes;
@@ -54,7 +55,7 @@ pub fn parse_email(text: &str) -> Result<String, String> {
     let is_address = text.split_once('@').is_some_and(|(user, host)| !user.is_empty() && host.contains('.'));
     match is_address && !text.contains(|c: char| c.is_whitespace() || ",?".contains(c)) {
         true => Ok(text.to_owned()),
-        false => Err("not an e-mail address, as admin@example.com".to_owned()),
+        false => Err("expected an email address, such as admin@example.com".to_owned()),
     }
 }
 
@@ -63,7 +64,7 @@ pub fn parse_directory(text: &str) -> Result<String, String> {
     let uri: Option<http::Uri> = text.parse().ok();
     match uri.is_some_and(|uri| uri.scheme_str() == Some("https") && uri.host().is_some()) {
         true => Ok(text.to_owned()),
-        false => Err(format!("not an address that begins with https://, as {LETS_ENCRYPT}")),
+        false => Err(format!("expected an https:// URL, such as {LETS_ENCRYPT}")),
     }
 }
 
@@ -74,8 +75,8 @@ struct OrderError(String);
 impl From<Error> for OrderError {
     fn from(error: Error) -> Self {
         match error {
-            Error::Api(problem) => OrderError(format!("the authority refuses it: {}", words(&problem))),
-            Error::Timeout(_) => OrderError("the authority has not decided in time".to_owned()),
+            Error::Api(problem) => OrderError(format!("the ACME server rejected the request: {}", words(&problem))),
+            Error::Timeout(_) => OrderError("timed out waiting for the ACME server's decision".to_owned()),
             other => OrderError(Chain(&other).to_string()),
         }
     }
@@ -101,21 +102,22 @@ pub(crate) async fn fulfill(
     order: &CertificateOrder,
 ) -> Result<CompletedWrite, ApiError> {
     let Some(authority) = authority else {
-        return Err(ApiError::internal("no ACME authority is configured"));
+        return Err(ApiError::internal("no ACME server is configured"));
     };
     // Before the authority hears anything: a process that ends over and over must not ask each time.
     record(admission, order, Progress::Begun).await?;
     let http = authority.http();
     let ended = tokio::time::timeout(ORDER_MAX, obtain(admission, authority, &http, order)).await;
-    let ended = ended.unwrap_or_else(|_| Err(OrderError(format!("there was none after {} s", ORDER_MAX.as_secs()))));
+    let ended = ended
+        .unwrap_or_else(|_| Err(OrderError(format!("no certificate was issued within {} s", ORDER_MAX.as_secs()))));
     let (namespace, secret) = (&*order.namespace, &*order.secret);
     match ended {
         Ok(()) => {
-            info!(namespace, secret, "got a certificate from the authority");
+            info!(namespace, secret, "obtained a certificate from the ACME server");
             record(admission, order, Progress::Done).await
         }
         Err(OrderError(why)) => {
-            warn!(namespace, secret, why, "got no certificate from the authority");
+            warn!(namespace, secret, why, "obtaining a certificate from the ACME server failed");
             record(admission, order, Progress::Failed { why: &why, not_before: http.not_before() }).await
         }
     }
@@ -179,7 +181,7 @@ async fn obtain(
     }
     let fault = match ordered.poll_ready(&PATIENCE).await {
         Ok(OrderStatus::Ready) => None,
-        Ok(_) => Some(OrderError("the authority refuses the order and does not say why".to_owned())),
+        Ok(_) => Some(OrderError("the ACME server rejected the order without a reason".to_owned())),
         Err(error) => Some(error.into()),
     };
     if let Some(fault) = fault {
@@ -198,7 +200,7 @@ async fn keep(
     issued: IssuedCertificate<'_>,
 ) -> Result<(), OrderError> {
     let foreign =
-        || ApiError::conflict("secrets", &order.secret, "somebody else has put a certificate there meanwhile");
+        || ApiError::conflict("secrets", &order.secret, "another client stored a certificate in it in the meantime");
     let written = put(admission, &SECRET, (&order.namespace, &order.secret), |found| {
         order.fill(found, issued).ok_or_else(foreign)
     });
@@ -216,7 +218,9 @@ async fn answers(order: &mut Order) -> Result<Vec<ChallengeAnswer>, OrderError> 
         }
         let host = one.identifier().to_string();
         let Some(challenge) = one.challenge(ChallengeType::Http01) else {
-            return Err(OrderError(format!("the authority does not ask `{host}` by HTTP, which is the only way here")));
+            return Err(OrderError(format!(
+                "the ACME server offers no HTTP-01 challenge for `{host}`, and no other type is supported"
+            )));
         };
         let text = challenge.key_authorization().as_str().to_owned();
         answers.push(ChallengeAnswer { host, token: challenge.token.clone(), text });
@@ -232,7 +236,7 @@ async fn fault_of_hosts(order: &mut Order) -> Option<OrderError> {
         let Ok(state) = one.refresh().await else { continue };
         found.extend(state.challenges.iter().filter_map(|challenge| challenge.error.as_ref()).map(|problem| {
             let why = words(problem);
-            format!("the authority did not find its answer at `{host}`, whose port 80 must lead to the nodes: {why}")
+            format!("the HTTP-01 challenge failed for `{host}`, whose port 80 must reach the nodes: {why}")
         }));
     }
     (!found.is_empty()).then(|| OrderError(found.join("; ")))

@@ -1,7 +1,7 @@
-//! API aggregation: passes requests on to servers that serve groups of their own, and shows those groups in discovery.
+//! API aggregation: proxies requests to servers that serve their own API groups, and lists those groups in discovery.
 //!
-//! Each member passes requests on by itself. The leader looks whether the servers are well (`health`); each member learns
-//! what they serve (`learn`), so that discovery never waits for one.
+//! Each member proxies requests itself. The leader checks the servers' health (`health`). Each member caches their
+//! discovery documents (`discovery`), so a discovery request never waits for a server.
 
 mod discovery;
 mod health;

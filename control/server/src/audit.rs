@@ -1,8 +1,7 @@
-//! The audit log: who asked for what, when, and how it ended, as `audit.k8s.io/v1` writes it.
+//! The audit log: records each request's user, target, time and outcome as `audit.k8s.io/v1` events.
 //!
-//! A request gets a [`Record`] once it is known who asks. It is the task's own while the request is handled, so that
-//! whatever decides on the way can [`annotate`] it. Where there is no log, there is no record, and nothing of this costs
-//! anything.
+//! A request gets a [`Record`] once it is authenticated. The record is task-local while the request is handled, so any
+//! step can [`annotate`] it. Without an audit log no record is created, and there is no overhead.
 
 mod body;
 mod file;
@@ -146,8 +145,8 @@ impl Scope {
         if self.record().is_none() {
             return answer;
         }
-        let record = self.0.expect("it was just looked at");
-        let begun = record.get().expect("it was just looked at");
+        let record = self.0.expect("the record was checked above");
+        let begun = record.get().expect("the record was checked above");
         {
             let mut event = begun.event();
             if event["responseStatus"].is_null() {

@@ -1,4 +1,4 @@
-//! Writes backups: one file with the whole state, on request and at intervals on this member's own disk.
+//! Writes backups, each a single file with the whole state: on request, and periodically to this member's disk.
 
 mod file;
 pub(crate) mod restore;
@@ -81,7 +81,7 @@ impl Backups {
         let kept = std::fs::create_dir_all(&self.dir)
             .and_then(|()| dhow_files::write(&self.dir.join(FETCHED), fetched.to_string().as_bytes(), Access::Private));
         if let Err(error) = kept {
-            warn!(%error, "that a backup was fetched could not be noted");
+            warn!(%error, "recording the download of a backup failed");
         }
     }
 
@@ -141,11 +141,11 @@ pub(crate) async fn run(backups: Arc<Backups>, store: Arc<Store>) {
         let written = tokio::task::spawn_blocking(move || writer.write(snapshot, now())).await;
         rest = match written {
             Ok(Ok(file)) => {
-                info!(file = %file.display(), "made a backup of the state, without images");
+                info!(file = %file.display(), "wrote a backup of the state, without images");
                 every
             }
             Ok(Err(error)) => {
-                warn!(dir = %backups.dir.display(), error = %Chain(&error), "a backup could not be written, tried again");
+                warn!(dir = %backups.dir.display(), error = %Chain(&error), "writing a backup failed; retrying");
                 RETRY_AFTER.min(every)
             }
             Err(_) => return,
@@ -177,13 +177,13 @@ pub(crate) async fn download(backups: &Arc<Backups>, images: &Images, query: &st
         if let Err(error) = file::write(&mut out, snapshot, images.as_ref()) {
             let (Pieces(send), _unsent) = out.into_parts();
             if send.blocking_send(Err(error)).is_err() {
-                tracing::debug!("a backup was not fetched to its end");
+                tracing::debug!("the client canceled a backup download");
             }
         }
     }));
     let download = Download { pieces, bytes: 0, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
-    let warnings = missing.iter().map(|name| format!("the image {name} is missing, no control node has it"));
+    let warnings = missing.iter().map(|name| format!("image {name} is missing: no control node has it"));
     response::warn(&mut answer, &warnings.collect::<Vec<_>>());
     Ok(answer)
 }
@@ -219,7 +219,7 @@ impl Stream for Download {
         match &piece {
             Some(Ok(piece)) => self.bytes += piece.len() as u64,
             Some(Err(error)) => {
-                warn!(%error, "a backup broke off");
+                warn!(%error, "a backup download failed");
                 self.backups = None;
             }
             None => {

@@ -24,7 +24,7 @@ pub(crate) fn seed() -> Result<u64, ApiError> {
         }
         let mut drawn = [[0; 8]; 32];
         getrandom::fill(drawn.as_flattened_mut())
-            .map_err(|error| ApiError::internal(format!("no random numbers: {error}")))?;
+            .map_err(|error| ApiError::internal(format!("generating random numbers: {error}")))?;
         let [first, rest @ ..] = drawn.map(u64::from_ne_bytes);
         seeds.extend(rest);
         Ok(first)

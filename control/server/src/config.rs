@@ -87,8 +87,8 @@ impl Config {
 pub fn parse_pool(text: &str) -> Result<String, String> {
     match dhow_controllers::is_pool(text) {
         true => Ok(text.to_owned()),
-        false => {
-            Err("not a network, range or address, as 192.0.2.0/28, 192.0.2.10-192.0.2.20 or 2001:db8::/64".to_owned())
-        }
+        false => Err("expected a network, range or address, such as 192.0.2.0/28, 192.0.2.10-192.0.2.20 or \
+             2001:db8::/64"
+            .to_owned()),
     }
 }

@@ -1,5 +1,5 @@
-//! Runs the controllers on the leader. Every change of the state goes in; every write that they plan takes the same
-//! path as a client's request, and its result goes back in.
+//! Runs the controllers on the leader. They receive every change of the state. Each write that they plan takes the same
+//! path as a client's request, and its result is fed back to them.
 
 use crate::access::{Access, accounts};
 use crate::acme::{self, Authority};
@@ -85,7 +85,7 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             wishes: Vec::new(),
         };
         if AssertUnwindSafe(run.until_lagged(&executor)).catch_unwind().await.is_err() {
-            error!("the controllers panicked and begin anew");
+            error!("the controllers panicked; restarting them");
             executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
         }
     }
@@ -151,7 +151,9 @@ impl Run {
             };
             match event {
                 Event::Stop | Event::Watched(None) => return,
-                Event::Watched(Some(WatchItem::Lagged)) => return warn!("controllers lagged behind and begin anew"),
+                Event::Watched(Some(WatchItem::Lagged)) => {
+                    return warn!("the controllers fell behind the watch; restarting them");
+                }
                 Event::Watched(Some(WatchItem::Progress(_))) | Event::Wake => {}
                 Event::Watched(Some(WatchItem::Changes(changes))) => {
                     for change in changes {
@@ -170,7 +172,7 @@ impl Run {
 
     fn look_for_silent_nodes(&mut self, executor: &Executor) {
         for node in self.pulse.look(&executor.streams.nodes.ping()) {
-            warn!(%node, "a node has fallen silent");
+            warn!(%node, "a node stopped responding");
             // Its last lease may have come in through another control node a moment later than its last packet here.
             let since = now() - PING_EVERY_MS;
             self.handle(In::Silent { node: NodeName::new(node), since });
@@ -227,7 +229,7 @@ impl Run {
                 }
                 let result = carry_out(&executor, write).await;
                 if let Err(error) = &result {
-                    debug!(by, code = error.code, message = %error.message, "a controller's write was refused");
+                    debug!(by, code = error.code, message = %error.message, "a controller's write was rejected");
                 }
                 (id, result.map(|done| done.revision).map_err(fault))
             })));

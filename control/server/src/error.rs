@@ -1,4 +1,4 @@
-//! Errors of starting and running a control node.
+//! Errors from starting and running a control node.
 
 mod rebuild;
 
@@ -16,18 +16,18 @@ use std::path::PathBuf;
 pub enum ServerError {
     /// A range of addresses is none.
     #[error(
-        "`{0}` is not a range of service addresses like `10.43.0.0/16` (of 8 to 28 bits), alone or with one of IPv6: \
-             `10.43.0.0/16,fd00:1::/112`"
+        "invalid Service CIDR `{0}`: expected an IPv4 range such as `10.43.0.0/16` (prefix length 8 to 28), \
+         optionally followed by an IPv6 range: `10.43.0.0/16,fd00:1::/112`"
     )]
     ServiceCidr(String),
     /// The same for pods.
     #[error(
-        "`{0}` is not a range of pod addresses like `10.64.0.0/10`, alone or with one of IPv6 (of 8 to 96 bits): \
-             `10.64.0.0/10,fd00:2::/96`"
+        "invalid Pod CIDR `{0}`: expected an IPv4 range such as `10.64.0.0/10`, optionally followed by an \
+         IPv6 range (prefix length 8 to 96): `10.64.0.0/10,fd00:2::/96`"
     )]
     ClusterCidr(String),
     /// A further name of the API server is none.
-    #[error("`{0}` is neither a DNS name nor an IP address, so it cannot stand in the API server's certificate")]
+    #[error("`{0}` is neither a DNS name nor an IP address, so it cannot be added to the API server's certificate")]
     TlsSan(String),
     /// A file cannot be read or written.
     #[error("file `{}`", path.display())]
@@ -61,7 +61,7 @@ pub enum ServerError {
         rebuild: Rebuild,
     },
     /// The store of a control node that runs cannot go on.
-    #[error("the store of this control node cannot go on: {0}")]
+    #[error("the store of this control node failed: {0}")]
     Failed(String),
     /// What a data directory says of its member cannot be understood.
     #[error("`{}` is damaged: {why}", path.display())]
@@ -78,7 +78,7 @@ pub enum ServerError {
         why: String,
     },
     /// Written by a newer version.
-    #[error("`{}` has format {found}, this version reads {known}: run a newer dhow", path.display())]
+    #[error("`{}` has format {found}, but this version reads format {known}: run a newer dhow", path.display())]
     Newer {
         path: PathBuf,
         found: u64,
@@ -92,7 +92,7 @@ pub enum ServerError {
     #[error("opening the store")]
     Store(#[from] OpenError),
     /// Certificates cannot be made or read.
-    #[error("the cluster's certificates")]
+    #[error("loading the cluster's certificates")]
     Pki(#[from] PkiError),
     /// The API refused what the server itself needs.
     #[error("{0}")]

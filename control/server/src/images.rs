@@ -1,8 +1,9 @@
-//! Replicates the cluster's registry: the list of images is part of the state, their bytes lie on each member's disk.
+//! Replicates the cluster's registry. The list of images is part of the state; their contents are on each member's
+//! disk.
 //!
-//! Whoever takes a push writes down what was pushed; the others hear of it by their watch and fetch what they lack. Who
-//! is asked for something that it has not fetched yet does so at once. So every member serves every image, and losing
-//! one loses none that the others had the time to fetch.
+//! The member that accepts a push records it. The others see the record through a watch and fetch what they lack, or
+//! fetch it on demand when a client requests it first. So every member serves every image, and losing a member loses no
+//! image that the others had time to fetch.
 
 pub(crate) mod compiled;
 mod list;
@@ -166,7 +167,7 @@ async fn resolve(images: &Images, repository: &str, reference: &str) -> String {
         return reference.to_owned();
     }
     if !matches!(tokio::time::timeout(TAG_WAIT, images.store.replica.barrier()).await, Ok(Ok(_))) {
-        debug!(repository, reference, "a tag is answered as it is known here");
+        debug!(repository, reference, "resolving a tag from local state, which may be stale");
     }
     let found = images.store.replica.state().get(&Record::key_of(repository, reference)).cloned();
     found.map_or_else(|| reference.to_owned(), |object| Record::read(&object.tree()).digest)
@@ -193,7 +194,7 @@ async fn local(images: &Images, method: Method, path: &str) -> Response<Registry
     *request.method_mut() = method;
     match path.parse() {
         Ok(uri) => *request.uri_mut() = uri,
-        Err(error) => debug!(path, %error, "a path of the registry is malformed"),
+        Err(error) => debug!(path, %error, "invalid registry path"),
     }
     images.registry.handle(request).await
 }
@@ -221,7 +222,7 @@ async fn fetch_manifest(images: &Images, repository: &str, digest: &str) -> bool
     for client in others(images) {
         match copy_manifest(images, &client, repository, digest, digest, DEPTH_MAX).await {
             Ok(()) => return true,
-            Err(why) => debug!(repository, digest, server = client.server(), why, "an image was not fetched"),
+            Err(why) => debug!(repository, digest, server = client.server(), why, "fetching an image failed"),
         }
     }
     false
@@ -231,7 +232,7 @@ async fn fetch_blob(images: &Images, repository: &str, digest: &str) -> bool {
     for client in others(images) {
         match copy_blob(images, &client, repository, digest).await {
             Ok(()) => return true,
-            Err(why) => debug!(repository, digest, server = client.server(), why, "a blob was not fetched"),
+            Err(why) => debug!(repository, digest, server = client.server(), why, "fetching a blob failed"),
         }
     }
     false
@@ -249,7 +250,7 @@ async fn copy_manifest(
     let path = format!("/v2/{repository}/manifests/{digest}");
     let answer = client.request(Method::GET, &path, "*/*", None).await.map_err(|error| Chain(&error).to_string())?;
     if !answer.status.is_success() {
-        return Err(format!("it answers {}", answer.status));
+        return Err(format!("the member responded with {}", answer.status));
     }
     if answer.body.len() > MANIFEST_BYTES_MAX {
         return Err(format!("a manifest of {} bytes is too large", answer.body.len()));
@@ -291,7 +292,7 @@ async fn copy_blob(images: &Images, client: &Client, repository: &str, digest: &
     let path = format!("/v2/{repository}/blobs/{digest}");
     let answer = client.stream(Method::GET, &path, "*/*", None).await.map_err(|error| Chain(&error).to_string())?;
     if !answer.status().is_success() {
-        return Err(format!("it answers {}", answer.status()));
+        return Err(format!("the member responded with {}", answer.status()));
     }
     let upload = Request::post(format!("/v2/{repository}/blobs/uploads/?digest={digest}"));
     let upload = upload.body(answer.into_body()).map_err(|error| error.to_string())?;
@@ -304,7 +305,7 @@ async fn done(answer: Response<RegistryBody>) -> Result<(), String> {
     }
     let status = answer.status();
     let text = answer.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-    Err(format!("the registry answers {status}: {}", String::from_utf8_lossy(&text)))
+    Err(format!("the registry responded with {status}: {}", String::from_utf8_lossy(&text)))
 }
 
 async fn is_here(images: &Images, path: &str) -> bool {
@@ -338,7 +339,7 @@ async fn follow_until_lagged(images: &Images) {
                     repository = record.repository,
                     reference = record.reference,
                     why,
-                    "an image is not here yet, tried again"
+                    "replicating an image failed; retrying"
                 );
                 todo.insert(key, (record, wanted));
             }
@@ -363,7 +364,7 @@ async fn follow_until_lagged(images: &Images) {
                 }
             }
             Some(WatchItem::Progress(_)) => {}
-            Some(WatchItem::Lagged) | None => return warn!("the images are compared anew"),
+            Some(WatchItem::Lagged) | None => return warn!("the image watch ended; resynchronizing all images"),
         }
     }
 }
@@ -384,14 +385,14 @@ pub(crate) async fn archive(images: &Images) -> Result<(Archive, Vec<String>), A
     for record in list::tagged(images) {
         if let Err(why) = bring_in_step(images, &record, true).await {
             let name = format!("{}:{}", record.repository, record.reference);
-            warn!(image = name, why, "an image is missing in a backup");
+            warn!(image = name, why, "an image is missing from a backup");
             missing.push(name);
         }
     }
     let (registry, objects) = (images.registry.clone(), sweep::objects(images));
     let archive = tokio::task::spawn_blocking(move || registry.archive(&sweep::digests_in(&objects))).await;
     let archive = archive.map_err(|error| ApiError::internal(error.to_string()))?;
-    Ok((archive.map_err(|error| ApiError::internal(format!("the registry's disk: {error}")))?, missing))
+    Ok((archive.map_err(|error| ApiError::internal(format!("reading the registry's files: {error}")))?, missing))
 }
 
 /// The tags that a restored state knows and its registry does not have.
@@ -455,7 +456,7 @@ pub(crate) async fn adopt(images: &Images) {
         return;
     }
     if let Err(error) = images.store.replica.write(Txn { ops }).await {
-        warn!(error = %Chain(&error), "the images that are here are not known to other control nodes");
+        warn!(error = %Chain(&error), "publishing the local images to other control nodes failed");
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct Leader {
 pub(crate) async fn run(leader: Arc<Leader>, prepared: Option<u64>) {
     while leader.store.wait_until_leading().await {
         tokio::select! {
-            () = leader.store.wait_until_deposed() => debug!("this control node leads no more"),
+            () = leader.store.wait_until_deposed() => debug!("this control node is no longer the leader"),
             () = lead(&leader, prepared) => {}
         }
     }
@@ -58,7 +58,7 @@ async fn lead(leader: &Arc<Leader>, prepared: Option<u64>) {
     while prepared != Some(term)
         && let Err(error) = prepare(leader).await
     {
-        warn!(%error, "the cluster's first objects could not be made, tried again");
+        warn!(%error, "creating the cluster's default objects failed; retrying");
         tokio::time::sleep(LEARNERS_EVERY).await;
     }
     tokio::select! {
@@ -74,7 +74,7 @@ async fn keep_members(leader: &Arc<Leader>) {
         let rest = match look(leader).await {
             Ok(rest) => rest,
             Err(error) => {
-                debug!(error, "the members could not be looked at, tried again");
+                debug!(error, "checking the members failed; retrying");
                 LEARNERS_EVERY
             }
         };
@@ -95,7 +95,7 @@ async fn keep_service(leader: &Leader) {
     {
         let fault = bootstrap::ensure_service(leader).await.err();
         if let Some(why) = fault.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-            warn!(why, "pods find no API, for there can be no Service `kubernetes`");
+            warn!(why, "the Service `kubernetes` cannot be created, so Pods cannot reach the API");
         }
         let removal = async {
             while let Some(dhow_store::WatchItem::Changes(changes)) = services.next().await {
@@ -128,10 +128,10 @@ async fn look(leader: &Leader) -> Result<Duration, String> {
         }
         match leader.store.replica.change_members(vec![MemberChange::Promote(progress.member)]).await {
             Ok(_) => {
-                info!(member = progress.member, "a control node has caught up and votes from now on");
+                info!(member = progress.member, "promoted a control node that has caught up to voter");
                 admit::delete_used_tokens(&leader.membership, progress.member).await;
             }
-            Err(error) => debug!(member = progress.member, %error, "a learner does not vote yet"),
+            Err(error) => debug!(member = progress.member, %error, "promoting a learner failed"),
         }
     }
     let known = |id: &u64| status.members.voters.contains(id) || status.members.learners.contains(id);

@@ -32,26 +32,27 @@
 //!
 //! # Tasks
 //!
-//! | kind | ends | when it fails |
+//! | kind | ends | on failure |
 //! |---|---|---|
-//! | accept | at stop | logs, rests, goes on |
+//! | accept | at stop | logs, waits, continues |
 //! | connection | with its socket; at stop it drains | the client dials again |
-//! | node connections, node connection | at stop or when the node goes | the agent dials again |
-//! | sender, link, snapshot (`links`) | at stop | see there |
-//! | controllers, lead | at stop; rest while another member leads | begin anew from the present state |
+//! | node connections, node connection | at stop or when the node disconnects | the agent dials again |
+//! | sender, link, snapshot (`links`) | at stop | see `membership/links.rs` |
+//! | controllers, lead | at stop; idle while another member leads | restart from the current state |
 //! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |
-//! | expiry sweep | at stop | the next sweep does it |
-//! | members, removal, strangers, images, backups, certificate, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | try again after a rest |
-//! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client asks again |
+//! | expiry sweep | at stop | the next sweep retries |
+//! | members, removal, strangers, images, backups, certificate, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
+//! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client retries |
 //!
 //! # Invariants
 //!
 //! * Nothing is decided here that the gate or the controllers could decide.
-//! * The store's lock is held for a look-up or a walk, never across an `await` and never while an answer is made.
-//! * A GET of stored objects parses nothing unless another shape was asked for.
-//! * A read shows every write that was acknowledged by any member before it, unless it asks for less.
-//! * What the leader alone may do is safe if two members do it: every write names what it expects to find.
-//! * A stop is ordered: no new connections, watches end, requests drain, controllers rest, the store closes, links end.
+//! * The store's lock is held for a lookup or a walk, never across an `await` and never while a response is built.
+//! * A GET of stored objects parses nothing unless another format was requested.
+//! * A read shows every write that was acknowledged by any member before it, unless it allows stale data.
+//! * The leader's duties are safe if two members perform them at once: every write has a precondition.
+//! * Shutdown is ordered: no new connections, watches end, requests drain, controllers stop, the store closes, links
+//!   end, the audit log is flushed.
 
 mod clock;
 mod error;

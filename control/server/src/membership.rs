@@ -93,7 +93,7 @@ impl Membership {
         let others = self.known_members().into_iter().filter(|member| !member.witness);
         let others: Vec<String> = others.map(|member| member.url()).collect();
         ApiError::unavailable(format!(
-            "this control node is a witness and holds no objects: ask {}",
+            "this control node is a witness and stores no objects: use {}",
             others.join(" or ")
         ))
     }

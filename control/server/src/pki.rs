@@ -1,4 +1,4 @@
-//! Certificates: the cluster's CA, who gets which certificate, and their renewal.
+//! The cluster's CA, the key files, and the certificates that are issued.
 
 pub(crate) mod certs;
 

@@ -1,4 +1,5 @@
-//! Routes a request to its handler. Refuses everything that can be refused by the request line and the credentials.
+//! Authenticates and authorizes a request and routes it to its handler. Rejects everything that can be rejected from
+//! the request line and the credentials alone.
 
 mod nonresource;
 pub(crate) mod serve;
@@ -85,7 +86,7 @@ pub(crate) async fn handle(
             Ok(Err(error)) => error,
             Err(_) => {
                 has_panicked = true;
-                ApiError::internal("the request made the server panic, which is a fault of the server")
+                ApiError::internal("the server panicked while handling the request; this is a bug")
             }
         };
         scope.refused(&error);

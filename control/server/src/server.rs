@@ -1,4 +1,4 @@
-//! A running control node, as the binary and the tests hold it.
+//! The handle of a running control node, for the binary and for tests.
 
 mod start;
 

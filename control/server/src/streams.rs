@@ -1,4 +1,4 @@
-//! Connections that a request opens into a pod or to a node: logs, `exec`, `attach`, port-forwards.
+//! Streams that a request opens to a Pod or a node: logs, `exec`, `attach`, port-forwards and proxies.
 
 pub(crate) mod html;
 pub(crate) mod kubelet;

@@ -1,7 +1,7 @@
-//! Tokens of service accounts: the key that signs them, TokenRequest, TokenReview, and OpenID Connect discovery.
+//! Service account tokens: the signing key, TokenRequest, TokenReview and OpenID Connect discovery.
 //!
-//! The key is a record of the state, so that every member and every backup has it. It is sealed by the CA's key: a
-//! witness holds the end of the log, and must not be able to speak for anybody.
+//! The key is stored in the replicated state, so every member and every backup has it. It is sealed with the CA's key,
+//! because a witness holds the tail of the log and must not be able to impersonate anyone.
 
 use crate::access::{Access, auth};
 use crate::clock::{now, seed};
@@ -56,7 +56,8 @@ fn open(ca: &Ca, record: &Object) -> Result<TokenKey, PkiError> {
 /// The cluster's key. A cluster has one from its first moment; a member that has just joined may not know it yet.
 pub(crate) fn key(access: &Access) -> Result<Arc<TokenKey>, ApiError> {
     let record = access.store.replica.state().get(&record()).cloned();
-    let record = record.ok_or_else(|| ApiError::unavailable("the key that signs tokens is not known here yet"))?;
+    let record = record
+        .ok_or_else(|| ApiError::unavailable("the token signing key is not available on this control node yet"))?;
     let mut known = access.token_key.0.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((revision, key)) = &*known
         && *revision == record.revision
@@ -64,7 +65,7 @@ pub(crate) fn key(access: &Access) -> Result<Arc<TokenKey>, ApiError> {
         return Ok(key.clone());
     }
     let key = open(&access.certs.ca, &record).map(Arc::new);
-    let key = key.map_err(|error| ApiError::internal(format!("the key that signs tokens: {}", Chain(&error))))?;
+    let key = key.map_err(|error| ApiError::internal(format!("opening the token signing key: {}", Chain(&error))))?;
     *known = Some((record.revision, key.clone()));
     Ok(key)
 }
@@ -76,17 +77,17 @@ pub(crate) async fn ensure_key(access: &Access) -> Result<(), ApiError> {
         None => Expect::Absent,
         Some((_, Ok(_))) => return Ok(()),
         Some((revision, Err(error))) => {
-            warn!(error = %Chain(&error), "the key that signs tokens is of another CA: tokens so far are void");
+            warn!(error = %Chain(&error), "the token signing key was sealed by another CA; existing tokens are invalid");
             Expect::At(revision)
         }
     };
-    let failed = |error: PkiError| ApiError::internal(format!("making the key for tokens: {}", Chain(&error)));
+    let failed = |error: PkiError| ApiError::internal(format!("generating the token signing key: {}", Chain(&error)));
     let pem = dhow_pki::new_key().map_err(failed)?;
     let sealed = access.certs.ca.seal(PURPOSE, pem.as_bytes()).map_err(failed)?;
     let value = json!({"metadata": {"name": "service-accounts"}, "spec": {"sealedKey": STANDARD.encode(sealed)}});
     let put = Op::Put { key: record(), value: value.to_string().into(), expect, expires: None };
     access.store.write_raw(Txn::one(put)).await?;
-    info!("made the key that signs the tokens of service accounts");
+    info!("generated the signing key for service account tokens");
     Ok(())
 }
 

@@ -77,7 +77,7 @@ pub(crate) fn authenticate(
         (_, Some(token)) => {
             let found = bearer(access, token, &[ISSUER.to_owned()]);
             found.map(|holder| holder.user).map_err(|fault| {
-                tracing::debug!(%fault, "a request with a token is refused");
+                tracing::debug!(%fault, "rejected a request with an invalid token");
                 ApiError::unauthorized()
             })
         }

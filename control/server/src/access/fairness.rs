@@ -1,5 +1,5 @@
-//! Lets requests in by priority level and flow (`dhow_gate::fairness`): most at once, some when it is their turn, and
-//! none beyond what can wait.
+//! API priority and fairness (`dhow_gate::fairness`): admits requests by priority level and flow, queues them when a
+//! level is busy, and rejects them when its queues are full.
 
 use crate::access::Access;
 use crate::protocol::response::ApiResponse;

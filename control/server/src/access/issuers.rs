@@ -1,6 +1,6 @@
-//! Credentials that others give out: tokens of OpenID Connect issuers, and a file of static tokens.
+//! External credentials: tokens from OpenID Connect issuers, and a static token file.
 //!
-//! The keys of an issuer are fetched when a token comes that none of the known ones has signed.
+//! An issuer's keys are fetched when a token arrives that none of the cached keys has signed.
 
 use crate::clock::now;
 use crate::error::ServerError;
@@ -114,7 +114,7 @@ impl Issuers {
         match issuer.jwt.user(&claims, now()) {
             Ok(user) => Some(user),
             Err(why) => {
-                debug!(issuer = issuer.jwt.issuer.url, why, "a token is refused");
+                debug!(issuer = issuer.jwt.issuer.url, why, "rejected a token");
                 None
             }
         }
@@ -150,11 +150,11 @@ impl KnownIssuer {
         let issuer = &self.jwt.issuer;
         match tokio::time::timeout(FETCH_MAX, fetch_keys(issuer)).await {
             Ok(Ok(keys)) => {
-                info!(issuer = issuer.url, "fetched the keys of an issuer of tokens");
+                info!(issuer = issuer.url, "fetched the signing keys of a token issuer");
                 *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
             }
-            Ok(Err(why)) => warn!(issuer = issuer.url, why, "the keys of an issuer of tokens cannot be fetched"),
-            Err(_) => warn!(issuer = issuer.url, "an issuer of tokens does not answer"),
+            Ok(Err(why)) => warn!(issuer = issuer.url, why, "fetching the signing keys of a token issuer failed"),
+            Err(_) => warn!(issuer = issuer.url, "fetching the signing keys of a token issuer timed out"),
         }
         *fetched = Some(Instant::now());
     }
@@ -168,11 +168,11 @@ async fn fetch_keys(issuer: &Issuer) -> Result<KeySet, String> {
     let found = fetch(&document, &issuer.certificate_authority).await?;
     let found: Tree = serde_json::from_slice(&found).map_err(|error| format!("`{document}` is not JSON: {error}"))?;
     if found["issuer"] != *issuer.url {
-        return Err(format!("`{document}` is of the issuer {}", found["issuer"]));
+        return Err(format!("`{document}` belongs to a different issuer, {}", found["issuer"]));
     }
     let keys = meta::text(&found, "jwks_uri");
     let text = fetch(keys, &issuer.certificate_authority).await?;
-    serde_json::from_slice(&text).map_err(|error| format!("`{keys}` holds no keys: {error}"))
+    serde_json::from_slice(&text).map_err(|error| format!("`{keys}` is not a valid key set: {error}"))
 }
 
 /// GET over HTTPS.
@@ -190,7 +190,7 @@ async fn fetch(url: &str, ca_pem: &str) -> Result<Bytes, String> {
 fn system_authorities() -> Result<String, String> {
     let found = dhow_http::system_roots();
     if found.is_empty() {
-        return Err("this machine has no list of certificate authorities: name one for the issuer".to_owned());
+        return Err("no system CA certificates found: configure a CA for the issuer".to_owned());
     }
     Ok(found.iter().map(|cert| dhow_pki::certificate_pem(cert)).collect())
 }
@@ -238,7 +238,7 @@ fn from_flags(config: &OidcConfig) -> Result<Jwt, ServerError> {
     let mut jwt = Jwt::new(issuer, mappings);
     for required in &config.required_claims {
         let Some((claim, value)) = required.split_once('=') else {
-            return Err(ServerError::Refused(format!("`{required}` is no required claim of the form claim=value")));
+            return Err(ServerError::Refused(format!("invalid required claim `{required}`: expected claim=value")));
         };
         jwt.claim_validation_rules.push(RequiredClaim::new(claim, value));
     }
@@ -248,7 +248,7 @@ fn from_flags(config: &OidcConfig) -> Result<Jwt, ServerError> {
     };
     if let Some(other) = jwt.algorithms.iter().find(|algorithm| !TOKEN_ALGORITHMS.contains(&algorithm.as_str())) {
         let known = TOKEN_ALGORITHMS.join(", ");
-        return Err(ServerError::Refused(format!("`{other}` is no algorithm of tokens: choose of {known}")));
+        return Err(ServerError::Refused(format!("unsupported signing algorithm `{other}`: expected one of {known}")));
     }
     let mut faults = Faults::new();
     jwt.check(&FieldPath::root("oidc"), &mut faults);
@@ -267,19 +267,19 @@ fn read_tokens(path: &Path) -> Result<HashMap<[u8; 32], User>, ServerError> {
         let bad = |why: &str| setting(path, format!("line {}: {why}", number + 1));
         let mut fields = line.splitn(4, ',').map(|field| field.trim().trim_matches('"'));
         let (Some(token), Some(name), Some(uid)) = (fields.next(), fields.next(), fields.next()) else {
-            return Err(bad("it has fewer than the fields token, user and uid"));
+            return Err(bad("expected at least the fields token, user and uid"));
         };
         if token.is_empty() || name.is_empty() {
-            return Err(bad("its token or user is empty"));
+            return Err(bad("the token or user is empty"));
         }
         let groups = fields.next().unwrap_or_default().split(',').map(str::trim).filter(|group| !group.is_empty());
         let groups: Vec<String> = groups.map(str::to_owned).collect();
         if [name].into_iter().chain(groups.iter().map(String::as_str)).any(|text| text.starts_with(RESERVED_PREFIX)) {
-            return Err(bad("names that begin with `dhow:` are those of control nodes"));
+            return Err(bad("names that start with `dhow:` are reserved for control nodes"));
         }
         let user = User { uid: uid.to_owned(), ..User::authenticated(name, groups) };
         if tokens.insert(hash(token), user).is_some() {
-            return Err(bad("an earlier line has the same token"));
+            return Err(bad("duplicate token"));
         }
     }
     Ok(tokens)
@@ -302,9 +302,9 @@ mod tests {
         assert_eq!(issuers.user("t2").unwrap().name, "joe");
         assert_eq!(issuers.user("t3"), None);
         for (text, want) in [
-            ("t1,jane", "line 1: it has fewer"),
-            ("t1,jane,1\nt1,joe,2", "line 2: an earlier line"),
-            ("t1,dhow:control:1,1,dhow:control-nodes", "line 1: names that begin"),
+            ("t1,jane", "line 1: expected at least the fields"),
+            ("t1,jane,1\nt1,joe,2", "line 2: duplicate token"),
+            ("t1,dhow:control:1,1,dhow:control-nodes", "line 1: names that start"),
         ] {
             std::fs::write(&path, text).unwrap();
             let error = Issuers::open(&config).err().unwrap().to_string();

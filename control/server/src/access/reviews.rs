@@ -1,4 +1,4 @@
-//! Answers the group `authorization.k8s.io`: what somebody may do (`kubectl auth can-i`).
+//! Serves the group `authorization.k8s.io`: access and rules reviews (`kubectl auth can-i`).
 
 use crate::protocol::body::{RequestBody, read_typed};
 use crate::protocol::request::{header, style};

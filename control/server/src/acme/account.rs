@@ -1,4 +1,4 @@
-//! The account at the authority: made once, and kept in a Secret for all control nodes.
+//! The ACME account. It is created once and stored in a Secret that all control nodes share.
 
 use super::transport::Http;
 use super::{AcmeConfig, OrderError, put};
@@ -43,7 +43,7 @@ impl Authority {
             None => {
                 let all = dhow_http::system_roots();
                 if all.is_empty() {
-                    let words = "this machine has no list of certificate authorities: name one by `--acme-ca-file`";
+                    let words = "no system CA certificates found: specify a CA with `--acme-ca-file`";
                     return Err(ServerError::Refused(words.to_owned()));
                 }
                 dhow_pki::foreign_client_config(Trust::Authorities(&all), None, &["http/1.1"])?
@@ -64,7 +64,7 @@ impl Authority {
         let builder = Account::builder_with_http(Box::new(http.clone()));
         if let Some(mut kept) = self.kept(admission) {
             let credentials: AccountCredentials = serde_json::from_value(kept["credentials"].clone())
-                .map_err(|error| OrderError(format!("Secret `{NAMESPACE}/{NAME}` is damaged, delete it: {error}")))?;
+                .map_err(|error| OrderError(format!("Secret `{NAMESPACE}/{NAME}` is corrupt, delete it: {error}")))?;
             let account = builder.from_credentials(credentials).await?;
             if kept["email"] != **email {
                 account.update_contacts(&[&contact]).await?;
@@ -77,7 +77,7 @@ impl Authority {
         let (account, credentials) = builder.create(&wanted, directory.clone(), None).await?;
         let credentials = serde_json::to_value(&credentials).map_err(|error| OrderError(error.to_string()))?;
         self.keep(admission, Some(&json!({"email": email, "credentials": credentials}))).await?;
-        info!(directory, email, "made an account at the ACME authority");
+        info!(directory, email, "created an ACME account");
         Ok(account)
     }
 

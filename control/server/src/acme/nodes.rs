@@ -1,4 +1,4 @@
-//! Finds out whether the nodes answer an authority, before it comes.
+//! Checks that the nodes serve a challenge before the ACME server is asked to validate it.
 
 use super::RESPONSE_BYTES_MAX;
 use crate::admission::Admission;
@@ -37,9 +37,9 @@ pub(super) async fn wait_for_challenge(admission: &Admission, answer: &Challenge
         if Instant::now() >= end {
             let silent: Vec<&SocketAddr> =
                 addresses.iter().zip(&asked).filter(|(_, good)| !**good).map(|(address, _)| address).collect();
-            tracing::debug!(?silent, host = answer.host, "nodes do not answer this control node");
+            tracing::debug!(?silent, host = answer.host, "some nodes did not serve the challenge to this control node");
             return match addresses.is_empty() {
-                true => Err("no node that is ready listens on port 80, or on another port in its place".to_owned()),
+                true => Err("no ready node listens on port 80 or on its substitute port".to_owned()),
                 false => Ok(()),
             };
         }

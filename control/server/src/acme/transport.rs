@@ -1,4 +1,4 @@
-//! How the ACME library reaches the authority, and how long that wants to be left in peace.
+//! The HTTP client of the ACME library. It records the server's `Retry-After`.
 
 use super::RESPONSE_BYTES_MAX;
 use crate::clock::now;
@@ -43,7 +43,7 @@ impl HttpClient for Http {
         let http = self.clone();
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(concat!("dhow/", env!("CARGO_PKG_VERSION"))));
         let url = request.uri().to_string();
-        let failed = move |why: String| Error::Other(format!("asking `{url}`: {why}").into());
+        let failed = move |why: String| Error::Other(format!("requesting `{url}`: {why}").into());
         Box::pin(async move {
             let transport = Transport::Tls(http.tls);
             let answer = match tokio::time::timeout(
@@ -53,7 +53,7 @@ impl HttpClient for Http {
             .await
             {
                 Ok(answer) => answer.map_err(|error| failed(Chain(&error).to_string()))?,
-                Err(_) => return Err(failed(format!("no answer in {} s", REQUEST_MAX.as_secs()))),
+                Err(_) => return Err(failed(format!("no response within {} s", REQUEST_MAX.as_secs()))),
             };
             let (status, headers) = (answer.status(), answer.headers());
             if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {

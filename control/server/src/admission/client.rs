@@ -1,4 +1,4 @@
-//! Posts JSON to webhooks, over connections that are kept for the next call.
+//! Posts JSON to webhooks over pooled connections.
 
 use crate::streams::Streams;
 use crate::streams::service::{self, Connection};
@@ -58,7 +58,7 @@ impl Clients {
     }
 
     async fn exchange(&self, streams: &Streams, client: &ClientConfig, url: &str, body: Bytes) -> Result<Tree, String> {
-        let uri: Uri = url.parse().map_err(|error| format!("the address cannot be read: {error}"))?;
+        let uri: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
         let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
         let request = || {
             let path = uri.path_and_query().map_or("/", |path| path.as_str());
@@ -84,12 +84,12 @@ impl Clients {
     async fn read(&self, client: &ClientConfig, sender: Sender, answer: Response<Incoming>) -> Result<Tree, String> {
         let status = answer.status();
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| format!("the answer cannot be read: {error}"))?.to_bytes();
+        let body = body.map_err(|error| format!("reading the response: {error}"))?.to_bytes();
         self.keep(client, sender);
         if !status.is_success() {
             return Err(refusal(status, &body));
         }
-        serde_json::from_slice(&body).map_err(|error| format!("the answer is not JSON: {error}"))
+        serde_json::from_slice(&body).map_err(|error| format!("the response is not JSON: {error}"))
     }
 
     async fn connect(&self, streams: &Streams, client: &ClientConfig, uri: &Uri) -> Result<Sender, String> {

@@ -1,4 +1,4 @@
-//! Calls conversion webhooks: objects of a custom kind in, the same objects in another version out.
+//! Calls conversion webhooks, which convert custom resources to another API version.
 
 use crate::admission::Admission;
 use crate::clock::seed;

@@ -1,6 +1,7 @@
-//! Objects of custom kinds in the version that a client asks for. Most versions differ in their names alone, and the kind
-//! makes one of another. Where they differ in more, the kind's owner has a webhook that does it: then every object is asked
-//! for here before it is shown or changed, and every text before it is stored.
+//! Converts custom resources to the API version of a request.
+//!
+//! Most versions differ only in name, and the kind converts between them itself. If the kind has a conversion webhook,
+//! every object is converted here before it is returned or modified, and again before it is stored.
 
 use super::conversion;
 use crate::admission::Admission;
@@ -52,7 +53,8 @@ pub(crate) async fn shown(
     let converted = convert(admission, custom, trees, &api_version).await?;
     for (place, tree) in places.into_iter().zip(converted) {
         let object = Object::restore(place.key.clone(), place.revision, tree.to_string().into());
-        let object = object.map_err(|error| ApiError::internal(format!("a conversion webhook's answer: {error}")))?;
+        let object = object
+            .map_err(|error| ApiError::internal(format!("invalid response from a conversion webhook: {error}")))?;
         let mut object = object.expiring(place.expires);
         object.index = index(kind, &tree);
         *place = Arc::new(object);
@@ -67,7 +69,7 @@ pub(crate) async fn convert_one(
     object: Arc<Object>,
 ) -> Result<Arc<Object>, ApiError> {
     let mut objects = shown(admission, kind, vec![object]).await?;
-    objects.pop().ok_or_else(|| ApiError::internal("a conversion webhook has answered without the object"))
+    objects.pop().ok_or_else(|| ApiError::internal("the response of a conversion webhook does not contain the object"))
 }
 
 /// Whether objects are selected by fields that they may have only in the version of `kind`.
@@ -172,7 +174,7 @@ impl ConvertedObjects {
             let (Op::Put { value, .. } | Op::Delete { last: Some(value), .. }) = op else { continue };
             let tree: Tree = serde_json::from_slice(value).map_err(|error| ApiError::internal(error.to_string()))?;
             let converted = convert(admission, custom, vec![tree], &storage).await?.pop();
-            let missing = || ApiError::internal("a conversion webhook has answered without the object");
+            let missing = || ApiError::internal("the response of a conversion webhook does not contain the object");
             *value = converted.ok_or_else(missing)?.to_string().into();
         }
         Ok((txn, None))

@@ -1,4 +1,4 @@
-//! Calls admission webhooks about the writes that the gate plans.
+//! Calls admission webhooks for the writes that the gate plans.
 
 use crate::admission::Admission;
 use crate::audit;

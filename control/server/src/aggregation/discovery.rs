@@ -1,4 +1,4 @@
-//! Learns what aggregated servers serve, before anybody asks for it.
+//! Fetches and caches the discovery and OpenAPI documents of aggregated servers in the background.
 
 use super::{link, proxy};
 use crate::aggregation::Aggregation;
@@ -82,7 +82,7 @@ pub(crate) async fn follow(aggregation: Arc<Aggregation>) {
 async fn learn(aggregation: &Aggregation, remote: &Remote) {
     let (path, documents) = (remote.path(), &aggregation.learned);
     let list = get(aggregation, remote, &path).await.and_then(|text| {
-        serde_json::from_slice::<Tree>(&text).map_err(|error| format!("the answer is not JSON: {error}"))
+        serde_json::from_slice::<Tree>(&text).map_err(|error| format!("the response is not JSON: {error}"))
     });
     match list {
         Ok(list) => {
@@ -90,7 +90,7 @@ async fn learn(aggregation: &Aggregation, remote: &Remote) {
             documents.lock().learned.resources.insert(remote.name.clone(), resources);
         }
         Err(why) => {
-            tracing::debug!(service = remote.name, why, "the resources of an aggregated server are not known");
+            tracing::debug!(service = remote.name, why, "fetching the resources of an aggregated server failed");
             if let Some(known) = documents.lock().learned.resources.get_mut(&remote.name) {
                 known.1 = false;
             }
@@ -101,7 +101,9 @@ async fn learn(aggregation: &Aggregation, remote: &Remote) {
             let hash: String = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
             documents.lock().openapi.insert(path[1..].to_owned(), Document { hash, text });
         }
-        Err(why) => tracing::debug!(service = remote.name, why, "the schemas of an aggregated server are not known"),
+        Err(why) => {
+            tracing::debug!(service = remote.name, why, "fetching the OpenAPI document of an aggregated server failed")
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! What the leader does about APIServices: it registers what this server serves itself, and says in the status of the others
-//! whether their servers are well.
+//! Reconciles APIServices on the leader: registers the local API groups, and reports the availability of aggregated
+//! servers in their status.
 
 use super::discovery;
 use crate::aggregation::Aggregation;
@@ -31,7 +31,7 @@ pub(crate) async fn reconcile(aggregation: &Aggregation) {
         let now = remotes.borrow_and_update().1.clone();
         let registered = register(aggregation).await;
         if let Err(error) = &registered {
-            debug!(%error, "the APIServices of this server could not be brought up to date, tried again");
+            debug!(%error, "updating the local APIServices failed; retrying");
         }
         // What is written below changes the APIServices too, which is no reason to look again.
         if Instant::now() >= next || !now.has_servers_of(&looked_at) {
@@ -89,7 +89,7 @@ async fn look(aggregation: &Aggregation, remote: &Remote) -> bool {
         },
     };
     if let Err(error) = tell(aggregation, remote, &health).await {
-        debug!(%error, service = remote.name, "how a server is could not be written");
+        debug!(%error, service = remote.name, "updating the status of an APIService failed");
     }
     health.is_available
 }
@@ -125,7 +125,7 @@ async fn tell(aggregation: &Aggregation, remote: &Remote, health: &Health) -> Re
         service = remote.name,
         available = health.is_available,
         why = health.message,
-        "looked at an aggregated server"
+        "updated the status of an APIService"
     );
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! How aggregated servers know this one: by a certificate of an authority that signs nothing else. Whoever shows one may
-//! say for whom it asks.
+//! The front proxy's client certificate, issued by a CA that signs nothing else. Aggregated servers trust its holder to
+//! name the user of a request.
 
 use crate::aggregation::Aggregation;
 use crate::clock::now;
@@ -36,7 +36,7 @@ fn open(cluster: &Ca, record: &Tree) -> Result<Ca, PkiError> {
 }
 
 fn failed(error: &PkiError) -> ApiError {
-    ApiError::internal(format!("the authority of the front proxy: {}", Chain(error)))
+    ApiError::internal(format!("front proxy CA: {}", Chain(error)))
 }
 
 /// Makes the authority if there is none, or none that this cluster's CA can open.
@@ -72,7 +72,7 @@ pub(super) fn of(aggregation: &Aggregation) -> Result<Arc<Identity>, ApiError> {
     }
     let record = aggregation.store.replica.state().get(&record()).cloned();
     let record =
-        record.ok_or_else(|| ApiError::unavailable("the authority of the front proxy is not known here yet"))?;
+        record.ok_or_else(|| ApiError::unavailable("the front proxy CA is not available on this control node yet"))?;
     let subject = Subject { common_name: CLIENT.to_owned(), organizations: Vec::new() };
     let issued = open(&aggregation.certs.ca, &record.tree())
         .and_then(|ca| ca.issue(&subject, &[], Usage::Client, now(), VALID_MS));

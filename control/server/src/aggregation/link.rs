@@ -1,4 +1,5 @@
-//! Connections to aggregated servers: one over HTTP/2 for all requests where a server speaks that, else one a request.
+//! Connections to aggregated servers: one shared HTTP/2 connection if the server supports it, otherwise one connection
+//! per request.
 
 use super::identity;
 use crate::aggregation::Aggregation;
@@ -54,7 +55,7 @@ pub(super) async fn send(
         return sender.send_request(request).await.map_err(|error| chain(&error));
     }
     let connecting = connect(aggregation, remote, is_upgrade);
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| "connecting took too long")??;
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| "connection timed out")??;
     let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     let stop = aggregation.streams.tasks.stop_token();
     if is_h2 {

@@ -1,4 +1,4 @@
-//! Passes a request on to an aggregated server, with who asks.
+//! Forwards a request to an aggregated server, with the user's identity in headers.
 
 use super::link;
 use crate::aggregation::Aggregation;
@@ -52,7 +52,7 @@ pub(super) fn address(remote: &Remote, asked: &Uri) -> Result<Uri, ApiError> {
     let (namespace, name, port) = &remote.service;
     let path = asked.path_and_query().map_or("/", |path| path.as_str());
     let uri = format!("https://{name}.{namespace}.svc:{port}{path}").parse();
-    uri.map_err(|error| ApiError::bad_request(format!("the path `{path}` cannot be asked for: {error}")))
+    uri.map_err(|error| ApiError::bad_request(format!("invalid path `{path}`: {error}")))
 }
 
 fn headers(asked: &HeaderMap, user: &User, is_upgrade: bool) -> HeaderMap {

@@ -1,5 +1,5 @@
-//! Tells whether the parts of the control plane work, as ComponentStatus objects: the store, and the controllers and the
-//! scheduler, which run wherever the leader is.
+//! Serves ComponentStatus objects: the health of the store, and of the controllers and the scheduler, which run on the
+//! leader.
 
 use crate::admission::Admission;
 use crate::api::read;

@@ -25,7 +25,7 @@ fn age_of(call: &Call<'_, Admission>) -> Result<At, ApiError> {
     match text.parse() {
         Ok(0) => Ok(At::Any),
         Ok(revision) => Ok(At::NotOlderThan(Revision(revision))),
-        Err(_) => Err(ApiError::bad_request(format!("resourceVersion: Invalid value: \"{text}\": it is no number"))),
+        Err(_) => Err(ApiError::bad_request(format!("resourceVersion: Invalid value: \"{text}\": must be a number"))),
     }
 }
 

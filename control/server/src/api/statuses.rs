@@ -1,5 +1,7 @@
-//! Writes the statuses of many pods in one request. An agent that starts thousands of pods would otherwise spend as
-//! much on requests as on their content. Each status is written, refused and shown as if it had come alone.
+//! Writes the statuses of many Pods in one request.
+//!
+//! Without batching, an agent that starts thousands of Pods would spend as much on request overhead as on content. Each
+//! status is written, rejected and published as if it had been sent alone.
 
 use crate::admission::Admission;
 use crate::protocol::body::{RequestBody, read_body};
@@ -35,7 +37,10 @@ pub(crate) async fn write(admission: &Admission, user: &User, body: RequestBody)
     let told: Vec<Told> = serde_json::from_slice(&read_body(body).await?)
         .map_err(|error| ApiError::bad_request(format!("error decoding statuses: {error}")))?;
     if told.len() > STATUSES_MAX {
-        return Err(ApiError::bad_request(format!("{} statuses, at most {STATUSES_MAX} in one request", told.len())));
+        return Err(ApiError::bad_request(format!(
+            "the request has {} statuses, but the limit is {STATUSES_MAX}",
+            told.len()
+        )));
     }
     let written = told.into_iter().map(|one| async move {
         match write_one(admission, node, one).await {
@@ -56,7 +61,11 @@ async fn write_one(
     let patch = Patch { ty: PatchType::Strategic, body: &body, validation: Validation::Ignore, of: Part::Status };
     let written = admission.write(&POD, false, |ctx| {
         if !is_bound_to(node, name, ctx.view) {
-            return Err(ApiError::refused("pods", name.name, "it is not on the node that says how it is"));
+            return Err(ApiError::refused(
+                "pods",
+                name.name,
+                "the Pod is not bound to the node that reports its status",
+            ));
         }
         plan::check_uid(ctx, &POD, name, &uid)?;
         plan::patch(ctx, &POD, name, patch)

@@ -1,4 +1,4 @@
-//! Handles WATCH: the present state if the client asks for it, then every change.
+//! Handles WATCH: sends the current state if the client requests it, then every change.
 
 use crate::admission::{Admission, versions};
 use crate::api::read::include;

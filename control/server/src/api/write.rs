@@ -1,4 +1,4 @@
-//! Handles POST, PUT, PATCH and DELETE: decodes the body, lets the gate plan the write, and hands it to the store.
+//! Handles POST, PUT, PATCH and DELETE: decodes the body, plans the write with the gate, and commits it to the store.
 
 use crate::admission::{Admission, versions};
 use crate::api::read;

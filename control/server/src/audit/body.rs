@@ -1,4 +1,4 @@
-//! Copies bodies for the audit log, and tells when an answer has ended.
+//! Copies response bodies for the audit log, and detects the end of a response.
 
 use super::{Record, wants_response};
 use crate::protocol::response::{Body as AnswerBody, BodyError};

@@ -1,4 +1,4 @@
-//! The file of the audit log. A full one gets a name with the time, and the oldest of those go.
+//! The audit log's file. A full file is renamed with a timestamp, and the oldest rotated files are deleted.
 
 use super::AuditConfig;
 use dhow_types::Time;

@@ -1,6 +1,6 @@
 //! The format of backups.
 //!
-//! Without images a backup is a snapshot of the state as it is (`dhow_store`, format 1). With images it is:
+//! Without images a backup is a plain snapshot of the state (`dhow_store`, format 1). With images it is:
 //!
 //! ```text
 //! backup = "DHOWIMG\n" | format u32 = 3 | 0 u32 | part… | 0 u32
@@ -8,8 +8,8 @@
 //! piece  = length u32 | bytes                               all little endian
 //! ```
 //!
-//! The part `state` is a snapshot; each part `registry/…` is a file of the registry. Older versions tell by the number
-//! that they cannot read it.
+//! The part `state` is a snapshot; each part `registry/…` is a file of the registry. Older versions detect from the
+//! format number that they cannot read it.
 
 use dhow_registry::Archive;
 use dhow_store::Snapshot;
@@ -118,11 +118,11 @@ impl<R: Read> Parts<R> {
             return Ok(None);
         }
         if length > NAME_BYTES_MAX {
-            return Err(damaged("a name has no sensible length"));
+            return Err(damaged("a part name has an invalid length"));
         }
         let mut name = vec![0; length as usize];
         self.input.read_exact(&mut name).map_err(cut)?;
-        let name = String::from_utf8(name).map_err(|_| damaged("a name is no text"))?;
+        let name = String::from_utf8(name).map_err(|_| damaged("a part name is not valid UTF-8"))?;
         Ok(Some((name, Part { input: &mut self.input, left: 0, crc: 0, ended: false })))
     }
 }
@@ -170,11 +170,11 @@ fn read_u32(input: &mut impl Read) -> io::Result<u32> {
 
 fn cut(error: io::Error) -> io::Error {
     match error.kind() {
-        io::ErrorKind::UnexpectedEof => damaged("it is cut short"),
+        io::ErrorKind::UnexpectedEof => damaged("it is truncated"),
         _ => error,
     }
 }
 
 fn damaged(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the backup is damaged, take another copy of it: {why}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("the backup is damaged, use another copy: {why}"))
 }

@@ -1,4 +1,4 @@
-//! Makes a data directory from a backup (`dhow restore`).
+//! Creates a data directory from a backup (`dhow restore`).
 
 use crate::backup::file::{Backup, REGISTRY, STATE};
 use crate::error::ServerError;
@@ -34,7 +34,7 @@ pub fn restore(backup: &Path, data_dir: &Path, key_file: Option<&Path>) -> Resul
     let file = BufReader::new(File::open(backup).map_err(failed)?);
     let occupied = fs::read_dir(data_dir).is_ok_and(|mut entries| entries.next().is_some());
     if occupied {
-        let why = "is not empty: name a new directory, or move what is there away".to_owned();
+        let why = "is not empty: specify a new directory, or move its contents away".to_owned();
         return Err(ServerError::Place { dir: data_dir.to_owned(), why });
     }
     let missing: Vec<&Path> = data_dir.ancestors().take_while(|dir| !dir.exists()).collect();
@@ -123,7 +123,7 @@ fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) ->
 }
 
 fn unknown(part: &str) -> io::Error {
-    io::Error::other(format!("the backup has a part `{part}` that this version does not know: run a newer dhow"))
+    io::Error::other(format!("the backup has a part `{part}` that this version does not support: run a newer dhow"))
 }
 
 #[cfg(test)]
@@ -147,6 +147,6 @@ mod tests {
         assert!(restore(&backup, &data, None).is_err() && !unfinished(&data).exists());
         std::fs::create_dir_all(data.join("store")).unwrap();
         let error = restore(&backup, &data, None).unwrap_err().to_string();
-        assert!(error.contains("is not empty: name a new directory"), "{error}");
+        assert!(error.contains("is not empty: specify a new directory"), "{error}");
     }
 }

@@ -35,7 +35,11 @@ impl Rebuild {
         if !has_certificate {
             let shown = name.as_deref().unwrap_or("NAME");
             command.push_str(&format!(" --name {shown} --token TOKEN"));
-            let first = if name.is_none() { "`dhow member list` shows there which name is not reached, " } else { "" };
+            let first = if name.is_none() {
+                "`dhow member list` on that node shows which name is unreachable, and "
+            } else {
+                ""
+            };
             token = format!(" ({first}`dhow member add {shown}` prints a token there)");
         }
         format!(

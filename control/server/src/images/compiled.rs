@@ -1,9 +1,8 @@
 //! Compiles programs for agents that have no compiler for their processor.
 //!
-//! An agent asks for the code of a program by the program's digest and its own engine's settings. What has been
-//! compiled before lies on this member's disk; else the agent is told so and sends the program. How a program is
-//! compiled is not known here: the binary brings it along ([`Compile`]). What goes out is signed by the cluster's CA,
-//! so that an agent maps nothing that only looks like code.
+//! An agent requests code by the program's digest and its engine's settings. Code that was compiled before is served
+//! from this member's disk; otherwise the agent gets a 404 and uploads the program. The binary supplies the compiler
+//! ([`Compile`]). Responses are signed by the cluster's CA, so an agent never maps untrusted bytes as code.
 //!
 //! ```text
 //! compiled/<digest>~<settings>~<kind>~<digest of the code>
@@ -142,7 +141,7 @@ impl Compiled {
             if [program, settings] == [hex(&wanted.program), &wanted.settings] {
                 let path = entry.path();
                 if if_there(dhow_files::sha256(&path))?.is_none_or(|found| found != code) {
-                    warn!(path = %path.display(), "compiled code is damaged and will be made again");
+                    warn!(path = %path.display(), "compiled code is corrupt and will be recompiled");
                     if_there(fs::remove_file(&path))?;
                     continue;
                 }
@@ -162,14 +161,14 @@ impl Compiled {
         let job = CompileJob { digest, settings, program, code };
         let made = compile.0(&job).map_err(refusal).and_then(|kind| {
             if !is_word(&kind) {
-                return Err(ApiError::internal(format!("the compiler made code of the kind `{kind}`")));
+                return Err(ApiError::internal(format!("the compiler returned the invalid code kind `{kind}`")));
             }
             self.keep(wanted, &kind, &job.code).map_err(failed)
         });
         for left in [&job.program, &job.code] {
             match fs::remove_file(left) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    debug!(path = %left.display(), %error, "what compiling has left cannot be removed");
+                    debug!(path = %left.display(), %error, "removing a temporary file of the compiler failed");
                 }
                 _ => {}
             }
@@ -236,10 +235,10 @@ pub(crate) async fn handle(
 fn wanted(digest: &str, settings: &str) -> Result<Wanted, ApiError> {
     let hex = digest.strip_prefix("sha256:").unwrap_or_default();
     if hex.len() != 64 || !hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
-        return Err(ApiError::bad_request(format!("`{digest}` is no digest of the form sha256:<64 hex digits>")));
+        return Err(ApiError::bad_request(format!("invalid digest `{digest}`: expected sha256:<64 hex digits>")));
     }
     if !is_word(settings) {
-        return Err(ApiError::bad_request(format!("`{settings}` are no settings: name them with `?settings=…`")));
+        return Err(ApiError::bad_request(format!("invalid settings `{settings}`: specify them with `?settings=…`")));
     }
     Ok(Wanted { program: digest.to_owned(), settings: settings.to_owned() })
 }
@@ -252,12 +251,13 @@ async fn find(compiled: &Arc<Compiled>, wanted: &Wanted) -> Result<Option<Found>
 /// Has a program compiled, unless somebody else's turn has just done that.
 async fn make(compiled: &Arc<Compiled>, user: &User, wanted: &Wanted, body: RequestBody) -> Result<Found, ApiError> {
     let Some(compile) = compiled.compile.clone() else {
-        let message =
-            "this control node was built without a compiler: start one with it, or agents that have their own";
+        let message = "this control node was built without a compiler: run a control node or agents that include one";
         return Err(ApiError::new(501, Reason::Unknown, message));
     };
     let Ok(_waiting) = compiled.waiting.try_acquire() else {
-        return Err(ApiError::unavailable(format!("{WAITING_MAX} programs wait to be compiled here already")));
+        return Err(ApiError::unavailable(format!(
+            "{WAITING_MAX} programs are already waiting to be compiled on this control node"
+        )));
     };
     let turn = compiled.turn.clone().lock_owned().await;
     if let Some(found) = find(compiled, wanted).await? {
@@ -273,7 +273,7 @@ async fn make(compiled: &Arc<Compiled>, user: &User, wanted: &Wanted, body: Requ
         let _turn = turn;
         doing.make(&compile, &wanted, program)?;
         let found = doing.find(&wanted).map_err(failed)?;
-        found.ok_or_else(|| ApiError::internal("the code of a program went as soon as it was there"))
+        found.ok_or_else(|| ApiError::internal("the compiled code was removed right after it was written"))
     })
     .await
 }
@@ -285,11 +285,11 @@ async fn receive(compiled: &Compiled, wanted: &Wanted, mut body: RequestBody) ->
     let receiving = async {
         let (mut hash, mut bytes) = (Sha256::new(), 0);
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| ApiError::bad_request(format!("the program broke off: {error}")))?;
+            let frame = frame.map_err(|error| ApiError::bad_request(format!("the program upload failed: {error}")))?;
             let Ok(data) = frame.into_data() else { continue };
             bytes += data.len() as u64;
             if bytes > PROGRAM_BYTES_MAX {
-                let message = format!("a program has at most {PROGRAM_BYTES_MAX} bytes");
+                let message = format!("the program exceeds the limit of {PROGRAM_BYTES_MAX} bytes");
                 return Err(ApiError::new(413, Reason::RequestEntityTooLarge, message));
             }
             hash.update(&data);
@@ -299,11 +299,14 @@ async fn receive(compiled: &Compiled, wanted: &Wanted, mut body: RequestBody) ->
         Ok(in_hex(hash))
     };
     let Ok(received) = tokio::time::timeout(UPLOAD_MAX, receiving).await else {
-        return Err(ApiError::timeout("the program did not come in time", 1));
+        return Err(ApiError::timeout("the program upload timed out", 1));
     };
     let digest = received?;
     if digest != wanted.program {
-        return Err(ApiError::bad_request(format!("the program's digest is `{digest}` and not `{}`", wanted.program)));
+        return Err(ApiError::bad_request(format!(
+            "the program's digest is `{digest}`, expected `{}`",
+            wanted.program
+        )));
     }
     blocking(move || file.commit().map_err(failed)).await?;
     Ok(path)
@@ -313,9 +316,11 @@ async fn receive(compiled: &Compiled, wanted: &Wanted, mut body: RequestBody) ->
 async fn send(compiled: &Compiled, wanted: &Wanted, found: Found) -> Result<ApiResponse, ApiError> {
     let Found { path, kind, digest } = found;
     let statement = CodeStatement { program: &wanted.program, settings: &wanted.settings, kind: &kind, code: &digest };
-    let signature = compiled.certs.ca.sign_code(&statement).map_err(|error| {
-        ApiError::internal(format!("compiled code cannot be signed: {}", dhow_types::Chain(&error)))
-    })?;
+    let signature = compiled
+        .certs
+        .ca
+        .sign_code(&statement)
+        .map_err(|error| ApiError::internal(format!("signing compiled code: {}", dhow_types::Chain(&error))))?;
     let file = tokio::fs::File::open(&path).await.map_err(failed)?;
     let length = file.metadata().await.map_err(failed)?.len();
     let pieces = futures_util::stream::try_unfold(file, |mut file| async move {
@@ -345,11 +350,11 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|error| Err(ApiError::internal(format!("the compiler gave up: {error}"))))
+    done.unwrap_or_else(|error| Err(ApiError::internal(format!("the compiler task failed: {error}"))))
 }
 
 fn failed(error: io::Error) -> ApiError {
-    ApiError::internal(format!("the directory of compiled code: {error}"))
+    ApiError::internal(format!("accessing the directory of compiled code: {error}"))
 }
 
 fn refusal(refusal: CompileRefusal) -> ApiError {

@@ -1,4 +1,4 @@
-//! Lists the cluster's images, the same on every control node.
+//! Lists the cluster's images. The result is the same on every control node.
 
 use super::{DEPTH_MAX, IMAGES, Record, read_json};
 use crate::images::Images;

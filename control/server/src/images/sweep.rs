@@ -1,4 +1,4 @@
-//! Frees the disk of images that nothing in the cluster names any more.
+//! Deletes images that nothing in the cluster references.
 
 use super::{IMAGES, Record};
 use crate::images::Images;
@@ -47,7 +47,7 @@ async fn sweep(images: &Arc<Images>) {
     });
     let swept = match swept.await {
         Ok(Ok(swept)) => swept,
-        Ok(Err(error)) => return warn!(error = %Chain(&error), "the registry's disk could not be swept, tried again"),
+        Ok(Err(error)) => return warn!(error = %Chain(&error), "removing unused images failed; retrying later"),
         Err(_) => return,
     };
     if swept.blobs > 0 {
@@ -67,7 +67,7 @@ async fn forget(images: &Images, digests: &[String]) {
     };
     for op in ops {
         if let Err(error) = images.store.replica.write(Txn::one(op)).await {
-            warn!(error = %Chain(&error), "the record of a removed image stays");
+            warn!(error = %Chain(&error), "deleting the record of a removed image failed");
         }
     }
 }

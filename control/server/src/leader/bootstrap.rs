@@ -1,6 +1,6 @@
-//! Creates the objects that every cluster has: the key that signs tokens, the namespaces, the Service `kubernetes` and the
-//! range that its address is from, a StorageClass, an IngressClass, the kinds of the Gateway API, the system's
-//! PriorityClasses and the default roles.
+//! Creates the default objects of a cluster: the token signing key, the namespaces, the Service `kubernetes` and its
+//! ServiceCIDR, a StorageClass, an IngressClass, the Gateway API's kinds, the system PriorityClasses and the default
+//! roles.
 
 use crate::access::accounts;
 use crate::aggregation;
@@ -49,7 +49,7 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
     let gateways = async {
         // A cluster is of use without them.
         if let Some(Ok(Err(error))) = definitions.join_next().await {
-            tracing::warn!(error = error.message, "the kinds of the Gateway API could not be defined");
+            tracing::warn!(error = error.message, "creating the Gateway API's CustomResourceDefinitions failed");
         }
         Ok(())
     };
@@ -70,7 +70,7 @@ async fn publish_service_range(leader: &Leader) -> Result<(), ApiError> {
     if !meta::list(&tree, "status.conditions").is_empty() {
         return Ok(());
     }
-    let message = "Services get their addresses from here";
+    let message = "Service addresses are allocated from this range";
     let condition = json!({
         "type": "Ready", "status": "True", "reason": "", "message": message, "lastTransitionTime": now().to_rfc3339(),
     });
@@ -129,7 +129,10 @@ pub(crate) async fn ensure_service(leader: &Leader) -> Result<(), String> {
         match others.find(|other| meta::text(&other.tree(), "spec.clusterIP") == address) {
             Some(other) => {
                 let (namespace, name) = (&other.key.namespace, &other.key.name);
-                format!("its address {address} is that of the Service `{name}` in `{namespace}`: delete that one")
+                format!(
+                    "its address {address} is in use by the Service `{name}` in `{namespace}`: delete that \
+                 Service"
+                )
             }
             None => error.message,
         }

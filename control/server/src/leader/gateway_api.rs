@@ -1,7 +1,8 @@
-//! The kinds of the Gateway API, as definitions that each cluster begins with, in the smallest schemas that catch mistakes.
+//! The Gateway API's CustomResourceDefinitions that every cluster starts with, with minimal schemas that catch
+//! mistakes.
 //!
-//! The project's own definitions may be applied over them, whose manager is `kubectl`: so these are from that manager too, and
-//! nobody is told of a conflict.
+//! Users may apply the upstream definitions over them with `kubectl`. These use the same field manager, so that causes
+//! no conflict.
 
 use dhow_api::Tree;
 use dhow_routes::gateway::GROUP;

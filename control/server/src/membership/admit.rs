@@ -1,18 +1,18 @@
-//! Admits a new control node, on the leader: whether it may join, under which number, and whose place it takes.
+//! Admits a control node, on the leader: decides whether it may join, its member ID, and which member it replaces.
 //!
-//! A control node that lost its data comes back as a newcomer of the same name, never as the member that it was: that
-//! one would vote on what it has forgotten. Both steps are one joint change of the members, so that no majority of the
-//! old or the new ones decides without knowing of the other: the former member goes, the newcomer is a learner, and
+//! A control node that lost its data rejoins as a new member with the same name. It never resumes its old identity,
+//! because it would vote on entries that it has forgotten. Removing the old member and adding the new one as a learner
+//! are one joint configuration change, so no majority of either configuration decides without the other. The learner
 //! votes once it has caught up.
 //!
-//! | who asks with | may have |
+//! | credential | permitted name |
 //! |---|---|
-//! | a token for any control node | a new name, or that of one which never voted and is not reached: its join was cut short |
-//! | a token for one name (`dhow member add NAME`) | also that name itself, if nobody reaches its member any more |
-//! | the former member's own certificate | its own name |
+//! | a token for any control node | a new name, or that of an unreachable member that never voted (its join was interrupted) |
+//! | a token for one name (`dhow member add NAME`) | that name, even if it is taken, provided its member is unreachable |
+//! | the old member's certificate | its own name |
 //!
-//! A token that is good for many is kept in scripts, so it gives nobody's place away. A token for one name is good
-//! until the member of that name votes.
+//! A reusable token is often kept in scripts, so it cannot replace a voter. A token for one name is valid until the
+//! member with that name becomes a voter.
 
 use crate::access::auth;
 use crate::membership::Membership;
@@ -131,7 +131,7 @@ pub(crate) fn attest(membership: &Membership, user: &User, body: &Bytes) -> Resu
 /// POST `join`: takes a newcomer in as a learner. All that it needs to be a member is in the answer.
 pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<ApiResponse, ApiError> {
     let request: Request = serde_json::from_slice(body)
-        .map_err(|error| ApiError::bad_request(format!("the request to join cannot be understood: {error}")))?;
+        .map_err(|error| ApiError::bad_request(format!("invalid join request: {error}")))?;
     let (name, witness) = (request.name.as_str(), request.witness);
     member::check_name(name).map_err(ApiError::bad_request)?;
     let address = read_address(&request.address)?;
@@ -152,10 +152,12 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
     let names = if witness { request.names.clone() } else { Vec::new() };
     let take_in = |id| Member { id, name: name.to_owned(), address, witness, version, names };
     let member = record(membership, take_in, former.as_ref(), token).await?;
-    let certificate =
-        membership.certs.sign_member(member.id, &member.names(&membership.store.services), &request.csr).map_err(
-            |error| ApiError::bad_request(format!("the signing request cannot be read: {}", dhow_types::Chain(&error))),
-        );
+    let certificate = membership
+        .certs
+        .sign_member(member.id, &member.names(&membership.store.services), &request.csr)
+        .map_err(|error| {
+            ApiError::bad_request(format!("invalid certificate signing request: {}", dhow_types::Chain(&error)))
+        });
     let certificate = match certificate {
         Ok(certificate) => certificate,
         Err(error) => return Err(give_up(membership, &member, former.as_ref(), error).await),
@@ -172,17 +174,17 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
         }
     }
     if let Some(former) = &former {
-        info!(former = former.id, member = member.id, name, "a control node comes back as a new member");
+        info!(former = former.id, member = member.id, name, "a control node is rejoining as a new member");
         forget(membership, former).await;
     }
-    info!(member = member.id, name, %address, "a control node joins");
+    info!(member = member.id, name, %address, "a control node is joining");
     welcome(membership, &member, &certificate)
 }
 
 /// What a member must have.
 fn welcome(membership: &Membership, member: &Member, certificate: &str) -> Result<ApiResponse, ApiError> {
     let state = membership.store.replica.state();
-    let (cluster, _) = Cluster::of(&state).ok_or_else(|| ApiError::internal("the cluster's own record is missing"))?;
+    let (cluster, _) = Cluster::of(&state).ok_or_else(|| ApiError::internal("the cluster record is missing"))?;
     let members = member::all(&state);
     drop(state);
     let mut answer = json!({
@@ -205,10 +207,10 @@ fn welcome(membership: &Membership, member: &Member, certificate: &str) -> Resul
 
 fn read_address(text: &str) -> Result<SocketAddr, ApiError> {
     let address: SocketAddr =
-        text.parse().map_err(|_| ApiError::bad_request(format!("`{text}` is no address of the form ip:port")))?;
+        text.parse().map_err(|_| ApiError::bad_request(format!("invalid address `{text}`: expected ip:port")))?;
     if address.ip().is_unspecified() || address.port() == 0 {
         return Err(ApiError::bad_request(format!(
-            "`{address}` cannot be reached by others: bind to an address of the machine"
+            "`{address}` is not reachable from other machines: bind to one of this machine's addresses"
         )));
     }
     Ok(address)
@@ -221,8 +223,8 @@ fn check_settings(ours: &ClusterSettings, theirs: &ClusterSettings) -> Result<()
     {
         if ours != theirs {
             return Err(format!(
-                "the cluster's range of {what} addresses is `{ours}`, and the newcomer's `{theirs}`: start it with the \
-                 cluster's"
+                "the cluster's {what} CIDR is `{ours}`, but the joining node's is `{theirs}`: start it with \
+                 the cluster's CIDR"
             ));
         }
     }
@@ -231,12 +233,12 @@ fn check_settings(ours: &ClusterSettings, theirs: &ClusterSettings) -> Result<()
         Some((numbers.next()??, numbers.next()??))
     };
     let (Some(cluster), Some(newcomer)) = (parts(&ours.version), parts(&theirs.version)) else {
-        return Err(format!("the newcomer's version `{}` cannot be understood", theirs.version));
+        return Err(format!("the joining node has the invalid version `{}`", theirs.version));
     };
     // A newer one reads all that an older one writes; that is how a cluster is upgraded, one member after the other.
     if newcomer < cluster || newcomer.0 != cluster.0 {
         return Err(format!(
-            "the cluster runs version {}, and the newcomer {}: start it with the cluster's version",
+            "the cluster runs version {}, but the joining node runs {}: start it with the cluster's version",
             ours.version, theirs.version
         ));
     }
@@ -263,22 +265,23 @@ fn rights(membership: &Membership, request: &Request, status: &Status) -> Result
     let tree = object.tree();
     let value = |key: &str| auth::secret_value(&tree, key);
     let Some(bound) = value(BOUND_NAME) else { return Ok((May::Join, None)) };
-    let another = format!("make another token with `dhow member add {}`", request.name);
+    let another = format!("create another token with `dhow member add {}`", request.name);
     if bound != request.name {
         return Err(ApiError::bad_request(format!(
-            "the token was made for the control node `{bound}`, not for `{}`: start it with `--name {bound}` or {another}",
+            "the token was created for the control node `{bound}`, not for `{}`: start it with `--name \
+             {bound}` or {another}",
             request.name
         )));
     }
     if value(BOUND_WITNESS).is_some() && !request.witness {
         return Err(ApiError::bad_request(format!(
-            "the token was made for a witness: start it with `--witness` or {another}"
+            "the token was created for a witness: start it with `--witness` or {another}"
         )));
     }
     let used_by = value(BOUND_MEMBER).and_then(|id| id.parse::<u64>().ok());
     if used_by.is_some_and(|id| status.members.votes(id)) {
         return Err(ApiError::bad_request(format!(
-            "the token was used by a control node that votes by now: {another}"
+            "the token was used by a control node that is now a voter: {another}"
         )));
     }
     let (expect, expires) = (Expect::At(object.revision), object.expires);
@@ -308,17 +311,17 @@ fn place<'a>(
     match (may, former) {
         (May::Return(id), None) => {
             return Err(ApiError::bad_request(format!(
-                "member {id} was removed: join anew with a token of `dhow member add {name}`"
+                "member {id} was removed: rejoin with a token from `dhow member add {name}`"
             )));
         }
         (May::Return(id), Some(former)) if former.name != name || former.witness != witness => {
             let what = if former.witness { "the witness" } else { "the control node" };
-            return Err(conflict(format!("the certificate is of {what} `{}`, member {id}", former.name)));
+            return Err(conflict(format!("the certificate belongs to {what} `{}`, member {id}", former.name)));
         }
         (May::Join, Some(former)) if status.members.votes(former.id) => {
             return Err(conflict(format!(
-                "a control node `{name}` exists: {next} {name}`; to have its place, if it is lost, join with a token of \
-                 `dhow member add {name}`"
+                "a control node `{name}` exists: {next} {name}`; to replace it if it is lost, join with a \
+                 token from `dhow member add {name}`"
             )));
         }
         _ => {}
@@ -327,19 +330,20 @@ fn place<'a>(
     if let Some(taken) = others.clone().find(|member| Some(member.address) == address) {
         let address = taken.address;
         return Err(conflict(format!(
-            "the control node `{}` listens at {address}: {next} {}`",
+            "the control node `{}` listens on {address}: {next} {}`",
             taken.name, taken.name
         )));
     }
     if let Some(taken) = others.find(|member| member.name == name) {
         return Err(conflict(format!(
-            "a control node `{name}` exists twice: remove one with `dhow member remove {}`",
+            "two control nodes are named `{name}`: remove one with `dhow member remove {}`",
             taken.id
         )));
     }
     if former.is_none() && members.len() >= MEMBERS_MAX {
         return Err(conflict(format!(
-            "the cluster has {MEMBERS_MAX} control nodes, and more would only slow it down: remove one with `dhow member remove`"
+            "the cluster has reached the limit of {MEMBERS_MAX} control nodes: remove one with `dhow member \
+             remove`"
         )));
     }
     Ok(former)
@@ -365,7 +369,7 @@ async fn check_silent(
 ) -> Result<(), ApiError> {
     let runs = || {
         conflict(format!(
-            "the control node `{}` runs at {}: stop it first, or choose another name with `--name`",
+            "the control node `{}` is running at {}: stop it first, or choose another name with `--name`",
             former.name, former.address
         ))
     };
@@ -423,7 +427,7 @@ async fn record(
     match membership.store.replica.write(Txn { ops }).await {
         Ok(_) => Ok(member),
         Err(error @ WriteError::Rejected(_)) => {
-            Err(conflict(format!("another change came in between ({error}): try again")))
+            Err(conflict(format!("conflict with a concurrent change ({error}): try again")))
         }
         Err(error) => Err(unavailable(error)),
     }
@@ -452,7 +456,7 @@ pub(crate) async fn restore_claims(membership: &Membership, member: &Member) {
     if !missing.is_empty()
         && let Err(error) = membership.store.replica.write(Txn { ops: missing }).await
     {
-        warn!(member = member.id, %error, "the name of a control node is not claimed");
+        warn!(member = member.id, %error, "claiming the name of a control node failed");
     }
 }
 
@@ -469,7 +473,7 @@ pub(crate) async fn delete_used_tokens(membership: &Membership, id: u64) {
         if let Err(error) =
             membership.store.replica.write(Txn::one(Op::Delete { key, expect: Expect::Present, last: None })).await
         {
-            warn!(%error, "a join token that was used stays until it expires");
+            warn!(%error, "deleting a used join token failed; it remains until it expires");
         }
     }
 }
@@ -519,7 +523,7 @@ mod tests {
                 "192.0.2.5:6443",
                 false,
                 Err(
-                    "a control node `m2` exists: choose another with `--name` and `--bind`, or remove the old one first with `dhow member remove m2`; to have its place",
+                    "a control node `m2` exists: choose another with `--name` and `--bind`, or remove the old one first with `dhow member remove m2`; to replace it",
                 ),
             ),
             (
@@ -527,30 +531,36 @@ mod tests {
                 "m5",
                 "192.0.2.1:6443",
                 false,
-                Err("the control node `m1` listens at 192.0.2.1:6443: choose another"),
+                Err("the control node `m1` listens on 192.0.2.1:6443: choose another"),
             ),
             (May::Replace, "m5", "192.0.2.5:6443", false, Ok(None)),
             (May::Replace, "m2", "192.0.2.5:6443", false, Ok(Some(2))),
             (May::Replace, "m2", "192.0.2.2:6443", true, Ok(Some(2))),
-            (May::Replace, "m2", "192.0.2.1:6443", false, Err("the control node `m1` listens at 192.0.2.1:6443")),
+            (May::Replace, "m2", "192.0.2.1:6443", false, Err("the control node `m1` listens on 192.0.2.1:6443")),
             (May::Return(2), "m2", "192.0.2.2:6443", false, Ok(Some(2))),
             (
                 May::Return(2),
                 "m1",
                 "192.0.2.2:6443",
                 false,
-                Err("the certificate is of the control node `m2`, member 2"),
+                Err("the certificate belongs to the control node `m2`, member 2"),
             ),
             (
                 May::Return(7),
                 "m7",
                 "192.0.2.7:6443",
                 false,
-                Err("member 7 was removed: join anew with a token of `dhow member add m7`"),
+                Err("member 7 was removed: rejoin with a token from `dhow member add m7`"),
             ),
             (May::Return(3), "m3", "192.0.2.3:6443", true, Ok(Some(3))),
             // A witness has no way to the CA's key.
-            (May::Return(3), "m3", "192.0.2.3:6443", false, Err("the certificate is of the witness `m3`, member 3")),
+            (
+                May::Return(3),
+                "m3",
+                "192.0.2.3:6443",
+                false,
+                Err("the certificate belongs to the witness `m3`, member 3"),
+            ),
         ] {
             let wanted = JoinRequest { name, address: Some(address.parse().unwrap()), witness };
             let found = place(&members, &status(), may, &wanted);
@@ -583,12 +593,22 @@ mod tests {
                 "10.44.0.0/16",
                 "10.64.0.0/10",
                 "0.2.1",
-                "the cluster's range of service addresses is `10.43.0.0/16`, and the newcomer's `10.44.0.0/16`",
+                "the cluster's service CIDR is `10.43.0.0/16`, but the joining node's is `10.44.0.0/16`",
             ),
-            ("10.43.0.0/16", "10.128.0.0/10", "0.2.1", "the cluster's range of pod addresses is `10.64.0.0/10`"),
-            ("10.43.0.0/16", "10.64.0.0/10", "0.1.9", "the cluster runs version 0.2.1, and the newcomer 0.1.9"),
-            ("10.43.0.0/16", "10.64.0.0/10", "1.2.1", "the cluster runs version 0.2.1, and the newcomer 1.2.1"),
-            ("10.43.0.0/16", "10.64.0.0/10", "", "the newcomer's version `` cannot be understood"),
+            ("10.43.0.0/16", "10.128.0.0/10", "0.2.1", "the cluster's pod CIDR is `10.64.0.0/10`"),
+            (
+                "10.43.0.0/16",
+                "10.64.0.0/10",
+                "0.1.9",
+                "the cluster runs version 0.2.1, but the joining node runs 0.1.9",
+            ),
+            (
+                "10.43.0.0/16",
+                "10.64.0.0/10",
+                "1.2.1",
+                "the cluster runs version 0.2.1, but the joining node runs 1.2.1",
+            ),
+            ("10.43.0.0/16", "10.64.0.0/10", "", "the joining node has the invalid version ``"),
         ] {
             let theirs = ClusterSettings {
                 service_cidr: service_cidr.to_owned(),

@@ -22,19 +22,19 @@ pub(crate) async fn join(membership: &Membership, body: RequestBody) -> Result<A
     let faults = dhow_api::validate::dns1123_subdomain(name);
     if !faults.is_empty() || RESERVED_NAMES.contains(&name) || name.starts_with("kubernetes.") {
         let why = faults.first().map_or("the name is reserved", String::as_str);
-        return Err(ApiError::bad_request(format!("`{name}` cannot be a node's name: {why}")));
+        return Err(ApiError::bad_request(format!("invalid node name `{name}`: {why}")));
     }
     membership.store.barrier().await?;
     // Its pods' Secrets would be open to the newcomer.
     if membership.store.view().get(&Key::new("nodes", "", name)).is_some() {
         let message = format!(
-            "a node `{name}` exists: choose another name, or, if its machine is set up anew, remove the old node first with \
-             `kubectl delete node {name}`"
+            "a node `{name}` exists: choose another name or, if its machine was reinstalled, remove the old \
+             node first with `kubectl delete node {name}`"
         );
         return Err(ApiError::new(409, Reason::AlreadyExists, message).with_details(Details::of("nodes", name)));
     }
     let certificate = membership.certs.sign_node(name, csr).map_err(|error| {
-        ApiError::bad_request(format!("the signing request cannot be read: {}", dhow_types::Chain(&error)))
+        ApiError::bad_request(format!("invalid certificate signing request: {}", dhow_types::Chain(&error)))
     })?;
     tracing::info!(node = name, "signed a node's certificate");
     certs::record(&membership.store, &certificate, name).await;

@@ -1,11 +1,11 @@
-//! Shares the key by which control nodes encrypt what they store, and changes it (`dhow encryption rotate`).
+//! Distributes and rotates the key with which control nodes encrypt their stores (`dhow encryption rotate`).
 //!
-//! The key is a record of the state, sealed by the CA's key as the one for tokens is. Each control node follows it: it
-//! puts a new key into its file, writes with it, writes everything on its disk anew, and then takes the former key out
-//! of its file. Whatever interrupts that is made good by the next start, which finds the former key there. A second
-//! record for each member says by which key everything of it can be read.
+//! The key is a record in the state, sealed with the CA's key like the token signing key. Each control node watches it:
+//! it adds a new key to its key file, writes with it, re-encrypts everything on its disk, and then removes the old key
+//! from the file. If that is interrupted, the next start finds the old key and finishes the job. A second record for
+//! each member names the key that decrypts all of its data.
 //!
-//! A witness holds no state and no key of the CA: it keeps the key that it began with.
+//! A witness has neither the state nor the CA's key, so it keeps its initial key.
 
 use crate::error::ServerError;
 use crate::membership::{Membership, member};
@@ -90,7 +90,7 @@ pub(crate) async fn follow(membership: Arc<Membership>) {
                     Duration::ZERO
                 }
                 (_, Err(error)) => {
-                    warn!(error = %Chain(&error), "what is stored is not encrypted with the cluster's key yet, tried again");
+                    warn!(error = %Chain(&error), "re-encrypting the store with the cluster's key failed; retrying");
                     AGAIN
                 }
                 (Err(_), Ok(())) => AGAIN,
@@ -110,11 +110,11 @@ async fn follow_once(membership: &Membership) -> Result<(), ServerError> {
         keys.change(key.clone())?;
     }
     if keys.has_former()? {
-        info!(key = %key.id(), "writing everything anew with the cluster's key");
+        info!(key = %key.id(), "re-encrypting the store with the cluster's key");
         let written = membership.store.replica.rewrite().await;
         written.map_err(|error| ServerError::Refused(Chain(&error).to_string()))?;
         keys.forget_former()?;
-        info!(key = %key.id(), "everything is encrypted with the cluster's key");
+        info!(key = %key.id(), "the store is encrypted with the cluster's key");
     }
     let done = json!({"key": key.id().to_string()});
     let record = record_of(membership.member.id);
@@ -129,7 +129,7 @@ pub(crate) async fn rotate(membership: &Membership) -> Result<ApiResponse, ApiEr
     let key = pki::random_data_key().map_err(|error| ApiError::internal(error.to_string()))?;
     let shared = share(&membership.certs.ca, &key, Expect::Any);
     membership.store.write_raw(shared.map_err(|error| ApiError::internal(Chain(&error).to_string()))?).await?;
-    info!(key = %key.id(), "the key that encrypts what is stored changes");
+    info!(key = %key.id(), "rotating the store's encryption key");
     status(membership).await
 }
 

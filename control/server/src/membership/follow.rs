@@ -62,7 +62,7 @@ async fn watch_members(membership: &Membership) {
         let wait = match update_own_record(membership).await {
             Ok(()) => RECHECK_EVERY,
             Err(error) => {
-                debug!(%error, "this control node's own record is not up to date, tried again");
+                debug!(%error, "updating this control node's member record failed; retrying");
                 FOLLOW_REST
             }
         };
@@ -98,7 +98,7 @@ fn take_members(membership: &Membership, members: Vec<Member>) {
         changed
     });
     if changed && let Err(error) = membership.save_members(members) {
-        warn!(error = %Chain(&error), "the list of control nodes could not be kept");
+        warn!(error = %Chain(&error), "saving the list of control nodes failed");
     }
 }
 

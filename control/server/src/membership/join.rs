@@ -1,6 +1,8 @@
-//! Joins a new control node to a cluster. It fetches the cluster's CA, compares it with the hash in its token, and only
-//! then sends the token's secret. A member that lost its data may show its old certificate instead. Nothing on disk is
-//! changed before the cluster has accepted it.
+//! Joins a new control node to a cluster.
+//!
+//! The node fetches the cluster's CA, compares it with the hash in its token, and only then sends the token's secret. A
+//! member that lost its data may present its old certificate instead. Nothing on disk changes until the cluster has
+//! accepted the node.
 
 use crate::error::ServerError;
 use crate::membership::admit::ClusterSettings;
@@ -109,7 +111,10 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     let credential = match who.former {
         Some(former) if join.token.trim().is_empty() => Credential::Former(former),
         None if join.token.trim().is_empty() => {
-            let why = format!("no token: add `--token TOKEN`; `dhow member add {}` prints one there", who.name);
+            let why = format!(
+                "no token: add `--token TOKEN`; run `dhow member add {}` on that server to create one",
+                who.name
+            );
             return Err(refused(&why));
         }
         _ => Credential::Token(
@@ -117,7 +122,7 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
         ),
     };
     let (answer, credential) = ask(server, credential, request).await?;
-    let malformed = |error: &dyn std::fmt::Display| refused(&format!("its answer cannot be understood: {error}"));
+    let malformed = |error: &dyn std::fmt::Display| refused(&format!("invalid response: {error}"));
     let answer: JoinResponse = serde_json::from_value(answer).map_err(|error| malformed(&error))?;
     // What the server calls the CA must be what is trusted already.
     let is_trusted = match &credential {
@@ -130,18 +135,18 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     let ca = match (&answer.ca_key, witness) {
         (Some(key), _) => Ca::load(&answer.ca, key)?,
         (None, true) => Ca::without_key(&answer.ca)?,
-        (None, false) => return Err(malformed(&"it lacks the CA's key")),
+        (None, false) => return Err(malformed(&"the CA's key is missing")),
     };
     let cluster: ClusterId = answer.cluster.parse().map_err(|error: String| malformed(&error))?;
     let me = answer.members.iter().find(|member| member.id == answer.id).cloned();
-    let me = me.ok_or_else(|| malformed(&"it does not name this member"))?;
+    let me = me.ok_or_else(|| malformed(&"this member is not listed"))?;
     let identity = Identity { cert_pem: answer.certificate, key_pem: key_pem.clone() };
     let given = match (witness, answer.admin) {
         (false, _) => None,
         (true, Some(Admin { certificate, key })) => {
             Some(IssuedCertificates { identity, admin: Some(Identity { cert_pem: certificate, key_pem: key }) })
         }
-        (true, None) => return Err(malformed(&"it lacks the administrator's certificate")),
+        (true, None) => return Err(malformed(&"the administrator's certificate is missing")),
     };
     let set_aside = rebuild::set_aside(dir)?;
     let kept = StoredKeys { ca, given };
@@ -151,8 +156,7 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     Ok(Joined { file, kept, set_aside })
 }
 
-const OTHER_CA: &str =
-    "it has another CA than the one that the token was made for: use its own token, of `dhow member add`";
+const OTHER_CA: &str = "its CA does not match the token: use a token from `dhow member add` on that cluster";
 
 /// How long a cluster without a leader is asked again: an election of a busy machine, and another one.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -200,13 +204,13 @@ async fn ask(server: &str, credential: Credential, request: Bytes) -> Result<(Tr
     };
     let answer = answer.map_err(|error| match error.status() {
         Some(status) if status.code == 401 && by_token => {
-            refused("the token is not known or has expired: make another with `dhow member add`")
+            refused("the token is unknown or has expired: create another with `dhow member add`")
         }
         Some(status) if status.code == 401 => {
-            refused("this control node's certificate is not good any more: join with a token of `dhow member add`")
+            refused("this control node's certificate is no longer valid: join with a token from `dhow member add`")
         }
         Some(status) if status.code == 403 && by_token => {
-            refused("the token is one for agents: a control node needs its own, which `dhow member add` makes")
+            refused("the token is for agents: create one for a control node with `dhow member add`")
         }
         _ => lost(error),
     })?;

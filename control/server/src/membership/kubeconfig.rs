@@ -65,7 +65,7 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
                         admin = fresh;
                     }
                     Err(error) => warn!(
-                        error = %Chain(&error), "the administrator's certificate could not be renewed, tried again"
+                        error = %Chain(&error), "renewing the administrator's certificate failed; retrying"
                     ),
                 }
             }

@@ -1,14 +1,14 @@
-//! Connections to the other control nodes, for consensus messages and for snapshots of the state.
+//! Connections to the other control nodes, for consensus messages and snapshots.
 //!
-//! Each member has one connection to each other, dialled by whoever has something to say first; a second one that was
-//! dialled at the same moment lives on and is served too. Messages go over one ordered stream in each direction. What
-//! cannot be sent is dropped and consensus is told: it sends again what matters.
+//! Each pair of members has one connection, dialed by the first that has a message to send. If both dial at once, both
+//! connections are served. Messages use one ordered stream in each direction. A message that cannot be sent is dropped
+//! and reported to consensus, which resends what matters.
 //!
-//! | task | ends | when it fails |
+//! | task | ends | on failure |
 //! |---|---|---|
-//! | sender, one a peer | at stop | dials again, after a rest that grows |
-//! | link, one a connection | with the connection; at stop | the peer or the sender dials again |
-//! | snapshot, one an image | when it has arrived or broken off | consensus is told and asks again |
+//! | sender, one per peer | at stop | dials again with backoff |
+//! | link, one per connection | with the connection; at stop | the peer or the sender dials again |
+//! | snapshot, one per transfer | when the transfer completes or fails | consensus is notified and retries |
 
 use crate::membership::member::{ClusterId, Member};
 use crate::pki::QUIC_SERVER_NAME;
@@ -142,7 +142,7 @@ impl Peers for Links {
             let ok = match sent {
                 Some(Ok(())) => true,
                 Some(Err(error)) => {
-                    warn!(to, %error, "a snapshot did not arrive");
+                    warn!(to, %error, "sending a snapshot failed");
                     false
                 }
                 None => false,
@@ -175,14 +175,14 @@ impl Links {
 
     pub(crate) fn set_endpoint(&self, endpoint: Endpoint) {
         if self.0.endpoint.set(endpoint).is_err() {
-            debug!("the endpoint of the links was set before");
+            debug!("the endpoint of the links is already set");
         }
     }
 
     /// Begins to take what others send.
     pub(crate) fn set_replica(&self, replica: Replica) {
         if self.0.replica.set(replica).is_err() {
-            debug!("the replica of the links was set before");
+            debug!("the replica of the links is already set");
         }
     }
 
@@ -243,7 +243,7 @@ impl Links {
     /// Serves a connection that a control node has dialled.
     pub(crate) fn accepted(&self, connection: Connection) {
         let Some(id) = member_of(&connection).filter(|id| *id != self.0.me) else {
-            warn!(peer = connection.peer(), "a link of somebody who is no other control node is refused");
+            warn!(peer = connection.peer(), "rejected a link from a peer that is not another control node");
             return connection.close();
         };
         self.keep(&self.peer(id), connection);
@@ -269,7 +269,7 @@ impl Links {
             let error = match self.open(peer, StreamHeader::Raft { cluster: self.0.cluster.0 }).await {
                 Ok((connection, stream)) => {
                     if std::mem::take(&mut told) {
-                        info!(member = peer.id, "a control node is reached again");
+                        info!(member = peer.id, "a control node is reachable again");
                     }
                     backoff.reset();
                     self.pump(peer, &connection, stream).await
@@ -282,7 +282,7 @@ impl Links {
                 replica.unreachable(peer.id);
             }
             if !std::mem::replace(&mut told, true) {
-                info!(member = peer.id, %error, "a control node is not reached");
+                info!(member = peer.id, %error, "a control node is unreachable");
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }
@@ -345,7 +345,7 @@ impl Links {
     }
 
     async fn dial(&self, peer: &Peer) -> Result<Connection, QuicError> {
-        let nowhere = || QuicError::Lost(format!("nobody knows where member {} listens", peer.id));
+        let nowhere = || QuicError::Lost(format!("the address of member {} is unknown", peer.id));
         let address = (*lock(&peer.address)).ok_or_else(nowhere)?;
         let endpoint = self.0.endpoint.get().ok_or_else(|| QuicError::Lost("the port is not open yet".to_owned()))?;
         let dialling = tokio::time::timeout(DIAL, endpoint.connect_control(address, QUIC_SERVER_NAME));
@@ -353,7 +353,7 @@ impl Links {
         if member_of(&connection) != Some(peer.id) {
             let found = connection.peer().to_owned();
             connection.close();
-            return Err(QuicError::Identity(format!("`{found}` answers at {address} for member {}", peer.id)));
+            return Err(QuicError::Identity(format!("`{found}` responded at {address} instead of member {}", peer.id)));
         }
         Ok(connection)
     }
@@ -375,14 +375,15 @@ impl Links {
     async fn receive(self, from: u64, opened: Opened) {
         let (header, stream) = match opened.header().await {
             Ok(accepted) => accepted,
-            Err(error) => return debug!(from, %error, "a stream of a control node is refused"),
+            Err(error) => return debug!(from, %error, "rejected a stream from a control node"),
         };
         let Some(replica) = self.0.replica.get() else { return };
         let ended = match header {
             StreamHeader::Raft { cluster } | StreamHeader::Snapshot { cluster } if cluster != self.0.cluster.0 => {
                 return warn!(
                     from,
-                    "a member of another cluster is refused: its data came from a backup of this one, or the other way round"
+                    "rejected a member of another cluster: one of the two clusters was restored from a \
+                     backup of the other"
                 );
             }
             StreamHeader::Raft { .. } => receive_messages(replica, stream).await,
@@ -390,10 +391,10 @@ impl Links {
                 let received = receive_snapshot(from, replica.clone(), stream);
                 on(&self.0.workers, received).await.and_then(|received| received)
             }
-            _ => return debug!(from, "a control node opened a stream that is for nodes"),
+            _ => return debug!(from, "a control node opened a stream of a type that is reserved for nodes"),
         };
         if let Err(error) = ended {
-            debug!(from, %error, "a stream of a control node broke off");
+            debug!(from, %error, "a stream from a control node failed");
         }
     }
 
@@ -410,7 +411,7 @@ impl Links {
         let answer = tokio::time::timeout(SNAPSHOT_STALL, stream.read_u8()).await;
         match answer.map_err(|_| QuicError::TimedOut)?.map_err(lost)? {
             TAKEN => Ok(()),
-            _ => Err(QuicError::Lost("the member did not take the image; its log says why".to_owned())),
+            _ => Err(QuicError::Lost("the member rejected the snapshot; see its log for the reason".to_owned())),
         }
     }
 }
@@ -449,7 +450,7 @@ async fn receive_snapshot(from: u64, replica: Replica, mut stream: BiStream) -> 
     let answer = match replica.receive_snapshot(&mut stream).await {
         Ok(()) => TAKEN,
         Err(error) => {
-            warn!(from, error = %dhow_types::Chain(&error), "a snapshot was not taken");
+            warn!(from, error = %dhow_types::Chain(&error), "receiving a snapshot failed");
             NOT_TAKEN
         }
     };

@@ -34,7 +34,7 @@ impl ClusterId {
     pub(crate) fn random() -> Result<ClusterId, ServerError> {
         let mut id = [0; 16];
         getrandom::fill(&mut id)
-            .map_err(|error| ServerError::Refused(format!("the system gives no random numbers: {error}")))?;
+            .map_err(|error| ServerError::Refused(format!("generating random numbers: {error}")))?;
         Ok(ClusterId(id))
     }
 }
@@ -49,8 +49,8 @@ impl FromStr for ClusterId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<ClusterId, String> {
-        let number = u128::from_str_radix(text, 16).map_err(|_| format!("`{text}` is no cluster's id"))?;
-        if text.len() == 32 { Ok(ClusterId(number.to_be_bytes())) } else { Err(format!("`{text}` is no cluster's id")) }
+        let number = u128::from_str_radix(text, 16).map_err(|_| format!("invalid cluster ID `{text}`"))?;
+        if text.len() == 32 { Ok(ClusterId(number.to_be_bytes())) } else { Err(format!("invalid cluster ID `{text}`")) }
     }
 }
 
@@ -230,7 +230,7 @@ impl MemberFile {
     }
 
     pub(crate) fn save(&self, dir: &Path) -> Result<(), ServerError> {
-        let text = serde_json::to_string_pretty(self).expect("a member's file is plain data");
+        let text = serde_json::to_string_pretty(self).expect("the member file is serializable");
         pki::write(&dir.join(FILE), &text, dhow_files::Access::Private)
     }
 
@@ -240,15 +240,14 @@ impl MemberFile {
 }
 
 /// What there is to do for a member that was removed.
-pub(crate) const AFTER_REMOVAL: &str =
-    "remove its data directory, or move it away, and start it with `--join` to join anew";
+pub(crate) const AFTER_REMOVAL: &str = "remove or move its data directory, then start it with `--join` to rejoin";
 
 /// What may name a member: as a node, for it may be both.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     match dhow_api::validate::dns1123_subdomain(name).first() {
-        Some(why) => Err(format!("`{name}` cannot be a control node's name: {why}")),
+        Some(why) => Err(format!("invalid control node name `{name}`: {why}")),
         None if name.bytes().all(|byte| byte.is_ascii_digit()) => {
-            Err(format!("`{name}` cannot be a control node's name: it could be taken for a member's number"))
+            Err(format!("invalid control node name `{name}`: it could be mistaken for a member ID"))
         }
         None => Ok(()),
     }
@@ -273,7 +272,10 @@ mod tests {
         let kept = MemberFile::load(dir.path()).unwrap().unwrap();
         assert_eq!((&kept, kept.cluster(dir.path()).unwrap()), (&file, cluster));
         for (text, want) in [
-            (r#"{"version": 2, "members": "in another form"}"#, "has format 2, this version reads 1: run a newer dhow"),
+            (
+                r#"{"version": 2, "members": "in another form"}"#,
+                "has format 2, but this version reads format 1: run a newer dhow",
+            ),
             ("{", "is damaged: EOF while parsing"),
             (r#"{"version": 1}"#, "is damaged: missing field `cluster`"),
         ] {

@@ -1,7 +1,7 @@
-//! The API for members of the cluster: list, promote, remove, and create join tokens. Joining itself is in `admit`.
+//! The members API: list, promote, remove, and create join tokens. Joining itself is in `admit`.
 //!
-//! Everything here is decided by the leader, which alone knows how far the others are and through which all changes go
-//! one after the other; another member passes the request on with its own certificate.
+//! The leader handles all of it, because only the leader knows the others' progress and can serialize changes. Other
+//! members forward the request with their own certificate.
 
 use crate::access::auth;
 use crate::clock::now;
@@ -144,7 +144,8 @@ pub(crate) fn client_of(membership: &Membership, member: &Member) -> Result<Clie
 async fn forward(membership: &Membership, method: &Method, path: &str, body: &Bytes) -> Result<ApiResponse, ApiError> {
     let none = || {
         ApiError::unavailable(
-            "the control nodes have no leader now: are more than half of them running and reaching each other?",
+            "the control nodes have no leader: check that more than half of them are running and can reach \
+             each other",
         )
     };
     let leader = membership.store.role.borrow().leader.ok_or_else(none)?;
@@ -153,7 +154,11 @@ async fn forward(membership: &Membership, method: &Method, path: &str, body: &By
     let body = (!body.is_empty()).then(|| ("application/json", body.clone()));
     let asked = tokio::time::timeout(FORWARD, client.request(method.clone(), path, "application/json", body)).await;
     let answered = asked.map_err(|_| none())?.map_err(|error| {
-        ApiError::unavailable(format!("the leader `{}` cannot be asked: {}", member.name, dhow_types::Chain(&error)))
+        ApiError::unavailable(format!(
+            "forwarding the request to the leader `{}` failed: {}",
+            member.name,
+            dhow_types::Chain(&error)
+        ))
     })?;
     let code = answered.status.as_u16();
     Ok(response::new(code, "application/json", response::full(answered.body)))
@@ -317,7 +322,7 @@ pub(crate) async fn remove_orphans(membership: &Membership) -> Result<(), ApiErr
     let recorded = member::all(&membership.store.replica.state());
     let (kept, orphans): (Vec<&Member>, Vec<&Member>) = recorded.iter().partition(|member| known(member.id));
     for orphan in orphans {
-        warn!(member = orphan.id, name = orphan.name, "the record of a control node that is none is removed");
+        warn!(member = orphan.id, name = orphan.name, "removing the record of a control node that is not a member");
         forget(membership, orphan).await;
     }
     for member in kept {
@@ -342,7 +347,7 @@ pub(crate) async fn forget(membership: &Membership, member: &Member) {
         ops.extend(gone.map(|key| Op::Delete { key, expect: Expect::Present, last: None }));
     }
     if let Err(error) = membership.store.replica.write(Txn { ops }).await {
-        warn!(member = member.id, %error, "the record of a control node could not be removed");
+        warn!(member = member.id, %error, "removing the record of a control node failed");
     }
 }
 
@@ -350,7 +355,7 @@ fn named(membership: &Membership, name: &str) -> Result<Member, ApiError> {
     let members = member::all(&membership.store.replica.state());
     member::find(&members, name).cloned().ok_or_else(|| {
         let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
-        let message = format!("no control node is called `{name}`; there are {}", names.join(", "));
+        let message = format!("no control node is named `{name}`; the members are {}", names.join(", "));
         ApiError::new(404, Reason::NotFound, message).with_details(Details::default())
     })
 }
@@ -361,19 +366,19 @@ async fn promote(membership: &Membership, name: &str) -> Result<ApiResponse, Api
     let _turn = turn(membership).await;
     let status = membership.store.replica.status().await.map_err(unavailable)?;
     if status.members.voters.contains(&member.id) {
-        return Err(conflict(format!("the control node `{}` votes already", member.name)));
+        return Err(conflict(format!("the control node `{}` is already a voter", member.name)));
     }
     let progress = status.progress.iter().find(|progress| progress.member == member.id);
     let lag = progress.map(|progress| status.last.index.saturating_sub(progress.matched));
     if lag.is_none_or(|lag| lag > LAG_MAX) {
-        let behind = lag.map_or("is not heard of yet".to_owned(), |lag| format!("lacks {lag} entries"));
+        let behind = lag.map_or("has not responded yet".to_owned(), |lag| format!("is {lag} entries behind"));
         return Err(conflict(format!(
-            "the control node `{}` {behind}: it can vote when it has caught up",
+            "the control node `{}` {behind}: it can be promoted when it has caught up",
             member.name
         )));
     }
     membership.store.replica.change_members(vec![MemberChange::Promote(member.id)]).await.map_err(unavailable)?;
-    info!(member = member.id, name = member.name, "a control node votes from now on");
+    info!(member = member.id, name = member.name, "promoted a control node to voter");
     admit::delete_used_tokens(membership, member.id).await;
     Ok(response::tree(200, &json!({"id": member.id, "name": member.name}), Style::PLAIN))
 }
@@ -396,7 +401,7 @@ async fn remove(membership: &Membership, name: &str) -> Result<ApiResponse, ApiE
     }
     forget(membership, &member).await;
     admit::delete_used_tokens(membership, member.id).await;
-    info!(member = member.id, name = member.name, "a control node was removed");
+    info!(member = member.id, name = member.name, "removed a control node");
     Ok(response::tree(200, &json!({"id": member.id, "name": member.name}), Style::PLAIN))
 }
 
@@ -409,7 +414,8 @@ pub(crate) fn check_removal(member: &Member, leader: u64, status: &Status) -> Re
     let rest: Vec<u64> = voters.into_iter().filter(|id| *id != member.id).collect();
     if rest.is_empty() {
         return Err(conflict(format!(
-            "`{}` is the only control node that votes: to end the cluster stop it and delete its data directory",
+            "`{}` is the only voting control node: to delete the cluster, stop it and delete its data \
+             directory",
             member.name
         )));
     }
@@ -417,8 +423,8 @@ pub(crate) fn check_removal(member: &Member, leader: u64, status: &Status) -> Re
     let there = rest.iter().filter(is_there).count();
     if there * 2 <= rest.len() {
         return Err(conflict(format!(
-            "without `{}` only {there} of {} control nodes that vote would be reachable, too few to go on: bring the others \
-             back or remove those first",
+            "without `{}`, only {there} of {} voting control nodes would be reachable, which is not a \
+             quorum: bring the others back or remove them first",
             member.name,
             rest.len()
         )));

@@ -1,7 +1,7 @@
-//! Replaces a member whose data is damaged or gone: the error it reports, and how its place is freed for a new member.
+//! Prepares the replacement of a member whose data is damaged or missing: builds the hint and moves the old data aside.
 //!
-//! Nothing is repaired and nothing deleted. Its vote is worth nothing any more, so it must not go on as the member that
-//! it was; the others have all that it held.
+//! Nothing is repaired or deleted. The member's vote can no longer be trusted, so it must not continue under its old
+//! identity. The other members have all of its data.
 
 use crate::error::{Rebuild, ServerError};
 use crate::membership::member::Member;
@@ -42,7 +42,7 @@ pub(crate) fn set_aside(dir: &Path) -> Result<Option<PathBuf>, ServerError> {
         std::fs::rename(&from, &to).map_err(|source| failed(&from, source))?;
     }
     drop(lock);
-    warn!(to = %aside.display(), "the former data of this control node was moved away; delete it when nothing in it is needed");
+    warn!(to = %aside.display(), "moved the old data of this control node aside; delete it when it is no longer needed");
     Ok(Some(aside))
 }
 
@@ -91,7 +91,7 @@ mod tests {
         assert!(hint.contains(command), "{hint}");
         // A name that was made up would be a new member's, beside the one that is lost.
         let hint = Rebuild::unknown(None, false).hint(Path::new("/d"), bind);
-        let command = "--join https://IP:PORT --name NAME --token TOKEN` (`dhow member list` shows there which";
+        let command = "--join https://IP:PORT --name NAME --token TOKEN` (`dhow member list` on that node shows which";
         assert!(hint.contains(command), "{hint}");
     }
 }

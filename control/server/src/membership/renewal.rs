@@ -47,7 +47,9 @@ pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
                 info!("renewed this control node's certificate");
                 record(&membership.store, &membership.certs.identity().cert_pem, &membership.member.name).await;
             }
-            Err(error) => warn!(error = %dhow_types::Chain(&error), "a certificate could not be renewed, tried again"),
+            Err(error) => {
+                warn!(error = %dhow_types::Chain(&error), "renewing this control node's certificate failed; retrying")
+            }
         }
     }
 }
@@ -68,7 +70,7 @@ pub(crate) async fn renew(membership: &Membership, user: &User, body: RequestBod
         .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
     let csr = meta::text(&request, "csr");
     let bad = |error: PkiError| {
-        ApiError::bad_request(format!("the signing request cannot be read: {}", dhow_types::Chain(&error)))
+        ApiError::bad_request(format!("invalid certificate signing request: {}", dhow_types::Chain(&error)))
     };
     let (certificate, holder) = match (user.node().or(user.expired_node()), user.member().or(user.expired_member())) {
         (Some(node), _) => (membership.certs.sign_node(node, csr).map_err(bad)?, node.to_owned()),
@@ -77,7 +79,7 @@ pub(crate) async fn renew(membership: &Membership, user: &User, body: RequestBod
                 .into_iter()
                 .find(|member| member.id == id);
             let member = member.ok_or_else(|| {
-                ApiError::bad_request(format!("member {id} was removed: join anew with an empty data directory"))
+                ApiError::bad_request(format!("member {id} was removed: rejoin with an empty data directory"))
             })?;
             let names = member.names(&membership.store.services);
             (membership.certs.sign_member(id, &names, csr).map_err(bad)?, member.name)
@@ -87,7 +89,8 @@ pub(crate) async fn renew(membership: &Membership, user: &User, body: RequestBod
         }
         (None, None) => {
             return Err(ApiError::bad_request(format!(
-                "`{}` is neither a node nor a control node nor their administrator: only their certificates are renewed here",
+                "`{}` is not a node, a control node or the administrator: only their certificates can be \
+                 renewed here",
                 user.name
             )));
         }

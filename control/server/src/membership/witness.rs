@@ -1,10 +1,10 @@
-//! The certificates of a witness. It has no CA key: it gets its certificates when it joins, and asks other control
-//! nodes to renew them.
+//! The certificates of a witness. It has no CA key, so it receives its certificates when it joins and asks other
+//! control nodes to renew them.
 //!
-//! A witness stands where a site is trusted less or has little room. It holds the end of the log, and neither the
-//! objects nor the CA's key; its own certificate opens nothing but the list of members. Its kubeconfig is an
-//! administrator's all the same, as every control node's: who does not want one there deletes it together with
-//! `pki/admin.*` and takes another's.
+//! A witness runs at a site that is less trusted or has few resources. It holds the tail of the log, but neither the
+//! objects nor the CA's key, and its own certificate grants access only to the list of members. Like every control
+//! node, it still has an administrator's kubeconfig. To avoid that, delete the kubeconfig and `pki/admin.*`, and use
+//! another node's.
 
 use crate::error::ServerError;
 use crate::membership::Membership;
@@ -53,7 +53,7 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Identity
     let refused = |why: String| ServerError::Refused(why);
     let csr = dhow_pki::csr_for(&identity.key_pem, "")?;
     let request = Bytes::from(json!({"csr": csr, "holder": membership.member.name}).to_string());
-    let mut last = "no control node that holds the key of the CA is known".to_owned();
+    let mut last = "no known control node has the CA's key".to_owned();
     for member in membership.known_members().into_iter().filter(|member| !member.witness) {
         let config = dhow_client::Config {
             server: member.url(),
@@ -71,8 +71,8 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Identity
                 dhow_pki::facts_of_pem(&cert_pem)?;
                 return Ok(Identity { cert_pem, key_pem: identity.key_pem });
             }
-            Ok(Err(error)) => last = format!("`{}` refuses: {}", member.name, Chain(&error)),
-            Err(_) => last = format!("`{}` does not answer", member.name),
+            Ok(Err(error)) => last = format!("`{}` rejected the request: {}", member.name, Chain(&error)),
+            Err(_) => last = format!("`{}` did not respond", member.name),
         }
     }
     Err(refused(last))

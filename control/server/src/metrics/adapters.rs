@@ -1,6 +1,6 @@
-//! Asks the metrics APIs that adapters serve: `custom.metrics.k8s.io` and `external.metrics.k8s.io`.
+//! Queries the metrics APIs that adapters serve: `custom.metrics.k8s.io` and `external.metrics.k8s.io`.
 //!
-//! The requests take the way of every client, through this server's own API, which leads to the adapter.
+//! Like any client's, the requests go through this server's own API, which proxies them to the adapter.
 
 use crate::clock::now;
 use crate::metrics::Metrics;
@@ -30,7 +30,7 @@ pub(crate) async fn answer(metrics: &Metrics, question: &Question) -> Answer {
     let (group, path) = path(&metrics.store.kinds(), question)?;
     let Some(version) = version(metrics, group) else { return Err(missing(group, question)) };
     let list = timeout(ANSWER_MAX, get(metrics, &format!("/apis/{group}/{version}/{path}"))).await;
-    let list = list.map_err(|_| format!("{group} does not answer"))??;
+    let list = list.map_err(|_| format!("{group} did not respond"))??;
     Ok(meta::list(&list, "items").iter().filter_map(value).collect())
 }
 
@@ -75,7 +75,9 @@ fn path(kinds: &Kinds, question: &Question) -> Result<(&'static str, String), St
         Question::External { namespace, metric, series } => {
             (EXTERNAL, format!("namespaces/{namespace}/{}?labelSelector={}", escape(metric), escape(series)))
         }
-        Question::Resource { .. } | Question::Http { .. } => return Err("the nodes know this".to_owned()),
+        Question::Resource { .. } | Question::Http { .. } => {
+            return Err("this metric is served by the nodes, not by an adapter".to_owned());
+        }
     })
 }
 

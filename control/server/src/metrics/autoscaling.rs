@@ -1,6 +1,7 @@
-//! Answers the questions of autoscalers: what pods use, and how much is asked of them.
+//! Provides measurements to autoscalers: the resource usage and request load of Pods.
 //!
-//! Pods' own figures come from their nodes, as for `kubectl top`. Everything else comes from the adapters that serve metrics APIs.
+//! Those come from the Pods' nodes, as for `kubectl top`. All other metrics come from the adapters that serve metrics
+//! APIs.
 
 use crate::metrics::{Metrics, adapters};
 use dhow_api::kinds::{HTTP_ERRORS, HTTP_METRICS};

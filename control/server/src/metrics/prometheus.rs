@@ -1,4 +1,4 @@
-//! The metrics of a control node for Prometheus.
+//! The Prometheus metrics of a control node.
 
 use crate::membership::Membership;
 use crate::protocol::response::{self, ApiResponse};
@@ -23,22 +23,30 @@ pub(crate) fn page(membership: &Membership, nodes: &Nodes, spans: &Tracer) -> Re
         gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
         registry.register(name, help, gauge);
     };
-    gauge("dhow_consensus_term", "Term of the consensus", role.term);
-    gauge("dhow_consensus_leader", "Whether this control node leads", u64::from(membership.store.is_leader()));
-    gauge("dhow_consensus_members", "Control nodes of the cluster", membership.members.borrow().len() as u64);
+    gauge("dhow_consensus_term", "Current consensus term", role.term);
+    gauge("dhow_consensus_leader", "Whether this control node is the leader", u64::from(membership.store.is_leader()));
+    gauge("dhow_consensus_members", "Number of control nodes in the cluster", membership.members.borrow().len() as u64);
     gauge("dhow_store_revision", "Revision of the state", state.revision().0);
     let relayed = nodes.relayed();
-    gauge("dhow_relay_nodes", "Nodes that have a link to this control node", relayed.nodes);
+    gauge("dhow_relay_nodes", "Nodes connected to this control node", relayed.nodes);
     gauge(
         "dhow_relay_packets",
-        "Packets passed on between nodes that do not reach each other",
+        "Packets relayed between nodes that cannot reach each other directly",
         relayed.relayed_packets,
     );
-    gauge("dhow_relay_bytes", "Bytes of these packets", relayed.relayed_bytes);
-    gauge("dhow_relay_dropped_packets", "Packets that their node did not take in time", relayed.dropped_packets);
+    gauge("dhow_relay_bytes", "Bytes of relayed packets", relayed.relayed_bytes);
+    gauge(
+        "dhow_relay_dropped_packets",
+        "Relayed packets dropped because the receiving node was too slow",
+        relayed.dropped_packets,
+    );
     if let Some(spans) = spans.counts() {
-        gauge("dhow_trace_spans_exported", "Spans that the collector has taken", spans.exported);
-        gauge("dhow_trace_spans_dropped", "Spans that found no room or that the collector did not take", spans.dropped);
+        gauge("dhow_trace_spans_exported", "Spans accepted by the collector", spans.exported);
+        gauge(
+            "dhow_trace_spans_dropped",
+            "Spans dropped because the queue was full or the collector did not accept them",
+            spans.dropped,
+        );
     }
     let objects = Family::<Labels, Gauge>::default();
     for kind in state.kinds().stored() {

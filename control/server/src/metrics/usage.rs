@@ -1,8 +1,7 @@
-//! Serves the API group `metrics.k8s.io`: what nodes and pods use now.
+//! Serves the API group `metrics.k8s.io`: the current resource usage of nodes and Pods.
 //!
-//! Nothing of it is stored. Each member of the control plane has a connection of every node, so that any of them can
-//! ask; what a node said is good for a few seconds, so that a dashboard that asks for every pod costs one question a
-//! node.
+//! Nothing is stored. Every control node has a connection to every node, so any of them can query it. A node's summary
+//! is cached for a few seconds, so a dashboard that requests every Pod costs one query per node.
 
 use crate::clock::now;
 use crate::metrics::Metrics;
@@ -71,11 +70,11 @@ impl NodeSummaries {
         let summary = match timeout(ANSWER_MAX, ask(metrics, node)).await {
             Ok(Ok(summary)) => Arc::new(summary),
             Ok(Err(error)) => {
-                tracing::debug!(node, error = error.message, "a node does not say what it uses");
+                tracing::debug!(node, error = error.message, "fetching a node's resource usage failed");
                 return None;
             }
             Err(_) => {
-                tracing::debug!(node, "a node takes too long to say what it uses");
+                tracing::debug!(node, "fetching a node's resource usage timed out");
                 return None;
             }
         };

@@ -1,9 +1,9 @@
-//! Issues, renews and lists certificates.
+//! Issues, records and lists certificates.
 //!
-//! A control node holds the CA and makes its own certificate at every start and after two thirds of its life; what it
-//! serves with and dials with is exchanged while it runs. Agents ask for theirs (`POST /dhow/v1/renew`), and so does a
-//! witness, which does not hold the CA's key (`witness`). Every one that
-//! is made is written down, so that `dhow certificate list` can tell which end when.
+//! A control node holds the CA and issues its own certificate at every start and after two thirds of its lifetime; the
+//! certificate for serving and dialing is replaced without a restart. Agents request theirs (`POST /dhow/v1/renew`),
+//! and so does a witness, which lacks the CA's key. Every issued certificate is recorded, so that `dhow certificate
+//! list` can show when each expires.
 
 use crate::clock::now;
 use crate::error::ServerError;
@@ -138,13 +138,13 @@ impl Certs {
 pub(crate) async fn record(store: &Store, cert_pem: &str, holder: &str) {
     let facts = match dhow_pki::facts_of_pem(cert_pem) {
         Ok(facts) => facts,
-        Err(error) => return warn!(%error, "a certificate of our own cannot be read"),
+        Err(error) => return warn!(%error, "parsing an issued certificate failed"),
     };
     let key = key_of(&facts.subject.common_name, holder);
     let record = json!({"metadata": {"name": &*key.name}, "spec": describe(&facts, holder)});
     let put = Op::Put { key, value: record.to_string().into(), expect: Expect::Any, expires: Some(facts.not_after) };
     if let Some(Err(error)) = store.stop.or(store.replica.write(Txn::one(put))).await {
-        tracing::debug!(%error, "a certificate is not written down");
+        tracing::debug!(%error, "recording a certificate failed");
     }
 }
 

@@ -1,5 +1,5 @@
-//! The file of the keys by which a control node encrypts what it stores: one a line, in Base64. The first one writes;
-//! those behind it are there while something on the disk may still need them.
+//! The file of the keys that encrypt a control node's store: one Base64 key per line. The first key encrypts new data;
+//! the others remain while data on disk may still need them.
 
 use crate::error::ServerError;
 use crate::pki;
@@ -83,7 +83,7 @@ pub(crate) fn random() -> Result<DataKey, ServerError> {
 }
 
 fn no_chance() -> ServerError {
-    ServerError::Refused("the system gives no random numbers".to_owned())
+    ServerError::Refused("the system's random number generator failed".to_owned())
 }
 
 /// The keys in a file; none if there is no file.
@@ -96,13 +96,13 @@ fn read(path: &Path) -> Result<Vec<DataKey>, ServerError> {
     let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(|(number, line)| {
         let bytes = STANDARD.decode(line).ok().and_then(|bytes| bytes.try_into().ok());
         bytes.map(DataKey::from_bytes).ok_or_else(|| {
-            let why = format!("line {} is not a key of 32 bytes in Base64", number + 1);
+            let why = format!("line {} is not a Base64-encoded 32-byte key", number + 1);
             ServerError::Setting { path: path.to_owned(), why }
         })
     });
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     match keys.is_empty() {
-        true => Err(ServerError::Setting { path: path.to_owned(), why: "it holds no key".to_owned() }),
+        true => Err(ServerError::Setting { path: path.to_owned(), why: "it contains no key".to_owned() }),
         false => Ok(keys),
     }
 }
@@ -138,9 +138,11 @@ mod tests {
         let moved = StoreKeys::open(dir.path(), Some(&apart)).unwrap();
         assert_eq!(moved.encryption.key(), second);
         assert!(!dir.path().join(FILE).exists());
-        for (text, want) in
-            [("", "it holds no key"), ("# a\n\nYWJj\n", "line 3 is not a key of 32 bytes"), ("?", "line 1 is not")]
-        {
+        for (text, want) in [
+            ("", "it contains no key"),
+            ("# a\n\nYWJj\n", "line 3 is not a Base64-encoded 32-byte key"),
+            ("?", "line 1 is not"),
+        ] {
             std::fs::write(&apart, text).unwrap();
             let error = StoreKeys::open(dir.path(), Some(&apart)).unwrap_err().to_string();
             assert!(error.contains(want), "{error}");

@@ -1,9 +1,9 @@
-//! The body of a request, kept until the response has been sent.
+//! Request bodies: reading them within limits, copying them for the audit log, and draining them before a response.
 //!
-//! A request is often refused before its body was read. Over HTTP/2 to drop the body then is to reset the stream, and
-//! there are clients that take a reset for a failure although the whole answer came before. So what nobody has read
-//! comes back here when it is dropped, and is read and thrown away before the answer goes out. Not later: Go's client stops
-//! sending, without an end, as soon as it sees the head of a refusal.
+//! A request is often rejected before its body is read. Over HTTP/2, dropping the body resets the stream, and some
+//! clients treat a reset as a failure even after a complete response. So an unread body is handed back when it is
+//! dropped, and is drained before the response is sent. Draining later is too late: Go's client stops sending, without
+//! ending the stream, as soon as it sees the headers of an error response.
 
 use crate::protocol::response::{ApiResponse, Body as AnswerBody, BodyError};
 use bytes::Bytes;
@@ -149,11 +149,11 @@ pub(crate) async fn read_body(body: RequestBody) -> Result<Bytes, ApiError> {
 
 pub(crate) async fn read_up_to(bytes_max: usize, body: RequestBody) -> Result<Bytes, ApiError> {
     let reading = tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, bytes_max).collect());
-    let Ok(read) = reading.await else { return Err(ApiError::timeout("the body did not come in time", 1)) };
+    let Ok(read) = reading.await else { return Err(ApiError::timeout("reading the request body timed out", 1)) };
     match read {
         Ok(body) => Ok(body.to_bytes()),
         Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(ApiError::too_large(bytes_max)),
-        Err(error) => Err(ApiError::bad_request(format!("the body cannot be read: {error}"))),
+        Err(error) => Err(ApiError::bad_request(format!("reading the request body: {error}"))),
     }
 }
 

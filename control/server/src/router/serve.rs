@@ -1,4 +1,4 @@
-//! Accepts connections, does the TLS handshake, and hands each request to its handler.
+//! Accepts connections, performs the TLS handshake, and passes each request to the router.
 
 use crate::access::auth;
 use crate::audit::Peer;
@@ -67,7 +67,7 @@ pub(crate) async fn accept(listener: TcpListener, tls: TlsAcceptor, app: Arc<App
 
 async fn connection((socket, peer): (TcpStream, IpAddr), tls: TlsAcceptor, app: Arc<App>, stop: Stop) {
     if let Err(error) = socket.set_nodelay(true) {
-        debug!(%error, "the socket keeps Nagle's algorithm");
+        debug!(%error, "setting TCP_NODELAY failed");
     }
     let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await {
         Ok(Ok(stream)) => stream,
@@ -141,7 +141,7 @@ async fn aside(handled: impl Future<Output = ApiResponse> + Send + 'static) -> A
     let answer = task.join_next().await.and_then(Result::ok);
     // It does not panic, see `super::handle`.
     answer.unwrap_or_else(|| {
-        let error = ApiError::internal("the request was broken off, for the server stops");
+        let error = ApiError::internal("the request was aborted because the server is shutting down");
         response::error(&error, Style::PLAIN)
     })
 }

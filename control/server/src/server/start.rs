@@ -1,5 +1,5 @@
-//! Starts a control node: finds out which member the data directory belongs to, opens its sockets, and starts its
-//! tasks.
+//! Starts a control node: determines which member owns the data directory, binds its sockets, builds its parts and
+//! spawns its tasks.
 
 use crate::access::issuers::Issuers;
 use crate::access::{Access, fairness};
@@ -115,7 +115,10 @@ async fn serve(
         config;
     let extra = tls_sans.iter().map(|name| pki::read_san(name)).collect::<Result<Vec<_>, _>>()?;
     if member.witness && !extra.is_empty() {
-        info!("a witness keeps the further names that it joined with: other control nodes make its certificates");
+        info!(
+            "a witness keeps the additional names that it joined with, because other control nodes issue its \
+         certificates"
+        );
     }
     let own = CertificateRequest {
         key_pem: pki::server_key(&data_dir)?,
@@ -205,8 +208,9 @@ async fn serve(
 async fn warn_of_foreign_peers(mut strangers: watch::Receiver<u64>, stop: Stop) {
     if let Some(Ok(_)) = stop.or(strangers.wait_for(|count| *count > 0)).await {
         warn!(
-            "a member or agent of another cluster calls here: if this machine is to join that cluster, remove the data \
-             directory and start with `--join`; if this cluster has taken the place of that one, its agents must join anew"
+            "a member or agent of another cluster is trying to connect: to join that cluster, remove the \
+             data directory and start with `--join`; if this cluster replaces that one, its agents must \
+             rejoin"
         );
     }
 }
@@ -282,7 +286,10 @@ async fn settle(leader: &Arc<Leader>, images: &Images, is_founding: bool) -> Res
         caught_up = caught_up => caught_up.is_ok(),
     };
     if !in_time {
-        warn!("the other control nodes are not reached yet; requests wait until more than half of all are up");
+        warn!(
+            "the other control nodes are not reachable yet; requests wait until more than half of all control \
+         nodes are up"
+        );
     }
     Ok(None)
 }
@@ -292,14 +299,11 @@ async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opene
     let dir = &config.data_dir;
     let address = reachable(bound);
     if let Some(name) = &config.name {
-        member::check_name(name).map_err(|why| place(dir, format!("gets no member: {why}")))?;
+        member::check_name(name).map_err(|why| place(dir, format!("cannot be initialized: {why}")))?;
     }
     let half = unfinished(dir);
     if half.exists() && !has_store(dir) {
-        let why = format!(
-            "was being restored when that was cut short: run `dhow restore` again, or remove `{}`",
-            half.display()
-        );
+        let why = format!("has an interrupted restore: run `dhow restore` again, or remove `{}`", half.display());
         return Err(place(dir, why));
     }
     let kept = open_kept(config, address, tasks).await;
@@ -308,18 +312,19 @@ async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opene
         (Err(ServerError::Lost { why, rebuild, .. }), Some(to)) => {
             let Some(name) = &rebuild.name else {
                 let why = format!(
-                    "was a control node's, and nothing is left that says which ({why}): add `--name NAME` and a token of \
-                     `dhow member add NAME`; `dhow member list` shows which name is not reached"
+                    "belonged to a control node whose identity is lost ({why}): add `--name NAME` and a \
+                     token from `dhow member add NAME`; `dhow member list` shows which name is unreachable"
                 );
                 return Err(place(dir, why));
             };
-            warn!(why, "the data of this control node is lost: it joins anew");
+            warn!(why, "the data of this control node is lost; rejoining as a new member");
             join_as_new_member(config, to, (address, name, rebuild.witness), former(dir), tasks).await
         }
         (Err(error), _) => Err(error),
         (Ok(None), Some(_)) if has_store(dir) => Err(place(
             dir,
-            "holds a cluster of its own: to join another one name a new directory, or start without `--join`"
+            "holds a cluster of its own: specify a new directory to join another cluster, or start without \
+             `--join`"
                 .to_owned(),
         )),
         (Ok(None), Some(to)) => {
@@ -415,30 +420,31 @@ async fn open_again(
 ) -> Result<Opened, ServerError> {
     let dir = &config.data_dir;
     if let Some(wanted) = config.name.as_ref().filter(|wanted| **wanted != file.name) {
-        let why = format!("belongs to the control node `{}`, not to `{wanted}`: name another directory", file.name);
+        let why = format!("belongs to the control node `{}`, not to `{wanted}`: specify another directory", file.name);
         return Err(place(dir, why));
     }
     if config.witness && !file.witness {
-        let why = "belongs to a control node that holds objects: to make it a witness remove it at another one with \
-            `dhow member remove`, and join anew with an empty directory";
+        let why = "belongs to a control node that stores objects: to make it a witness, run `dhow member remove` on \
+         another control node, then rejoin with an empty directory";
         return Err(place(dir, why.to_owned()));
     }
     let gone = |why| lost(dir, why, Rebuild::new(&file.name, file.witness, file.id, &file.members));
     let kept = match pki::load(dir, file.witness) {
         Ok(Some(kept)) => kept,
-        Ok(None) => return Err(gone("its `pki` is gone".to_owned())),
+        Ok(None) => return Err(gone("its `pki` is missing".to_owned())),
         Err(ServerError::Pki(error)) => return Err(gone(format!("its `pki` cannot be read: {}", Chain(&error)))),
         Err(error) => return Err(error),
     };
     if !file.fresh && !has_store(dir) {
         // It would vote again on what it had forgotten.
-        return Err(gone("its `store` is gone".to_owned()));
+        return Err(gone("its `store` is missing".to_owned()));
     }
     if let Some(Join { token, .. }) = join {
         let ca_pem = kept.ca.cert_pem();
         let other = token.trim().parse::<JoinToken>().is_ok_and(|token| !token.accepts(ca_pem).unwrap_or(true));
         if other {
-            let why = "belongs to another cluster than the token: name another directory, or start without `--join`";
+            let why = "belongs to a different cluster than the token: specify another directory, or start without \
+             `--join`";
             return Err(place(dir, why.to_owned()));
         }
     }
@@ -446,7 +452,7 @@ async fn open_again(
         Err(ServerError::Store(error @ OpenError::Damaged { .. })) => Err(gone(error.to_string())),
         opened => opened.inspect(|_| {
             if join.is_some() {
-                info!("this control node has joined before; it is not done again");
+                info!("this control node has already joined; not joining again");
             }
         }),
     }
@@ -514,7 +520,7 @@ async fn open_store(
 async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Opened, ServerError> {
     let dir = &config.data_dir;
     if config.witness {
-        return Err(place(dir, "gets no member: a witness joins a cluster, it does not begin one".to_owned()));
+        return Err(place(dir, "cannot be initialized: a witness can only join a cluster, not create one".to_owned()));
     }
     let name = config.name.clone().unwrap_or_else(|| own_name(address));
     let member = member_at(FOUNDER, &name, address, false);
@@ -536,9 +542,7 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
     };
     let ops = founding(&replica, &cluster, &member);
     let written = replica.write(Txn { ops }).await;
-    written.map_err(|error| {
-        ServerError::Refused(format!("the store does not take the cluster's first record: {error}"))
-    })?;
+    written.map_err(|error| ServerError::Refused(format!("writing the initial cluster record: {error}")))?;
     let mut file = MemberFile::new(id, &member, vec![member.clone()]);
     file.fresh = false;
     file.save(dir)?;

@@ -1,4 +1,5 @@
-//! Keeps what some objects say, read anew whenever one of them changes. Who asks looks at one flag if there is nothing.
+//! Caches of values that are derived from a few resources and rebuilt whenever one of their objects changes. Checking
+//! an empty cache costs one atomic load.
 
 use crate::store::Store;
 use dhow_gate::aggregation::{Remotes, SOURCES};
@@ -54,7 +55,7 @@ impl<T: Cacheable> Cache<T> {
         let mut now = self.now.subscribe();
         let followed = tokio::time::timeout(FOLLOW_TIMEOUT, now.wait_for(|(seen, _)| *seen >= revision));
         if followed.await.is_err() {
-            tracing::warn!("a registration is written and does not count yet");
+            tracing::warn!("timed out waiting for a written registration to take effect");
         }
     }
 

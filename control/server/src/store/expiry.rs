@@ -25,7 +25,7 @@ pub(crate) async fn sweep(store: Arc<Store>) {
                 break;
             }
             if let Err(error) = store.replica.write(Txn { ops }).await {
-                debug!(%error, "what is over stays until the next sweep");
+                debug!(%error, "deleting expired objects failed; retrying at the next sweep");
                 break;
             }
             if !more {

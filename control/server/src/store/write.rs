@@ -141,7 +141,7 @@ impl Store {
 }
 
 fn shown(kind: &Kind, reply: Reply, stored: Option<Arc<Object>>) -> Result<ResponseObject, ApiError> {
-    let stored = || stored.ok_or_else(|| ApiError::internal("the store answered without the object"));
+    let stored = || stored.ok_or_else(|| ApiError::internal("the store's response does not contain the object"));
     Ok(match reply {
         Reply::Stored => ResponseObject::Object(stored()?),
         Reply::StoredScale => {

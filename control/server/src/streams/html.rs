@@ -1,4 +1,4 @@
-//! Rewrites the links of a page that is shown through a proxy, so that they lead through the proxy as well.
+//! Rewrites the links of a proxied HTML page so that they also go through the proxy.
 
 /// Attributes that hold a URL, whatever the tag.
 const URL_ATTRIBUTES: [&str; 15] = [

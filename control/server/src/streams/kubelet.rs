@@ -1,4 +1,4 @@
-//! Sends requests to a pod's node: plain HTTP/1.1 on a stream of its own.
+//! Sends requests to a Pod's node: plain HTTP/1.1, one stream per request.
 
 use crate::protocol::response::BodyError;
 use crate::streams::Streams;
@@ -47,7 +47,7 @@ pub(crate) async fn get_with_headers(
 ) -> Result<Response<Incoming>, ApiError> {
     let stream = streams.nodes.kubelet(node).await?;
     let lost =
-        |error: hyper::Error| ApiError::unavailable(format!("node {node} broke the stream off: {error}")).at_once();
+        |error: hyper::Error| ApiError::unavailable(format!("the stream to node {node} failed: {error}")).at_once();
     let (mut sender, connection) = dhow_http::handshake(stream).await.map_err(lost)?;
     let stop = streams.tasks.stop_token();
     streams.tasks.spawn("stream to a node", async move {
@@ -61,7 +61,7 @@ pub(crate) async fn get_with_headers(
     match tokio::time::timeout(ANSWER_TIMEOUT, sender.send_request(request)).await {
         Ok(answer) => answer.map_err(lost),
         // No `Retry-After`: clients would wait for the same node ten times more.
-        Err(_) => Err(ApiError::timeout(&format!("node {node} does not answer"), 1).at_once()),
+        Err(_) => Err(ApiError::timeout(&format!("node {node} did not respond"), 1).at_once()),
     }
 }
 

@@ -1,7 +1,7 @@
-//! Finds out which nodes have fallen silent, by the links that they keep to this control node.
+//! Detects unresponsive nodes from their links to this control node.
 //!
-//! The leader alone asks, with a packet that the node's QUIC answers by itself. The links outlive a silence of half a
-//! minute: a short break in a network ends no `exec`, and no connection that passes a control node.
+//! Only the leader probes, with a packet that the node's QUIC stack acknowledges automatically. Links survive half a
+//! minute of silence, so a short network outage ends neither an `exec` nor a connection relayed by a control node.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Handles `pods/log`: passes the node's stream on, as a plain response or in WebSocket messages.
+//! Handles `pods/log`: forwards the node's stream as a plain response or as WebSocket messages.
 
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::Call;

@@ -1,4 +1,4 @@
-//! Passes requests for `/api/v1/nodes/<name>/proxy/…` (`stats/summary`, `metrics`…) on to the node.
+//! Proxies requests for `/api/v1/nodes/<name>/proxy/…` (`stats/summary`, `metrics`…) to the node.
 
 use crate::protocol::request::Call;
 use crate::protocol::response::{self, ApiResponse};

@@ -1,6 +1,8 @@
-//! The connected nodes. Each agent dials every control node once, and requests about its pods go back over that
-//! connection, so that nodes behind NAT are reached too. Packets between nodes that do not reach each other take the same
-//! way. Other control nodes dial the same port.
+//! The connected nodes.
+//!
+//! Each agent dials every control node once, and requests about its Pods go back over that connection, so nodes behind
+//! NAT are reachable too. Packets between nodes that cannot reach each other are relayed the same way. Other control
+//! nodes dial the same port.
 
 use crate::streams::liveness::LinkActivity;
 use dhow_api::status::ApiError;
@@ -71,7 +73,7 @@ impl Nodes {
                 continue;
             }
             let Some(node) = connection.peer().strip_prefix(NODE_USER_PREFIX).map(str::to_owned) else {
-                debug!(peer = connection.peer(), "closed a connection of someone who is no node");
+                debug!(peer = connection.peer(), "closed a connection from a peer that is not a node");
                 connection.close();
                 continue;
             };
@@ -121,7 +123,7 @@ impl Nodes {
         match tokio::time::timeout(OPEN_TIMEOUT, connection.open(&StreamHeader::Kubelet)).await {
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(error)) => Err(ApiError::unavailable(format!("node {node} cannot be reached: {error}")).at_once()),
-            Err(_) => Err(ApiError::unavailable(format!("node {node} does not answer")).at_once()),
+            Err(_) => Err(ApiError::unavailable(format!("node {node} did not respond")).at_once()),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Passes HTTP requests on to pods and Services (`…/pods/<name>/proxy/…`, `…/services/<name>/proxy/…`), over the
-//! connection of the pod's node.
+//! Proxies HTTP requests to Pods and Services (`…/pods/<name>/proxy/…`, `…/services/<name>/proxy/…`) over the
+//! connection of the Pod's node.
 
 use crate::clock::seed;
 use crate::protocol::body::RequestBody;
@@ -59,7 +59,7 @@ pub(crate) async fn proxy(
     *passed.method_mut() = head.method;
     *passed.uri_mut() = format!("{rest}{query}")
         .parse::<Uri>()
-        .map_err(|error| ApiError::bad_request(format!("the path `{rest}` cannot be asked for: {error}")))?;
+        .map_err(|error| ApiError::bad_request(format!("invalid path `{rest}`: {error}")))?;
     *passed.headers_mut() = passed_on(&head.headers, &host, &path, is_upgrade);
     let answer = send(call, destination, passed).await?;
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS
@@ -231,8 +231,7 @@ async fn respond(
         *location = through;
     } else if is_page && text(CONTENT_ENCODING).is_empty() && text(CONTENT_LENGTH) != "0" {
         let page = Limited::new(answer.into_body(), PAGE_BYTES_MAX).collect().await;
-        let page =
-            page.map_err(|error| ApiError::unavailable(format!("the page cannot be read: {error}")).at_once())?;
+        let page = page.map_err(|error| ApiError::unavailable(format!("reading the page: {error}")).at_once())?;
         let page = html::rewrite(&page.to_bytes(), |link| with_prefix(link, prefix, host));
         headers.remove(CONTENT_LENGTH);
         let mut passed = Response::new(response::full(page));

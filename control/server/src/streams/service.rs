@@ -1,4 +1,4 @@
-//! Connects to what is behind a Service: to a pod over the connection of its node, to anything else by its address.
+//! Connects to a Service's backend: to a Pod over the connection of its node, and to anything else by address.
 
 use crate::clock::seed;
 use crate::streams::Streams;

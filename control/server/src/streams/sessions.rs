@@ -1,7 +1,7 @@
-//! Handles `exec` and `attach`: translates between the client's protocol and the node's frames of channels. The
-//! channels have the same numbers on both sides.
+//! Handles `exec` and `attach`: translates between the client's protocol and the node's channel frames. Channel numbers
+//! are the same on both sides.
 //!
-//! A client speaks WebSocket, one message a piece, its first byte the channel; or SPDY, one stream a channel.
+//! A client uses WebSocket, where the first byte of each message is the channel, or SPDY, with one stream per channel.
 
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::Call;
@@ -244,7 +244,7 @@ impl<W: AsyncWrite + Unpin> Input<W> {
     async fn put(&mut self, channel: Channel, bytes: &[u8]) {
         let Some(node) = &mut self.node else { return };
         if let Err(error) = write_frame(node, channel, bytes).await {
-            tracing::trace!(%error, "a session's program hears no more");
+            tracing::trace!(%error, "writing to the session's process failed; discarding further input");
             self.node = None;
         }
     }
@@ -350,7 +350,7 @@ async fn open_streams(
                     "stdout" => Channel::Stdout,
                     "stderr" => Channel::Stderr,
                     "resize" => Channel::Resize,
-                    other => return Err(io::Error::other(format!("a stream of the unknown type `{other}`"))),
+                    other => return Err(io::Error::other(format!("unknown stream type `{other}`"))),
                 };
                 ids.insert(channel, id);
                 writer.put(&SentFrame::Reply { id }).await?;

@@ -1,9 +1,9 @@
-//! The part of SPDY/3.1 that `kubectl port-forward` and `kubectl exec` use: streams with headers and data.
+//! The subset of SPDY/3.1 that `kubectl port-forward` and `kubectl exec` use: streams with headers and data.
 //!
-//! A connection that is forwarded is two streams with one `requestid`: on `error` the server says why it failed, on
-//! `data` the bytes go. Pure framing is in [`HeaderCodec`] and [`ReceivedFrame`]; [`serve`] joins it to sockets. Flow
-//! control is not spoken: the clients of this protocol do not speak it either, and a slow pod slows its session down by
-//! not reading.
+//! A forwarded connection is two streams with the same `requestid`: `error` carries the reason for a failure, and
+//! `data` carries the bytes. Framing is in [`HeaderCodec`] and [`ReceivedFrame`]; [`serve`] connects it to sockets.
+//! There is no flow control: the clients do not implement it either, and a slow Pod applies backpressure by not
+//! reading.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
@@ -140,7 +140,7 @@ impl HeaderCodec {
     pub(crate) fn new() -> io::Result<HeaderCodec> {
         let dictionary = dictionary();
         let mut deflate = Compress::new(Compression::fast(), true);
-        deflate.set_dictionary(&dictionary).map_err(|_| broken("the dictionary is refused"))?;
+        deflate.set_dictionary(&dictionary).map_err(|_| broken("setting the compression dictionary failed"))?;
         Ok(HeaderCodec { inflate: Decompress::new(true), deflate, dictionary })
     }
 
@@ -160,9 +160,11 @@ impl HeaderCodec {
                 Ok(Status::Ok | Status::BufError) if taken > 0 || plain.len() > before.1 => {}
                 Ok(_) => break,
                 Err(error) if error.needs_dictionary().is_some() => {
-                    self.inflate.set_dictionary(&self.dictionary).map_err(|_| broken("another dictionary"))?;
+                    self.inflate
+                        .set_dictionary(&self.dictionary)
+                        .map_err(|_| broken("unexpected compression dictionary"))?;
                 }
-                Err(_) => return Err(broken("headers cannot be unpacked")),
+                Err(_) => return Err(broken("decompressing headers failed")),
             }
         }
         read_pairs(&plain)
@@ -182,7 +184,7 @@ impl HeaderCodec {
             block.reserve(256);
             let before = self.deflate.total_in();
             let result = self.deflate.compress_vec(rest, &mut block, FlushCompress::Sync);
-            result.map_err(|_| broken("headers cannot be packed"))?;
+            result.map_err(|_| broken("compressing headers failed"))?;
             let taken = usize::try_from(self.deflate.total_in() - before).unwrap_or(0);
             rest = rest.get(taken..).unwrap_or_default();
             if rest.is_empty() && block.len() < block.capacity() {
@@ -193,7 +195,7 @@ impl HeaderCodec {
 }
 
 fn read_pairs(plain: &[u8]) -> io::Result<Vec<(String, String)>> {
-    let early = || broken("headers end early");
+    let early = || broken("headers are truncated");
     let mut rest = plain;
     let count = rest.try_get_u32().map_err(|_| early())?;
     let mut text = || {
@@ -264,11 +266,11 @@ pub(crate) async fn read_frame(
 fn read_control(ty: u16, fin: bool, payload: &[u8], headers: &mut HeaderCodec) -> io::Result<ReceivedFrame> {
     let id = |payload: &[u8]| {
         let mut payload = payload;
-        payload.try_get_u32().map(|id| id & 0x7fff_ffff).map_err(|_| broken("a frame ends early"))
+        payload.try_get_u32().map(|id| id & 0x7fff_ffff).map_err(|_| broken("a frame is truncated"))
     };
     Ok(match ty {
         SYN_STREAM => {
-            let block = payload.get(10..).ok_or_else(|| broken("a frame ends early"))?;
+            let block = payload.get(10..).ok_or_else(|| broken("a frame is truncated"))?;
             ReceivedFrame::Open { id: id(payload)?, headers: headers.read(block)?, fin }
         }
         RST_STREAM => ReceivedFrame::Reset { id: id(payload)? },

@@ -1,4 +1,4 @@
-//! Negotiates the switch from HTTP to SPDY or WebSocket, and the sub-protocol.
+//! Negotiates the upgrade from HTTP to SPDY or WebSocket, and the subprotocol.
 
 use crate::protocol::request::{Call, header};
 use crate::protocol::response::{self, ApiResponse};
@@ -41,7 +41,7 @@ pub(crate) fn negotiate<T: Copy + 'static>(
     }
     let (name, protocol) = known.spdy;
     if !offered(call.headers, STREAM_VERSION).any(|version| version == name) {
-        return Err(ApiError::bad_request(format!("the server speaks only {name} over {SPDY}")));
+        return Err(ApiError::bad_request(format!("the server supports only {name} over {SPDY}")));
     }
     let mut answer = switching(SPDY);
     answer.headers_mut().insert(STREAM_VERSION, HeaderValue::from_static(name));
@@ -62,7 +62,7 @@ pub(crate) fn websocket<T: Copy + 'static>(
     let best = known.first().filter(|(name, _)| wanted.contains(name));
     let Some((name, protocol)) = best.or_else(|| wanted.iter().find_map(find)) else {
         let names: Vec<&str> = known.iter().map(|(name, _)| *name).filter(|name| !name.is_empty()).collect();
-        return Err(ApiError::bad_request(format!("the server speaks only {}", names.join(", "))));
+        return Err(ApiError::bad_request(format!("the server supports only {}", names.join(", "))));
     };
     let accept = HeaderValue::from_str(&derive_accept_key(key.as_bytes()))
         .map_err(|error| ApiError::bad_request(error.to_string()))?;

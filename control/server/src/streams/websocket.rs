@@ -1,4 +1,4 @@
-//! Carries channels and streams of bytes in WebSocket messages.
+//! Carries channels and byte streams in WebSocket messages.
 
 use crate::streams::spdy;
 use base64::Engine;
@@ -106,7 +106,7 @@ where
         while let Some(message) = messages_in.next().await {
             match message.map_err(io::Error::other)? {
                 Message::Binary(bytes) => to_session.write_all(&bytes).await?,
-                Message::Text(_) => return Err(io::Error::other("a text message in a tunnel of bytes")),
+                Message::Text(_) => return Err(io::Error::other("unexpected text message in a binary tunnel")),
                 Message::Close(_) => break,
                 _ => {}
             }

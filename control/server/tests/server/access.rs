@@ -1,4 +1,4 @@
-//! Who may come in, what they may do, and what is written down of it.
+//! Authentication, authorization, fairness and the audit log.
 
 use crate::rig::{CONFIG_MAPS, admin, anywhere, config_map, nobody, node, start, with_certificate, with_token};
 use crate::trio::{Trio, acknowledged, answered, config, created, shows};

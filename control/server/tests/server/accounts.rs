@@ -1,4 +1,4 @@
-//! Tokens of service accounts: had, shown, reviewed, and void once what they are bound to is gone.
+//! Service account tokens: issuing, using and reviewing them, and their invalidation when the bound object is deleted.
 
 use crate::rig::{admin, dial, nobody, node, start, with_token};
 use crate::trio::{answered, created, join};

@@ -1,4 +1,4 @@
-//! An API server beside the cluster's: requests reach it with who asks, and discovery outlives it.
+//! An aggregated API server: requests reach it with the user's identity, and discovery works while it is down.
 
 use crate::rig::{admin, anywhere, foreign_identity, get, request, start, until};
 use base64::Engine;

@@ -1,4 +1,4 @@
-//! A real server on a free port, driven over TLS as clients drive it.
+//! The API of a real server on a free port, used over TLS as clients use it.
 
 use crate::rig::{CONFIG_MAPS, admin, config_map, nobody, start, with_certificate, with_token};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Clusters that begin with the backup of another.
+//! Clusters that are restored from a backup.
 
 use crate::rig::{CONFIG_MAPS, admin, anywhere, push, start};
 use crate::trio::{Trio, acknowledged, answered, config, join, roles, start_patiently};

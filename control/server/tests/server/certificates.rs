@@ -1,4 +1,4 @@
-//! How long a certificate opens anything, and who gets one.
+//! Expiry and renewal of certificates.
 
 use crate::rig::{admin, anywhere, with_certificate, with_token};
 use crate::trio::config;

@@ -1,4 +1,4 @@
-//! The code of programs, for agents that cannot compile.
+//! Compiled code for agents without a compiler.
 
 use crate::rig::{anywhere, nobody, node};
 use bytes::Bytes;
@@ -91,9 +91,9 @@ async fn what_is_not_compiled_is_refused_with_the_reason() {
         (Method::POST, format!("{own}?settings=1-y"), b"program", 406, "only `1-x`"),
         (Method::POST, format!("{bad}?settings=1-x"), b"bad", 422, "it is bad"),
         (Method::POST, format!("{down}?settings=1-x"), b"down", 503, "no room"),
-        (Method::POST, own.clone(), b"program", 400, "are no settings"),
-        (Method::POST, format!("{own}?settings=a/b"), b"program", 400, "are no settings"),
-        (Method::POST, "sha256:a?settings=1-x".to_owned(), b"program", 400, "no digest"),
+        (Method::POST, own.clone(), b"program", 400, "invalid settings"),
+        (Method::POST, format!("{own}?settings=a/b"), b"program", 400, "invalid settings"),
+        (Method::POST, "sha256:a?settings=1-x".to_owned(), b"program", 400, "invalid digest"),
         (Method::PUT, format!("{own}?settings=1-x"), b"", 403, "forbidden"),
     ] {
         let answer = ask(&agent, method, &path, program).await;

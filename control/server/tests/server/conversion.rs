@@ -1,4 +1,4 @@
-//! A conversion webhook that is a program of its own: objects in both versions, and what it can do wrong.
+//! A conversion webhook in a separate process: objects in both versions, and invalid responses.
 
 use crate::rig::{Program, admin, get, request, start};
 use base64::Engine;

@@ -1,4 +1,4 @@
-//! Real servers on free ports, driven as clients, nodes and other members drive them.
+//! Integration tests: real servers on free ports, used as clients, nodes and other members use them.
 #![allow(clippy::unwrap_used, reason = "in a test, a panic is the message")]
 
 mod access;

@@ -1,4 +1,4 @@
-//! Who is a member: who joins, who goes, and who comes back without its data.
+//! Membership: joining, leaving, and rejoining after data loss.
 
 use crate::rig::{CONFIG_MAPS, admin, anywhere, config_map, with_certificate, with_token};
 use crate::trio::{PATIENCE, Trio, acknowledged, config, join, roles, shows, start_patiently};
@@ -27,9 +27,9 @@ async fn members_are_listed_promoted_and_removed() {
     let leader = trio.leader(0).await;
     let (client, victim) = (admin(trio.server(leader)), (leader + 1) % 3);
     let refused = client.json(Method::POST, "/dhow/v1/members/m1/promote", None).await.unwrap_err();
-    assert!(refused.is(409) && refused.to_string().contains("votes already"), "{refused}");
+    assert!(refused.is(409) && refused.to_string().contains("is already a voter"), "{refused}");
     let refused = client.json(Method::DELETE, "/dhow/v1/members/m7", None).await.unwrap_err();
-    assert!(refused.is(404) && refused.to_string().contains("there are m1, m2, m3"), "{refused}");
+    assert!(refused.is(404) && refused.to_string().contains("the members are m1, m2, m3"), "{refused}");
     // Asked of the one that goes: the leader does it.
     let path = format!("/dhow/v1/members/m{}", victim + 1);
     admin(trio.server((leader + 2) % 3)).json(Method::DELETE, &path, None).await.unwrap();
@@ -50,7 +50,7 @@ async fn members_are_listed_promoted_and_removed() {
     acknowledged(trio.server(next), "one-is-enough").await;
     let path = format!("/dhow/v1/members/m{}", leader + 1);
     let refused = client.json(Method::DELETE, &path, None).await.unwrap_err();
-    assert!(refused.is(409) && refused.to_string().contains("is the only control node that votes"), "{refused}");
+    assert!(refused.is(409) && refused.to_string().contains("is the only voting control node"), "{refused}");
     let listed = client.get("/dhow/v1/certificates").await.unwrap();
     let admins: Vec<&Value> = listed["certificates"]
         .as_array()
@@ -81,13 +81,13 @@ async fn who_may_not_join_is_told_why_and_changes_nothing() {
     let used = other.local_addr();
     for (name, server_url, token, bind, want) in [
         ("m1", server.url(), &member_token, anywhere(), "a control node `m1` exists"),
-        ("m2", server.url(), &for_agents, anywhere(), "the token is one for agents"),
-        ("m2", server.url(), &unknown, anywhere(), "the token is not known or has expired"),
-        ("m2", server.url(), &bound, anywhere(), "the token was made for the control node `m5`, not for `m2`"),
-        ("m2", other.url(), &member_token, anywhere(), "it has another CA than the one that the token was made for"),
-        ("7", server.url(), &member_token, anywhere(), "it could be taken for a member's number"),
+        ("m2", server.url(), &for_agents, anywhere(), "the token is for agents"),
+        ("m2", server.url(), &unknown, anywhere(), "the token is unknown or has expired"),
+        ("m2", server.url(), &bound, anywhere(), "the token was created for the control node `m5`, not for `m2`"),
+        ("m2", other.url(), &member_token, anywhere(), "its CA does not match the token"),
+        ("7", server.url(), &member_token, anywhere(), "it could be mistaken for a member ID"),
         ("m2", server.url(), &"nonsense".to_owned(), anywhere(), "not a join token"),
-        ("m2", server.url(), &String::new(), anywhere(), "`dhow member add m2` prints one"),
+        ("m2", server.url(), &String::new(), anywhere(), "`dhow member add m2` on that server to create one"),
         ("m2", "https://127.0.0.1:9".to_owned(), &member_token, anywhere(), "connecting to"),
         ("m2", server.url(), &member_token, used, "listening on"),
     ] {
@@ -101,8 +101,8 @@ async fn who_may_not_join_is_told_why_and_changes_nothing() {
     let join_by_token = Some(Join { server: server.url(), token: member_token.clone() });
     let base = || Config { join: join_by_token.clone(), ..config(elsewhere.path(), "m2", anywhere()) };
     for (differs, want) in [
-        (Config { service_cidr: "10.99.0.0/16".to_owned(), ..base() }, "range of service addresses is `10.43.0.0/16`"),
-        (Config { cluster_cidr: "10.128.0.0/10".to_owned(), ..base() }, "range of pod addresses is `10.64.0.0/10`"),
+        (Config { service_cidr: "10.99.0.0/16".to_owned(), ..base() }, "service CIDR is `10.43.0.0/16`"),
+        (Config { cluster_cidr: "10.128.0.0/10".to_owned(), ..base() }, "pod CIDR is `10.64.0.0/10`"),
     ] {
         let refused = Server::start(differs).await.err().unwrap();
         assert!(refused.to_string().contains(want), "{refused}");
@@ -117,11 +117,11 @@ async fn who_may_not_join_is_told_why_and_changes_nothing() {
         (config(dir.path(), "m2", anywhere()), "belongs to the control node `m1`, not to `m2`"),
         (
             Config { join: join.clone(), ..config(dir.path(), "m1", anywhere()) },
-            "belongs to another cluster than the token",
+            "belongs to a different cluster than the token",
         ),
         (
             Config { witness: true, ..config(dir.path(), "m1", anywhere()) },
-            "belongs to a control node that holds objects",
+            "belongs to a control node that stores objects",
         ),
     ] {
         let refused = Server::start(config).await.err().unwrap();
@@ -134,7 +134,7 @@ async fn who_may_not_join_is_told_why_and_changes_nothing() {
     server.stop().await;
     std::fs::rename(dir.path().join("store"), dir.path().join("elsewhere")).unwrap();
     let refused = Server::start(config(dir.path(), "m1", anywhere())).await.err().unwrap();
-    assert!(refused.to_string().contains("is lost: its `store` is gone"), "{refused}");
+    assert!(refused.to_string().contains("is lost: its `store` is missing"), "{refused}");
     other.stop().await;
 }
 
@@ -202,7 +202,7 @@ async fn a_lost_members_place_is_for_a_token_of_its_name() {
     let client = admin(trio.server(leader));
     let wanted = json!({"name": name});
     let refused = client.create("/dhow/v1/members", &wanted).await.unwrap_err();
-    assert!(refused.is(409) && refused.to_string().contains(&format!("`{name}` runs at")), "{refused}");
+    assert!(refused.is(409) && refused.to_string().contains(&format!("`{name}` is running at")), "{refused}");
     trio.servers[lost].take().unwrap().stop().await;
     let dir = tempfile::tempdir().unwrap();
     let through = trio.server((leader + 2) % 3).url();
@@ -213,7 +213,7 @@ async fn a_lost_members_place_is_for_a_token_of_its_name() {
     // A token that many may have gives nobody's place away.
     let general = trio.server(leader).create_member_token(None).await.unwrap();
     let refused = Server::start(with(&general)).await.err().unwrap();
-    assert!(refused.to_string().contains(&format!("a token of `dhow member add {name}`")), "{refused}");
+    assert!(refused.to_string().contains(&format!("a token from `dhow member add {name}`")), "{refused}");
     let added = client.create("/dhow/v1/members", &wanted).await.unwrap();
     assert_eq!(added["replaces"], lost as u64 + 1);
     let token = added["token"].as_str().unwrap();
@@ -236,7 +236,7 @@ async fn a_lost_members_place_is_for_a_token_of_its_name() {
     // Once it votes, nobody else gets in by it.
     let other = tempfile::tempdir().unwrap();
     let refused = Server::start(Config { data_dir: other.path().to_owned(), ..with(token) }).await.err().unwrap();
-    assert!(refused.to_string().contains("make another"), "{refused}");
+    assert!(refused.to_string().contains("create another"), "{refused}");
     trio.stop().await;
 }
 
@@ -253,7 +253,7 @@ async fn a_witness_keeps_two_going_and_shows_no_objects() {
     assert_eq!(list["members"][2]["role"], "witness", "{list}");
     let refused = admin(trio.server(2)).get(CONFIG_MAPS).await.unwrap_err();
     assert!(
-        refused.is(503) && refused.to_string().contains("is a witness and holds no objects: ask https://"),
+        refused.is(503) && refused.to_string().contains("is a witness and stores no objects: use https://"),
         "{refused}"
     );
     // It does not hold the CA's key, nor anything that opens a way to it.
@@ -275,7 +275,8 @@ async fn a_witness_keeps_two_going_and_shows_no_objects() {
         });
         Some(("application/json", body.to_string().into()))
     };
-    for (witness, want) in [(false, "the certificate is of the witness `m3`"), (true, "the control node `m3` runs at")]
+    for (witness, want) in
+        [(false, "the certificate belongs to the witness `m3`"), (true, "the control node `m3` is running at")]
     {
         let refused = as_witness(1).json(Method::POST, "/dhow/v1/members/join", join_as(witness)).await.unwrap_err();
         assert!(refused.is(409) && refused.to_string().contains(want), "{refused}");
@@ -283,7 +284,7 @@ async fn a_witness_keeps_two_going_and_shows_no_objects() {
     // It signs nothing, and asks others for its own.
     let renewal = Some(("application/json", json!({"csr": csr}).to_string().into()));
     let refused = as_witness(2).json(Method::POST, "/dhow/v1/renew", renewal.clone()).await.unwrap_err();
-    assert!(refused.is(503) && refused.to_string().contains("ask https://"), "{refused}");
+    assert!(refused.is(503) && refused.to_string().contains("use https://"), "{refused}");
     let fresh = as_witness(1).json(Method::POST, "/dhow/v1/renew", renewal).await.unwrap();
     assert!(fresh["certificate"].as_str().unwrap().starts_with("-----BEGIN"));
     // Its kubeconfig begins with a member that has objects.

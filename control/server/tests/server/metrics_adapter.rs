@@ -1,4 +1,4 @@
-//! An adapter for the metrics APIs that is a program of its own: a HorizontalPodAutoscaler follows what it says.
+//! A metrics adapter in a separate process: a HorizontalPodAutoscaler scales by its values.
 
 use crate::rig::{Program, admin, get, request, start, until};
 use base64::Engine;

@@ -1,4 +1,4 @@
-//! Logs and port-forwarding, with a node that is only as much of an agent as they need.
+//! Logs and port-forwarding, against a minimal fake agent.
 
 use crate::rig::{admin, connect_node, dial, node, start};
 use bytes::Bytes;

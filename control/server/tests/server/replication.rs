@@ -1,4 +1,4 @@
-//! What one control node acknowledges all show, and two go on alone.
+//! Replication: every control node serves acknowledged writes, and two of three keep the cluster available.
 
 use crate::rig::{CONFIG_MAPS, admin, anywhere, push};
 use crate::trio::{PATIENCE, Trio, acknowledged, answered, config, created, roles, shows};

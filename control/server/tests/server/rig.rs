@@ -1,4 +1,4 @@
-//! What the tests share: servers, and all who may connect to one.
+//! Shared fixtures: servers and their clients.
 
 use bytes::Bytes;
 use dhow_client::{Client, Config as ClientConfig};

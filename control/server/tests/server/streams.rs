@@ -1,4 +1,4 @@
-//! HTTP/2 streams that end early, at one side's wish or the other's: the client must see a whole answer.
+//! HTTP/2 streams that either side ends early: the client must still see a complete response.
 
 use crate::rig::{admin, connect_node, dial, start};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Clusters of several control nodes in one process, joined over the loopback.
+//! Clusters of several control nodes in one process, joined over loopback.
 
 use crate::rig::{CONFIG_MAPS, admin, anywhere, config_map};
 use dhow_client::ClientError;

@@ -1,4 +1,4 @@
-//! Admission webhooks on the loopback: what they say, what they leave unsaid, and over which connections.
+//! Admission webhooks on loopback: their verdicts, incomplete responses, and connection reuse.
 
 use crate::rig::{CONFIG_MAPS, admin, anywhere, config_map, foreign_identity, start};
 use base64::Engine;
