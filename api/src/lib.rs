@@ -29,6 +29,7 @@ pub mod patch;
 pub mod protobuf;
 pub mod quantity;
 pub mod quota;
+pub mod regexp;
 pub mod schema;
 pub mod selector;
 pub mod status;

@@ -26,7 +26,6 @@ mod validate;
 
 pub(crate) use formats::is_known as is_known_format;
 pub use pattern::Pattern;
-pub(crate) use pattern::fault as pattern_fault;
 pub(crate) use read::Reader;
 pub(crate) use settle::prune_value;
 pub(crate) use validate::faults;

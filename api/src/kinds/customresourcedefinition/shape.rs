@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::field::{Fault, Faults, Path};
-use crate::structural::pattern_fault;
+use crate::regexp;
 use crate::{Tree, meta};
 
 /// Finds where a schema is not structural.
@@ -140,7 +140,9 @@ fn conditions(path: &Path<'_>, schema: &Tree, skips: Skips, faults: &mut Faults)
         condition(&path.field("not"), not, Skips::default(), faults);
     }
     let pattern = meta::text(schema, "pattern");
-    if let Some(why) = pattern_fault(pattern) {
+    if !pattern.is_empty()
+        && let Err(why) = regexp::compile(pattern)
+    {
         let words = format!("must be a valid regular expression, but isn't: {why}");
         faults.push(Fault::invalid(path.field("pattern"), pattern, words));
     }
