@@ -10,6 +10,7 @@
 mod check;
 mod normal;
 mod read;
+mod yaml;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -98,12 +99,13 @@ pub fn decode_as_written<'a>(
         },
     };
     let read::Read { mut tree, duplicates } = read.map_err(|why| unreadable(&why, body, schema))?;
+    if media == Media::Yaml {
+        read_octals(&mut tree, schema);
+        yaml::read_booleans(&mut tree, body, schema);
+    }
     let duplicates = duplicates.into_iter().map(|path| format!("duplicate field {}", quote(&path)));
     let strict = match schema {
         Schema::Type(expected) => {
-            if media == Media::Yaml {
-                read_octals_as(&mut tree, expected);
-            }
             set_kind(&mut tree, expected)?;
             strict_faults(&mut tree, schema).map_err(|why| unfit(&tree, schema, &why))?.chain(duplicates).collect()
         }
@@ -134,6 +136,14 @@ pub fn decode_as_written<'a>(
         _ => unfit(&tree, schema, &why),
     })?;
     Ok(Decoded { tree, warnings })
+}
+
+/// Reads the YAML body of a server-side apply. The schema only decides which scalars are octal numbers or booleans.
+pub fn decode_apply(body: &[u8], schema: Schema<'_>, validation: Validation) -> Result<Decoded, ApiError> {
+    let mut decoded = decode(body, Media::Yaml, Schema::Unknown, validation)?;
+    read_octals(&mut decoded.tree, schema);
+    yaml::read_booleans(&mut decoded.tree, body, schema);
+    Ok(decoded)
 }
 
 /// Names the unknown fields of an object, or the first value of a wrong type. Those of a custom kind are taken away.

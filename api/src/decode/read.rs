@@ -25,7 +25,7 @@ pub(super) struct Read {
 pub(super) fn json(body: &[u8]) -> Result<Read, String> {
     let mut notes = Notes::new(body);
     let mut reader = serde_json::Deserializer::from_slice(body);
-    let tree = Value { path: None, notes: &mut notes }
+    let tree = Value { path: None, yaml_1_1: None, notes: &mut notes }
         .deserialize(&mut reader)
         .and_then(|tree| reader.end().map(|()| tree))
         .map_err(|error| format!("couldn't get version/kind; json parse error: {error}"))?;
@@ -34,16 +34,29 @@ pub(super) fn json(body: &[u8]) -> Result<Read, String> {
 
 pub(super) fn yaml(body: &[u8]) -> Result<Read, String> {
     let mut notes = Notes::new(body);
-    let tree = Value { path: None, notes: &mut notes }
+    let tree = Value { path: None, yaml_1_1: None, notes: &mut notes }
         .deserialize(serde_yaml::Deserializer::from_slice(body))
         .map_err(|error| format!("yaml: {error}"))?;
     Ok(Read { tree, duplicates: notes.duplicates })
 }
 
+/// Reads YAML with every unquoted `yes`, `off` and the like as a boolean.
+pub(super) fn yaml_with_booleans(body: &[u8]) -> Option<Tree> {
+    let root = Value { path: None, yaml_1_1: Some(body), notes: &mut Notes::new(body) };
+    root.deserialize(serde_yaml::Deserializer::from_slice(body)).ok()
+}
+
+/// Whether a scalar that borrows from `body` has no quotes. The YAML reader does not report a scalar's style.
+fn is_unquoted(scalar: &str, body: &[u8]) -> bool {
+    let offset = scalar.as_ptr().addr().wrapping_sub(body.as_ptr().addr());
+    body.get(..offset).is_some_and(|before| !matches!(before.last(), Some(b'"' | b'\'')))
+}
+
 /// Where a key of YAML stands for the second time, in upstream's words.
 pub(super) fn repeated_key(body: &[u8]) -> Option<String> {
     let mut notes = Notes { stops_at_repeated: true, ..Notes::new(body) };
-    let read = Value { path: None, notes: &mut notes }.deserialize(serde_yaml::Deserializer::from_slice(body));
+    let read =
+        Value { path: None, yaml_1_1: None, notes: &mut notes }.deserialize(serde_yaml::Deserializer::from_slice(body));
     let line = read.err()?.location()?.line();
     Some(format!("line {line}: key {} already set in map", super::quote(&notes.repeated?)))
 }
@@ -79,6 +92,8 @@ impl Notes {
 /// Reads one value that stands at `path`.
 struct Value<'a> {
     path: Option<&'a Path<'a>>,
+    /// The whole body, if its unquoted YAML 1.1 booleans are to be converted.
+    yaml_1_1: Option<&'a [u8]>,
     notes: &'a mut Notes,
 }
 
@@ -135,6 +150,13 @@ impl<'de> Visitor<'de> for Value<'_> {
         Ok(value.into())
     }
 
+    fn visit_borrowed_str<E: Error>(self, value: &'de str) -> Result<Tree, E> {
+        match self.yaml_1_1.filter(|body| is_unquoted(value, body)).and_then(|_| super::yaml::boolean(value)) {
+            Some(boolean) => Ok(boolean.into()),
+            None => self.visit_str(value),
+        }
+    }
+
     fn visit_string<E: Error>(self, value: String) -> Result<Tree, E> {
         self.notes.spend(value.len())?;
         Ok(value.into())
@@ -145,7 +167,11 @@ impl<'de> Visitor<'de> for Value<'_> {
         loop {
             self.notes.spend(0)?;
             let path = self.path.map(|path| path.index(entries.len()));
-            match reader.next_element_seed(Value { path: path.as_ref(), notes: &mut *self.notes })? {
+            match reader.next_element_seed(Value {
+                path: path.as_ref(),
+                yaml_1_1: self.yaml_1_1,
+                notes: &mut *self.notes,
+            })? {
                 Some(entry) => entries.push(entry),
                 None => return Ok(Tree::Array(entries)),
             }
@@ -167,7 +193,11 @@ impl<'de> Visitor<'de> for Value<'_> {
                 Some(path) => path.field(&key),
                 None => Path::root(&key),
             };
-            let value = reader.next_value_seed(Value { path: Some(&path), notes: &mut *self.notes })?;
+            let value = reader.next_value_seed(Value {
+                path: Some(&path),
+                yaml_1_1: self.yaml_1_1,
+                notes: &mut *self.notes,
+            })?;
             if map.contains_key(&key) {
                 let path = path.to_string();
                 if !self.notes.duplicates.contains(&path) && self.notes.duplicates.len() <= super::NAMED_FIELDS_MAX {
