@@ -7,8 +7,8 @@ use crate::target::{Choice, Server};
 use bytes::Bytes;
 use dhow_write_batching::{Crew, Gather};
 use http::{Request, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::{http1, http2};
+use http_body_util::Full;
+use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
@@ -103,27 +103,13 @@ pub async fn bootstrap_get(server: &str, path: &str) -> Result<Bytes, ClientErro
     let stream = dial(host, uri.port_u16().unwrap_or(443), tls, CONNECT_TIMEOUT)
         .await
         .map_err(|source| ClientError::Connect { server: server.to_owned(), source })?;
-    let http = |source| ClientError::Http { server: server.to_owned(), source };
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(http)?;
     let request = Request::get(path).header(header::HOST, authority.as_str()).body(Full::new(Bytes::new()))?;
-    let exchange = async {
-        let response = sender.send_request(request).await.map_err(http)?;
-        let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(|err| ClientError::Body { server: server.to_owned(), what: err.to_string() })?
-            .to_bytes();
-        if status == 200 { Ok(body) } else { Err(refusal(status, &body)) }
-    };
-    tokio::pin!(exchange);
-    let connection = async move {
-        // The exchange reports what broke; the connection itself just ends.
-        let _ended = connection.await;
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        answer = &mut exchange => answer,
-        () = connection => unreachable!("the connection's future never ends"),
+    let response = dhow_http::exchange(stream, request, ANSWER_BYTES_MAX).await.map_err(|error| match error {
+        dhow_http::Error::Http(source) => ClientError::Http { server: server.to_owned(), source },
+        error => ClientError::Body { server: server.to_owned(), what: error.to_string() },
+    })?;
+    match response.status().as_u16() {
+        200 => Ok(response.into_body()),
+        status => Err(refusal(status, response.body())),
     }
 }

@@ -4,17 +4,16 @@ use crate::ClientError;
 use crate::conn::Client;
 use crate::error::refusal;
 use crate::watch_lines::WatchLines;
+use dhow_types::Backoff;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Tree;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::VecDeque;
-use std::time::Duration;
 
-/// The first pause after a failure; it doubles up to [`BACKOFF_MAX`].
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The delays after consecutive failures.
+const RETRY: Backoff = Backoff::from_ms(100, 10_000);
 
 /// What happened to the collection, whose objects are decoded as `T`.
 #[derive(Debug)]
@@ -48,7 +47,7 @@ pub struct Watcher<T = Tree> {
     revision: Option<String>,
     stream: Option<WatchLines>,
     ready: VecDeque<Event<T>>,
-    backoff: Duration,
+    backoff: Backoff,
 }
 
 impl<T: DeserializeOwned> Watcher<T> {
@@ -60,7 +59,7 @@ impl<T: DeserializeOwned> Watcher<T> {
             revision: None,
             stream: None,
             ready: VecDeque::new(),
-            backoff: BACKOFF_MIN,
+            backoff: RETRY,
         }
     }
 
@@ -77,9 +76,7 @@ impl<T: DeserializeOwned> Watcher<T> {
                 if err.is(410) {
                     self.revision = None;
                 }
-                let pause = self.backoff;
-                self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
-                tokio::time::sleep(pause).await;
+                tokio::time::sleep(self.backoff.next_delay()).await;
             }
         }
     }
@@ -125,7 +122,7 @@ impl<T: DeserializeOwned> Watcher<T> {
         }
         self.revision = metadata.resource_version;
         self.ready.push_back(Event::Restarted(objects));
-        self.backoff = BACKOFF_MIN;
+        self.backoff.reset();
         Ok(())
     }
 
@@ -135,7 +132,7 @@ impl<T: DeserializeOwned> Watcher<T> {
             let Refusal { code } = self.client.decode(object.get().as_bytes())?;
             return Err(refusal(code.unwrap_or(500), object.get().as_bytes()));
         }
-        self.backoff = BACKOFF_MIN;
+        self.backoff.reset();
         let event: Option<fn(T) -> Event<T>> = match &*kind {
             "ADDED" | "MODIFIED" => Some(Event::Applied),
             "DELETED" => Some(Event::Deleted),

@@ -8,7 +8,6 @@ use crate::target::Server;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::http1;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -60,9 +59,9 @@ impl Client {
         let lost = |source| ClientError::Connect { server: server.url.clone(), source };
         let stream = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
         let broken = |source| http_error(server, source);
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
+        let (mut sender, connection) = dhow_http::handshake(stream).await.map_err(broken)?;
         // It ends when it is switched, or with the request, which reports the error.
-        tokio::spawn(async move { drop(connection.with_upgrades().await) });
+        tokio::spawn(async move { drop(connection.await) });
         let key = generate_key();
         let mut request = Request::get(path)
             .header(header::HOST, server.authority.as_str())

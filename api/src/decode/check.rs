@@ -1,6 +1,7 @@
 //! Holding a tree against its type. The errors are those of Go's JSON package, word for word, since people search for
 //! them; where Go's text names no field (quantities, times, base64), the field is put behind it.
 
+use dhow_types::duration_ns;
 use serde_json::Number;
 
 use super::{base64_bytes, kind_of};
@@ -296,44 +297,4 @@ fn check_zone(zone: &str) -> Option<()> {
     };
     number(hours, 24)?;
     number(minutes, 59).map(|_| ())
-}
-
-/// The nanoseconds of a span as Go writes it: `1h30m`, `-1.5s`, `0`.
-pub fn duration_ns(text: &str) -> Option<i64> {
-    let (sign, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(0);
-    }
-    let mut total = 0i128;
-    if rest.is_empty() {
-        return None;
-    }
-    while !rest.is_empty() {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, tail) = rest.split_at(end);
-        let unit_end = tail.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(unit_end);
-        let scale: i128 = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if whole.is_empty() && fraction.is_empty() {
-            return None;
-        }
-        let digits = |text: &str| if text.is_empty() { Some(0) } else { text.parse::<i64>().ok().map(i128::from) };
-        total += digits(whole)? * scale;
-        let fraction = fraction.get(..fraction.len().min(15))?;
-        total += digits(fraction)? * scale / 10i128.pow(u32::try_from(fraction.len()).ok()?);
-        rest = tail;
-    }
-    i64::try_from(total * sign).ok()
 }

@@ -79,7 +79,12 @@ fn parse(head: &str) -> Option<(Target, Option<String>)> {
     // The next request may be for another host: each has a connection of its own.
     let is_passed = |line: &&str| {
         let name = line.split(':').next().unwrap_or_default().to_ascii_lowercase();
-        !matches!(name.as_str(), "connection" | "keep-alive" | "proxy-connection" | "proxy-authorization")
+        match name.as_str() {
+            "proxy-authorization" => false,
+            // The bytes after the head are relayed unchanged, so the headers that describe them still hold.
+            "te" | "trailer" | "transfer-encoding" | "upgrade" => true,
+            name => !dhow_http::HOP_BY_HOP.iter().any(|header| header == name),
+        }
     };
     lines.filter(is_passed).for_each(|line| plain.extend([line, "\r\n"]));
     plain.push_str("Connection: close\r\n\r\n");

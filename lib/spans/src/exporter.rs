@@ -1,26 +1,20 @@
 //! Sends spans to the collector.
 
 use crate::otlp;
-use crate::settings::{Endpoint, Settings};
+use crate::settings::Settings;
 use crate::tracer::{Ended, Inner, Tracer};
 use bytes::Bytes;
-use dhow_types::Chain;
+use dhow_http::Transport;
+use dhow_types::{Backoff, Chain};
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::ServerName;
-use std::convert::Infallible;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tokio_rustls::TlsConnector;
 
 /// Spans that wait, some 500 bytes each. Further ones are dropped.
 const QUEUE_MAX: usize = 2048;
@@ -28,8 +22,8 @@ const QUEUE_MAX: usize = 2048;
 const BATCH_MAX: usize = 512;
 /// How often a batch is sent before it is dropped.
 const ATTEMPTS: u32 = 5;
-/// The pause before the second attempt; it doubles.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The delays between attempts.
+const RETRY: Backoff = Backoff::from_ms(1000, 8000);
 /// The longest answer that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// How long the last spans may take at the end.
@@ -38,10 +32,10 @@ const FAREWELL_MAX: Duration = Duration::from_secs(1);
 /// Why the collector has not taken a batch.
 #[derive(Debug, thiserror::Error)]
 enum ExportError {
-    #[error("the collector cannot be reached")]
-    Connect(#[from] io::Error),
-    #[error("the connection to the collector broke")]
-    Http(#[from] hyper::Error),
+    #[error("invalid export request")]
+    Request(#[from] http::Error),
+    #[error("request to the collector failed")]
+    Http(#[from] dhow_http::Error),
     #[error("the collector does not answer in time")]
     Late,
     #[error("the collector answers with status {0}")]
@@ -67,8 +61,8 @@ impl Exporter {
         let (queue, ended) = mpsc::channel(QUEUE_MAX);
         let tracer = Tracer::new(queue, settings.ratio);
         let (stop, stopped) = oneshot::channel();
-        let tls = settings.endpoint.is_secure.then(|| TlsConnector::from(Arc::new(tls())));
-        let sender = Sender { settings, tls, counts: tracer.inner(), has_failed: false };
+        let transport = if settings.endpoint.is_secure { Transport::Tls(Arc::new(tls())) } else { Transport::Plain };
+        let sender = Sender { settings, transport, counts: tracer.inner(), has_failed: false };
         (tracer, Self { stop: Some(stop), task: tokio::spawn(sender.run(ended, stopped)) })
     }
 
@@ -89,8 +83,7 @@ impl Drop for Exporter {
 
 struct Sender {
     settings: Settings,
-    /// For a collector that speaks TLS.
-    tls: Option<TlsConnector>,
+    transport: Transport,
     counts: Option<Arc<Inner>>,
     /// Whether the last attempt has failed, which is said once.
     has_failed: bool,
@@ -120,9 +113,9 @@ impl Sender {
     /// Sends a batch, or drops it after some attempts.
     async fn send(&mut self, batch: &[Ended]) {
         let body = Bytes::from(otlp::encode(batch, &self.settings.attributes));
-        let mut pause = PAUSE;
+        let mut backoff = RETRY;
         for attempt in 1..=ATTEMPTS {
-            let posted = timeout(self.settings.answer_max, post(&self.settings, self.tls.as_ref(), body.clone())).await;
+            let posted = timeout(self.settings.answer_max, post(&self.settings, &self.transport, body.clone())).await;
             let Err(error) = posted.unwrap_or(Err(ExportError::Late)) else {
                 if std::mem::replace(&mut self.has_failed, false) {
                     tracing::info!(endpoint = %self.settings.endpoint, "spans are sent again");
@@ -136,8 +129,7 @@ impl Sender {
             if !error.may_pass() || attempt == ATTEMPTS {
                 break;
             }
-            sleep(pause).await;
-            pause *= 2;
+            sleep(backoff.next_delay()).await;
         }
         self.count(batch, |counts| &counts.dropped);
     }
@@ -162,56 +154,26 @@ async fn gather(queue: &mut mpsc::Receiver<Ended>, batch: &mut Vec<Ended>, time:
     }
 }
 
-async fn post(settings: &Settings, tls: Option<&TlsConnector>, body: Bytes) -> Result<(), ExportError> {
-    let endpoint = &settings.endpoint;
-    let host = endpoint.authority.host().trim_start_matches('[').trim_end_matches(']');
-    let stream = dhow_outbound::connect(host, endpoint.port()).await?;
-    match tls {
-        Some(tls) => {
-            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-            exchange(settings, tls.connect(name, stream).await?, body).await
-        }
-        None => exchange(settings, stream, body).await,
-    }
-}
-
-async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(
-    settings: &Settings,
-    stream: S,
-    body: Bytes,
-) -> Result<(), ExportError> {
-    let Endpoint { authority, path, .. } = &settings.endpoint;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let mut request = Request::post(if path.is_empty() { "/" } else { path })
-        .header(header::HOST, authority.as_str())
+async fn post(settings: &Settings, transport: &Transport, body: Bytes) -> Result<(), ExportError> {
+    let mut request = Request::post(settings.endpoint.to_string())
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::CONNECTION, "close")
-        .body(Full::new(body))
-        .map_err(io::Error::other)?;
+        .body(Full::new(body))?;
     request.headers_mut().extend(settings.headers.iter().cloned());
-    let answer = async {
-        let response = sender.send_request(request).await?;
+    let status = dhow_http::fetch_with(request, transport, |response| async {
         let status = response.status();
-        // What it says of single spans is for nobody.
+        // The body lists rejected spans, which cannot be retried.
         let _read = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-        if status.is_success() { Ok(()) } else { Err(ExportError::Refused(status)) }
-    };
-    // Who waits for the answer hears of a broken connection by it.
-    let driving = async {
-        let _ended = connection.await;
-        std::future::pending::<Infallible>().await
-    };
-    tokio::select! {
-        biased;
-        answer = answer => answer,
-        never = driving => match never {},
-    }
+        status
+    });
+    let status = status.await?;
+    if status.is_success() { Ok(()) } else { Err(ExportError::Refused(status)) }
 }
 
-/// Trusts whom the machine trusts when the exporter begins.
+/// Trusts the system's CAs as of the exporter's start.
 fn tls() -> ClientConfig {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots.add_parsable_certificates(dhow_http::system_roots());
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.expect("the provider speaks the versions that are the default");

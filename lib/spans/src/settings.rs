@@ -56,10 +56,6 @@ impl Endpoint {
         }
         Some(Self { is_secure, authority: uri.authority()?.clone(), path: uri.path().trim_end_matches('/').to_owned() })
     }
-
-    pub(crate) fn port(&self) -> u16 {
-        self.authority.port_u16().unwrap_or(if self.is_secure { 443 } else { 80 })
-    }
 }
 
 impl std::fmt::Display for Endpoint {

@@ -56,7 +56,9 @@ fn owner() -> Owner {
 
 /// Waits until so many spans have been sent and dropped.
 async fn until(tracer: &Tracer, exported: u64, dropped: u64) {
+    let deadline = dhow_testing::Deadline::new("the spans to be exported or dropped");
     loop {
+        deadline.check();
         let counts = tracer.counts().unwrap();
         assert!(counts.exported <= exported && counts.dropped <= dropped, "{counts:?}");
         if (counts.exported, counts.dropped) == (exported, dropped) {

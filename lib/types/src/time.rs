@@ -1,8 +1,15 @@
 //! Points in time, in the forms that Kubernetes writes them.
 
+use jiff::SignedDuration;
+use jiff::civil::{Date, DateTime};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::ops::{Add, Sub};
+
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+
+/// The Gregorian calendar repeats every 400 years.
+const CYCLE_SECS: i64 = 146_097 * 86_400;
 
 /// A point in time: milliseconds since the Unix epoch, UTC. Deciding parts get it as an argument.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -36,13 +43,13 @@ impl Time {
 
     /// `metav1.Time`: whole seconds, `2026-01-02T15:04:05Z`.
     pub fn to_rfc3339(self) -> String {
-        let c = Civil::of(self.0.div_euclid(1000));
+        let c = Civil(self.0.div_euclid(1000));
         format!("{c}Z")
     }
 
     /// `metav1.MicroTime`: six digits, `2026-01-02T15:04:05.000000Z`.
     pub fn to_rfc3339_micro(self) -> String {
-        let c = Civil::of(self.0.div_euclid(1000));
+        let c = Civil(self.0.div_euclid(1000));
         format!("{c}.{:03}000Z", self.0.rem_euclid(1000))
     }
 
@@ -77,46 +84,16 @@ impl fmt::Display for Time {
     }
 }
 
-/// A date and a time of day in UTC (proleptic Gregorian calendar).
-struct Civil {
-    year: i64,
-    month: i64,
-    day: i64,
-    second_of_day: i64,
-}
-
-impl Civil {
-    /// Days-to-date after Howard Hinnant's `civil_from_days`: eras of 400 years that begin in March.
-    fn of(secs: i64) -> Self {
-        let days = secs.div_euclid(86_400) + 719_468;
-        let era = days.div_euclid(146_097);
-        let doe = days.rem_euclid(146_097);
-        let yoe = (doe - doe / 1460 + doe / 36_524 - doe / 146_096) / 365;
-        let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-        let mp = (5 * doy + 2) / 153;
-        let month = if mp < 10 { mp + 3 } else { mp - 9 };
-        Self {
-            year: yoe + era * 400 + i64::from(month <= 2),
-            month,
-            day: doy - (153 * mp + 2) / 5 + 1,
-            second_of_day: secs.rem_euclid(86_400),
-        }
-    }
-}
+/// Formats seconds since the Unix epoch as a date and a time of day in UTC.
+struct Civil(i64);
 
 impl fmt::Display for Civil {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let s = self.second_of_day;
-        write!(f, "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}", self.year, self.month, self.day, s / 3600, s / 60 % 60, s % 60)
+        // `jiff` ends at the year 9999 and `Time` does not, so whole cycles are counted separately.
+        let at = EPOCH + SignedDuration::from_secs(self.0.rem_euclid(CYCLE_SECS));
+        let year = i64::from(at.year()) + self.0.div_euclid(CYCLE_SECS) * 400;
+        write!(f, "{year:04}-{:02}-{:02}T{:02}:{:02}:{:02}", at.month(), at.day(), at.hour(), at.minute(), at.second())
     }
-}
-
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let y = if month <= 2 { year - 1 } else { year };
-    let era = y.div_euclid(400);
-    let yoe = y.rem_euclid(400);
-    let doy = (153 * (if month > 2 { month - 3 } else { month + 9 }) + 2) / 5 + day - 1;
-    era * 146_097 + yoe * 365 + yoe / 4 - yoe / 100 + doy - 719_468
 }
 
 fn parse(text: &str) -> Option<Time> {
@@ -159,7 +136,10 @@ fn parse(text: &str) -> Option<Time> {
             sign * (h.parse::<i64>().ok()? * 60 + m.parse::<i64>().ok()?)
         }
     };
-    let secs = days_from_civil(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second - offset_min * 60;
+    // Counting from the first of the month lets February 30 and a leap second roll over.
+    let first = Date::new(year.try_into().ok()?, month.try_into().ok()?, 1).ok()?;
+    let secs = first.duration_since(EPOCH.date()).as_secs() + (day - 1) * 86_400 + hour * 3600 + minute * 60 + second
+        - offset_min * 60;
     Some(Time(secs * 1000 + ms))
 }
 
@@ -180,6 +160,20 @@ mod tests {
         }
         assert_eq!(Time::parse("2026-01-02T16:04:05.1234567+01:00"), Ok(Time::from_ms(1_767_366_245_123)));
         assert_eq!(Time::from_ms(1_767_366_245_123).to_rfc3339_micro(), "2026-01-02T15:04:05.123000Z");
+    }
+
+    #[test]
+    fn times_outside_of_the_calendar_are_read_and_written() {
+        for (text, written) in [
+            ("2026-02-31T00:00:00Z", "2026-03-03T00:00:00Z"),
+            ("2016-12-31 23:59:60z", "2017-01-01T00:00:00Z"),
+            ("1969-12-31T23:59:59.9Z", "1969-12-31T23:59:59Z"),
+            ("0000-01-01T00:00:00+01:00", "-001-12-31T23:00:00Z"),
+            ("9999-12-31T23:59:59-01:00", "10000-01-01T00:59:59Z"),
+        ] {
+            assert_eq!(Time::parse(text).unwrap().to_rfc3339(), written);
+        }
+        assert_eq!(Time::from_ms(i64::MAX).to_rfc3339(), "292278994-08-17T07:12:55Z");
     }
 
     #[test]
