@@ -70,6 +70,19 @@ pub(super) fn check_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     if approval(new).map(|(_, reason, _)| reason) != approval(old).map(|(_, reason, _)| reason) {
         check_approval(new, faults);
     }
+    allow_stored_patterns(old, faults);
+}
+
+/// Drops the errors about patterns that the stored CRD already has. Otherwise a CRD that an older version accepted could
+/// not be updated, not even to remove a finalizer.
+fn allow_stored_patterns(old: &Tree, faults: &mut Faults) {
+    let is_bad_pattern = |fault: &Fault| fault.detail.starts_with(super::shape::BAD_PATTERN);
+    if faults.iter().any(is_bad_pattern) {
+        let mut stored = Faults::new();
+        check(old, &mut stored);
+        stored.retain(is_bad_pattern);
+        faults.retain(|fault| !is_bad_pattern(fault) || !stored.iter().any(|stored| stored.value == fault.value));
+    }
 }
 
 // ------------------------------------------------------------------------------------------------------------ versions
@@ -389,5 +402,29 @@ fn check_approval(tree: &Tree, faults: &mut Faults) {
             faults.push(Fault::invalid(path.key(APPROVED), text, words));
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_may_keep_a_bad_pattern_but_not_add_one() {
+        let crd = |pattern: &str| {
+            let schema = json!({"type": "object", "properties": {"a": {"type": "string", "pattern": pattern}}});
+            json!({"spec": {"versions": [{"name": "v1", "schema": {"openAPIV3Schema": schema}}]}})
+        };
+        for (old, new, is_rejected) in [
+            ("a", r"\p{Greek}", false),
+            ("a", r"\p{Nope}", true),
+            (r"\p{Nope}", r"\p{Nope}", false),
+            (r"\p{Nope}", "(", true),
+        ] {
+            let mut faults = Faults::new();
+            check(&crd(new), &mut faults);
+            check_update(&crd(new), &crd(old), &mut faults);
+            assert_eq!(faults.iter().any(|fault| fault.path.ends_with(".pattern")), is_rejected, "{old} {new}");
+        }
     }
 }
