@@ -5,7 +5,7 @@
 //! and its documents have no descriptions.
 
 #![allow(clippy::disallowed_methods, reason = "it reads files, which the crate itself does not")]
-#![allow(clippy::print_stdout, reason = "cargo is spoken to through standard output")]
+#![allow(clippy::print_stdout, reason = "build scripts talk to cargo through standard output")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;

@@ -25,7 +25,7 @@ pub enum TemplateError {
         why: Fault,
     },
     /// The object is not of the form that it expects.
-    #[error("following the jsonpath template `{template}`: {why}")]
+    #[error("evaluating the jsonpath template `{template}`: {why}")]
     Unfit {
         /// The template.
         template: String,
@@ -126,7 +126,7 @@ impl Template {
         let inner = path.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(path);
         let inner = inner.strip_prefix('.').unwrap_or(inner);
         if inner.is_empty() || inner.contains(['{', '}']) {
-            let why = fault!("it is no path such as `.metadata.name`");
+            let why = fault!("expected a path such as `.metadata.name`");
             return Err(TemplateError::Malformed { template: path.to_owned(), why });
         }
         Self::parse(&format!("{{.{inner}}}"))

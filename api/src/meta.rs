@@ -112,7 +112,7 @@ pub fn map_of(tree: &mut Tree) -> &mut Map<String, Tree> {
     if !tree.is_object() {
         *tree = Tree::Object(Map::new());
     }
-    tree.as_object_mut().expect("the tree was made a map just now")
+    tree.as_object_mut().expect("the tree was just converted to a map")
 }
 
 /// `apiVersion`

@@ -385,12 +385,12 @@ fn unescape(words: &str) -> String {
 
 fn pack(bytes: &[u8]) -> Vec<u8> {
     let mut packer = ZlibEncoder::new(Vec::new(), Compression::default());
-    packer.write_all(bytes).and_then(|()| packer.finish()).expect("packing into memory does not fail")
+    packer.write_all(bytes).and_then(|()| packer.finish()).expect("compressing into memory does not fail")
 }
 
 fn unpack(bytes: &[u8]) -> Vec<u8> {
     let mut unpacked = Vec::new();
-    ZlibDecoder::new(bytes).read_to_end(&mut unpacked).expect("what we packed can be unpacked");
+    ZlibDecoder::new(bytes).read_to_end(&mut unpacked).expect("data that we compressed can be decompressed");
     unpacked
 }
 

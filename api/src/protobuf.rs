@@ -389,7 +389,10 @@ fn read_time(bytes: &[u8], ty: &FieldType, field: &Field) -> Result<Option<Tree>
         }
     }
     if !SECONDS.contains(&seconds) || !(0..1_000_000_000).contains(&nanos) {
-        return Err(WireError::Value { field: field.json.to_owned(), why: format!("no time at {seconds} seconds") });
+        return Err(WireError::Value {
+            field: field.json.to_owned(),
+            why: format!("timestamp of {seconds} seconds is out of range"),
+        });
     }
     let mut text = Time::from_secs(seconds).to_rfc3339();
     if *ty == FieldType::MicroTime {

@@ -32,8 +32,8 @@ pub struct Config {
 pub enum ConfigError {
     /// `KUBECONFIG` is not set, and the usual file is not there.
     #[error(
-        "no kubeconfig found: KUBECONFIG is not set, and there is no `{}`. `dhow up` writes that one; `dhow server` prints \
-         where its own is",
+        "no kubeconfig found: KUBECONFIG is not set, and there is no `{}`. `dhow up` creates that file; `dhow server` prints \
+         the path of its own",
         usual.display()
     )]
     NotFound {
@@ -245,7 +245,7 @@ impl Merged {
         let identity = match (cert, key) {
             (Some(cert_pem), Some(key_pem)) => Some(Identity { cert_pem, key_pem }),
             (None, None) => None,
-            _ => return Err(incomplete("a client certificate needs its key, and a key its certificate".to_owned())),
+            _ => return Err(incomplete("a client certificate and its key must be set together".to_owned())),
         };
         let (authority, data) = (&cluster.certificate_authority, &cluster.certificate_authority_data);
         Ok(Config {
@@ -313,7 +313,7 @@ users: [{name: u, user: {token: t}}]
             ("current-context: dhow", "current-context: x", "its current-context `x` is not defined"),
             ("cluster: c,", "cluster: d,", "its cluster `d` is not defined"),
             ("Q0E=", "'?'", "`certificate-authority-data`"),
-            ("token: t", "client-key-data: Q0E=", "a client certificate needs its key"),
+            ("token: t", "client-key-data: Q0E=", "a client certificate and its key must be set together"),
         ] {
             let err = parse(&GOOD.replace(from, to)).unwrap_err().to_string();
             assert!(err.contains(expected), "{err}");

@@ -253,7 +253,7 @@ impl Client {
                 }
                 Err(err) => {
                     if choice.servers.len() > 1 {
-                        tracing::debug!(err = %dhow_types::Chain(&err), "a server does not answer, trying the next one");
+                        tracing::debug!(err = %dhow_types::Chain(&err), "server is not responding, trying the next one");
                     }
                     failure = failure.or(Some(err));
                 }

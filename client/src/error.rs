@@ -36,7 +36,7 @@ pub enum ClientError {
         source: std::io::Error,
     },
     /// The connection broke, or the peer does not speak HTTP/2.
-    #[error("talking to `{server}`")]
+    #[error("sending a request to `{server}`")]
     Http {
         /// The server.
         server: String,
@@ -47,7 +47,7 @@ pub enum ClientError {
     #[error("the request path is malformed")]
     Request(#[from] http::Error),
     /// The answer is too large or broke off.
-    #[error("reading the answer of `{server}`: {what}")]
+    #[error("reading the response from `{server}`: {what}")]
     Body {
         /// The server.
         server: String,
@@ -55,16 +55,16 @@ pub enum ClientError {
         what: String,
     },
     /// The answer is longer than the caller takes.
-    #[error("the answer has more than {bytes_max} bytes")]
+    #[error("the response exceeds {bytes_max} bytes")]
     TooLong {
         /// The most that it takes.
         bytes_max: usize,
     },
     /// The connection broke under a request that changes something.
-    #[error("whether the change was made is not known")]
+    #[error("the change may or may not have been applied")]
     Unanswered(#[source] Box<ClientError>),
     /// The answer is not JSON, or not of the form that was asked for.
-    #[error("the answer of `{server}` cannot be understood")]
+    #[error("invalid response from `{server}`")]
     Json {
         /// The server.
         server: String,
@@ -138,7 +138,7 @@ pub fn refusal(code: u16, body: &[u8]) -> ClientError {
     let text = |field: &str| tree.as_ref().and_then(|tree| tree[field].as_str()).unwrap_or_default().to_owned();
     let message = match &tree {
         Some(_) => text("message"),
-        None => format!("the server answered {code}: {}", String::from_utf8_lossy(&body[..body.len().min(500)])),
+        None => format!("the server returned {code}: {}", String::from_utf8_lossy(&body[..body.len().min(500)])),
     };
     ClientError::Api(Box::new(Status { code, reason: text("reason"), message, tree }))
 }
@@ -152,7 +152,7 @@ mod tests {
         let err = refusal(404, br#"{"kind":"Status","reason":"NotFound","message":"pods \"x\" not found"}"#);
         assert!(err.is(404));
         assert_eq!(err.to_string(), "pods \"x\" not found");
-        assert_eq!(refusal(502, b"bad gateway").to_string(), "the server answered 502: bad gateway");
+        assert_eq!(refusal(502, b"bad gateway").to_string(), "the server returned 502: bad gateway");
     }
 
     #[test]

@@ -79,7 +79,7 @@ impl Client {
                     }
                 }
             }
-            Err(unreadable(&server, "the connection to the pod was lost"))
+            Err(unreadable(&server, "the connection to the Pod was lost"))
         };
         tokio::select! {
             result = up => result,
@@ -139,7 +139,7 @@ fn control(kind: u16, flags: u8, payload: &[u8]) -> Bytes {
 fn data(bytes: &[u8], fin: bool) -> Bytes {
     let mut out = BytesMut::with_capacity(bytes.len() + 8);
     out.put_u32(DATA);
-    out.put_u32(u32::from(fin) << 24 | u32::try_from(bytes.len()).expect("a piece is 32 KiB at most"));
+    out.put_u32(u32::from(fin) << 24 | u32::try_from(bytes.len()).expect("a chunk is at most 32 KiB"));
     out.put_slice(bytes);
     out.freeze()
 }

@@ -71,7 +71,7 @@ impl<T: DeserializeOwned> Watcher<T> {
                 return event;
             }
             if let Err(err) = self.advance().await {
-                tracing::warn!(path = %self.path, err = %dhow_types::Chain(&err), "watching failed, trying again");
+                tracing::warn!(path = %self.path, err = %dhow_types::Chain(&err), "watch failed, retrying");
                 self.stream = None;
                 if err.is(410) {
                     self.revision = None;
@@ -157,7 +157,7 @@ impl<T: DeserializeOwned> Watcher<T> {
     }
 
     fn leave_out(&self, name: Option<String>, err: &serde_json::Error) {
-        tracing::warn!(path = self.path, name, %err, "an object cannot be understood and is left out");
+        tracing::warn!(path = self.path, name, %err, "skipping an object that cannot be decoded");
     }
 }
 

@@ -85,7 +85,7 @@ impl Client {
         if !has(header::SEC_WEBSOCKET_ACCEPT, &derive_accept_key(key.as_bytes()))
             || !has(header::SEC_WEBSOCKET_PROTOCOL, protocol)
         {
-            return Err(unreadable(server, format!("it does not speak {protocol}")));
+            return Err(unreadable(server, format!("the server does not support {protocol}")));
         }
         let upgraded = hyper::upgrade::on(answer).await.map_err(broken)?;
         let config = WebSocketConfig::default()

@@ -41,7 +41,7 @@ pub(super) fn check_metadata(object: &Tree) -> Result<Vec<String>, String> {
 fn check_lists(value: &Tree) -> Result<(), String> {
     match value {
         Tree::Array(entries) if entries.len() > ENTRIES_MAX && entries.iter().any(Tree::is_object) => {
-            Err(format!("a list of {} entries: {ENTRIES_MAX} is the most", entries.len()))
+            Err(format!("a list of {} entries exceeds the limit of {ENTRIES_MAX}", entries.len()))
         }
         Tree::Array(entries) => entries.iter().try_for_each(check_lists),
         Tree::Object(map) => map.values().try_for_each(check_lists),
@@ -128,7 +128,7 @@ impl Walk {
             (FieldType::List(entry), Tree::Array(entries))
                 if entries.len() > ENTRIES_MAX && matches!(**entry, FieldType::Object(_)) =>
             {
-                Err(at.unfit(&format!("a list of {} entries: {ENTRIES_MAX} is the most", entries.len())))
+                Err(at.unfit(&format!("a list of {} entries exceeds the limit of {ENTRIES_MAX}", entries.len())))
             }
             (FieldType::ObjectOr(name, Instead::Objects), Tree::Array(entries)) => {
                 let entry = FieldType::Object(name);

@@ -185,7 +185,7 @@ impl<'de> Visitor<'de> for Value<'_> {
             let Some(key) = reader.next_key_seed(Key { known, repeated: &mut self.notes.repeated })? else { break };
             if key == NUMBER_KEY && map.is_empty() {
                 let text: String = reader.next_value()?;
-                let number: Number = text.parse().map_err(|_| A::Error::custom("a number out of range"))?;
+                let number: Number = text.parse().map_err(|_| A::Error::custom("number out of range"))?;
                 return Ok(Tree::Number(number));
             }
             self.notes.spend(key.len())?;
@@ -239,7 +239,7 @@ impl<'de> Visitor<'de> for Key<'_> {
     type Value = String;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a key of text")
+        f.write_str("a string key")
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<String, E> {

@@ -316,5 +316,8 @@ fn strange_bodies_do_not_panic() {
 fn a_million_empty_containers_are_refused_before_they_are_filled() {
     let body = format!(r#"{{"spec":{{"containers":[{}{{}}]}}}}"#, "{},".repeat(1_000_000));
     let message = error(&body, POD, Validation::Ignore);
-    assert!(message.ends_with("a list of 1000001 entries: 65536 is the most (at spec.containers)"), "{message}");
+    assert!(
+        message.ends_with("a list of 1000001 entries exceeds the limit of 65536 (at spec.containers)"),
+        "{message}"
+    );
 }

@@ -161,7 +161,7 @@ fn passes(entry: Cow<'_, Tree>, left: &[Step], compared: Option<&(Operator, Vec<
     let holds = match operator {
         Operator::Equal => order == Some(Ordering::Equal),
         Operator::NotEqual => order != Some(Ordering::Equal),
-        _ if left.is_boolean() => return Err(fault!("truth values have no order")),
+        _ if left.is_boolean() => return Err(fault!("booleans cannot be ordered")),
         Operator::Less => order == Some(Ordering::Less),
         Operator::LessOrEqual => matches!(order, Some(Ordering::Less | Ordering::Equal)),
         Operator::Greater => order == Some(Ordering::Greater),
@@ -178,7 +178,7 @@ fn compare(left: &Tree, right: &Tree) -> Result<Option<Ordering>, Fault> {
         (Tree::Number(a), Tree::Number(b)) => match (a.as_i64(), b.as_i64()) {
             (Some(a), Some(b)) => Ok(Some(a.cmp(&b))),
             (None, None) => Ok(a.as_f64().zip(b.as_f64()).and_then(|(a, b)| a.partial_cmp(&b))),
-            _ => Err(fault!("`{a}` and `{b}` cannot be compared: one is a whole number, the other is not")),
+            _ => Err(fault!("`{a}` and `{b}` cannot be compared: one is an integer, the other is not")),
         },
         _ => Err(fault!("{} cannot be compared with {}", kind(left), kind(right))),
     }

@@ -91,7 +91,7 @@ impl<'t> Reader<'t> {
                 Some("range") if steps.is_empty() && !range => range = true,
                 Some("end") if steps.is_empty() && !range => {
                     if !self.skip("}") {
-                        return Err(fault!("`end` stands alone in its braces"));
+                        return Err(fault!("`end` must be alone in its braces"));
                     }
                     return Ok(Piece::End);
                 }
@@ -205,7 +205,7 @@ impl<'t> Reader<'t> {
             return Ok(Step::Filter { left: path(text)?, compared: None });
         }
         if left.is_empty() || right.is_empty() {
-            return Err(fault!("the filter `{text}` lacks a side of its `{operator}`"));
+            return Err(fault!("the filter `{text}` is missing an operand of `{operator}`"));
         }
         let operator = match operator {
             "==" => Operator::Equal,
@@ -224,7 +224,7 @@ impl<'t> Reader<'t> {
         let mut text = String::new();
         loop {
             match self.next() {
-                None | Some('\n') => return Err(fault!("unterminated quoted text")),
+                None | Some('\n') => return Err(fault!("unterminated quoted string")),
                 Some('\\') => text.push(self.escaped(quote)?),
                 Some(c) if c == quote => return Ok(text),
                 Some(c) => text.push(c),
@@ -254,7 +254,7 @@ impl<'t> Reader<'t> {
                 } else {
                     8
                 };
-                return self.code(digits).ok_or_else(|| fault!("`\\{kind}` needs {digits} digits of a character"));
+                return self.code(digits).ok_or_else(|| fault!("`\\{kind}` needs a character code of {digits} digits"));
             }
             _ => None,
         };

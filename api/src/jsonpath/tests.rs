@@ -29,10 +29,10 @@ fn errors_say_what_is_wrong_and_where() {
             "the jsonpath template `{.metadata[\"name\"]}`: `\"name\"` is not a list index: a key is written with single quotes, as in `['name']`",
         ),
         ("{.kind", "the jsonpath template `{.kind`: unclosed action: a `}` is missing"),
-        ("{.metadata[0]}", "following the jsonpath template `{.metadata[0]}`: a map is not a list"),
+        ("{.metadata[0]}", "evaluating the jsonpath template `{.metadata[0]}`: a map is not a list"),
         (
             "{.spec.containers[7]}",
-            "following the jsonpath template `{.spec.containers[7]}`: the list index 7 is out of bounds: the length is 3",
+            "evaluating the jsonpath template `{.spec.containers[7]}`: the list index 7 is out of bounds: the length is 3",
         ),
     ] {
         let err = Template::parse(template).and_then(|parsed| parsed.text(&object)).unwrap_err();

@@ -39,7 +39,7 @@ const RESERVED: [&str; 21] = [
     "while",
 ];
 
-const PARAM_KIND: Column = Column::new("ParamKind", "The kind of the objects that configure the policy.");
+const PARAM_KIND: Column = Column::new("ParamKind", "The kind of the policy's parameters.");
 
 /// ValidatingAdmissionPolicy.
 pub(super) static VALIDATING_ADMISSION_POLICY: Kind = Kind::BuiltIn(&Rules {
@@ -54,7 +54,7 @@ pub(super) static VALIDATING_ADMISSION_POLICY: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[
         Column::name(),
-        Column::new("Validations", "How many validations the policy has.").integer(),
+        Column::new("Validations", "The number of validations in the policy.").integer(),
         PARAM_KIND,
         Column::age(),
     ],
@@ -75,7 +75,7 @@ pub(super) static MUTATING_ADMISSION_POLICY: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[
         Column::name(),
-        Column::new("Mutations", "How many mutations the policy has.").integer(),
+        Column::new("Mutations", "The number of mutations in the policy.").integer(),
         PARAM_KIND,
         Column::age(),
     ],

@@ -13,7 +13,7 @@ const ACTIONS: [&str; 3] = ["Audit", "Deny", "Warn"];
 const COLUMNS: &[Column] = &[
     Column::name(),
     Column::new("PolicyName", "The policy that is bound."),
-    Column::new("ParamRef", "The objects that configure the policy."),
+    Column::new("ParamRef", "The policy's parameters."),
     Column::age(),
 ];
 

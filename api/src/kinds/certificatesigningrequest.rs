@@ -71,9 +71,9 @@ pub(super) static CERTIFICATE_SIGNING_REQUEST: Kind = Kind::BuiltIn(&Rules {
     columns: &[
         Column::name(),
         Column::age(),
-        Column::new("SignerName", "Who is to make the certificate."),
-        Column::new("Requestor", "Who asks for it."),
-        Column::new("RequestedDuration", "How long it is to be valid."),
+        Column::new("SignerName", "The requested signer."),
+        Column::new("Requestor", "The user who made the request."),
+        Column::new("RequestedDuration", "The requested validity period."),
         Column::new("Condition", "Whether it was approved, denied or issued."),
     ],
     cells: |tree, now| {

@@ -15,9 +15,9 @@ pub static COMPONENT_STATUS: Kind = Kind::BuiltIn(&Rules {
     deprecation: Some("v1 ComponentStatus is deprecated in v1.19+"),
     columns: &[
         Column::name(),
-        Column::new("Status", "Whether the component works."),
-        Column::new("Message", "What it says."),
-        Column::new("Error", "What is wrong with it."),
+        Column::new("Status", "Whether the component is healthy."),
+        Column::new("Message", "The component's health message."),
+        Column::new("Error", "The component's error, if any."),
     ],
     cells: |tree, _| {
         let conditions = meta::list(tree, "conditions");

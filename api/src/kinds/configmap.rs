@@ -14,7 +14,7 @@ pub static CONFIG_MAP: Kind = Kind::BuiltIn(&Rules {
     schema: "io.k8s.api.core.v1.ConfigMap",
     validate: validate_data,
     validate_update: |new, old, faults| immutable_data(new, old, &["data", "binaryData"], faults),
-    columns: &[Column::name(), Column::new("Data", "How many entries there are."), Column::age()],
+    columns: &[Column::name(), Column::new("Data", "The number of entries."), Column::age()],
     cells: |tree, now| {
         let entries = meta::map(tree, "data").map_or(0, |map| map.len())
             + meta::map(tree, "binaryData").map_or(0, |map| map.len());

@@ -24,8 +24,8 @@ pub(super) static CONTROLLER_REVISION: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[
         Column::name(),
-        Column::new("Controller", "Whose template it was."),
-        Column::new("Revision", "The number of the template."),
+        Column::new("Controller", "The controller that owns the revision."),
+        Column::new("Revision", "The revision number."),
         Column::age(),
     ],
     cells: |tree, now| {

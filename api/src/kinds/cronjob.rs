@@ -48,15 +48,15 @@ pub(super) static CRON_JOB: Kind = Kind::BuiltIn(&Rules {
     warnings: |tree| [workload::name_warnings(tree), workload::warnings_at(tree, TEMPLATE)].concat(),
     columns: &[
         Column::name(),
-        Column::new("Schedule", "When jobs are made."),
-        Column::new("Timezone", "Whose clock counts."),
-        Column { ty: "boolean", ..Column::new("Suspend", "Whether no jobs are made for now.") },
-        Column::new("Active", "How many jobs run.").integer(),
-        Column::new("Last Schedule", "How long ago a job was made."),
+        Column::new("Schedule", "The schedule in cron format."),
+        Column::new("Timezone", "The time zone of the schedule."),
+        Column { ty: "boolean", ..Column::new("Suspend", "Whether the CronJob is suspended.") },
+        Column::new("Active", "The number of running Jobs.").integer(),
+        Column::new("Last Schedule", "The time since a Job was last scheduled."),
         Column::age(),
         Column::new("Containers", "The names of the containers in the template.").wide(),
         Column::new("Images", "The images in the template.").wide(),
-        Column::new("Selector", "The labels by which the pods are found.").wide(),
+        Column::new("Selector", "The label selector for the Pods.").wide(),
     ],
     cells: |tree, now| {
         let or_none = |text: &str| if text.is_empty() { "<none>".to_owned() } else { text.to_owned() };

@@ -57,12 +57,11 @@ pub(super) static CSI_DRIVER: Kind = Kind::BuiltIn(&Rules {
     columns: &[
         Column::name(),
         Column::new("AttachRequired", "Whether volumes are attached to nodes.").boolean(),
-        Column::new("PodInfoOnMount", "Whether the driver is told of the pod.").boolean(),
-        Column::new("StorageCapacity", "Whether the driver tells how much room it has.").boolean(),
-        Column::new("TokenRequests", "For whom the driver gets tokens of the pod's account."),
-        Column::new("RequiresRepublish", "Whether the driver is called again and again for a mounted volume.")
-            .boolean(),
-        Column::new("Modes", "Which lives the volumes can have."),
+        Column::new("PodInfoOnMount", "Whether the driver receives Pod information on mount.").boolean(),
+        Column::new("StorageCapacity", "Whether the driver reports its storage capacity.").boolean(),
+        Column::new("TokenRequests", "The audiences of the ServiceAccount tokens that the driver receives."),
+        Column::new("RequiresRepublish", "Whether mounted volumes are republished periodically.").boolean(),
+        Column::new("Modes", "The supported volume lifecycle modes."),
         Column::age(),
     ],
     cells: |tree, now| {

@@ -46,7 +46,7 @@ pub(super) static CSI_NODE: Kind = Kind::BuiltIn(&Rules {
             }
         }
     },
-    columns: &[Column::name(), Column::new("Drivers", "How many drivers the node has.").integer(), Column::age()],
+    columns: &[Column::name(), Column::new("Drivers", "The number of drivers on the node.").integer(), Column::age()],
     cells: |tree, now| {
         vec![meta::name(tree).into(), meta::list(tree, "spec.drivers").len().into(), crate::table::age(tree, now)]
     },

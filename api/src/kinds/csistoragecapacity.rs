@@ -39,7 +39,7 @@ pub(super) static CSI_STORAGE_CAPACITY: Kind = Kind::BuiltIn(&Rules {
     columns: &[
         Column::name(),
         Column::new("StorageClassName", "The class of the volumes."),
-        Column::new("Capacity", "How much room there is."),
+        Column::new("Capacity", "The available capacity."),
     ],
     cells: |tree, _| {
         let capacity = meta::at(tree, "capacity").and_then(Tree::as_str).unwrap_or("<unset>");

@@ -42,16 +42,16 @@ pub(super) static DAEMON_SET: Kind = Kind::BuiltIn(&Rules {
     validate_update: workload::selector_is_kept,
     columns: &[
         Column::name(),
-        Column::new("Desired", "How many nodes are to have a pod.").integer(),
-        Column::new("Current", "How many of these nodes have one.").integer(),
-        Column::new("Ready", "How many of these pods are ready.").integer(),
-        Column::new("Up-to-date", "How many of them have the newest template.").integer(),
-        Column::new("Available", "How many of them have been ready long enough.").integer(),
-        Column::new("Node Selector", "The labels of the nodes that are meant."),
+        Column::new("Desired", "The number of nodes that should run a Pod.").integer(),
+        Column::new("Current", "The number of those nodes that run one.").integer(),
+        Column::new("Ready", "The number of ready Pods.").integer(),
+        Column::new("Up-to-date", "The number of Pods with the latest template.").integer(),
+        Column::new("Available", "The number of available Pods.").integer(),
+        Column::new("Node Selector", "The label selector for the nodes."),
         Column::age(),
         Column::new("Containers", "The names of the containers in the template.").wide(),
         Column::new("Images", "The images in the template.").wide(),
-        Column::new("Selector", "The labels by which the pods are found.").wide(),
+        Column::new("Selector", "The label selector for the Pods.").wide(),
     ],
     cells: |tree, now| {
         let counts = [

@@ -36,13 +36,13 @@ pub(super) static DEPLOYMENT: Kind = Kind::BuiltIn(&Rules {
     validate_update: workload::selector_is_kept,
     columns: &[
         Column::name(),
-        Column::new("Ready", "How many pods are ready, of how many that are wanted."),
-        Column::new("Up-to-date", "How many pods have the newest template.").integer(),
-        Column::new("Available", "How many pods have been ready long enough.").integer(),
+        Column::new("Ready", "The number of ready Pods out of the desired number."),
+        Column::new("Up-to-date", "The number of Pods with the latest template.").integer(),
+        Column::new("Available", "The number of available Pods.").integer(),
         Column::age(),
         Column::new("Containers", "The names of the containers in the template.").wide(),
         Column::new("Images", "The images in the template.").wide(),
-        Column::new("Selector", "The labels by which the pods are found.").wide(),
+        Column::new("Selector", "The label selector for the Pods.").wide(),
     ],
     cells: |tree, now| {
         let count = |field: &str| meta::int(tree, field).unwrap_or(0);

@@ -29,8 +29,8 @@ pub(super) static FLOW_SCHEMA: Kind = Kind::BuiltIn(&Rules {
     columns: &[
         Column::name(),
         Column::new("PriorityLevel", "The priority level of the requests."),
-        Column::new("MatchingPrecedence", "Which schema counts if several match: the lowest."),
-        Column::new("DistinguisherMethod", "What tells one flow from another."),
+        Column::new("MatchingPrecedence", "The matching precedence; the lowest value wins."),
+        Column::new("DistinguisherMethod", "The method that distinguishes flows."),
         Column::age(),
         Column::new("MissingPL", "Whether the priority level is missing."),
     ],

@@ -33,11 +33,11 @@ pub(super) static HORIZONTAL_POD_AUTOSCALER: Kind = Kind::BuiltIn(&Rules {
     validate: validate_spec,
     columns: &[
         Column::name(),
-        Column::new("Reference", "The workload whose replicas change."),
-        Column::new("Targets", "What is used, and what is wished for."),
-        Column::new("MinPods", "The least number of pods."),
-        Column::new("MaxPods", "The greatest number of pods."),
-        Column::new("Replicas", "How many there are."),
+        Column::new("Reference", "The workload to scale."),
+        Column::new("Targets", "The current and target values of the metrics."),
+        Column::new("MinPods", "The minimum number of Pods."),
+        Column::new("MaxPods", "The maximum number of Pods."),
+        Column::new("Replicas", "The current number of Pods."),
         Column::age(),
     ],
     cells: |tree, now| {

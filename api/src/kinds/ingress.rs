@@ -49,8 +49,8 @@ pub(super) static INGRESS: Kind = Kind::BuiltIn(&Rules {
         Column::name(),
         Column::new("Class", "The class whose controller serves it."),
         Column::new("Hosts", "The hosts of its rules."),
-        Column::new("Address", "Where it can be reached."),
-        Column::new("Ports", "On which ports."),
+        Column::new("Address", "The addresses of the Ingress."),
+        Column::new("Ports", "The ports of the Ingress."),
         Column::age(),
     ],
     cells: |tree, now| {

@@ -32,8 +32,8 @@ pub(super) static INGRESS_CLASS: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[
         Column::name(),
-        Column::new("Controller", "Who serves ingresses of this class."),
-        Column::new("Parameters", "What the controller is told."),
+        Column::new("Controller", "The controller for Ingresses of this class."),
+        Column::new("Parameters", "The controller's parameters."),
         Column::age(),
     ],
     cells: |tree, now| {

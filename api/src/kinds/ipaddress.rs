@@ -38,7 +38,7 @@ pub(super) static IP_ADDRESS: Kind = Kind::BuiltIn(&Rules {
         let at = "spec.parentRef";
         validate::immutable(&Path::root(at), meta::at(new, at), meta::at(old, at), faults);
     },
-    columns: &[Column::name(), Column::new("ParentRef", "The object that has the address."), Column::age()],
+    columns: &[Column::name(), Column::new("ParentRef", "The object that the address is assigned to."), Column::age()],
     cells: |tree, now| {
         let text = |field: &str| meta::text(tree, &format!("spec.parentRef.{field}"));
         let resource = match text("group") {

@@ -66,13 +66,13 @@ pub(super) static JOB: Kind = Kind::BuiltIn(&Rules {
     validate_update,
     columns: &[
         Column::name(),
-        Column::new("Status", "How far the job is."),
-        Column::new("Completions", "How many pods have succeeded, of how many."),
+        Column::new("Status", "The status of the Job."),
+        Column::new("Completions", "The number of succeeded Pods out of the desired number."),
         Column::new("Duration", "How long the job has run."),
         Column::age(),
         Column::new("Containers", "The names of the containers in the template.").wide(),
         Column::new("Images", "The images in the template.").wide(),
-        Column::new("Selector", "The labels by which the pods are found.").wide(),
+        Column::new("Selector", "The label selector for the Pods.").wide(),
     ],
     cells: |tree, now| {
         let mut cells = vec![

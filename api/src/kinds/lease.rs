@@ -24,7 +24,7 @@ pub(super) static LEASE: Kind = Kind::BuiltIn(&Rules {
         let transitions = meta::int(tree, "spec.leaseTransitions");
         validate::not_negative(&path.field("leaseTransitions"), transitions, faults);
     },
-    columns: &[Column::name(), Column::new("Holder", "Who has the lease."), Column::age()],
+    columns: &[Column::name(), Column::new("Holder", "The holder of the Lease."), Column::age()],
     cells: |tree, now| {
         let holder = meta::text(tree, "spec.holderIdentity");
         vec![meta::name(tree).into(), holder.into(), crate::table::age(tree, now)]

@@ -109,7 +109,7 @@ fn ratio(path: &Path<'_>, name: &str, amount: &dyn Fn(&str, &str) -> Option<Quan
     // Whole thousandths, as far as they can be multiplied.
     let above = ratio.milli().checked_mul(min.milli()).is_some_and(|wanted| wanted > max.milli().saturating_mul(1000));
     if above && !min.is_zero() {
-        #[allow(clippy::cast_precision_loss, reason = "the number is only shown")]
+        #[allow(clippy::cast_precision_loss, reason = "the number is only displayed")]
         let most = max.milli() as f64 / min.milli() as f64;
         let words = format!("ratio {ratio} is greater than max/min = {most:.6}");
         faults.push(Fault::invalid(path, ratio.to_canonical(), words));

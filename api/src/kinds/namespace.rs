@@ -49,7 +49,11 @@ pub(super) static NAMESPACE: Kind = Kind::BuiltIn(&Rules {
             validate::push_all(&path, finalizer, validate::qualified_name(finalizer), faults);
         }
     },
-    columns: &[Column::name(), Column::new("Status", "Active, or Terminating while its content goes."), Column::age()],
+    columns: &[
+        Column::name(),
+        Column::new("Status", "Active, or Terminating while its contents are deleted."),
+        Column::age(),
+    ],
     cells: |tree, now| {
         vec![meta::name(tree).into(), meta::text(tree, "status.phase").into(), crate::table::age(tree, now)]
     },

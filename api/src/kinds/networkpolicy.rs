@@ -22,7 +22,7 @@ pub(super) static NETWORK_POLICY: Kind = Kind::BuiltIn(&Rules {
     prepare_create: |tree| meta::set_generation(tree, 1),
     prepare_update: common::keep_status,
     validate: validate_spec,
-    columns: &[Column::name(), Column::new("Pod-Selector", "The pods that the policy is for."), Column::age()],
+    columns: &[Column::name(), Column::new("Pod-Selector", "The Pods that the policy applies to."), Column::age()],
     cells: |tree, now| {
         let selector = workload::selector_cell(tree, "spec.podSelector");
         vec![meta::name(tree).into(), selector, crate::table::age(tree, now)]

@@ -51,15 +51,15 @@ pub static NODE: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[
         Column::name(),
-        Column::new("Status", "Whether the node is ready and takes new pods."),
-        Column::new("Roles", "What the node is for."),
+        Column::new("Status", "Whether the node is ready and schedulable."),
+        Column::new("Roles", "The roles of the node."),
         Column::age(),
         Column::new("Version", "The version of the node's agent."),
-        Column::new("Internal-IP", "The node's address inside of the cluster.").wide(),
-        Column::new("External-IP", "The node's address outside of the cluster.").wide(),
+        Column::new("Internal-IP", "The node's internal IP address.").wide(),
+        Column::new("External-IP", "The node's external IP address.").wide(),
         Column::new("OS-Image", "The operating system of the node.").wide(),
         Column::new("Kernel-Version", "The kernel of the node.").wide(),
-        Column::new("Container-Runtime", "What runs the containers, and its version.").wide(),
+        Column::new("Container-Runtime", "The container runtime and its version.").wide(),
     ],
     cells: |tree, now| {
         let or = |path: &str, other: &str| -> Tree {

@@ -65,16 +65,16 @@ pub(super) static PERSISTENT_VOLUME: Kind = Kind::BuiltIn(&Rules {
     validate_update,
     columns: &[
         Column::name(),
-        Column::new("Capacity", "How much the volume holds."),
-        Column::new("Access Modes", "Who may use the volume at the same time, and how."),
-        Column::new("Reclaim Policy", "What becomes of the volume when its claim is gone."),
-        Column::new("Status", "Whether the volume is free, bound to a claim, or left by one."),
+        Column::new("Capacity", "The capacity of the volume."),
+        Column::new("Access Modes", "The access modes of the volume."),
+        Column::new("Reclaim Policy", "The reclaim policy of the volume."),
+        Column::new("Status", "Whether the volume is available, bound or released."),
         Column::new("Claim", "The claim that the volume is bound to."),
-        Column::new("StorageClass", "The class that the volume is of."),
+        Column::new("StorageClass", "The StorageClass of the volume."),
         Column::new("VolumeAttributesClass", "The class of the volume's attributes."),
         Column::new("Reason", "Why the volume has failed, if it has."),
         Column::age(),
-        Column::new("VolumeMode", "What the volume is mounted as.").wide(),
+        Column::new("VolumeMode", "The volume mode.").wide(),
     ],
     cells: |tree, now| {
         let claim = match meta::at(tree, "spec.claimRef") {

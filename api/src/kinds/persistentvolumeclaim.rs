@@ -31,14 +31,14 @@ pub(super) static PERSISTENT_VOLUME_CLAIM: Kind = Kind::BuiltIn(&Rules {
     validate_update,
     columns: &[
         Column::name(),
-        Column::new("Status", "Whether the claim has its volume."),
+        Column::new("Status", "Whether the claim is bound."),
         Column::new("Volume", "The volume that the claim is bound to."),
-        Column::new("Capacity", "How much the volume holds."),
-        Column::new("Access Modes", "Who may use the volume at the same time, and how."),
-        Column::new("StorageClass", "The class that the volume is of."),
+        Column::new("Capacity", "The capacity of the volume."),
+        Column::new("Access Modes", "The access modes of the volume."),
+        Column::new("StorageClass", "The StorageClass of the volume."),
         Column::new("VolumeAttributesClass", "The class of the volume's attributes."),
         Column::age(),
-        Column::new("VolumeMode", "What the volume is mounted as.").wide(),
+        Column::new("VolumeMode", "The volume mode.").wide(),
     ],
     cells: |tree, now| {
         let bound = !meta::text(tree, "spec.volumeName").is_empty();

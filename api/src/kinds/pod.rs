@@ -83,14 +83,14 @@ pub static POD: Kind = Kind::BuiltIn(&Rules {
 
 const COLUMNS: &[Column] = &[
     Column::name(),
-    Column::new("Ready", "How many containers of the pod are ready, of how many."),
-    Column::new("Status", "What the pod as a whole is doing."),
-    Column::new("Restarts", "How often containers of the pod were restarted, and when last."),
+    Column::new("Ready", "The number of ready containers out of the total."),
+    Column::new("Status", "The overall status of the Pod."),
+    Column::new("Restarts", "The number of container restarts, and the time since the last one."),
     Column::age(),
     Column::new("IP", "The address of the pod.").wide(),
     Column::new("Node", "The node that the pod runs on.").wide(),
-    Column::new("Nominated Node", "The node that room is being made on for the pod.").wide(),
-    Column::new("Readiness Gates", "How many readiness gates are passed, of how many.").wide(),
+    Column::new("Nominated Node", "The node on which other Pods are being preempted for this one.").wide(),
+    Column::new("Readiness Gates", "The number of passed readiness gates out of the total.").wide(),
 ];
 
 /// How long a pod has to end when nobody says.

@@ -26,9 +26,9 @@ pub(super) static POD_DISRUPTION_BUDGET: Kind = Kind::BuiltIn(&Rules {
     validate: validate_spec,
     columns: &[
         Column::name(),
-        Column::new("Min Available", "How many pods must stay."),
-        Column::new("Max Unavailable", "How many pods may be away."),
-        Column::new("Allowed Disruptions", "How many pods may be evicted now.").integer(),
+        Column::new("Min Available", "The minimum number of available Pods."),
+        Column::new("Max Unavailable", "The maximum number of unavailable Pods."),
+        Column::new("Allowed Disruptions", "The number of Pods that may be evicted now.").integer(),
         Column::age(),
     ],
     cells: |tree, now| {

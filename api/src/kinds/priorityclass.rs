@@ -72,10 +72,10 @@ pub(super) static PRIORITY_CLASS: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[
         Column::name(),
-        Column::new("Value", "Pods with more go first.").integer(),
-        Column::new("Global-Default", "Whether pods that name no class have this one.").boolean(),
+        Column::new("Value", "The priority; Pods with a higher value are scheduled first.").integer(),
+        Column::new("Global-Default", "Whether this is the default for Pods without a class.").boolean(),
         Column::age(),
-        Column::new("PreemptionPolicy", "Whether pods of the class may drive others away."),
+        Column::new("PreemptionPolicy", "Whether Pods of this class may preempt others."),
     ],
     cells: |tree, now| {
         vec![

@@ -24,10 +24,10 @@ pub(super) static PRIORITY_LEVEL_CONFIGURATION: Kind = Kind::BuiltIn(&Rules {
     columns: &[
         Column::name(),
         Column::new("Type", "Whether there is a limit."),
-        Column::new("NominalConcurrencyShares", "The level's share of what the server serves at a time."),
-        Column::new("Queues", "How many queues the level has."),
-        Column::new("HandSize", "How many queues a flow may use."),
-        Column::new("QueueLengthLimit", "How many requests may wait in a queue."),
+        Column::new("NominalConcurrencyShares", "The level's share of the server's concurrency limit."),
+        Column::new("Queues", "The number of queues."),
+        Column::new("HandSize", "The number of queues that a flow may use."),
+        Column::new("QueueLengthLimit", "The maximum number of requests in a queue."),
         Column::age(),
     ],
     cells: |tree, now| {

@@ -65,11 +65,11 @@ const fn of_all() -> Rules {
 
 const BINDING_COLUMNS: &[Column] = &[
     Column::name(),
-    Column::new("Role", "The role that is given."),
+    Column::new("Role", "The role that is granted."),
     Column::age(),
-    Column::new("Users", "The users who get it.").wide(),
-    Column::new("Groups", "The groups that get it.").wide(),
-    Column::new("ServiceAccounts", "The service accounts that get it.").wide(),
+    Column::new("Users", "The users in the binding.").wide(),
+    Column::new("Groups", "The groups in the binding.").wide(),
+    Column::new("ServiceAccounts", "The ServiceAccounts in the binding.").wide(),
 ];
 
 const fn of_bindings() -> Rules {

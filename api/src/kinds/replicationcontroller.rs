@@ -37,13 +37,13 @@ pub(super) static REPLICATION_CONTROLLER: Kind = Kind::BuiltIn(&Rules {
     warnings: |tree| [workload::name_warnings(tree), workload::warnings(tree)].concat(),
     columns: &[
         Column::name(),
-        Column::new("Desired", "How many pods are wanted.").integer(),
-        Column::new("Current", "How many pods there are.").integer(),
-        Column::new("Ready", "How many pods are ready.").integer(),
+        Column::new("Desired", "The desired number of Pods.").integer(),
+        Column::new("Current", "The current number of Pods.").integer(),
+        Column::new("Ready", "The number of ready Pods.").integer(),
         Column::age(),
         Column::new("Containers", "The names of the containers in the template.").wide(),
         Column::new("Images", "The images in the template.").wide(),
-        Column::new("Selector", "The labels by which the pods are found.").wide(),
+        Column::new("Selector", "The label selector for the Pods.").wide(),
     ],
     cells: |tree, now| {
         let counts = ["spec.replicas", "status.replicas", "status.readyReplicas"];

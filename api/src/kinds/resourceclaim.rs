@@ -22,7 +22,7 @@ pub(super) static RESOURCE_CLAIM: Kind = Kind::BuiltIn(&Rules {
     validate_update: |new, old, faults| {
         validate::immutable(&Path::root("spec"), new.get("spec"), old.get("spec"), faults);
     },
-    columns: &[Column::name(), Column::new("State", "Whether it has its devices, and who uses them."), Column::age()],
+    columns: &[Column::name(), Column::new("State", "Whether the claim is allocated and reserved."), Column::age()],
     cells: |tree, now| vec![meta::name(tree).into(), state(tree).into(), crate::table::age(tree, now)],
     ..plain()
 });

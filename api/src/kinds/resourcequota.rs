@@ -63,8 +63,8 @@ pub(super) static RESOURCE_QUOTA: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[
         Column::name(),
-        Column::new("Request", "What is used, of how much."),
-        Column::new("Limit", "What the limits add up to, of how much."),
+        Column::new("Request", "The usage and quota of requests."),
+        Column::new("Limit", "The usage and quota of limits."),
         Column::age(),
     ],
     cells: |tree, now| {

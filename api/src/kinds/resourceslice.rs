@@ -50,8 +50,8 @@ pub(super) static RESOURCE_SLICE: Kind = Kind::BuiltIn(&Rules {
     columns: &[
         Column::name(),
         Column::new("Node", "The node that has the devices."),
-        Column::new("Driver", "Who offers them."),
-        Column::new("Pool", "What they belong to."),
+        Column::new("Driver", "The driver that provides the devices."),
+        Column::new("Pool", "The pool that the devices belong to."),
         Column::age(),
     ],
     cells: |tree, now| {

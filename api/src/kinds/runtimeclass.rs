@@ -21,7 +21,7 @@ pub(super) static RUNTIME_CLASS: Kind = Kind::BuiltIn(&Rules {
     validate_update: |new, old, faults| {
         validate::immutable(&Path::root("handler"), new.get("handler"), old.get("handler"), faults);
     },
-    columns: &[Column::name(), Column::new("Handler", "What runs the pods."), Column::age()],
+    columns: &[Column::name(), Column::new("Handler", "The runtime handler."), Column::age()],
     cells: |tree, now| vec![meta::name(tree).into(), meta::text(tree, "handler").into(), crate::table::age(tree, now)],
     ..plain()
 });

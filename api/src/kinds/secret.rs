@@ -24,8 +24,8 @@ pub static SECRET: Kind = Kind::BuiltIn(&Rules {
     },
     columns: &[
         Column::name(),
-        Column::new("Type", "What the secret is for."),
-        Column::new("Data", "How many entries there are."),
+        Column::new("Type", "The type of the Secret."),
+        Column::new("Data", "The number of entries."),
         Column::age(),
     ],
     cells: |tree, now| {

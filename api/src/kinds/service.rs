@@ -48,12 +48,12 @@ pub(super) static SERVICE: Kind = Kind::BuiltIn(&Rules {
     validate_update,
     columns: &[
         Column::name(),
-        Column::new("Type", "How the service is reached."),
-        Column::new("Cluster-IP", "The address inside of the cluster."),
-        Column::new("External-IP", "The address outside of the cluster."),
-        Column::new("Port(s)", "The ports, with the node ports behind colons."),
+        Column::new("Type", "The type of the Service."),
+        Column::new("Cluster-IP", "The cluster IP address."),
+        Column::new("External-IP", "The external IP address."),
+        Column::new("Port(s)", "The ports, each followed by its node port after a colon."),
         Column::age(),
-        Column::new("Selector", "The labels by which the pods are found.").wide(),
+        Column::new("Selector", "The label selector for the Pods.").wide(),
     ],
     cells: |tree, now| {
         vec![

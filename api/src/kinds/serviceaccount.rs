@@ -12,7 +12,7 @@ pub(super) static SERVICE_ACCOUNT: Kind = Kind::BuiltIn(&Rules {
     schema: "io.k8s.api.core.v1.ServiceAccount",
     subresources: &[Subresource::Token],
     returns_deleted: true,
-    columns: &[Column::name(), Column::new("Secrets", "How many secrets are listed."), Column::age()],
+    columns: &[Column::name(), Column::new("Secrets", "The number of listed Secrets."), Column::age()],
     cells: |tree, now| {
         let secrets = meta::list(tree, "secrets").len();
         vec![meta::name(tree).into(), secrets.to_string().into(), crate::table::age(tree, now)]

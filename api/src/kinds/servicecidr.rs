@@ -32,7 +32,7 @@ pub(super) static SERVICE_CIDR: Kind = Kind::BuiltIn(&Rules {
             faults.push(Fault::invalid(path.index(i), new.clone(), "field is immutable"));
         }
     },
-    columns: &[Column::name(), Column::new("CIDRs", "The ranges, at most one a family."), Column::age()],
+    columns: &[Column::name(), Column::new("CIDRs", "The CIDRs, at most one per IP family."), Column::age()],
     cells: |tree, now| {
         let ranges: Vec<&str> = meta::list(tree, CIDRS).iter().filter_map(Tree::as_str).collect();
         vec![meta::name(tree).into(), ranges.join(",").into(), crate::table::age(tree, now)]

@@ -49,7 +49,7 @@ pub(super) static STATEFUL_SET: Kind = Kind::BuiltIn(&Rules {
     validate_update,
     columns: &[
         Column::name(),
-        Column::new("Ready", "How many pods are ready, of how many that are wanted."),
+        Column::new("Ready", "The number of ready Pods out of the desired number."),
         Column::age(),
         Column::new("Containers", "The names of the containers in the template.").wide(),
         Column::new("Images", "The images in the template.").wide(),

@@ -27,10 +27,10 @@ pub(super) static STORAGE_CLASS: Kind = Kind::BuiltIn(&Rules {
     validate_update,
     columns: &[
         Column::name(),
-        Column::new("Provisioner", "Who makes volumes of this class."),
-        Column::new("ReclaimPolicy", "What becomes of a volume when its claim is gone."),
-        Column::new("VolumeBindingMode", "When a claim gets its volume."),
-        Column::new("AllowVolumeExpansion", "Whether claims may grow."),
+        Column::new("Provisioner", "The provisioner for volumes of this class."),
+        Column::new("ReclaimPolicy", "The reclaim policy for volumes of this class."),
+        Column::new("VolumeBindingMode", "The volume binding mode."),
+        Column::new("AllowVolumeExpansion", "Whether volumes may be expanded."),
         Column::age(),
     ],
     cells: |tree, now| {

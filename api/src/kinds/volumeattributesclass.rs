@@ -40,7 +40,7 @@ pub(super) static VOLUME_ATTRIBUTES_CLASS: Kind = Kind::BuiltIn(&Rules {
             }
         }
     },
-    columns: &[Column::name(), Column::new("DriverName", "Whose volumes the class is for."), Column::age()],
+    columns: &[Column::name(), Column::new("DriverName", "The driver that the class applies to."), Column::age()],
     cells: |tree, now| {
         vec![meta::name(tree).into(), meta::text(tree, "driverName").into(), crate::table::age(tree, now)]
     },

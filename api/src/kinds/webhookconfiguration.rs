@@ -13,11 +13,8 @@ const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const CONDITIONS_MAX: usize = 64;
 const TIMEOUT_S: i64 = 10;
 
-const COLUMNS: &[Column] = &[
-    Column::name(),
-    Column::new("Webhooks", "How many webhooks the configuration registers.").integer(),
-    Column::age(),
-];
+const COLUMNS: &[Column] =
+    &[Column::name(), Column::new("Webhooks", "The number of webhooks in the configuration.").integer(), Column::age()];
 
 /// MutatingWebhookConfiguration.
 pub(super) static MUTATING_WEBHOOK_CONFIGURATION: Kind = Kind::BuiltIn(&Rules {

@@ -83,7 +83,7 @@ pub(super) fn scaled_warnings(tree: &Tree) -> Vec<String> {
     let path = Path::root("metadata.annotations");
     let tell = |mode| {
         let (mode, known) = (quote(mode), VERTICAL_SCALING_MODES.join(", "));
-        format!("{}: unknown value {mode} counts as off; known are {known}", path.key(VERTICAL_SCALING))
+        format!("{}: unknown value {mode} is treated as off; known values are {known}", path.key(VERTICAL_SCALING))
     };
     mode.map(tell).into_iter().chain(warnings(tree)).collect()
 }
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn an_unknown_way_of_scaling_is_told_of() {
-        let unknown = "metadata.annotations[dhow.dev/vertical-scaling]: unknown value \"nonsense\" counts as off; known are \
+        let unknown = "metadata.annotations[dhow.dev/vertical-scaling]: unknown value \"nonsense\" is treated as off; known values are \
                        off, initial, in-place";
         for (mode, want) in [("off", None), ("initial", None), ("in-place", None), ("nonsense", Some(unknown))] {
             let tree = json!({"metadata": {"annotations": {VERTICAL_SCALING: mode}}});

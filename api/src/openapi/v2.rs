@@ -160,7 +160,7 @@ fn add_message(out: &mut Vec<u8>, number: u32, write: impl FnOnce(&mut Writer)) 
 }
 
 fn unpack_into(out: &mut Vec<u8>, packed: &[u8]) {
-    ZlibDecoder::new(packed).read_to_end(out).expect("what we packed can be unpacked");
+    ZlibDecoder::new(packed).read_to_end(out).expect("data that we compressed can be decompressed");
 }
 
 // ----------------------------------------------------------------------------------------------------- from v3 to v2

@@ -224,7 +224,11 @@ fn check_order(change: &[Tree], order: &[Tree], merge_key: Option<&str>) -> Resu
 }
 
 fn check_entries(count: usize) -> Result<(), ApiError> {
-    if count <= ENTRIES_MAX { Ok(()) } else { Err(unfit(format!("{count} list entries, at most {ENTRIES_MAX} merge"))) }
+    if count <= ENTRIES_MAX {
+        Ok(())
+    } else {
+        Err(unfit(format!("{count} list entries, but at most {ENTRIES_MAX} can be merged")))
+    }
 }
 
 fn merge_list(old: Vec<Tree>, patch: &[Tree], field: &FieldShape) -> Result<Vec<Tree>, ApiError> {

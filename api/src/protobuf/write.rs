@@ -182,7 +182,7 @@ fn fraction_ns(text: &str) -> u64 {
 }
 
 fn unreadable() -> WireError {
-    WireError::Value { field: String::new(), why: "a value of another type".to_owned() }
+    WireError::Value { field: String::new(), why: "a value of the wrong type".to_owned() }
 }
 
 impl WireError {

@@ -31,7 +31,7 @@ pub fn walk(root: &Path) -> impl Iterator<Item = io::Result<Metadata>> + use<> {
             let found = entry.and_then(|entry| {
                 let meta = entry.metadata()?;
                 if meta.is_dir() && depth == DEPTH_MAX {
-                    return Err(io::Error::other(format!("more than {DEPTH_MAX} directories lie in one another")));
+                    return Err(io::Error::other(format!("directories are nested more than {DEPTH_MAX} levels deep")));
                 }
                 let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
                 let below = || read(sys::openat(&*dir, entry.file_name(), flags, Mode::empty())?.into());

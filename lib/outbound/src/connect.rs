@@ -56,7 +56,7 @@ pub fn in_turn(addrs: &[SocketAddr]) -> Vec<SocketAddr> {
 pub fn keep_alive(socket: &TcpStream) {
     let options = TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE / 4);
     if let Err(error) = SockRef::from(socket).set_tcp_keepalive(&options) {
-        tracing::debug!(%error, "socket takes no keep-alive");
+        tracing::debug!(%error, "enabling TCP keep-alive failed");
     }
 }
 

@@ -56,7 +56,7 @@ pub(crate) async fn ask(
                 Ok(answer) if at == 0 || !answer.ips.is_empty() => Ok(answer),
                 Ok(answer) => Err(Some(answer)),
                 Err(error) => {
-                    tracing::debug!(%server, %error, "name server has no answer");
+                    tracing::debug!(%server, %error, "DNS query failed");
                     Err(None)
                 }
             }
@@ -133,21 +133,21 @@ async fn by_udp(server: SocketAddr, question: &Message<Bytes>) -> io::Result<Mes
 
 async fn by_tcp(server: SocketAddr, question: &Message<Bytes>) -> io::Result<Message<Bytes>> {
     let mut stream = TcpStream::connect(server).await?;
-    let len = u16::try_from(question.as_slice().len()).expect("a question is short");
+    let len = u16::try_from(question.as_slice().len()).expect("a DNS query fits in a message");
     let mut sent = len.to_be_bytes().to_vec();
     sent.extend_from_slice(question.as_slice());
     stream.write_all(&sent).await?;
     let mut answer = vec![0; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut answer).await?;
     let message = Message::from_octets(Bytes::from(answer)).ok().filter(|message| message.is_answer(question));
-    message.ok_or_else(|| malformed("another question is answered"))
+    message.ok_or_else(|| malformed("response does not match the query"))
 }
 
 /// The addresses in an answer, and how long they hold; for a name without any, how long that holds.
 fn read(message: &Message<Bytes>, family: Family) -> io::Result<(Vec<IpAddr>, Duration)> {
     let header = message.header();
     if !matches!(header.rcode(), Rcode::NOERROR | Rcode::NXDOMAIN) {
-        return Err(io::Error::other(format!("server says {}", header.rcode())));
+        return Err(io::Error::other(format!("server returned {}", header.rcode())));
     }
     let answer = message.answer().map_err(malformed)?;
     let mut ttl = Duration::MAX;
@@ -155,7 +155,7 @@ fn read(message: &Message<Bytes>, family: Family) -> io::Result<(Vec<IpAddr>, Du
         ttl = ttl.min(record.map_err(malformed)?.ttl().into_duration());
     }
     // The name itself, or what its aliases lead to.
-    let name = message.canonical_name().ok_or_else(|| malformed("aliases lead nowhere"))?;
+    let name = message.canonical_name().ok_or_else(|| malformed("CNAME chain does not resolve"))?;
     let ips: Vec<IpAddr> = match family {
         Family::V4 => {
             answer.limit_to::<A>().flatten().filter(|r| *r.owner() == name).map(|r| r.data().addr().into()).collect()
@@ -168,7 +168,7 @@ fn read(message: &Message<Bytes>, family: Family) -> io::Result<(Vec<IpAddr>, Du
         return Ok((ips, ttl));
     }
     if !header.aa() && !header.ra() {
-        return Err(malformed("server does not know and asks nobody"));
+        return Err(malformed("server has no answer and does not recurse"));
     }
     // RFC 2308: without this record nothing says how long.
     let soa = message.authority().ok().and_then(|records| records.limit_to::<Soa<_>>().flatten().next());

@@ -31,7 +31,7 @@ impl std::fmt::Debug for Proxy {
 
 /// An address that no proxy can have. It is not quoted: there may be a password in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the address of a proxy is of the form `http://HOST:PORT` or `http://USER:PASSWORD@HOST:PORT`")]
+#[error("a proxy address must have the form `http://HOST:PORT` or `http://USER:PASSWORD@HOST:PORT`")]
 pub struct InvalidProxy;
 
 impl Proxy {
@@ -87,13 +87,13 @@ impl Proxy {
         // The host says nothing before it is spoken to, so there is nothing behind the head.
         while !head.ends_with(b"\r\n\r\n") {
             if stream.read_buf(&mut head).await? == 0 || head.len() > HEAD_BYTES_MAX {
-                return Err(refused("its answer is not one of HTTP"));
+                return Err(refused("invalid HTTP response"));
             }
         }
         let line = String::from_utf8_lossy(&head).lines().next().unwrap_or_default().to_owned();
         match line.split(' ').nth(1) {
             Some(status) if status.len() == 3 && status.starts_with('2') => Ok(stream),
-            Some("407") => Err(refused("it asks who wants that; name it as `http://USER:PASSWORD@HOST:PORT`")),
+            Some("407") => Err(refused("authentication required; set the proxy to `http://USER:PASSWORD@HOST:PORT`")),
             _ => Err(refused(&line)),
         }
     }
@@ -135,7 +135,7 @@ impl Proxies {
         let proxy = |name: &str| {
             let address = variable(name).filter(|address| !address.is_empty())?;
             Proxy::parse(&address)
-                .inspect_err(|error| tracing::warn!(variable = name, %error, "proxy is not used"))
+                .inspect_err(|error| tracing::warn!(variable = name, %error, "ignoring an invalid proxy setting"))
                 .ok()
         };
         let except = variable("NO_PROXY").unwrap_or_default();
@@ -286,7 +286,7 @@ mod tests {
             ("HTTP/1.1 200 Connection established\r\n\r\n", None),
             ("HTTP/1.1 403 Forbidden\r\nX: y\r\n\r\n", Some("refuses `registry.example:443`: HTTP/1.1 403 Forbidden")),
             ("HTTP/1.0 407 Who\r\n\r\n", Some("http://USER:PASSWORD@HOST:PORT")),
-            ("", Some("not one of HTTP")),
+            ("", Some("invalid HTTP response")),
         ] {
             let serve = async {
                 let (mut stream, _) = listener.accept().await.unwrap();

@@ -39,7 +39,7 @@ pub enum LookupError {
     #[error("host `{0}` does not exist")]
     NotFound(String),
     /// No name server could tell. Another attempt may succeed.
-    #[error("no name server answers for host `{0}`")]
+    #[error("no name server responded for host `{0}`")]
     Unanswered(String),
 }
 

@@ -40,7 +40,7 @@ pub fn foreign_client_config(
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(trusted.iter().cloned());
             let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
-            let authorities = authorities.map_err(|_| PkiError::Pem { what: "certificate of an authority" })?;
+            let authorities = authorities.map_err(|_| PkiError::Pem { what: "CA certificate" })?;
             builder.with_custom_certificate_verifier(Arc::new(Pinned { trusted, authorities }))
         }
     };

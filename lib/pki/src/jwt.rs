@@ -52,7 +52,7 @@ impl TokenKey {
         let point = key.public_key_raw();
         let coordinates = match point.split_first() {
             Some((&POINT_PREFIX, rest)) if rest.len() == 2 * COORDINATE_BYTES => rest,
-            _ => return Err(PkiError::Malformed("the key of tokens is not one of P-256".to_owned())),
+            _ => return Err(PkiError::Malformed("the token signing key is not a P-256 key".to_owned())),
         };
         let (x, y) = coordinates.split_at(COORDINATE_BYTES);
         let public = PublicKey {

@@ -32,13 +32,13 @@ pub use tls::{ServerCert, api_server_config, client_config, pinned_client_config
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
     /// A PEM text holds no such thing, or not exactly one.
-    #[error("the PEM text holds no {what}")]
+    #[error("the PEM data contains no {what}")]
     Pem {
         /// `certificate`, `private key`, …
         what: &'static str,
     },
     /// The authority's key is not here.
-    #[error("the key of the cluster's CA is not here")]
+    #[error("the cluster CA's private key is not available")]
     NoKey,
     /// A certificate, a request, or a key could not be made or understood.
     #[error("making a certificate")]
@@ -47,17 +47,17 @@ pub enum PkiError {
     #[error("a certificate is malformed: {0}")]
     Malformed(String),
     /// A signature is not the cluster's, or is under something else.
-    #[error("the signature is not one of the cluster's CA, or is under something else")]
+    #[error("the signature is not from the cluster's CA, or covers different content")]
     Signature,
-    #[error("making TLS settings")]
+    #[error("building the TLS configuration")]
     Tls(#[from] rustls::Error),
     /// What was sealed with another key, for another purpose, or is damaged.
-    #[error("what was sealed cannot be opened with this key")]
+    #[error("the sealed data cannot be decrypted with this key")]
     Sealed,
     /// A token could not be signed.
     #[error("signing a token")]
     Token(#[from] jsonwebtoken::errors::Error),
     /// The operating system gave no randomness.
-    #[error("the operating system gave no random bytes: {0}")]
+    #[error("reading random bytes from the operating system failed: {0}")]
     Random(getrandom::Error),
 }

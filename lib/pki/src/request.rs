@@ -84,9 +84,13 @@ impl SigningRequest {
             GeneralName::IPAddress(bytes) => {
                 let ip = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
                 let ip = ip.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-                self.ips.push(ip.map_err(|_| PkiError::Malformed("an IP address has no sensible length".to_owned()))?);
+                self.ips.push(ip.map_err(|_| PkiError::Malformed("an IP address has an invalid length".to_owned()))?);
             }
-            other => return Err(PkiError::Malformed(format!("the alternative name {other} is of an unknown type"))),
+            other => {
+                return Err(PkiError::Malformed(format!(
+                    "the subject alternative name {other} has an unsupported type"
+                )));
+            }
         }
         Ok(())
     }

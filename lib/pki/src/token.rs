@@ -27,7 +27,7 @@ pub struct JoinToken {
 /// A text that is no join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not a join token: expected `dhow1.<64 hex digits>.<6 letters>.<16 letters>`, as `dhow token create` prints it"
+    "not a join token: expected `dhow1.<64 hex digits>.<6 letters>.<16 letters>`, as printed by `dhow token create`"
 )]
 pub struct TokenError;
 

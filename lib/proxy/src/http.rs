@@ -37,7 +37,7 @@ pub(crate) async fn greet(socket: &mut TcpStream, first: u8) -> io::Result<(Targ
         }
         Some((target, None)) => Ok((target, Request { is_tunnel: true, first: rest })),
         None => {
-            let why = "This is a proxy: name it in your browser's settings, or as `curl --proxy`.\n";
+            let why = "This is a proxy: configure it in your browser's settings, or pass it to `curl --proxy`.\n";
             tokio::io::AsyncWriteExt::write_all(socket, &response("400 Bad Request", why)).await?;
             Err(io::Error::other("a request for the proxy itself"))
         }

@@ -69,7 +69,7 @@ pub async fn serve(listener: TcpListener, dial: Arc<dyn Dial>) {
             accepted = listener.accept(), if clients.len() < CLIENTS_MAX => match accepted {
                 Ok((socket, _)) => drop(clients.spawn(client(socket, dial.clone()))),
                 Err(error) => {
-                    tracing::warn!(%error, "the proxy cannot accept");
+                    tracing::warn!(%error, "accepting a proxy connection failed");
                     tokio::time::sleep(ACCEPT_REST).await;
                 }
             },
@@ -89,7 +89,7 @@ async fn client(mut socket: TcpStream, dial: Arc<dyn Dial>) {
     };
     let (target, request) = match tokio::time::timeout(GREETING, greeting).await {
         Ok(Ok(greeted)) => greeted,
-        Ok(Err(error)) => return tracing::debug!(%error, "client of the proxy is not understood"),
+        Ok(Err(error)) => return tracing::debug!(%error, "invalid request from a proxy client"),
         Err(_) => return,
     };
     let Target { host, port } = target;
@@ -108,7 +108,7 @@ async fn client(mut socket: TcpStream, dial: Arc<dyn Dial>) {
     };
     let passed = passed.await;
     if let Err(error) = passed {
-        tracing::trace!(%error, host, port, "connection through the proxy broke");
+        tracing::trace!(%error, host, port, "proxied connection failed");
         // With an orderly end, what has come would look like the whole answer.
         let _set = socket.set_zero_linger();
     }

@@ -18,7 +18,7 @@ pub(crate) async fn greet(socket: &mut TcpStream) -> io::Result<Target> {
     socket.read_exact(&mut methods).await?;
     if !methods.contains(&OPEN) {
         socket.write_all(&[VERSION, 0xff]).await?;
-        return Err(io::Error::other("the client insists on a password"));
+        return Err(io::Error::other("the client requires authentication"));
     }
     socket.write_all(&[VERSION, OPEN]).await?;
     let mut request = [0; 4];
@@ -32,12 +32,12 @@ pub(crate) async fn greet(socket: &mut TcpStream) -> io::Result<Target> {
             String::from_utf8(name).map_err(io::Error::other)?
         }
         4 => Ipv6Addr::from_bits(socket.read_u128().await?).to_string(),
-        _ => return Err(io::Error::other("unknown kind of address")),
+        _ => return Err(io::Error::other("unknown address type")),
     };
     let port = socket.read_u16().await?;
     if command != CONNECT {
         socket.write_all(&reply(COMMAND_UNKNOWN)).await?;
-        return Err(io::Error::other("only connections are made"));
+        return Err(io::Error::other("only the CONNECT command is supported"));
     }
     Ok(Target { host, port })
 }

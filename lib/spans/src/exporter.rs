@@ -36,9 +36,9 @@ enum ExportError {
     Request(#[from] http::Error),
     #[error("request to the collector failed")]
     Http(#[from] dhow_http::Error),
-    #[error("the collector does not answer in time")]
+    #[error("request to the collector timed out")]
     Late,
-    #[error("the collector answers with status {0}")]
+    #[error("the collector returned status {0}")]
     Refused(StatusCode),
 }
 
@@ -70,7 +70,7 @@ impl Exporter {
     pub async fn stop(mut self) {
         self.stop = None;
         if timeout(FAREWELL_MAX, &mut self.task).await.is_err() {
-            tracing::debug!("the last spans are lost");
+            tracing::debug!("dropping unsent spans at shutdown");
         }
     }
 }
@@ -118,13 +118,13 @@ impl Sender {
             let posted = timeout(self.settings.answer_max, post(&self.settings, &self.transport, body.clone())).await;
             let Err(error) = posted.unwrap_or(Err(ExportError::Late)) else {
                 if std::mem::replace(&mut self.has_failed, false) {
-                    tracing::info!(endpoint = %self.settings.endpoint, "spans are sent again");
+                    tracing::info!(endpoint = %self.settings.endpoint, "span export recovered");
                 }
                 return self.count(batch, |counts| &counts.exported);
             };
             if !std::mem::replace(&mut self.has_failed, true) {
                 let error = Chain(&error);
-                tracing::warn!(%error, endpoint = %self.settings.endpoint, "spans cannot be sent; they are dropped until they can");
+                tracing::warn!(%error, endpoint = %self.settings.endpoint, "span export failed; dropping spans until it recovers");
             }
             if !error.may_pass() || attempt == ATTEMPTS {
                 break;
@@ -176,6 +176,6 @@ fn tls() -> ClientConfig {
     roots.add_parsable_certificates(dhow_http::system_roots());
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.expect("the provider speaks the versions that are the default");
+    let builder = builder.expect("the provider supports the default protocol versions");
     builder.with_root_certificates(roots).with_no_client_auth()
 }

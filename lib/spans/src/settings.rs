@@ -85,7 +85,7 @@ impl Settings {
         const URL: &str = "an address such as `http://127.0.0.1:4318`";
         // What stands before the host is a secret, and the address is told.
         if let Some((_, rest)) = text.rsplit_once('@') {
-            let expected = "an address without a password; `OTEL_EXPORTER_OTLP_HEADERS` is for that";
+            let expected = "an address without a password; put credentials in `OTEL_EXPORTER_OTLP_HEADERS`";
             return Err(SettingsError { name, value: format!("…@{rest}"), expected });
         }
         let mut endpoint = Endpoint::parse(&text).ok_or(SettingsError { name, value: text, expected: URL })?;
@@ -94,7 +94,7 @@ impl Settings {
         }
         const PROTOCOL: &str = "OTEL_EXPORTER_OTLP_PROTOCOL";
         if let Some(value) = variable(PROTOCOL).filter(|value| value == "grpc") {
-            let expected = "`http/json`; collectors take it on port 4318";
+            let expected = "`http/json`, which collectors accept on port 4318";
             return Err(SettingsError { name: PROTOCOL, value, expected });
         }
         const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";

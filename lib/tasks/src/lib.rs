@@ -107,7 +107,7 @@ impl Tasks {
             let next = self.inner.running.lock().unwrap_or_else(PoisonError::into_inner).pop();
             let Some((kind, mut handle)) = next else { return };
             if tokio::time::timeout_at(end, &mut handle).await.is_err() {
-                tracing::warn!(group = self.inner.name, kind, "a task missed the deadline of its stop");
+                tracing::warn!(group = self.inner.name, kind, "task did not stop before the deadline");
                 handle.abort();
             }
         }

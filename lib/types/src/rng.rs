@@ -24,7 +24,7 @@ impl Rng {
 
     /// A number in `0..bound`; `bound` is at least one.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "a range to draw from is not empty");
+        assert!(bound > 0, "the range is not empty");
         // The bias of a 128-bit multiply is below 2^-64 times the bound: nothing that a scheduler could notice.
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }

@@ -34,7 +34,9 @@ pub(super) fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
 /// What to say of annotations that nothing here reads; `path` is `metadata.annotations`, `tree` the pod or the template.
 pub(super) fn warnings(path: &Path<'_>, tree: &Tree) -> Vec<String> {
     let unknown = meta::annotations(tree).filter(|(key, _)| key.starts_with(PREFIX) && !KNOWN.contains(key));
-    unknown.map(|(key, _)| format!("{}: unknown annotation; known are {}", path.key(key), KNOWN.join(", "))).collect()
+    unknown
+        .map(|(key, _)| format!("{}: unknown annotation; known annotations are {}", path.key(key), KNOWN.join(", ")))
+        .collect()
 }
 
 /// What to say of a workload whose own annotations are meant for its pods, which have those of the template alone.
@@ -42,7 +44,9 @@ pub(in crate::kinds) fn misplaced(workload: &Tree, template: &Path<'_>) -> Vec<S
     let (own, metadata) = (Path::root("metadata.annotations"), template.field("metadata"));
     let path = metadata.field("annotations");
     let found = meta::annotations(workload).filter(|(key, _)| KNOWN.contains(key));
-    found.map(|(key, _)| format!("{}: has no effect here; pods get what is in {path}", own.key(key))).collect()
+    found
+        .map(|(key, _)| format!("{}: has no effect here; Pods get their annotations from {path}", own.key(key)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -54,7 +58,7 @@ mod tests {
     fn what_is_mistyped_is_said_and_others_annotations_are_their_own() {
         let tree = json!({"metadata": {"annotations": {
             CORE_DUMP: "true", HTTP_REUSE: "2", "dhow.dev/http-resue": "2", "example.com/x": "y", "dhow.dev": "z"}}});
-        let want = "metadata.annotations[dhow.dev/http-resue]: unknown annotation; known are dhow.dev/core-dump, \
+        let want = "metadata.annotations[dhow.dev/http-resue]: unknown annotation; known annotations are dhow.dev/core-dump, \
                     dhow.dev/http-client-identity, dhow.dev/http-concurrency, dhow.dev/http-requests, dhow.dev/http-reuse, dhow.dev/keyvalue";
         assert_eq!(warnings(&Path::root("metadata.annotations"), &tree), [want]);
     }
@@ -62,7 +66,7 @@ mod tests {
     #[test]
     fn annotations_for_pods_beside_the_template_are_told_of() {
         let tree = json!({"metadata": {"annotations": {HTTP_REUSE: "2", "dhow.dev/rollout-steps": "10% 1m"}}});
-        let want = "metadata.annotations[dhow.dev/http-reuse]: has no effect here; pods get what is in \
+        let want = "metadata.annotations[dhow.dev/http-reuse]: has no effect here; Pods get their annotations from \
                     spec.template.metadata.annotations";
         assert_eq!(misplaced(&tree, &Path::root("spec.template")), [want]);
     }
