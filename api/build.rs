@@ -1,8 +1,8 @@
-//! Collects the descriptions that `explain` shows from the sources of the crate `k8s-openapi`, so that no text of
-//! others stands in our tree. The result is packed into one file that the `openapi` module includes.
+//! Extracts the descriptions that `explain` shows from the sources of `k8s-openapi`, so that this repository contains
+//! no third-party text. The result is compressed into one file, which the `openapi` module includes.
 //!
-//! The sources are read where cargo unpacked them. A build where they cannot be found still succeeds, with a warning,
-//! and its documents have no descriptions.
+//! The sources are read where cargo unpacked them. If they are not found, the build succeeds with a warning and the
+//! documents have no descriptions.
 
 #![allow(clippy::disallowed_methods, reason = "it reads files, which the crate itself does not")]
 #![allow(clippy::print_stdout, reason = "build scripts talk to cargo through standard output")]

@@ -1,12 +1,12 @@
-//! Who has written which fields (`metadata.managedFields`), and server-side apply, which stands on that.
+//! Field ownership (`metadata.managedFields`) and server-side apply.
 //!
-//! Each writer of an object is one entry: a name, whether it applies or updates, and the set of its fields ([`set`]).
-//! [`track`] keeps the entries after any write; [`apply`] puts a configuration over an object, takes away what its
-//! manager no longer names, and refuses to change what is somebody else's. Both walk through objects by the schema
-//! table ([`walk`]), which knows how the entries of a list are told apart.
+//! Each field manager has one entry: its name, its operation (apply or update) and its set of fields ([`set`]).
+//! [`track`] updates the entries after any write. [`apply`] merges a configuration into an object, removes the fields
+//! that its manager no longer specifies, and rejects changes to fields that others own. Both traverse objects with the
+//! schema table ([`walk`]), which defines the keys of list entries.
 //!
-//! Invariants: objects are in normal form, configurations are as their author wrote them. An object without entries is
-//! not tracked until somebody applies to it.
+//! Invariants: objects are in normal form; configurations are as their author wrote them. An object without entries is
+//! not tracked until its first apply.
 
 mod managers;
 mod merge;

@@ -1,5 +1,5 @@
-//! How the cluster keeps the buckets of `wasi:keyvalue` that pods share: a ConfigMap a key, so that replication, backups,
-//! `kubectl` and the end of a namespace need to know nothing of them.
+//! The storage format of shared `wasi:keyvalue` buckets: one ConfigMap per key, so that replication, backups, `kubectl`
+//! and namespace deletion need no special handling.
 
 /// Keys that all buckets of a namespace may have together: each write of a guest looks at all of them.
 pub const KEYS_MAX: usize = 10_000;

@@ -1,11 +1,11 @@
-//! From the body of a request to a tree, with everything refused that Kubernetes refuses, in its words.
+//! Decodes a request body into a tree, rejecting what Kubernetes rejects with the same messages.
 //!
-//! A body is read ([`read`]: JSON, YAML or protobuf, duplicate keys noted), checked against its type ([`check`]: a wrong
-//! type is an error, an unknown or duplicate field is what [`Validation`] says) and put into normal form ([`normal`]),
-//! so that two clients that mean the same object have written the same tree.
+//! A body is parsed ([`read`]: JSON, YAML or protobuf, recording duplicate keys), checked against its type ([`check`]:
+//! a wrong type is an error, and [`Validation`] decides about unknown and duplicate fields) and normalized
+//! ([`normal`]), so that equivalent objects from different clients become the same tree.
 //!
-//! Invariants: what leaves [`decode`] is in normal form. Depth is bounded by the readers
-//! (128 levels), YAML's aliases by the YAML reader's repetition limit, size by whoever read the body.
+//! Invariants: [`decode`] returns normal form. The parsers limit depth (128 levels) and the expansion of YAML aliases;
+//! the caller limits the body's size.
 
 mod check;
 mod normal;

@@ -1,5 +1,5 @@
-//! What the server tells clients about its groups, versions and resources: the plain documents and the aggregated ones.
-//! All of it is read off the table of kinds, but for the groups that store nothing.
+//! The plain and aggregated discovery documents, which list groups, versions and resources. All are derived from the
+//! table of kinds, except for groups that store nothing.
 
 mod unstored;
 

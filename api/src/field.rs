@@ -1,4 +1,4 @@
-//! Field paths and the faults that validation finds at them, in Kubernetes' wording.
+//! Field paths and validation errors, in Kubernetes' wording.
 
 use std::fmt;
 

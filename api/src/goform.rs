@@ -1,5 +1,5 @@
-//! How Go writes values, for output that must be `kubectl`'s to the byte: its JSON has sorted keys and no `<`, `>`,
-//! `&`, and its numbers forms of their own.
+//! Go's formatting of values, for output that must match `kubectl`'s byte for byte: JSON with sorted keys and escaped
+//! `<`, `>` and `&`, and Go's number formats.
 
 use serde_json::{Number, Value as Tree};
 

@@ -1,4 +1,4 @@
-//! The few parsed keys of an object that selectors and reverse look-ups need, kept beside its bytes.
+//! The few parsed keys of an object that selectors and reverse lookups need, stored next to its bytes.
 
 use std::sync::Arc;
 

@@ -1,9 +1,8 @@
-//! `kubectl`'s JSONPath templates: text, and in braces paths, literals and `{range …}…{end}`.
+//! `kubectl`'s JSONPath templates: text with paths, literals and `{range …}…{end}` in braces.
 //!
-//! The dialect is older than RFC 9535 and differs from it: several paths make one text, results are joined by a
-//! space, a slice past the end is an error, a missing field is nothing, a dot in a key is written `\.`. `parse` reads
-//! a template, `eval` follows it through an object; both are pure. What they do is `kubectl`'s answer to the same
-//! template on the same object, and the tests hold them to that.
+//! The dialect predates RFC 9535 and differs from it: several paths form one output, results are joined with spaces, a
+//! slice past the end is an error, a missing field yields nothing, and a dot in a key is written `\.`. `parse` parses a
+//! template and `eval` evaluates it; both are pure. Tests check that the results match `kubectl`'s.
 
 mod eval;
 mod parse;

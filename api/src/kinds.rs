@@ -1,7 +1,7 @@
-//! The kinds of objects. What a kind adds by hand stands in its one file, as [`Rules`]; everything else loops over a
-//! value of [`Kinds`] and matches on none.
+//! The kinds of objects. Each kind's specific behavior is in its own file, as [`Rules`]; all other code iterates over
+//! [`Kinds`] and special-cases none.
 //!
-//! To add a kind: write its file, name it by `mod` below, and put it into [`BUILT_IN`].
+//! To add a kind, write its file, declare the module below, and add it to [`BUILT_IN`].
 
 use dhow_types::Time;
 

@@ -1,14 +1,13 @@
-//! The object model: JSON trees guided by one schema table, and one table of kinds.
+//! The object model: JSON trees guided by one schema table and one table of kinds.
 //!
-//! An object is a [`Tree`] in normal form: what Go's types keep of it, in the order of its keys. `schema` holds the facts
-//! of all built-in types: `decode` checks bodies against it and settles them, `protobuf` transcodes by it, `apply` tells by
-//! it which fields belong to whom, strategic merge patches and the documents of `openapi` follow from it. `kinds` says what each
-//! kind adds by hand (names, defaults, validation, status rule, columns, field selectors); everything else here is
-//! generic and loops over that table: `discovery`, `table`, `index`, `selector`, `patch`. `structural` is what a definition says
-//! of a custom kind, in the place of the schema table. `status` and `field` hold the words in which Kubernetes says no;
-//! `jsonpath` and `goform` are those of `kubectl`.
+//! An object is a [`Tree`] in normal form: the fields that Go's types preserve, in key order. `schema` describes all
+//! built-in types. It drives validation and normalization in `decode`, transcoding in `protobuf`, field ownership in
+//! `apply`, strategic merge patches and the `openapi` documents. `kinds` holds each kind's specific rules (names,
+//! defaults, validation, status strategy, columns, field selectors); `discovery`, `table`, `index`, `selector` and
+//! `patch` are generic over that table. For custom kinds, `structural` replaces the schema table. `status` and `field`
+//! hold Kubernetes' error messages; `jsonpath` and `goform` reproduce `kubectl`'s output.
 //!
-//! Invariants: pure, so no clock, no chance, no I/O; `now` is an argument. Nothing panics on bad input. Does not know
+//! Invariants: pure, with no clock, randomness or I/O; `now` is an argument. Nothing panics on bad input. Knows nothing
 //! about HTTP, storage or users.
 
 #![warn(missing_docs)]

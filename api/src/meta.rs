@@ -1,7 +1,7 @@
-//! Looking into and changing the parts that every object has.
+//! Accessors for the fields that every object has.
 //!
-//! Readers never fail: what is missing or of the wrong type reads as empty, since trees of wrong types are refused
-//! before they are stored.
+//! Getters never fail: a missing or mistyped value reads as empty, because mistyped trees are rejected before they are
+//! stored.
 
 use dhow_types::Time;
 use serde_json::Map;

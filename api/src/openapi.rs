@@ -1,13 +1,13 @@
-//! OpenAPI v3 documents, one a group and version, from the schema table and the table of kinds; and from them the v2
-//! document of old clients.
+//! OpenAPI v3 documents, one per group version, generated from the schema table and the table of kinds; and the v2
+//! document for older clients, derived from them.
 //!
-//! `kubectl` reads them before it writes: the `fieldValidation` parameter of a patch tells it that the server checks
-//! manifests, the extensions of a list tell it how to merge, and the descriptions are what `explain` prints. The
-//! descriptions come from a dependency's sources at build time (`build.rs`).
+//! `kubectl` reads them before it writes: a patch's `fieldValidation` parameter shows that the server validates
+//! manifests, a list's extensions specify how to merge it, and `explain` prints the descriptions. The descriptions come
+//! from a dependency's sources at build time (`build.rs`).
 //!
-//! The documents belong to a set of kinds. Each is made once, when someone first asks, and kept packed; a caller gets its own
-//! unpacked copy. The next set takes over what is the same: a new definition costs one v3 document, and its own part of the v2
-//! document.
+//! The documents belong to a set of kinds. Each is generated on first request and cached compressed; callers get a
+//! decompressed copy. The next set reuses unchanged documents, so a new CRD costs one v3 document and its own part of
+//! the v2 document.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};

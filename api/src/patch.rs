@@ -1,5 +1,5 @@
-//! JSON patches (RFC 6902), merge patches (RFC 7386), strategic ones, and the patch of a client-side apply. All keep
-//! the order of the keys that stay.
+//! JSON patches (RFC 6902), merge patches (RFC 7386), strategic merge patches, and the patch of a client-side apply.
+//! All preserve the order of the remaining keys.
 
 use serde_json::Map;
 

@@ -1,12 +1,11 @@
-//! Trees in Kubernetes' protobuf form and back, driven by the schema table.
+//! Converts between trees and Kubernetes' protobuf encoding, driven by the schema table.
 //!
-//! A body is the four bytes `k8s\0` and a `runtime.Unknown` message that holds `apiVersion`, `kind` and the object's
-//! own message. Clients written in Go send each scalar that is not a pointer, also when it is empty; such values mean
-//! "absent" and are dropped, while an empty value of a pointer (`replicas: 0`, `emptyDir: {}`) is kept.
+//! A body is the four bytes `k8s\0` and a `runtime.Unknown` message with `apiVersion`, `kind` and the object's own
+//! message. Go clients send every non-pointer scalar even when it is empty; such values mean "absent" and are dropped,
+//! while an empty pointer value (`replicas: 0`, `emptyDir: {}`) is kept.
 //!
-//! Invariants: what protobuf has no number for (unknown fields) is not encoded, so this is a form for the wire and
-//! never for storage. Nesting is bounded by [`DEPTH_MAX`], and no length that a sender names is believed before the
-//! bytes are there.
+//! Invariants: unknown fields have no field number and are not encoded, so this format is for the wire and never for
+//! storage. Nesting is limited to [`DEPTH_MAX`], and no length prefix is trusted beyond the bytes received.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

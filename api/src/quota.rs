@@ -1,5 +1,5 @@
-//! Quotas: what an object counts for in its namespace, and which ResourceQuotas count it. Admission and the controller that
-//! adds up what is used ask the same functions.
+//! Computes an object's quota usage and the ResourceQuotas that match it. Admission and the quota controller share
+//! these functions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

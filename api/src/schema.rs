@@ -1,10 +1,9 @@
-//! The schema table: what is known about every built-in type, parsed once from a committed text of facts.
+//! The schema table, which describes every built-in type. It is parsed once from a committed text file.
 //!
-//! `schema/table.txt` is made by `cargo xtask schema`. Decoding, protobuf transcoding, strategic merge and OpenAPI are
-//! all driven by it; none of them knows a type by name, except where Kubernetes itself makes an exception.
+//! `cargo xtask schema` generates `schema/table.txt`. It drives decoding, protobuf transcoding, strategic merge and
+//! OpenAPI; none of them special-cases a type unless Kubernetes does.
 //!
-//! Invariants: the table is complete in itself (each type that a field mentions is there), which a test checks; no
-//! description stands in it.
+//! Invariants: the table contains every type that a field refers to, which a test checks. It contains no descriptions.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;

@@ -1,6 +1,6 @@
-//! The answer to a request that went wrong: a Kubernetes `Status` with a reason that clients match on.
+//! API errors: a Kubernetes `Status` with a reason that clients match on.
 //!
-//! The constructors hold Kubernetes' exact sentences, since people and programs read them.
+//! The constructors use Kubernetes' exact messages, because people and programs rely on them.
 
 use serde_json::{Map, json};
 

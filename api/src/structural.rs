@@ -1,10 +1,11 @@
-//! What a CustomResourceDefinition says about the fields of its objects: a structural schema in a small form.
+//! A compact form of a CustomResourceDefinition's structural schema.
 //!
-//! Most of a definition's text is descriptions, which only documents need. Here are the facts alone, and equal parts are
-//! kept once: a cluster may have hundreds of definitions with thousands of fields each. [`read`] makes them from JSON,
-//! [`settle`] prunes and fills objects, [`validate`] finds their faults in upstream's words.
+//! Descriptions make up most of a CRD, and only the OpenAPI documents need them. They are omitted here and equal
+//! subtrees are shared, because a cluster may have hundreds of CRDs with thousands of fields each. [`read`] parses a
+//! schema, [`settle`] prunes and defaults objects, and [`validate`] validates them with upstream's messages.
 //!
-//! Invariants: nothing here refuses a schema; a definition is checked before it is stored (`kinds/customresourcedefinition`).
+//! Invariants: nothing here rejects a schema; a CRD is validated before it is stored
+//! (`kinds/customresourcedefinition`).
 
 use std::any::Any;
 use std::hash::{Hash, Hasher};

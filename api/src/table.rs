@@ -1,4 +1,4 @@
-//! `meta.k8s.io/v1` tables, which is what `kubectl get` asks for, and objects reduced to their metadata.
+//! `meta.k8s.io/v1` tables, which `kubectl get` requests, and metadata-only objects.
 
 use std::borrow::Cow;
 

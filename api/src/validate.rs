@@ -1,6 +1,6 @@
-//! The rules for names, labels and metadata, with Kubernetes' sentences.
+//! Validates names, labels and metadata, with Kubernetes' messages.
 //!
-//! A rule takes a text and gives what is wrong with it in words; no words, no fault.
+//! A rule takes a string and returns its error messages, or none if it is valid.
 
 use std::net::IpAddr;
 

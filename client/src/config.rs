@@ -1,4 +1,4 @@
-//! The address of the API server and the client's credentials: read from kubeconfigs, or put together by a node.
+//! The API server's address and the client's credentials, read from a kubeconfig or assembled by a node.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,4 @@
-//! Requests over one HTTP/2 connection that is dialled again when it breaks.
+//! Sends requests over one HTTP/2 connection, and reconnects when it breaks.
 
 use crate::dial::{Windows, connect, timeout_for};
 use crate::error::{http_error, refusal};

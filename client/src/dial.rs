@@ -1,4 +1,4 @@
-//! Opens connections to API servers: TCP, TLS and the handshake of HTTP/2.
+//! Opens connections to API servers: TCP, TLS and the HTTP/2 handshake.
 
 use crate::ClientError;
 use crate::conn::ANSWER_BYTES_MAX;

@@ -1,4 +1,4 @@
-//! The reasons why a request fails, as a caller can tell them apart.
+//! Request errors, split by how a caller can react to them.
 
 use crate::target::Server;
 use dhow_pki::PkiError;

@@ -1,6 +1,6 @@
-//! Forwards one connection to a port of a pod, as `kubectl port-forward` does: two SPDY/3.1 streams inside of a WebSocket.
+//! Forwards one connection to a Pod's port, as `kubectl port-forward` does: two SPDY/3.1 streams inside a WebSocket.
 //!
-//! The stream [`DATA`] carries the bytes, and on [`ERROR`] the server says why it could not connect. [`Frames`] and the
+//! The [`DATA`] stream carries the bytes, and the server reports a failure to connect on [`ERROR`]. [`Frames`] and the
 //! functions that write frames do no I/O.
 
 use crate::ClientError;

@@ -1,12 +1,12 @@
-//! The API client: requests, patches and list-watches over one HTTP/2 connection, used by agents and the CLI.
+//! The API client for agents and the CLI: requests, patches and list-watches over one HTTP/2 connection.
 //!
-//! A [`Client`] is made of a [`Config`], which a kubeconfig or a node's identity gives. [`Client::watch`] is the
-//! list-then-watch loop of every Kubernetes client, for ever: it resumes, backs off, and lists again when its place
-//! in history is gone. [`Client::session`] runs a command in a container, or joins its program; [`Client::forward`]
-//! connects to a port of a pod. [`Client::for_bearer`] calls in the name of somebody else who has a token.
+//! A [`Client`] is built from a [`Config`], which comes from a kubeconfig or a node's identity. [`Client::watch`] is
+//! the usual endless list-then-watch loop: it resumes, backs off, and relists when its resource version has expired.
+//! [`Client::session`] runs a command in a container or attaches to it; [`Client::forward`] connects to a Pod's port.
+//! [`Client::for_bearer`] sends requests with another user's token.
 //!
-//! Invariants: knows no kind of object; trees go in and come out. One connection at a time, dialled again when it
-//! breaks, to another server if there is one. It never retries a write by itself.
+//! Invariants: knows no kinds; JSON trees go in and come out. Uses one connection at a time and reconnects when it
+//! breaks, to another server if there is one. Never retries a write.
 
 #![warn(missing_docs)]
 

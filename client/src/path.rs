@@ -1,4 +1,4 @@
-//! Paths of the Kubernetes API, and the escaping of what stands in them.
+//! Builds Kubernetes API paths and escapes their segments.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 

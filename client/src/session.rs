@@ -1,5 +1,5 @@
-//! `exec` and `attach`: a WebSocket of its own, over which both sides send messages of channels (`v5.channel.k8s.io`): the
-//! first byte of each message says which.
+//! `exec` and `attach` over a dedicated WebSocket (`v5.channel.k8s.io`). The first byte of each message selects its
+//! channel.
 
 use crate::ClientError;
 use crate::conn::Client;

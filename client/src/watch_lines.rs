@@ -1,4 +1,4 @@
-//! The answer to a watch: a line of JSON for each event, read one by one.
+//! Reads a watch response, which has one line of JSON per event.
 
 use crate::ClientError;
 use crate::conn::{Body, Client};

@@ -1,4 +1,4 @@
-//! Opens WebSockets to an API server, each over a connection of its own.
+//! Opens WebSockets to an API server, each over its own connection.
 
 use crate::ClientError;
 use crate::conn::Client;

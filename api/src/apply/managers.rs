@@ -1,4 +1,4 @@
-//! The entries of `managedFields`, and what writes do to them.
+//! The entries of `managedFields`, and how writes update them.
 
 use std::sync::LazyLock;
 

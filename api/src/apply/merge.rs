@@ -1,4 +1,4 @@
-//! A configuration put over an object by nobody in particular: no account is kept of its fields.
+//! Merges a configuration into an object without tracking field ownership.
 
 use super::walk::{self, Shape};
 use crate::Tree;

@@ -1,4 +1,4 @@
-//! Sets of fields, as `managedFields` lists them: which fields, list entries and values somebody has written.
+//! Field sets as in `managedFields`: the fields, list entries and values that a manager owns.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Walks through objects by their types: which fields one has, where two differ, what becomes of two, and what is left
-//! without some fields. Upstream's library `structured-merge-diff` is the model for what counts as one value.
+//! Schema-guided traversals: list an object's fields, compare or merge two objects, and remove fields. Upstream's
+//! `structured-merge-diff` library defines which values are atomic.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

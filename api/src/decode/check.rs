@@ -1,5 +1,5 @@
-//! Holding a tree against its type. The errors are those of Go's JSON package, word for word, since people search for
-//! them; where Go's text names no field (quantities, times, base64), the field is put behind it.
+//! Checks a tree against its type. The errors match those of Go's JSON package exactly, because people search for them.
+//! Where Go's message names no field (quantities, times, base64), the field is appended.
 
 use dhow_types::duration_ns;
 use serde_json::Number;

@@ -1,15 +1,15 @@
-//! The one normal form of an object: what a real API server gives back of it, which is what Go's types keep.
+//! The normal form of an object: what survives a round trip through a Kubernetes API server's Go types.
 //!
-//! Clients read an object, change something and write all of it back, each with its own habits: Go leaves out empty
-//! values and adds empty structs, Python and JavaScript write times in other forms. In normal form all of them have
-//! written the same object. The rules are those of Go's types, as the schema table has them:
+//! Clients read an object, modify it and write it back, each with its own quirks: Go omits empty values and adds empty
+//! structs, and Python and JavaScript format times differently. Normalization makes the results equal. The rules are
+//! those of the Go types, as recorded in the schema table:
 //!
-//! - a field that the type does not know is dropped, and so is one that is null;
-//! - an empty value (`false`, `0`, `""`, `[]`, `{}`) is dropped, unless the field is a pointer or always written;
-//! - what is always written is there: structs, amounts, required values;
-//! - times, spans, amounts and base64 have one text each.
+//! - unknown and null fields are dropped;
+//! - an empty value (`false`, `0`, `""`, `[]`, `{}`) is dropped, unless the field is a pointer or always serialized;
+//! - fields that are always serialized are added: structs, quantities, required values;
+//! - times, durations, quantities and base64 each have one canonical form.
 //!
-//! A value of a wrong type stays as it is, for `check` to find.
+//! A value of the wrong type is left for `check` to report.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

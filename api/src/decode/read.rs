@@ -1,4 +1,4 @@
-//! Reading JSON and YAML text into trees, with a note of each key that stands twice in one object.
+//! Parses JSON and YAML into trees, and records duplicate keys.
 
 use std::fmt;
 

@@ -1,3 +1,5 @@
+//! Tests of decoding and normalization.
+
 use serde_json::json;
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Groups that have no kinds in the table: their objects are made when somebody asks, never stored.
+//! Groups without kinds in the table: their objects are computed on request and never stored.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Follows a template through an object.
+//! Evaluates a template against an object.
 
 use super::{Fault, Operator, Segment, Slice, Step, fault};
 use serde_json::Value as Tree;

@@ -1,5 +1,5 @@
-//! Reads a template. The reader goes by characters and never back, as the one of `kubectl` does: what it takes for
-//! the end of a list or a filter is the first `]` or `)` outside of the first quotes.
+//! Parses a template. Like `kubectl`'s parser it never backtracks: a list or filter ends at the first `]` or `)`
+//! outside the first pair of quotes.
 
 use super::{Fault, Operator, Segment, Slice, Step, fault};
 use serde_json::Value as Tree;

@@ -1,4 +1,4 @@
-//! Compares the results of templates with `kubectl`'s; the tests that drive the real one hold the table to it.
+//! Compares template results with a table of `kubectl`'s. Other tests check that table against the real `kubectl`.
 
 use super::*;
 

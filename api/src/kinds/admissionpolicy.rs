@@ -1,6 +1,6 @@
-//! ValidatingAdmissionPolicy and MutatingAdmissionPolicy: expressions that judge and change what is written.
+//! ValidatingAdmissionPolicy and MutatingAdmissionPolicy: expressions that validate and mutate writes.
 //!
-//! The expressions themselves are compiled where policies act.
+//! The expressions are compiled where the policies are evaluated.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! ValidatingAdmissionPolicyBinding and MutatingAdmissionPolicyBinding: where a policy acts, and with which parameters.
+//! ValidatingAdmissionPolicyBinding and MutatingAdmissionPolicyBinding: a policy's scope and parameters.
 
 use std::collections::BTreeSet;
 

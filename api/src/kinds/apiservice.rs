@@ -1,4 +1,4 @@
-//! APIService: who serves a version of a group, this server or one behind a Service.
+//! APIService: the server for a group version, either this one or one behind a Service.
 
 use super::{Column, Kind, Rules, Subresource, common, plain};
 use crate::field::{Fault, Faults, Path};

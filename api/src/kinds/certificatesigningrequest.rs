@@ -1,4 +1,4 @@
-//! CertificateSigningRequest: somebody asks for a certificate, somebody approves, and a signer makes it.
+//! CertificateSigningRequest: a request for a certificate, which a signer issues after approval.
 
 use super::{Column, Kind, PartRules, Rules, Subresource, common, plain};
 use crate::field::{Fault, Faults, Path};

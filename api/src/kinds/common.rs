@@ -1,4 +1,4 @@
-//! What the rules of several kinds have in common: defaults, the strategies of specs and statuses, checks, cells.
+//! Helpers that several kinds share: defaults, spec and status strategies, validation and table cells.
 
 use std::net::IpAddr;
 

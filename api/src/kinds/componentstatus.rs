@@ -1,4 +1,4 @@
-//! ComponentStatus: whether a part of the control plane works. Nothing of it is stored.
+//! ComponentStatus: the health of a control plane component. Never stored.
 
 use super::{Column, Kind, Rules, plain};
 use crate::{Tree, meta};

@@ -1,4 +1,4 @@
-//! ConfigMap: settings for pods.
+//! ConfigMap: configuration data for Pods.
 
 use super::common::{BYTES_MAX, decoded_len, immutable_data};
 use super::{Column, Kind, Rules, plain};

@@ -1,4 +1,4 @@
-//! ControllerRevision: what the template of a StatefulSet or DaemonSet once was.
+//! ControllerRevision: a snapshot of a StatefulSet's or DaemonSet's template.
 
 use super::{Column, Kind, Rules, plain};
 use crate::field::{Fault, Path};

@@ -1,4 +1,4 @@
-//! CronJob: a job at certain times.
+//! CronJob: runs Jobs on a schedule.
 
 use serde_json::json;
 

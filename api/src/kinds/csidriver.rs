@@ -1,4 +1,4 @@
-//! CSIDriver: what a storage driver can do, and what it wants to be told.
+//! CSIDriver: a storage driver's capabilities and requirements.
 
 use std::collections::BTreeSet;
 

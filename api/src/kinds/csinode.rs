@@ -1,4 +1,4 @@
-//! CSINode: which storage drivers a node has.
+//! CSINode: the storage drivers on a node.
 
 use std::collections::BTreeSet;
 

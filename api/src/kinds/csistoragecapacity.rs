@@ -1,4 +1,4 @@
-//! CSIStorageCapacity: how much room a driver has for a class of volumes, and where.
+//! CSIStorageCapacity: a driver's capacity for a StorageClass in one topology segment.
 
 use super::{Column, Kind, Rules, common, plain, pod};
 use crate::field::{Fault, Path};

@@ -1,4 +1,4 @@
-//! CustomResourceDefinition. What comes of one is in `custom.rs`; here is the object itself.
+//! CustomResourceDefinition: the object itself. The kinds that it defines are in `custom.rs`.
 
 use dhow_types::Time;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! DaemonSet: a pod on every node.
+//! DaemonSet: one Pod on every node.
 
 use serde_json::json;
 

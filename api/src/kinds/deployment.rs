@@ -1,4 +1,4 @@
-//! Deployment: a number of equal pods, changed step by step.
+//! Deployment: replicated Pods with rolling updates.
 
 use serde_json::Map;
 

@@ -1,4 +1,4 @@
-//! DeviceClass: which devices go by one name.
+//! DeviceClass: a named category of devices.
 
 use super::{Kind, Rules, common, plain};
 use crate::field::{Fault, Path};

@@ -1,4 +1,4 @@
-//! Endpoints: the older list of what stands behind a service.
+//! Endpoints: the legacy list of a Service's backends.
 
 use super::common::{self, entries, set_text, with_rest};
 use super::{Column, Kind, Rules, plain};

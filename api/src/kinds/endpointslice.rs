@@ -1,4 +1,4 @@
-//! EndpointSlice: a part of what stands behind a service.
+//! EndpointSlice: a subset of a Service's backends.
 
 use std::net::IpAddr;
 

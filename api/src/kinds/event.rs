@@ -1,4 +1,4 @@
-//! Event: something that happened to an object. It is served by two groups, whose names of the fields differ.
+//! Event: a report about an object. Two groups serve it, with different field names.
 
 use dhow_types::Time;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! FlowSchema: which requests belong to which priority level.
+//! FlowSchema: assigns requests to a priority level.
 
 use super::{Column, Kind, Rules, Subresource, common, plain};
 use crate::field::{Fault, Faults, Path};

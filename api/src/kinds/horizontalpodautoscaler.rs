@@ -1,4 +1,5 @@
-//! HorizontalPodAutoscaler: how many pods a workload has, by what they use. `autoscaling/v2` is stored; `v1` is a form of it.
+//! HorizontalPodAutoscaler: scales a workload by its metrics. `autoscaling/v2` is stored, and `v1` is converted from
+//! it.
 
 use serde_json::json;
 

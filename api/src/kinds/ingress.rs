@@ -1,4 +1,4 @@
-//! Ingress: which service answers for a host and a path.
+//! Ingress: routes hosts and paths to Services.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! IngressClass: which controller serves ingresses.
+//! IngressClass: selects the controller for Ingresses.
 
 use super::{Column, Kind, Rules, common, plain};
 use crate::field::{Fault, Faults, Path};

@@ -1,4 +1,4 @@
-//! IPAddress: who has an address of the services.
+//! IPAddress: the allocation of one Service address.
 
 use super::{Column, Kind, Rules, common, plain};
 use crate::field::{Fault, Path};

@@ -1,4 +1,4 @@
-//! Job: pods that run until they are done.
+//! Job: Pods that run to completion.
 
 use std::collections::BTreeSet;
 

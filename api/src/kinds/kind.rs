@@ -1,4 +1,4 @@
-//! One kind, whoever defined it.
+//! One kind, built-in or custom.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Lease: a claim that must be renewed, as nodes' heartbeats and leaders' locks are.
+//! Lease: a claim that must be renewed, used for node heartbeats and leader election.
 
 use super::{Column, Kind, Rules, plain};
 use crate::field::{Fault, Path};

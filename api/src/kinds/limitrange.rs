@@ -1,4 +1,4 @@
-//! LimitRange: how much one pod, container or claim of a namespace may ask for, and what it gets if it does not say.
+//! LimitRange: resource bounds and defaults for each Pod, container or claim in a namespace.
 
 use std::collections::BTreeSet;
 

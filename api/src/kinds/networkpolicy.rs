@@ -1,4 +1,4 @@
-//! NetworkPolicy: which connections pods may have.
+//! NetworkPolicy: the connections allowed to and from Pods.
 
 use serde_json::json;
 

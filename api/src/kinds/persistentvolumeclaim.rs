@@ -1,4 +1,4 @@
-//! PersistentVolumeClaim: a wish for storage that outlives pods.
+//! PersistentVolumeClaim: a request for storage that outlives Pods.
 
 use serde_json::json;
 

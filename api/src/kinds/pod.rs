@@ -1,4 +1,4 @@
-//! Pod: what runs. Its spec's rules also serve the templates of Deployments and ReplicaSets.
+//! Pod. The rules for its spec also apply to the templates of Deployments and ReplicaSets.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! PodDisruptionBudget: how many pods of a kind may be away at the same time.
+//! PodDisruptionBudget: limits the number of selected Pods that are unavailable at once.
 
 use serde_json::json;
 

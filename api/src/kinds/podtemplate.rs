@@ -1,4 +1,4 @@
-//! PodTemplate: a template for pods, kept by itself.
+//! PodTemplate: a standalone template for Pods.
 
 use super::{Column, Kind, Rules, plain, pod, workload};
 use crate::field::Path;

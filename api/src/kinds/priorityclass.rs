@@ -1,4 +1,4 @@
-//! PriorityClass: which pods go first.
+//! PriorityClass: a scheduling priority for Pods.
 
 use super::{Column, Kind, Rules, common, plain};
 use crate::field::{Fault, Path};

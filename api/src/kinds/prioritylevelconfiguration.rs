@@ -1,4 +1,4 @@
-//! PriorityLevelConfiguration: how many requests of a priority level are served at a time.
+//! PriorityLevelConfiguration: the concurrency limit of a priority level.
 
 use super::flowschema::known;
 use super::{Column, Kind, Rules, Subresource, common, plain};

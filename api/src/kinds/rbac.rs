@@ -1,4 +1,4 @@
-//! Role, ClusterRole and their bindings: who may do what.
+//! Role, ClusterRole and their bindings, which grant permissions.
 
 use super::common::{self, CREATED_AT, entries, set_text};
 use super::{Column, Kind, Rules, plain};

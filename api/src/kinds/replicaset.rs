@@ -1,4 +1,4 @@
-//! ReplicaSet: a number of equal pods.
+//! ReplicaSet: a number of identical Pods.
 
 use serde_json::json;
 

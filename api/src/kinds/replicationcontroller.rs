@@ -1,4 +1,4 @@
-//! ReplicationController: what there was before ReplicaSet and Deployment.
+//! ReplicationController: the predecessor of ReplicaSet and Deployment.
 
 use serde_json::json;
 

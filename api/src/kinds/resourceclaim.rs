@@ -1,4 +1,4 @@
-//! ResourceClaim: devices that somebody asks for.
+//! ResourceClaim: a request for devices.
 
 use std::collections::BTreeSet;
 

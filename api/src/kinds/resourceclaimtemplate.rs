@@ -1,4 +1,4 @@
-//! ResourceClaimTemplate: what pods make claims of.
+//! ResourceClaimTemplate: a template for the ResourceClaims of Pods.
 
 use super::{Kind, Rules, plain, resourceclaim};
 use crate::field::Path;

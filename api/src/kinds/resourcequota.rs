@@ -1,4 +1,4 @@
-//! ResourceQuota: how much a namespace may hold.
+//! ResourceQuota: limits the total resource usage of a namespace.
 
 use std::collections::BTreeSet;
 

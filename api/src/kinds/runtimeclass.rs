@@ -1,4 +1,4 @@
-//! RuntimeClass: what runs a pod, and what that costs.
+//! RuntimeClass: a container runtime and its overhead.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Secret: settings that not everyone may read.
+//! Secret: confidential configuration data.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

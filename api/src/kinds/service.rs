@@ -1,7 +1,7 @@
-//! Service: one name and one address for many pods.
+//! Service: one name and one address for many Pods.
 //!
-//! Addresses and node ports are given out by whoever knows what is taken; here stands how they are written, kept and
-//! checked.
+//! This module defaults, preserves and validates addresses and node ports. Allocating them needs cluster state and
+//! happens elsewhere.
 
 mod addresses;
 

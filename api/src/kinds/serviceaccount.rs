@@ -1,4 +1,4 @@
-//! ServiceAccount: who a pod is to the API server.
+//! ServiceAccount: a Pod's identity for the API server.
 
 use super::{Column, Kind, Rules, Subresource, plain};
 use crate::meta;

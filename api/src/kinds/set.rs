@@ -1,4 +1,4 @@
-//! The kinds that a cluster serves, as a value: those of the binary, and those that definitions in the state add.
+//! The set of kinds that a cluster serves: the built-in ones and those that stored CRDs add.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! StatefulSet: pods with names and volumes of their own, begun and changed one after the other.
+//! StatefulSet: Pods with stable names and volumes, started and updated in order.
 
 use serde_json::json;
 

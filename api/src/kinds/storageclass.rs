@@ -1,4 +1,4 @@
-//! StorageClass: how volumes of a kind are made.
+//! StorageClass: parameters for provisioning volumes.
 
 use super::{Column, Kind, Rules, common, plain};
 use crate::field::{Fault, Faults, Path};

@@ -1,4 +1,4 @@
-//! Sub-resources: their names, their verbs, and the types that are read and written there.
+//! Subresources: their names, verbs, and request and response types.
 
 use super::Kind;
 

@@ -1,3 +1,5 @@
+//! Tests of the table of kinds.
+
 use serde_json::json;
 
 use super::customresourcedefinition::CUSTOM_RESOURCE_DEFINITION as CUSTOM_DEFINITION;

@@ -1,4 +1,4 @@
-//! VolumeAttributesClass: what of a volume may change while it is used.
+//! VolumeAttributesClass: volume attributes that can change while the volume is in use.
 
 use super::{Column, Kind, Rules, plain, storageclass};
 use crate::field::{Fault, Path};

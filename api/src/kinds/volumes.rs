@@ -1,4 +1,4 @@
-//! What PersistentVolume and PersistentVolumeClaim have in common: access modes, volume modes, classes.
+//! Rules that PersistentVolume and PersistentVolumeClaim share: access modes, volume modes and classes.
 
 use crate::field::{Fault, Faults, Path};
 use crate::quantity::Quantity;

@@ -1,4 +1,4 @@
-//! How a webhook is reached: the `clientConfig` of admission and conversion webhooks.
+//! The `clientConfig` of admission and conversion webhooks.
 
 use crate::field::{Fault, Faults, Path};
 use crate::{Tree, meta, validate};

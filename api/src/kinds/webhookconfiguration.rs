@@ -1,4 +1,4 @@
-//! MutatingWebhookConfiguration and ValidatingWebhookConfiguration: whom to ask about which writes.
+//! MutatingWebhookConfiguration and ValidatingWebhookConfiguration: the webhooks to call for each write.
 
 use std::collections::BTreeSet;
 

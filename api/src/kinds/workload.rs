@@ -1,4 +1,4 @@
-//! What the kinds that make pods have in common: a number of replicas, a selector and a template.
+//! Rules that workload kinds share: replicas, a selector and a Pod template.
 
 use super::{common, pod};
 use crate::field::{Fault, Faults, Path, quote};

@@ -1,4 +1,4 @@
-//! The schemas of kinds that definitions add: what a definition says, and what every object has.
+//! OpenAPI schemas of custom kinds: the CRD's schema plus the fields that every object has.
 
 use serde_json::{Map, json};
 

@@ -1,4 +1,4 @@
-//! The paths of a document: what can be done with each kind, with which parameters and bodies.
+//! The paths of a document: each kind's operations, parameters and bodies.
 
 use serde_json::{Map, json};
 

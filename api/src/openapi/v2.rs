@@ -1,11 +1,12 @@
-//! The OpenAPI v2 document of everything served, for clients that know no v3: `kubectl` up to 1.28, Argo CD, old helm.
+//! The OpenAPI v2 document of all served kinds, for clients without v3 support: `kubectl` up to 1.28, Argo CD, old
+//! Helm.
 //!
-//! It is joined from parts: one for the kinds of the binary, and one for each definition. A part is made when somebody first
-//! asks, from the same trees as the v3 documents, and kept packed. Sets of kinds share it: the change of a definition costs
-//! one part.
+//! It is assembled from one part for the built-in kinds and one per CRD. A part is generated on first request, from the
+//! same trees as the v3 documents, and cached compressed. Sets of kinds share parts, so changing a CRD regenerates only
+//! one.
 //!
-//! Clients ask for the document as a protobuf message (gnostic's `openapi.v2.Document`), so the JSON form is only for who
-//! asks for JSON.
+//! Clients request the document as protobuf (gnostic's `openapi.v2.Document`), so the JSON form is generated only on
+//! request.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;

@@ -1,12 +1,12 @@
-//! Strategic merge patches: merge patches that know which lists are merged entry by entry, and by which key.
+//! Strategic merge patches: merge patches that merge certain lists entry by entry, by a key.
 //!
-//! What a field does comes from the schema table (`patchStrategy`, `patchMergeKey`); a patch can say otherwise with
-//! directives: `$patch: replace|delete` in an object or a list's entry, `$retainKeys` beside fields,
-//! `$deleteFromPrimitiveList/<field>` and `$setElementOrder/<field>` beside a list. The result's order is upstream's:
-//! the patch's entries in the order of the patch (or of `$setElementOrder`), the others in their old order, and what
-//! is new comes before what follows it.
+//! A field's behavior comes from the schema table (`patchStrategy`, `patchMergeKey`). A patch can override it with
+//! directives: `$patch: replace|delete` in an object or list entry, `$retainKeys` next to fields, and
+//! `$deleteFromPrimitiveList/<field>` and `$setElementOrder/<field>` next to a list. The result has upstream's order:
+//! the patch's entries in the order of the patch (or of `$setElementOrder`), the others in their previous order, and a
+//! new entry before the one that follows it.
 //!
-//! Fields that the table does not know are merged as a JSON merge patch would.
+//! Fields that are not in the table are merged as in a JSON merge patch.
 
 use serde_json::Map;
 

@@ -1,9 +1,9 @@
 //! The patch that a client-side apply sends.
 //!
-//! Three versions of an object say what it must change: what the manifest said when it was last applied, what it says
-//! now, and what the server has. What the manifest says is set; what it said and no longer says goes; what it never
-//! spoke of belongs to others and stays. The patch is a strategic merge patch, and a JSON merge patch where the schema
-//! table does not know the fields.
+//! It is computed from three versions of an object: the last applied manifest, the current manifest and the live
+//! object. Fields in the manifest are set, fields removed from it are deleted, and fields that it never had belong to
+//! others and are kept. The result is a strategic merge patch, or a JSON merge patch for fields that are not in the
+//! schema table.
 
 use serde_json::{Map, json};
 

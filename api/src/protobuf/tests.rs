@@ -1,3 +1,5 @@
+//! Tests of the protobuf encoding.
+
 use serde_json::json;
 
 use super::*;

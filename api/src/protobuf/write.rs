@@ -1,8 +1,8 @@
-//! From the JSON text of an object to its protobuf message, without a tree in between: an object at rest is its text,
-//! and a list has thousands of them.
+//! Transcodes an object's JSON to protobuf without building a tree: objects are stored as JSON, and a list has
+//! thousands of them.
 //!
-//! Fields are written in the order of the text, which no reader minds. What lies in an embedded message gets one of its
-//! own each time: readers merge them.
+//! Fields are written in the order of the JSON, which decoders accept. Each field of an embedded message is written in
+//! a separate occurrence of that message; decoders merge them.
 
 use std::borrow::Cow;
 

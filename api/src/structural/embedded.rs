@@ -1,4 +1,4 @@
-//! Whole objects inside of others: `x-kubernetes-embedded-resource`.
+//! Objects embedded in other objects: `x-kubernetes-embedded-resource`.
 
 use super::Node;
 use crate::field::{Fault, Faults, Path};

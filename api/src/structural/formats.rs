@@ -1,4 +1,4 @@
-//! The formats of texts that schemas may ask for. Others mean nothing.
+//! The string formats that a schema can require. Unknown formats are ignored.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

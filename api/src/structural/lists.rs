@@ -1,4 +1,4 @@
-//! Lists whose entries must differ: `x-kubernetes-list-type: set` and `map`.
+//! Lists with unique entries: `x-kubernetes-list-type: set` and `map`.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Limits of numbers, and which numbers are the same.
+//! Numeric bounds and equality.
 
 use serde_json::Number;
 

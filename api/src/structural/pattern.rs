@@ -1,4 +1,4 @@
-//! `pattern`: regular expressions in RE2's words, as Kubernetes reads them.
+//! The `pattern` keyword: a regular expression in RE2's syntax, as in Kubernetes.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};

@@ -1,4 +1,4 @@
-//! From the JSON of a schema to its facts.
+//! Parses a JSON schema into its compact form.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -1,4 +1,4 @@
-//! Puts objects into the form that a schema asks for: unknown fields go, values that are missing get their defaults.
+//! Prunes unknown fields and applies a schema's defaults.
 
 use crate::Tree;
 use crate::decode;

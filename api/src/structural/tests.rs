@@ -1,3 +1,5 @@
+//! Tests of pruning, defaulting and validation with structural schemas.
+
 use serde_json::json;
 
 use super::*;

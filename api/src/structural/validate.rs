@@ -1,10 +1,10 @@
-//! Finds the faults of an object, in the words of upstream's validator, which are those of `go-openapi`.
+//! Validates an object, with the messages of upstream's validator, `go-openapi`.
 //!
-//! Of several alternatives (`anyOf`, `oneOf`) that all fail, the faults of the one are told that fits best: each check that
-//! was made counts for it.
+//! If all alternatives of an `anyOf` or `oneOf` fail, the errors of the best match are reported: the one for which the
+//! most checks ran.
 //!
-//! What an update leaves as it was is not held against it, so that a stricter schema does not lock objects up that were there
-//! before.
+//! Values that an update leaves unchanged are not rejected, so a stricter schema does not block updates to existing
+//! objects.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! How clients write back what they have read, each with the habits of its language, and that it means the same object.
+//! Checks that an object is unchanged after a round trip through each language's client.
 
 use dhow_api::Tree;
 use dhow_api::schema::{Field, FieldType, Instead, Type, table};

@@ -1,7 +1,7 @@
-//! The kinds by their data: manifest in, stored object or refusal out.
+//! Data-driven tests of the kinds: a manifest goes in, and the stored object or an error comes out.
 //!
-//! Each file of `tests/data` holds a manifest, a line `---`, and what must come of it. `UPDATE_EXPECT=1` writes the
-//! second part anew, to be read and committed.
+//! Each file in `tests/data` has a manifest, a `---` line and the expected result. `UPDATE_EXPECT=1` rewrites the
+//! expected results, to be reviewed and committed.
 
 #![allow(clippy::disallowed_methods, reason = "it reads files, which the crate itself does not")]
 #![allow(clippy::unwrap_used, reason = "a test that cannot read its data has failed")]

@@ -1,8 +1,8 @@
-//! Files and directories below one that others may write to.
+//! Safe access to files below a directory that other processes can write to.
 //!
-//! Who may write to a directory can put a link in the place of anything in it, between a look at it and its use. What is
-//! found here is therefore held open, and each step of the way to it is taken from the directory that the last one led
-//! to: links are followed by hand, and none leads out.
+//! Such a process can replace any entry with a symlink between a check and its use. Every entry found here is therefore
+//! held open, and each path component is resolved relative to the previous one. Symlinks are followed manually, and
+//! none may escape the directory.
 
 use std::ffi::OsString;
 use std::io;

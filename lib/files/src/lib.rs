@@ -1,12 +1,12 @@
-//! Files that are there whole or not at all, also after a power cut.
+//! Atomic file writes that survive a power failure.
 //!
-//! What is written goes to a file beside the one that is meant, is synced, and takes its name in one step; then the
-//! directory is synced. A reader finds the old content or the new, never a part. [`write`] is for what fits into memory, [`NewFile`]
-//! for what comes in pieces. [`Lock`] keeps a second process out of a directory. [`Found`] is what lies in a directory that others
-//! may write to, [`walk`] tells all that lies below one, [`remove_dir_all`] removes it.
+//! Data is written to a temporary file next to the target, synced and renamed; then the directory is synced. A reader
+//! sees the old content or the new, never a mix. [`write`] is for data that fits in memory, [`NewFile`] for streamed
+//! data. [`Lock`] keeps a second process out of a directory. [`Found`] is an entry of a directory that others can write
+//! to, [`walk`] lists such a directory recursively, and [`remove_dir_all`] removes it.
 //!
-//! Invariants: a file never has more access rights than it is to have, not even for a moment. Blocks: callers of async
-//! code use a blocking thread. Knows nothing about what is written.
+//! Invariants: a file never has wider permissions than requested, not even briefly. All calls block, so async callers
+//! use a blocking thread. Knows nothing about the content.
 
 mod beneath;
 mod lock;

@@ -1,4 +1,4 @@
-//! One process a directory.
+//! Locks a directory for one process.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};

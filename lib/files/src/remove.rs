@@ -1,4 +1,4 @@
-//! Removes directories that others have filled.
+//! Removes directories with untrusted contents.
 
 use std::ffi::CStr;
 use std::io;

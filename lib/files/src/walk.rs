@@ -1,4 +1,4 @@
-//! What lies below a directory.
+//! Walks a directory tree.
 
 use std::fs::{File, Metadata, ReadDir};
 use std::io;

@@ -1,4 +1,4 @@
-//! One question to the name servers.
+//! Sends one DNS query to the name servers.
 
 use crate::settings::Settings;
 use crate::stagger::stagger;

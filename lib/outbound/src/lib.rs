@@ -1,12 +1,12 @@
-//! Connections to hosts outside of the cluster: names, addresses, and which of them answers first.
+//! Connections to hosts outside the cluster: name resolution, proxies and address selection.
 //!
-//! [`connect`] finds a host by its name and tries its addresses so that a dead one costs a quarter of a second, not a
-//! time-out. Names are looked up by a [`Resolver`], which reads the files that the machine's other programs read.
-//! [`Proxies`] says which hosts are reached through a proxy.
+//! [`connect`] resolves a host and staggers attempts on its addresses, so a dead one costs 250 ms rather than a
+//! timeout. A [`Resolver`] looks names up using the system's configuration files. [`Proxies`] decides which hosts are
+//! reached through a proxy.
 //!
-//! Invariants: every wait has an end; every answer is kept no longer than its sender allows; a name server that is
-//! silent delays a look-up, but does not fail it while another one answers. No `domain` type leaves this crate. Knows
-//! nothing about pods, TLS or HTTP.
+//! Invariants: every wait has a timeout. No DNS response is cached beyond its TTL. An unresponsive name server delays a
+//! lookup, but does not fail it while another one responds. No `domain` type leaves this crate. Knows nothing about
+//! Pods, TLS or HTTP.
 
 mod connect;
 mod exchange;

@@ -1,4 +1,4 @@
-//! Looks names up as the machine's other programs do.
+//! Resolves host names according to the system's configuration.
 
 use crate::connect::has_route;
 use crate::exchange::{Answer, Family, Unanswered, ask, forward};

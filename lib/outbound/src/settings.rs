@@ -1,4 +1,4 @@
-//! The machine's own rules for names: `/etc/resolv.conf` and `/etc/hosts`, read as glibc reads them.
+//! Parses `/etc/resolv.conf` and `/etc/hosts` as glibc does.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};

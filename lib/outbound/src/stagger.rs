@@ -1,4 +1,4 @@
-//! Attempts that overtake each other (RFC 8305, "Happy Eyeballs").
+//! Staggered concurrent attempts (RFC 8305, "Happy Eyeballs").
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;

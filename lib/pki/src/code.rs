@@ -1,7 +1,7 @@
-//! Signs compiled code, and checks such signatures.
+//! Signs compiled code and verifies such signatures.
 //!
-//! An agent that cannot compile runs machine code that a control node made. What may run there is said by the cluster's
-//! CA, whoever hands the code over: so the signature is under all that the code's use depends on, not only its bytes.
+//! An agent without a compiler runs machine code from a control node. The cluster's CA authorizes that code regardless
+//! of who delivers it, so the signature covers everything that its use depends on, not only its bytes.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! TLS settings for servers that others run: webhooks and API servers behind a Service.
+//! TLS configuration for third-party servers: webhooks and API servers behind a Service.
 
 use crate::tls::{client_as, provider};
 use crate::{Identity, PkiError, facts_of};

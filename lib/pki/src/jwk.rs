@@ -1,4 +1,4 @@
-//! Verifies the tokens of other issuers by the keys that those publish (RFC 7517).
+//! Verifies tokens from other issuers with their published keys (RFC 7517).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,7 +1,7 @@
-//! Signs and verifies the tokens of service accounts: JSON Web Tokens with ECDSA P-256 (`ES256`). What the tokens say,
-//! and whether an account still exists, is decided in `dhow_gate::token`.
+//! Signs and verifies ServiceAccount tokens: JSON Web Tokens with ECDSA P-256 (`ES256`). `dhow_gate::token` decides
+//! their claims and checks that the account still exists.
 //!
-//! The crate `jsonwebtoken` reads and writes the form; it takes its cryptography from whoever uses it, and gets ring's.
+//! The `jsonwebtoken` crate handles the encoding, with `ring` as its cryptography provider.
 
 use crate::PkiError;
 use base64::Engine as _;

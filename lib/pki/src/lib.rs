@@ -1,11 +1,11 @@
-//! The cluster's keys: its certificate authority, the certificates that it issues, TLS settings made of them, join
-//! tokens, the key that signs the tokens of service accounts, and signatures under compiled code.
+//! The cluster's keys: its certificate authority, the certificates that it issues, TLS configurations, join tokens, the
+//! signing key for ServiceAccount tokens, and signatures of compiled code.
 //!
-//! One CA signs control nodes, agents and administrators. Who somebody is stands in the certificate's subject, as in
-//! Kubernetes: the common name is the user, the organizations are the groups.
+//! One CA signs for control nodes, agents and administrators. As in Kubernetes, a certificate's subject is the
+//! identity: the common name is the user and the organizations are the groups.
 //!
-//! Invariants: private keys leave this crate only as PEM text that the caller asked for. Times come from the caller;
-//! randomness comes from the operating system. Nothing here touches a disk or a socket.
+//! Invariants: private keys leave this crate only as PEM that the caller requested. Times come from the caller,
+//! randomness from the operating system. No disk or network I/O.
 
 mod ca;
 mod code;

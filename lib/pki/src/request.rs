@@ -1,7 +1,7 @@
-//! Certificate signing requests of others, and certificates that speak for whom they ask for.
+//! Parses certificate signing requests and issues certificates for their subjects.
 //!
-//! Names go from the request into the certificate byte by byte: a subject may have more groups than one, which the
-//! library that makes all other certificates here cannot write.
+//! Names are copied from the request to the certificate byte for byte: a subject may have several groups, which the
+//! library that builds all other certificates here cannot encode.
 
 use crate::ca::{Subject, first_certificate, subject_in};
 use crate::{Ca, PkiError};

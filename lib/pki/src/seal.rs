@@ -1,8 +1,8 @@
-//! Encrypts Secrets with a key that is derived from the CA's, so that they may be stored where others can look, such as
-//! in the log of a witness.
+//! Encrypts Secrets with a key derived from the CA's, so that they can be stored in untrusted places such as a
+//! witness's log.
 //!
-//! The key is HKDF-SHA256 of the authority's private key and of the purpose; the cipher is AES-256-GCM with a random
-//! nonce, which stands in front. A seal is made a few times in the life of a cluster, so that nonces never meet.
+//! The key is HKDF-SHA256 of the CA's private key and the purpose. The cipher is AES-256-GCM with a random nonce, which
+//! is prepended. Data is sealed only a few times in a cluster's life, so nonces do not collide.
 
 use crate::{Ca, PkiError};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};

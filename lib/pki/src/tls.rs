@@ -1,4 +1,4 @@
-//! Makes TLS settings for rustls from PEM texts.
+//! Builds rustls configurations from PEM.
 
 use crate::{Identity, PkiError, facts_of};
 use rustls::client::WantsClientCert;

@@ -1,8 +1,8 @@
-//! Join tokens: they let a new node verify the cluster, and the cluster the node, once.
+//! Join tokens, with which a new node and the cluster authenticate each other once.
 //!
-//! A token is `dhow1.<SHA-256 of the CA>.<id>.<secret>`. The hash lets the node recognise the cluster before it
-//! sends the secret; id and secret are a Kubernetes bootstrap token
-//! (<https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/>), kept in the cluster as a Secret.
+//! A token is `dhow1.<SHA-256 of the CA>.<id>.<secret>`. The hash lets the node verify the cluster before it sends the
+//! secret. The ID and secret are a Kubernetes bootstrap token
+//! (<https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/>), stored in the cluster as a Secret.
 
 use crate::{PkiError, certificate_sha256_hex};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! HTTP as browsers and `http_proxy` speak it to a proxy: `CONNECT host:port`, or a request with a whole URL.
+//! The HTTP proxy protocol: `CONNECT host:port`, or a request with an absolute URL.
 
 use crate::{Refusal, Target};
 use std::io;

@@ -1,9 +1,9 @@
-//! A proxy for programs on the same machine: SOCKS5 (RFC 1928), HTTP `CONNECT`, and plain HTTP requests with a whole URL.
+//! A proxy for local programs: SOCKS5 (RFC 1928), HTTP `CONNECT`, and plain HTTP requests with an absolute URL.
 //!
-//! [`serve`] takes all three on one port, and has a [`Dial`] make the connections.
+//! [`serve`] accepts all three on one port and opens connections through a [`Dial`].
 //!
-//! Invariants: it asks nobody who they are, so it belongs on the loopback. It keeps no name and no connection. Every greeting
-//! has a limit of bytes and of time. Knows nothing about pods.
+//! Invariants: does no authentication, so it must listen on loopback. Caches no names or connections. Every handshake
+//! has a size limit and a timeout. Knows nothing about Pods.
 
 mod http;
 mod socks;

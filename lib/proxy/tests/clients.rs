@@ -1,4 +1,4 @@
-//! Clients of all three protocols, and an echo behind the proxy.
+//! Tests all three protocols against an echo server behind the proxy.
 
 #![allow(clippy::unwrap_used)]
 

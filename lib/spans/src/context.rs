@@ -1,4 +1,4 @@
-//! The place of a request in a trace, as the header `traceparent` has it.
+//! A request's trace context, as carried by the `traceparent` header.
 
 use std::fmt;
 

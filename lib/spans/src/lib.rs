@@ -1,11 +1,12 @@
-//! Spans of requests, sent to a collector of OpenTelemetry by OTLP over HTTP.
+//! Request spans, exported to an OpenTelemetry collector with OTLP over HTTP.
 //!
-//! A [`Tracer`] begins a [`Span`] for a request, in the trace that its headers name (<https://www.w3.org/TR/trace-context/>) or
-//! in a new one, and passes the trace on by the same headers. What has ended goes into a queue, from which an [`Exporter`] sends
-//! it in batches.
+//! A [`Tracer`] starts a [`Span`] for a request, in the trace that its headers name
+//! (<https://www.w3.org/TR/trace-context/>) or in a new one, and propagates the trace in the same headers. Finished
+//! spans are queued, and an [`Exporter`] sends them in batches.
 //!
-//! Invariants: nothing waits for the collector. A span that finds no room, or that the collector does not take, is counted and
-//! forgotten. A tracer without a collector makes no spans and touches no headers. Deliberately absent: metrics, logs, gRPC.
+//! Invariants: nothing waits for the collector. A span is counted and dropped if the queue is full or the collector
+//! rejects it. A tracer without a collector creates no spans and changes no headers. Deliberately absent: metrics,
+//! logs, gRPC.
 
 mod context;
 mod exporter;

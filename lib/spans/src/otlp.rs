@@ -1,4 +1,4 @@
-//! Spans in the JSON form of OTLP.
+//! Encodes spans as OTLP JSON.
 
 use crate::tracer::{Ended, Owner};
 use serde_json::{Value, json};

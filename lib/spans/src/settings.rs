@@ -1,4 +1,4 @@
-//! Where spans go and how many are kept, by a flag and by the environment variables of OpenTelemetry.
+//! The export endpoint and sampling ratio, from a flag and OpenTelemetry's environment variables.
 
 use http::uri::{Authority, Scheme};
 use http::{HeaderName, HeaderValue, Uri};

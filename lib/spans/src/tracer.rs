@@ -1,4 +1,4 @@
-//! Spans, from the beginning of a request to the queue of the exporter.
+//! Starts spans and queues finished ones for the exporter.
 
 use crate::context::Context;
 use dhow_types::Rng;

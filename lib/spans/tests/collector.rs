@@ -1,4 +1,4 @@
-//! Spans on their way to a collector.
+//! Tests the export of spans to a collector.
 #![allow(clippy::unwrap_used)]
 
 use dhow_spans::{Exporter, Owner, Settings, Tracer};

@@ -1,10 +1,10 @@
-//! Owned tasks and an ordered stop.
+//! Owned tasks and ordered shutdown.
 //!
-//! Every task that a shell starts belongs to a [`Tasks`] group; nothing is detached. A group stops by telling its
-//! tasks ([`Stop`]), waiting until a deadline, and then aborting and naming those that missed it. Groups are stopped
-//! one after the other, in the order that their owner chooses.
+//! Every task that an I/O crate spawns belongs to a [`Tasks`] group; none is detached. To stop, a group signals its
+//! tasks ([`Stop`]), waits until a deadline, then aborts and logs those still running. The owner stops its groups one
+//! at a time, in the order that it chooses.
 //!
-//! Invariants: a panic in a task is logged with the task's name and ends that task alone.
+//! Invariants: a panic in a task is logged with the task's name and ends only that task.
 
 use std::future::Future;
 use std::pin::Pin;

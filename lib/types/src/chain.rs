@@ -1,4 +1,4 @@
-//! An error with its causes on one line.
+//! Formats an error and its sources on one line.
 
 use std::error::Error;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The addresses of one thing in a network of two families.
+//! The IPv4 and IPv6 addresses of one endpoint in a dual-stack network.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -1,8 +1,8 @@
-//! The words that every crate shares: time, revisions, identities, a seeded source of chance, and the shape of a
-//! deciding part.
+//! Types that all crates share: time, durations, back-off, revisions, identifiers, a seeded random number generator,
+//! and the state machine trait.
 //!
-//! Invariants: nothing here reads a clock, draws a random number, or does I/O. `Time` comes from an edge; an [`Rng`]
-//! comes from a seed. A type lives here only when two crates must agree on it.
+//! Invariants: nothing here reads a clock, uses system randomness or does I/O. The caller supplies `Time` and the seed
+//! of an [`Rng`]. A type belongs here only if two crates must agree on it.
 
 mod backoff;
 mod chain;

@@ -1,4 +1,4 @@
-//! The one shape of everything that decides.
+//! The trait of all state machines that do no I/O.
 
 use crate::Time;
 

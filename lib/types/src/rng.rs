@@ -1,4 +1,4 @@
-//! A seeded source of chance (SplitMix64): the same seed gives the same run on every machine.
+//! A seeded random number generator (SplitMix64). A seed gives the same sequence on every machine.
 
 /// A small deterministic generator. Not for keys or tokens: those come from the operating system.
 #[derive(Clone, Debug)]

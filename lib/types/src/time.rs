@@ -1,4 +1,4 @@
-//! Points in time, in the forms that Kubernetes writes them.
+//! Timestamps and their Kubernetes formats.
 
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime};

@@ -1,4 +1,4 @@
-//! Futures that run in the task that they belong to.
+//! An executor that runs futures inside their owner's task.
 
 use futures_util::stream::{FuturesUnordered, Stream};
 use futures_util::{FutureExt, TryFutureExt};

@@ -1,14 +1,14 @@
-//! A byte stream whose small writes leave together.
+//! A byte stream that batches small writes.
 //!
-//! HTTP/2 writes each DATA frame of more than a kilobyte by itself, and TLS makes each write a record and a system call:
-//! a connection on which a hundred answers are ready writes a hundred times. A [`Gather`] keeps what is written during
-//! one poll of a task, and [`Gather::driving`], wrapped around that task's future, writes it out behind the poll. So
-//! nothing waits any longer than the poll itself.
+//! HTTP/2 writes each DATA frame over a kilobyte separately, and TLS turns each write into a record and a system call,
+//! so a connection with a hundred ready responses writes a hundred times. A [`Gather`] buffers the writes of one poll
+//! of a task, and [`Gather::driving`], wrapped around that task's future, flushes them after the poll. No write is
+//! delayed for longer than the poll.
 //!
-//! A [`Crew`] brings all that belongs to a connection into that one task.
+//! A [`Crew`] runs all of a connection's futures in that one task.
 //!
-//! Invariants: bytes leave in their order; none is kept behind a poll of the task that wrote it, unless the peer does not
-//! take it; a write waits when [`KEPT_BYTES_MAX`] are kept; an error of the stream is told by the next call.
+//! Invariants: bytes are written in order. None stays buffered after the poll unless the peer is not reading. A write
+//! waits while [`KEPT_BYTES_MAX`] bytes are buffered. A stream error is returned by the next call.
 
 mod crew;
 

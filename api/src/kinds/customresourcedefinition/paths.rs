@@ -1,4 +1,4 @@
-//! Paths to fields of an object, as rules and selectable fields write them: `.spec.color`, `.data['a.b']`.
+//! Field paths in validation rules and selectable fields: `.spec.color`, `.data['a.b']`.
 
 use crate::Tree;
 

@@ -1,4 +1,4 @@
-//! Checks of the schema of one version, in upstream's words.
+//! Validates the schema of one version, with upstream's messages.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Whether a schema is structural: each field has one type, whatever conditions (`anyOf`, `not`, …) say besides.
+//! Checks that a schema is structural: each field has one type, regardless of `anyOf`, `not` and other conditions.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Checks of a definition, in upstream's words. Some of them name fields as older versions of the API had them.
+//! Validates a CRD, with upstream's messages. Some of them use field names from older API versions.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! `autoscaling/v1`: the target of the CPU is a field, everything else stands in annotations.
+//! Conversion for `autoscaling/v1`: the CPU target is a field, and everything else is kept in annotations.
 
 use serde_json::json;
 

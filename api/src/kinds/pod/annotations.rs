@@ -1,4 +1,4 @@
-//! The annotations of pods that mean something to Dhow, and those that only look so.
+//! Dhow's Pod annotations, and warnings about unknown or misplaced ones.
 
 use super::serving::{self, HTTP_CLIENT_IDENTITY, HTTP_CONCURRENCY, HTTP_REQUESTS, HTTP_REUSE};
 use crate::field::{Fault, Faults, Path};

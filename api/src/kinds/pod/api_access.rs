@@ -1,4 +1,4 @@
-//! The volume by which programs find the API server: admission adds it to Pods, and nodes fill it.
+//! The volume that gives programs access to the API server: admission adds it to Pods, and nodes populate it.
 
 use crate::Tree;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! The faults of containers: images, ports, environment, mounts, resources, probes.
+//! Validates containers: images, ports, environment, mounts, resources and probes.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! What upstream fills in a pod when it is left out. Templates get less than pods: requests from limits and service
-//! links are settled when a pod is made.
+//! Upstream's defaults for Pods. Templates get fewer: requests from limits and service links are defaulted only when a
+//! Pod is created.
 
 use serde_json::{Map, json};
 

@@ -1,4 +1,4 @@
-//! The faults of variables whose values stand in files of the pod's volumes.
+//! Validates environment variables whose values come from files in the Pod's volumes.
 
 use crate::field::{Fault, Faults, Path};
 use crate::{Tree, meta, validate};

@@ -1,5 +1,4 @@
-//! Ephemeral containers: added to a pod that runs, by a door of their own, to look into it. They stay for the rest of
-//! the pod's life as they are.
+//! Ephemeral containers, added to a running Pod through a subresource for debugging. They cannot be changed or removed.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Where a pod may run: its affinities and how it spreads.
+//! Validates a Pod's affinities and topology spread constraints.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Resources of a pod as a whole, which its containers share.
+//! Pod-level resources, which the containers share.
 
 use super::container::{self, amount};
 use super::requests;

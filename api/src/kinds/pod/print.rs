@@ -1,4 +1,4 @@
-//! The line of a pod in `kubectl get pods`.
+//! A Pod's row in `kubectl get pods`.
 
 use dhow_types::Time;
 

@@ -1,4 +1,4 @@
-//! What a pod needs of its node for its containers together.
+//! A Pod's effective resource requests across its containers.
 
 use std::ops;
 

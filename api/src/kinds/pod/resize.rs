@@ -1,4 +1,4 @@
-//! Other amounts of cpu and memory for the containers of a pod that runs, by a door of their own.
+//! The `resize` subresource, which changes the CPU and memory of a running Pod's containers.
 
 use std::collections::BTreeSet;
 

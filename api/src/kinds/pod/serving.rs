@@ -1,4 +1,4 @@
-//! The annotations that say how a pod's HTTP containers serve; nothing of the kind is in Kubernetes' own fields.
+//! The annotations that configure a Pod's HTTP containers. Kubernetes has no fields for this.
 
 use crate::field::{Fault, Faults, Path};
 use crate::{Tree, meta};

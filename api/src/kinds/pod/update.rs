@@ -1,4 +1,4 @@
-//! What of a pod may change after it was made.
+//! Validates Pod updates, which may change only a few fields.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The faults of a pod's spec, in upstream's words and order.
+//! Validates a Pod's spec, with upstream's messages and order.
 
 use std::collections::BTreeSet;
 

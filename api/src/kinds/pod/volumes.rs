@@ -1,4 +1,4 @@
-//! The faults of a pod's volumes.
+//! Validates a Pod's volumes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What is taken of a pod though it is hardly meant.
+//! Warnings about Pod settings that are valid but probably unintended.
 
 use super::{annotations, container};
 use crate::field::{Path, quote};

@@ -1,6 +1,6 @@
-//! The addresses of a Service and their families: `clusterIP`, `clusterIPs`, `ipFamilies` and `ipFamilyPolicy`.
+//! A Service's addresses and their families: `clusterIP`, `clusterIPs`, `ipFamilies` and `ipFamilyPolicy`.
 //!
-//! Here is what follows from the Service alone. Which families the cluster has is known where addresses are given out.
+//! These rules depend only on the Service. The allocator checks which families the cluster supports.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

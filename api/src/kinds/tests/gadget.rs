@@ -1,4 +1,4 @@
-//! A kind as its writer adds it: this file, and one line in a list.
+//! An example of adding a kind: this file, and one line in a list.
 
 use super::super::{Column, Kind, Rules, plain};
 use crate::field::Fault;

@@ -1,3 +1,5 @@
+//! Tests of three-way patches.
+
 use dhow_types::Rng;
 use serde_json::json;
 

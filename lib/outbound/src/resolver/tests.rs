@@ -1,3 +1,5 @@
+//! Tests of the resolver.
+
 use super::*;
 use domain::base::iana::Rcode;
 use domain::base::{Message, MessageBuilder, Name, Rtype, Serial, Ttl};
