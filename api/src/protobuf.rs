@@ -14,7 +14,7 @@ use serde_json::{Map, Number};
 
 use crate::Tree;
 use crate::decode::is_empty;
-use crate::schema::{Field, FieldType, Instead, Type, table};
+use crate::schema::{Alternative, Field, FieldType, Type, table};
 
 mod write;
 pub(crate) use write::Writer;
@@ -338,7 +338,7 @@ fn read_value(value: Value<'_>, ty: &FieldType, field: &Field, depth: usize) -> 
 fn read_object_or(
     bytes: &[u8],
     name: &'static str,
-    instead: Instead,
+    instead: Alternative,
     field: &Field,
     depth: usize,
 ) -> Result<Tree, WireError> {
@@ -346,16 +346,16 @@ fn read_object_or(
     let mut reader = Reader(bytes);
     while let Some((at, value)) = reader.next()? {
         match (instead, at) {
-            (Instead::Truth, 1) => found = found.or(Some((value.varint(field)? != 0).into())),
-            (Instead::Truth, 2) | (Instead::Objects | Instead::Texts, 1) => {
+            (Alternative::Truth, 1) => found = found.or(Some((value.varint(field)? != 0).into())),
+            (Alternative::Truth, 2) | (Alternative::Objects | Alternative::Texts, 1) => {
                 found = read_value(value, &object, field, depth)?;
             }
-            (Instead::Objects, 2) => list.extend(read_value(value, &object, field, depth)?),
-            (Instead::Texts, 2) => list.push(value.text(field.json)?.into()),
+            (Alternative::Objects, 2) => list.extend(read_value(value, &object, field, depth)?),
+            (Alternative::Texts, 2) => list.push(value.text(field.json)?.into()),
             _ => {}
         }
     }
-    Ok(found.unwrap_or(if instead == Instead::Truth { false.into() } else { list.into() }))
+    Ok(found.unwrap_or(if instead == Alternative::Truth { false.into() } else { list.into() }))
 }
 
 fn read_int_or_string(bytes: &[u8], field: &Field) -> Result<Tree, WireError> {

@@ -146,7 +146,7 @@ pub enum FieldType {
     /// An object of the named type.
     Object(&'static str),
     /// An object of the named type, or something else in its place.
-    ObjectOr(&'static str, Instead),
+    ObjectOr(&'static str, Alternative),
     /// A list.
     List(Box<FieldType>),
     /// A map from text.
@@ -155,7 +155,7 @@ pub enum FieldType {
 
 /// What may stand in the place of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Instead {
+pub enum Alternative {
     /// A list of such objects.
     Objects,
     /// `true` or `false`.
@@ -354,9 +354,9 @@ fn parse_type(package: &str, text: &'static str) -> FieldType {
     if let Some((name, instead)) = text.split_once('|') {
         let FieldType::Object(name) = parse_type(package, name) else { return FieldType::Json };
         let instead = match instead {
-            "bool" => Instead::Truth,
-            "[]string" => Instead::Texts,
-            _ => Instead::Objects,
+            "bool" => Alternative::Truth,
+            "[]string" => Alternative::Texts,
+            _ => Alternative::Objects,
         };
         return FieldType::ObjectOr(name, instead);
     }

@@ -83,7 +83,7 @@ pub struct Node {
     /// `additionalProperties`
     pub additional: Additional,
     /// What few values have.
-    pub more: Option<Box<More>>,
+    pub more: Option<Box<Keywords>>,
     /// `properties`, in the order of their names.
     fields: Box<[(Arc<str>, Shared)]>,
     /// What is somewhere in the value.
@@ -173,7 +173,7 @@ pub enum ListType {
 pub enum Additional {
     /// Nothing: they are unknown.
     #[default]
-    Unsaid,
+    Unspecified,
     /// `true` or `false`
     Allowed(bool),
     /// Their schema.
@@ -182,7 +182,7 @@ pub enum Additional {
 
 /// What few values have.
 #[derive(Debug, Default, PartialEq, Eq, Hash)]
-pub struct More {
+pub struct Keywords {
     /// `default`
     pub default: Option<Tree>,
     /// Whether there are `x-kubernetes-validations`.
@@ -232,7 +232,7 @@ pub struct Bound {
 
 /// What a schema says of a field of an object.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Known<'a> {
+pub(crate) enum FieldSchema<'a> {
     /// It is named, or has the schema of all others.
     As(&'a Node),
     /// It may be there, and nothing more is said.
@@ -264,20 +264,20 @@ impl Node {
     }
 
     /// What is said of any field, named or not.
-    pub(crate) fn known(&self, name: &str) -> Known<'_> {
+    pub(crate) fn known(&self, name: &str) -> FieldSchema<'_> {
         match (self.field(name), &self.additional) {
-            (Some(field), _) => Known::As(field),
-            (None, Additional::Of(node)) => Known::As(node),
-            (None, Additional::Allowed(_)) => Known::Any,
-            (None, Additional::Unsaid) => Known::No,
+            (Some(field), _) => FieldSchema::As(field),
+            (None, Additional::Of(node)) => FieldSchema::As(node),
+            (None, Additional::Allowed(_)) => FieldSchema::Any,
+            (None, Additional::Unspecified) => FieldSchema::No,
         }
     }
 
     /// The schema of a field, if one is said.
     pub(crate) fn inner(&self, name: &str) -> Option<&Node> {
         match self.known(name) {
-            Known::As(node) => Some(node),
-            Known::Any | Known::No => None,
+            FieldSchema::As(node) => Some(node),
+            FieldSchema::Any | FieldSchema::No => None,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::dial::{Windows, connect, timeout_for};
 use crate::error::{http_error, refusal};
-use crate::target::{Choice, Server, Target, Tls};
+use crate::target::{Server, Target, TargetSnapshot, Tls};
 use crate::{ClientError, Config};
 use bytes::Bytes;
 use dhow_pki::Identity;
@@ -99,7 +99,7 @@ impl Client {
         self.inner.target.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn choice(&self) -> Choice {
+    pub(crate) fn choice(&self) -> TargetSnapshot {
         let target = self.inner.target.read().unwrap_or_else(PoisonError::into_inner);
         if self.bearer.is_some() { target.choice_for_bearers() } else { target.choice() }
     }
@@ -166,7 +166,7 @@ impl Client {
         if self.bearer.is_none()
             && answer.as_ref().map_or(true, |answer| answer.status() == http::StatusCode::SERVICE_UNAVAILABLE)
         {
-            self.target_mut().pass_over(&server);
+            self.target_mut().fail_over(&server);
         }
         answer.map_err(|source| http_error(&server, source))
     }

@@ -3,7 +3,7 @@
 use crate::ClientError;
 use crate::conn::ANSWER_BYTES_MAX;
 use crate::error::{http_error, refusal};
-use crate::target::{Choice, Server};
+use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
 use dhow_write_batching::{Crew, Gather};
 use http::{Request, Uri, header};
@@ -43,7 +43,7 @@ impl Windows {
 }
 
 /// How long dialling one of these servers may take.
-pub(crate) fn timeout_for(choice: &Choice) -> Duration {
+pub(crate) fn timeout_for(choice: &TargetSnapshot) -> Duration {
     if choice.servers.len() > 1 { CONNECT_TIMEOUT_OF_SEVERAL } else { CONNECT_TIMEOUT }
 }
 

@@ -58,7 +58,7 @@ pub(crate) struct Target {
 
 /// What a connection is made for.
 #[derive(Clone)]
-pub(crate) struct Choice {
+pub(crate) struct TargetSnapshot {
     /// Whom to call: the first that answers.
     pub(crate) servers: Vec<Arc<Server>>,
     pub(crate) tls: Arc<ClientConfig>,
@@ -71,18 +71,18 @@ impl Target {
     }
 
     /// Whom to call now, and who comes next if that one does not answer.
-    pub(crate) fn choice(&self) -> Choice {
+    pub(crate) fn choice(&self) -> TargetSnapshot {
         let (after, before) = (&self.servers[self.at..], &self.servers[..self.at]);
         let servers = after.iter().chain(before).cloned().collect();
-        Choice { servers, tls: self.tls.own.clone(), version: self.version }
+        TargetSnapshot { servers, tls: self.tls.own.clone(), version: self.version }
     }
 
     /// The same for a connection that shows no certificate.
-    pub(crate) fn choice_for_bearers(&self) -> Choice {
-        Choice { tls: self.tls.of_bearers.clone(), ..self.choice() }
+    pub(crate) fn choice_for_bearers(&self) -> TargetSnapshot {
+        TargetSnapshot { tls: self.tls.of_bearers.clone(), ..self.choice() }
     }
 
-    /// The [`Choice::version`] of now.
+    /// The [`TargetSnapshot::version`] of now.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
@@ -95,7 +95,7 @@ impl Target {
     }
 
     /// This one is not able to serve: the next one is called from now on, if there is one.
-    pub(crate) fn pass_over(&mut self, server: &Server) {
+    pub(crate) fn fail_over(&mut self, server: &Server) {
         if self.servers.len() > 1 && *self.servers[self.at] == *server {
             self.at = (self.at + 1) % self.servers.len();
             self.version += 1;
@@ -149,9 +149,9 @@ mod tests {
         assert_eq!(order(&target), ["a", "b", "c"]);
         target.answered(&server("b"));
         assert_eq!((order(&target), target.version), (vec!["b".into(), "c".into(), "a".into()], 0));
-        target.pass_over(&server("a"));
+        target.fail_over(&server("a"));
         assert_eq!(target.version, 0, "an answer that came late");
-        target.pass_over(&server("b"));
+        target.fail_over(&server("b"));
         assert_eq!((order(&target)[0].as_str(), target.version), ("c", 1));
     }
 
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(order(&target).len(), 2);
         target.set_servers(vec![server("c")]);
         assert_eq!((order(&target), target.version), (vec!["c".into()], 1));
-        target.pass_over(&server("c"));
+        target.fail_over(&server("c"));
         assert_eq!(target.version, 1, "there is nobody else");
     }
 

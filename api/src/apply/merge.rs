@@ -10,10 +10,10 @@ use crate::kinds::Kind;
 pub fn merge(kind: &Kind, live: &Tree, config: &Tree) -> Result<Tree, String> {
     let shape = Shape::of(kind.schema());
     walk::fields(config, shape)?;
-    let mut wholes = Vec::new();
-    walk::wholes(config, shape, "", &mut wholes);
-    if !wholes.is_empty() {
-        return Err(format!("may not mutate atomic arrays, maps or structs: {}", wholes.join(", ")));
+    let mut atomic = Vec::new();
+    walk::find_atomic(config, shape, "", &mut atomic);
+    if !atomic.is_empty() {
+        return Err(format!("may not mutate atomic arrays, maps or structs: {}", atomic.join(", ")));
     }
     let mut merged = walk::merge(Some(live), config, shape);
     decode::normalize(&mut merged, kind.schema(), Whole::Yes);

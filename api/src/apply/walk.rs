@@ -9,7 +9,7 @@ use serde_json::Map;
 use super::set::{Node, Set, shown};
 use crate::Tree;
 use crate::schema::{Field, FieldType, ListType, META, Schema, Type, table};
-use crate::structural::{self, Additional, Known, ValueType};
+use crate::structural::{self, Additional, FieldSchema, ValueType};
 
 /// How the parts of a value are told apart. Those with a [`Node`] are of custom kinds.
 #[derive(Clone, Copy)]
@@ -21,9 +21,9 @@ pub(super) enum Shape<'a> {
     /// By some fields of each entry.
     Keyed(&'static Type, &'static [&'static str]),
     /// By their names, which the schema knows or not.
-    Fields(&'a structural::Node, Around),
+    Fields(&'a structural::Node, ValueContext),
     /// By some fields of each entry of this list.
-    Entries(&'a structural::Node, &'a [Arc<str>], Around),
+    Entries(&'a structural::Node, &'a [Arc<str>], ValueContext),
     /// By any keys, as far down as there are objects.
     Free,
     /// Each entry is itself the key.
@@ -34,7 +34,7 @@ pub(super) enum Shape<'a> {
 
 /// What the place of a value of a custom kind says about it.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Around {
+pub(super) struct ValueContext {
     /// It is a whole object, with metadata.
     is_object: bool,
     /// Something above it keeps unknown fields.
@@ -71,13 +71,14 @@ impl<'a> Shape<'a> {
     pub(super) fn of(schema: Schema<'a>) -> Shape<'a> {
         match schema {
             Schema::Type(of) => Shape::of_type(Some(of)),
-            Schema::Custom(of) => Shape::Fields(of.root(), Around { is_object: true, keeps_unknown: false }),
+            Schema::Custom(of) => Shape::Fields(of.root(), ValueContext { is_object: true, keeps_unknown: false }),
             Schema::Unknown => Shape::Whole,
         }
     }
 
     fn of_node(node: &'a structural::Node, keeps_unknown: bool) -> Shape<'a> {
-        let around = Around { is_object: node.is_embedded, keeps_unknown: keeps_unknown || node.preserves_unknown };
+        let around =
+            ValueContext { is_object: node.is_embedded, keeps_unknown: keeps_unknown || node.preserves_unknown };
         match (node.ty, &node.list_type) {
             (Some(ValueType::Array), structural::ListType::Set) => Shape::Values,
             (Some(ValueType::Array), structural::ListType::Map(keys)) => Shape::Entries(node, keys, around),
@@ -97,15 +98,17 @@ impl<'a> Shape<'a> {
             },
             (Shape::Map(entry), Some(_)) => (Shape::of_entry(entry), false),
             (Shape::Keyed(of, _), _) => (Shape::of_type(Some(of)), false),
-            (Shape::Fields(_, Around { is_object: true, .. }), Some("metadata")) => {
+            (Shape::Fields(_, ValueContext { is_object: true, .. }), Some("metadata")) => {
                 (Shape::of_type(table().get(&format!("{META}.ObjectMeta"))), true)
             }
-            (Shape::Fields(_, Around { is_object: true, .. }), Some("apiVersion" | "kind")) => (Shape::Whole, true),
+            (Shape::Fields(_, ValueContext { is_object: true, .. }), Some("apiVersion" | "kind")) => {
+                (Shape::Whole, true)
+            }
             (Shape::Fields(node, around), Some(name)) => match node.known(name) {
-                Known::As(inner) => (Shape::of_node(inner, around.keeps_unknown), node.field(name).is_some()),
-                Known::Any => (Shape::Free, false),
-                Known::No if node.fields().len() == 0 || around.keeps_unknown => (Shape::Free, false),
-                Known::No => (Shape::Whole, false),
+                FieldSchema::As(inner) => (Shape::of_node(inner, around.keeps_unknown), node.field(name).is_some()),
+                FieldSchema::Any => (Shape::Free, false),
+                FieldSchema::No if node.fields().len() == 0 || around.keeps_unknown => (Shape::Free, false),
+                FieldSchema::No => (Shape::Whole, false),
             },
             (Shape::Entries(node, _, around), _) => {
                 (node.items.as_deref().map_or(Shape::Whole, |node| Shape::of_node(node, around.keeps_unknown)), false)
@@ -125,7 +128,7 @@ impl<'a> Shape<'a> {
     }
 
     fn has_additional(self) -> bool {
-        matches!(self, Shape::Fields(node, _) if node.additional != Additional::Unsaid)
+        matches!(self, Shape::Fields(node, _) if node.additional != Additional::Unspecified)
     }
 
     /// Whether the parts are those of a list.
@@ -228,12 +231,12 @@ fn node(value: &Tree, shape: Shape<'_>, parent: &str) -> Result<Node, String> {
 }
 
 /// Finds the lists and objects that can only be replaced as a whole.
-pub(super) fn wholes(value: &Tree, shape: Shape<'_>, path: &str, found: &mut Vec<String>) {
+pub(super) fn find_atomic(value: &Tree, shape: Shape<'_>, path: &str, found: &mut Vec<String>) {
     if matches!(shape, Shape::Whole) && (value.is_array() || value.is_object()) {
         found.push(path.to_owned());
     }
     for (step, part) in parts(Some(value), shape) {
-        wholes(part, shape.at(&step).0, &format!("{path}{}", shown(&step)), found);
+        find_atomic(part, shape.at(&step).0, &format!("{path}{}", shown(&step)), found);
     }
 }
 

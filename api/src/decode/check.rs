@@ -8,7 +8,7 @@ use super::{base64_bytes, kind_of};
 use crate::Tree;
 use crate::field::{Path, quote};
 use crate::quantity::Quantity;
-use crate::schema::{Field, FieldType, Instead, META, Type, table};
+use crate::schema::{Alternative, Field, FieldType, META, Type, table};
 
 /// Entries of one list of objects. No object has room for as many that say anything, but a body has room for a million empty ones, and
 /// defaults would make a gigabyte of them.
@@ -87,7 +87,7 @@ impl Walk {
             (FieldType::String, Tree::String(_))
             | (FieldType::Bool, Tree::Bool(_))
             | (FieldType::Double, Tree::Number(_))
-            | (FieldType::ObjectOr(_, Instead::Truth), Tree::Bool(_))
+            | (FieldType::ObjectOr(_, Alternative::Truth), Tree::Bool(_))
             | (FieldType::Raw | FieldType::Json | FieldType::FieldsV1, _) => Ok(()),
             (FieldType::Int32, Tree::Number(number)) => match whole(number) {
                 Some(whole) if i32::try_from(whole).is_ok() => Ok(()),
@@ -130,14 +130,16 @@ impl Walk {
             {
                 Err(at.unfit(&format!("a list of {} entries exceeds the limit of {ENTRIES_MAX}", entries.len())))
             }
-            (FieldType::ObjectOr(name, Instead::Objects), Tree::Array(entries)) => {
+            (FieldType::ObjectOr(name, Alternative::Objects), Tree::Array(entries)) => {
                 let entry = FieldType::Object(name);
                 entries.iter().enumerate().try_for_each(|(index, value)| {
                     let path = at.path.index(index);
                     self.value(value, &entry, At { path: &path, ..at })
                 })
             }
-            (FieldType::ObjectOr(_, Instead::Texts), Tree::Array(entries)) if entries.iter().all(Tree::is_string) => {
+            (FieldType::ObjectOr(_, Alternative::Texts), Tree::Array(entries))
+                if entries.iter().all(Tree::is_string) =>
+            {
                 Ok(())
             }
             (FieldType::List(entry), Tree::Array(entries)) => {
@@ -223,9 +225,9 @@ fn go_type(ty: &FieldType, field: &Field) -> String {
         FieldType::Json => "v1.JSON".to_owned(),
         FieldType::FieldsV1 => "v1.FieldsV1".to_owned(),
         FieldType::Object(name) => go_name(name),
-        FieldType::ObjectOr(name, Instead::Objects) => format!("{}OrArray", go_name(name)),
-        FieldType::ObjectOr(name, Instead::Truth) => format!("{}OrBool", go_name(name)),
-        FieldType::ObjectOr(name, Instead::Texts) => format!("{}OrStringArray", go_name(name)),
+        FieldType::ObjectOr(name, Alternative::Objects) => format!("{}OrArray", go_name(name)),
+        FieldType::ObjectOr(name, Alternative::Truth) => format!("{}OrBool", go_name(name)),
+        FieldType::ObjectOr(name, Alternative::Texts) => format!("{}OrStringArray", go_name(name)),
         FieldType::List(entry) => format!("[]{}", go_type(entry, field)),
         FieldType::Map(entry) if **entry == FieldType::Quantity => "v1.ResourceList".to_owned(),
         FieldType::Map(entry) => format!("map[string]{}", go_type(entry, field)),

@@ -18,7 +18,7 @@ use dhow_types::Time;
 use super::{base64_bytes, duration_ns, go_duration};
 use crate::Tree;
 use crate::quantity::Quantity;
-use crate::schema::{Field, FieldType, Instead, Type, table};
+use crate::schema::{Alternative, Field, FieldType, Type, table};
 
 /// Go's zero time, which it writes as null.
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
@@ -67,7 +67,7 @@ fn settle(value: &mut Tree, ty: &FieldType, inner: fn(&mut Tree, &Type)) {
                 inner(value, of);
             }
         }
-        (FieldType::ObjectOr(name, Instead::Objects), Tree::Array(entries)) => {
+        (FieldType::ObjectOr(name, Alternative::Objects), Tree::Array(entries)) => {
             let entry = FieldType::Object(name);
             entries.iter_mut().for_each(|value| settle(value, &entry, inner));
         }

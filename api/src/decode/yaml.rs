@@ -4,7 +4,7 @@
 
 use super::read;
 use crate::Tree;
-use crate::schema::{FieldType, Instead, Schema, Type, table};
+use crate::schema::{Alternative, FieldType, Schema, Type, table};
 use crate::structural::{Additional, Node, ValueType};
 
 /// The value of a word that is a boolean in YAML 1.1 but a string in YAML 1.2.
@@ -52,7 +52,7 @@ fn object(tree: &mut Tree, converted: &Tree, expected: &Type) {
 
 fn built_in(value: &mut Tree, converted: &Tree, ty: &FieldType) {
     match (ty, &mut *value) {
-        (FieldType::Bool | FieldType::ObjectOr(_, Instead::Truth), Tree::String(_)) | (FieldType::Raw, _) => {
+        (FieldType::Bool | FieldType::ObjectOr(_, Alternative::Truth), Tree::String(_)) | (FieldType::Raw, _) => {
             value.clone_from(converted);
         }
         (FieldType::Object(name) | FieldType::ObjectOr(name, _), Tree::Object(_)) => {

@@ -79,5 +79,5 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
         faults.push(Fault::invalid(path.field("metadata.labels"), labels, words));
     }
     pod::template(&path, template, faults);
-    workload::runs_for_ever(&path, template, "ReplicationController", faults);
+    workload::check_long_running(&path, template, "ReplicationController", faults);
 }

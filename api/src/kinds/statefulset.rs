@@ -114,7 +114,7 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     let path = path.field("template");
     workload::selected(&path, tree, &template, faults);
     pod::template(&path, &template, faults);
-    workload::runs_for_ever(&path, &template, "StatefulSet", faults);
+    workload::check_long_running(&path, &template, "StatefulSet", faults);
 }
 
 fn strategy(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {

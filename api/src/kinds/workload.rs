@@ -30,7 +30,7 @@ pub(super) fn template(path: &Path<'_>, tree: &Tree, owner: &str, faults: &mut F
     let template = meta::at(tree, "spec.template").unwrap_or(&Tree::Null);
     selected(path, tree, template, faults);
     pod::template(path, template, faults);
-    runs_for_ever(path, template, owner, faults);
+    check_long_running(path, template, owner, faults);
 }
 
 /// Finds out whether the selector finds the pods of the template.
@@ -47,7 +47,7 @@ pub(super) fn selected(path: &Path<'_>, tree: &Tree, template: &Tree, faults: &m
 }
 
 /// Refuses templates whose pods end by themselves.
-pub(super) fn runs_for_ever(path: &Path<'_>, template: &Tree, owner: &str, faults: &mut Faults) {
+pub(super) fn check_long_running(path: &Path<'_>, template: &Tree, owner: &str, faults: &mut Faults) {
     let restart = meta::text(template, "spec.restartPolicy");
     if !restart.is_empty() && restart != "Always" {
         faults.push(Fault::not_supported(path.field("spec.restartPolicy"), restart, &["Always"]));

@@ -112,7 +112,7 @@ fn whole_v2(kinds: &Kinds) -> Tree {
 fn the_v2_document_changes_by_parts() {
     let groups = ["a.example.com", "b.example.com", "c.example.com"];
     let kinds = groups.iter().fold(Kinds::built_in().clone(), |kinds, group| kinds.define(&definition(group, 1)));
-    let missing = |kinds: &Kinds| kinds.sources().filter(|(_, parts)| !parts.is_made()).count();
+    let missing = |kinds: &Kinds| kinds.sources().filter(|(_, parts)| !parts.is_generated()).count();
     let first = v2_protobuf(&kinds);
     assert_eq!(missing(&kinds), 0);
 

@@ -66,7 +66,7 @@ impl Parts {
 
     /// Whether the part of the protobuf form was made.
     #[cfg(test)]
-    pub(super) fn is_made(&self) -> bool {
+    pub(super) fn is_generated(&self) -> bool {
         self.protobuf.get().is_some()
     }
 }

@@ -12,7 +12,7 @@ use dhow_types::Time;
 
 use super::WireError;
 use crate::decode::{base64_bytes, duration_ns};
-use crate::schema::{Field, FieldType, Instead, Type, table};
+use crate::schema::{Alternative, Field, FieldType, Type, table};
 
 /// Appends the message of an object of this type; `text` is its JSON.
 pub(super) fn message(out: &mut Writer, text: &[u8], of: &Type) -> Result<(), WireError> {
@@ -89,14 +89,16 @@ fn value(json: &mut Json<'_>, out: &mut Writer, number: u32, ty: &FieldType, fie
         FieldType::ObjectOr(name, instead) => {
             let object = FieldType::Object(name);
             out.try_message(number, |out| match (instead, json.peek()) {
-                (Instead::Truth, Some(b'{')) => {
+                (Alternative::Truth, Some(b'{')) => {
                     out.varint(1, 1);
                     value(json, out, 2, &object, field)
                 }
-                (Instead::Truth, _) => value(json, out, 1, &FieldType::Bool, field),
+                (Alternative::Truth, _) => value(json, out, 1, &FieldType::Bool, field),
                 (_, Some(b'{')) => value(json, out, 1, &object, field),
-                (Instead::Objects, _) => json.entries(b'[', b']', |json| value(json, out, 2, &object, field)),
-                (Instead::Texts, _) => json.entries(b'[', b']', |json| value(json, out, 2, &FieldType::String, field)),
+                (Alternative::Objects, _) => json.entries(b'[', b']', |json| value(json, out, 2, &object, field)),
+                (Alternative::Texts, _) => {
+                    json.entries(b'[', b']', |json| value(json, out, 2, &FieldType::String, field))
+                }
             })
         }
         FieldType::Raw | FieldType::Json | FieldType::FieldsV1 => {

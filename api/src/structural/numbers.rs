@@ -4,12 +4,12 @@ use serde_json::Number;
 
 use super::read::whole;
 use super::validate::shown;
-use super::{More, Node, ValueType};
+use super::{Keywords, Node, ValueType};
 use crate::Tree;
 
 /// How a fault is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Told {
+pub(super) enum ErrorWording {
     /// At its field.
     There,
     /// Without a field.
@@ -17,7 +17,7 @@ pub(super) enum Told {
 }
 
 /// Tells each limit that a number breaks.
-pub(super) fn check(number: &Number, node: &Node, more: &More, tell: &mut dyn FnMut(Told, String)) {
+pub(super) fn check(number: &Number, node: &Node, more: &Keywords, tell: &mut dyn FnMut(ErrorWording, String)) {
     let integer = number.as_i64();
     let value = number.as_f64().unwrap_or(f64::INFINITY);
     let format = more.format.as_deref();
@@ -29,7 +29,7 @@ pub(super) fn check(number: &Number, node: &Node, more: &More, tell: &mut dyn Fn
     if is_beyond {
         let ty = node.ty.map_or("", ValueType::as_str);
         let format = format.map_or("(default format)".to_owned(), |format| format!("with format {format}"));
-        tell(Told::Plainly, format!("Checked value must be of type {ty} {format}"));
+        tell(ErrorWording::Plainly, format!("Checked value must be of type {ty} {format}"));
     }
     if let Some(factor) = more.multiple_of.as_ref().and_then(Number::as_f64) {
         let is_multiple = match integer {
@@ -37,7 +37,7 @@ pub(super) fn check(number: &Number, node: &Node, more: &More, tell: &mut dyn Fn
             _ => is_whole(if factor < 1.0 { 1.0 / factor * value } else { value / factor }),
         };
         if !is_multiple {
-            tell(Told::There, format!("should be a multiple of {}", limit(factor, integer)));
+            tell(ErrorWording::There, format!("should be a multiple of {}", limit(factor, integer)));
         }
     }
     for (bound, sign, words) in [(&more.maximum, 1.0, "less than"), (&more.minimum, -1.0, "greater than")] {
@@ -50,7 +50,7 @@ pub(super) fn check(number: &Number, node: &Node, more: &More, tell: &mut dyn Fn
         };
         if beyond > 0.0 || (bound.is_exclusive && beyond == 0.0) {
             let or_equal = if bound.is_exclusive { "" } else { " or equal to" };
-            tell(Told::There, format!("should be {words}{or_equal} {}", limit(at, integer)));
+            tell(ErrorWording::There, format!("should be {words}{or_equal} {}", limit(at, integer)));
         }
     }
 }

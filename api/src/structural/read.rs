@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde_json::Number;
 
 use super::formats;
-use super::{Additional, Bound, Holds, ListType, More, Node, Pattern, Shared, ValueType};
+use super::{Additional, Bound, Holds, Keywords, ListType, Node, Pattern, Shared, ValueType};
 use crate::{Tree, meta};
 
 /// Reads the schemas of one definition, which share what is equal.
@@ -47,7 +47,7 @@ impl Reader {
             additional: match schema.get("additionalProperties") {
                 Some(Tree::Bool(allowed)) => Additional::Allowed(*allowed),
                 Some(schema @ Tree::Object(_)) => Additional::Of(self.node(schema)),
-                _ => Additional::Unsaid,
+                _ => Additional::Unspecified,
             },
             more: self.more(schema, ty),
             fields: fields.into(),
@@ -86,7 +86,7 @@ impl Reader {
         schema.get(key).and_then(Tree::as_array).into_iter().flatten().map(|schema| self.node(schema)).collect()
     }
 
-    fn more(&mut self, schema: &Tree, ty: Option<ValueType>) -> Option<Box<More>> {
+    fn more(&mut self, schema: &Tree, ty: Option<ValueType>) -> Option<Box<Keywords>> {
         let number = |key: &str| match schema.get(key) {
             Some(Tree::Number(number)) => Some(number.clone()),
             _ => None,
@@ -98,7 +98,7 @@ impl Reader {
             number(key).map(|limit| Bound { limit, is_exclusive })
         };
         let text = |key: &str| schema.get(key).and_then(Tree::as_str).filter(|text| !text.is_empty());
-        let more = More {
+        let more = Keywords {
             default: schema.get("default").filter(|value| !value.is_null()).cloned(),
             has_rules: !meta::list(schema, "x-kubernetes-validations").is_empty(),
             format: text("format").filter(|format| formats::is_known(ty, format)).map(Into::into),
@@ -118,7 +118,7 @@ impl Reader {
             one_of: self.nodes(schema, "oneOf"),
             not: schema.get("not").filter(|not| not.is_object()).map(|not| self.node(not)),
         };
-        (more != More::default()).then(|| Box::new(more))
+        (more != Keywords::default()).then(|| Box::new(more))
     }
 }
 
@@ -139,7 +139,7 @@ pub(super) fn whole(number: &Number) -> Option<i64> {
 fn holds(node: &Node) -> Holds {
     let additional = match &node.additional {
         Additional::Of(node) => Some(node),
-        Additional::Unsaid | Additional::Allowed(_) => None,
+        Additional::Unspecified | Additional::Allowed(_) => None,
     };
     let below = node.fields.iter().map(|(_, node)| node).chain(&node.items).chain(additional);
     let mut all_of = node.more.iter().flat_map(|more| &more.all_of);

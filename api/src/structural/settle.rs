@@ -5,7 +5,7 @@ use crate::decode;
 use crate::field::Path;
 use crate::schema::{META, table};
 
-use super::{Additional, Known, Node, Structural};
+use super::{Additional, FieldSchema, Node, Structural};
 
 impl Structural {
     /// Takes away what the schema does not know, and what is null without leave; puts metadata into normal form. Adds the
@@ -60,11 +60,11 @@ impl Pruner<'_> {
                         return true;
                     }
                     let path = path.map_or_else(|| Path::root(name), |path| path.field(name));
-                    match node.map_or(Known::No, |node| node.known(name)) {
-                        Known::As(node) => self.prune(value, Some(node), false, Some(&path)),
-                        Known::Any => self.prune(value, None, false, Some(&path)),
-                        Known::No if keeps => {}
-                        Known::No => {
+                    match node.map_or(FieldSchema::No, |node| node.known(name)) {
+                        FieldSchema::As(node) => self.prune(value, Some(node), false, Some(&path)),
+                        FieldSchema::Any => self.prune(value, None, false, Some(&path)),
+                        FieldSchema::No if keeps => {}
+                        FieldSchema::No => {
                             self.unknown.push(path.to_string());
                             return false;
                         }

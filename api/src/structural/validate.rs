@@ -9,7 +9,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::{Additional, ListType, More, Node, Shared, ValueType, embedded, formats, lists, numbers};
+use super::{Additional, Keywords, ListType, Node, Shared, ValueType, embedded, formats, lists, numbers};
 use crate::field::{Fault, Faults, Path};
 use crate::{Tree, goform};
 
@@ -123,8 +123,8 @@ fn check_anew(value: &Tree, node: &Node, old: Option<&Tree>, at: At<'_>, is_root
             Tree::String(text) => check_text(text, more, at, &mut found),
             Tree::Number(number) => numbers::check(number, node, more, &mut |kind, words| {
                 found.faults.push(match kind {
-                    numbers::Told::There => at.invalid(value.clone(), &words),
-                    numbers::Told::Plainly => Fault::invalid(NOWHERE, "", format!("{words} in {}", at.named())),
+                    numbers::ErrorWording::There => at.invalid(value.clone(), &words),
+                    numbers::ErrorWording::Plainly => Fault::invalid(NOWHERE, "", format!("{words} in {}", at.named())),
                 });
             }),
             _ => {}
@@ -180,7 +180,7 @@ fn check_type(value: &Tree, node: &Node, at: At<'_>, found: &mut Outcome) {
     }
 }
 
-fn check_text(text: &str, more: &More, at: At<'_>, found: &mut Outcome) {
+fn check_text(text: &str, more: &Keywords, at: At<'_>, found: &mut Outcome) {
     let length = || text.chars().count() as u64;
     if let Some(max) = more.max_length.filter(|max| length() > *max) {
         found.fault(Fault::too_long(at.place(), usize::try_from(max).unwrap_or(usize::MAX)));
@@ -194,7 +194,7 @@ fn check_text(text: &str, more: &More, at: At<'_>, found: &mut Outcome) {
     }
 }
 
-fn check_values(value: &Tree, more: Option<&More>, at: At<'_>, found: &mut Outcome) {
+fn check_values(value: &Tree, more: Option<&Keywords>, at: At<'_>, found: &mut Outcome) {
     let Some(more) = more.filter(|more| !more.values.is_empty()) else { return };
     if !value.is_null() && more.values.iter().any(|allowed| numbers::same(allowed, value)) {
         return;
@@ -286,7 +286,7 @@ fn check_object(value: &Tree, node: &Node, old: Option<&Tree>, at: At<'_>, is_ro
     }
 }
 
-fn check_alternatives(value: &Tree, more: &More, at: At<'_>, found: &mut Outcome) {
+fn check_alternatives(value: &Tree, more: &Keywords, at: At<'_>, found: &mut Outcome) {
     let outcomes =
         |nodes: &[Shared]| nodes.iter().map(|node| check_anew(value, node, None, at, false)).collect::<Vec<_>>();
     // The first of those that fit best.

@@ -1,7 +1,7 @@
 //! Checks that an object is unchanged after a round trip through each language's client.
 
 use dhow_api::Tree;
-use dhow_api::schema::{Field, FieldType, Instead, Type, table};
+use dhow_api::schema::{Alternative, Field, FieldType, Type, table};
 use dhow_types::Rng;
 use serde_json::{Map, json};
 
@@ -65,7 +65,7 @@ fn value_by(client: Client, value: &Tree, ty: &FieldType) -> Tree {
         (FieldType::Object(name), _) | (FieldType::ObjectOr(name, _), Tree::Object(_)) => {
             written_by(client, value, table().get(name).unwrap())
         }
-        (FieldType::ObjectOr(name, Instead::Objects), Tree::Array(list)) => {
+        (FieldType::ObjectOr(name, Alternative::Objects), Tree::Array(list)) => {
             list.iter().map(|value| value_by(client, value, &FieldType::Object(name))).collect()
         }
         (FieldType::List(entry), Tree::Array(list)) => {
@@ -121,8 +121,8 @@ fn any_value(rng: &mut Rng, ty: &FieldType, depth: u32) -> Tree {
         FieldType::Duration => one_of(&[json!("90m"), json!("0s"), json!("1.5s")]),
         FieldType::Raw | FieldType::FieldsV1 => json!({"f:a": {}}),
         FieldType::Json => one_of(&[json!(false), json!("a"), json!({"b": [null]})]),
-        FieldType::ObjectOr(_, Instead::Truth) if rng.below(2) == 0 => (rng.below(2) == 0).into(),
-        FieldType::ObjectOr(_, Instead::Texts) if rng.below(2) == 0 => json!(["a"]),
+        FieldType::ObjectOr(_, Alternative::Truth) if rng.below(2) == 0 => (rng.below(2) == 0).into(),
+        FieldType::ObjectOr(_, Alternative::Texts) if rng.below(2) == 0 => json!(["a"]),
         FieldType::ObjectOr(name, _) => any_value(rng, &FieldType::Object(name), depth),
         FieldType::Object(name) if depth < DEPTH_MAX => {
             // A schema has schemas in a dozen places.

@@ -241,7 +241,7 @@ fn tolerate(spec: &mut Tree, taint: &str) {
 /// anything, `Burstable` otherwise. What a pod says of itself as a whole counts instead of all that.
 pub(super) fn qos_class(tree: &Tree) -> &'static str {
     let all = || meta::list(tree, "spec.containers").iter().chain(meta::list(tree, "spec.initContainers"));
-    let whole = tree.get("spec").filter(|spec| pod_level::is_said(spec));
+    let whole = tree.get("spec").filter(|spec| pod_level::is_specified(spec));
     let containers = || whole.into_iter().chain(all().filter(move |_| whole.is_none()));
     let amount = |container: &Tree, map: &str, name: &str| {
         let value = meta::map(container, map)?.get(name)?;

@@ -10,7 +10,7 @@ use crate::{Tree, meta};
 const NAMES: [&str; 2] = ["cpu", "memory"];
 
 /// Whether a pod says something of itself as a whole.
-pub(super) fn is_said(spec: &Tree) -> bool {
+pub(super) fn is_specified(spec: &Tree) -> bool {
     ["resources.requests", "resources.limits"].iter().any(|map| meta::map(spec, map).is_some_and(|map| !map.is_empty()))
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::defaults::qos_class;
 use super::pod_level;
-use super::validate::must_say;
+use super::validate::require_one_of;
 use crate::field::{Fault, Faults, Path};
 use crate::kinds::common::{entries, restore};
 use crate::{Tree, meta};
@@ -24,8 +24,8 @@ pub(super) fn policies(path: &Path<'_>, container: &Tree, spec: &Tree, faults: &
         if !named.insert(resource) {
             faults.push(Fault::duplicate(path.index(i), resource));
         }
-        must_say(&path, entry, "resourceName", &RESIZABLE, faults);
-        must_say(&path, entry, "restartPolicy", &POLICIES, faults);
+        require_one_of(&path, entry, "resourceName", &RESIZABLE, faults);
+        require_one_of(&path, entry, "restartPolicy", &POLICIES, faults);
         let policy = meta::text(entry, "restartPolicy");
         if meta::text(spec, "restartPolicy") == "Never" && policy != "NotRequired" {
             let words = "must be 'NotRequired' when `restartPolicy` is 'Never'";
@@ -57,7 +57,7 @@ pub(super) fn prepare(new: &mut Tree, old: &Tree) {
 /// The faults of an update by this door, in upstream's words.
 pub(super) fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     let spec = Path::root("spec");
-    if [new, old].iter().filter_map(|pod| pod.get("spec")).any(pod_level::is_said) {
+    if [new, old].iter().filter_map(|pod| pod.get("spec")).any(pod_level::is_specified) {
         faults.push(Fault::forbidden(spec.field("resources"), "pods with pod-level resources cannot be resized"));
         return;
     }

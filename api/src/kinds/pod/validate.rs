@@ -30,9 +30,9 @@ pub(super) fn spec(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
     container::all(path, spec, &volumes, faults);
     pod_level::validate(path, spec, faults);
     env_files::volumes(path, spec, faults);
-    must_say(&path.field("restartPolicy"), spec, "restartPolicy", &["Always", "OnFailure", "Never"], faults);
+    require_one_of(&path.field("restartPolicy"), spec, "restartPolicy", &["Always", "OnFailure", "Never"], faults);
     let dns = &["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"];
-    must_say(&path.field("dnsPolicy"), spec, "dnsPolicy", dns, faults);
+    require_one_of(&path.field("dnsPolicy"), spec, "dnsPolicy", dns, faults);
     validate::labels(&path.field("nodeSelector"), meta::at(spec, "nodeSelector"), faults);
     names(path, spec, faults);
     numbers(path, spec, faults);
@@ -43,7 +43,7 @@ pub(super) fn spec(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
 }
 
 /// A text that has to be there, and to be one of these.
-pub(super) fn must_say(path: &Path<'_>, tree: &Tree, field: &str, supported: &[&str], faults: &mut Faults) {
+pub(super) fn require_one_of(path: &Path<'_>, tree: &Tree, field: &str, supported: &[&str], faults: &mut Faults) {
     match meta::text(tree, field) {
         "" => faults.push(Fault::required(path, "")),
         value => validate::one_of(path, value, supported, faults),
