@@ -45,7 +45,7 @@ impl Size {
 }
 
 pub(crate) async fn measure(size: Size) -> anyhow::Result<()> {
-    let sides = Sides::start(&bench_dir()).await?;
+    let sides = Sides::start(&bench_dir()?).await?;
     memory(&sides, "resident, idle", size).await?;
     read_lists(&sides, size).await?;
     read_and_write(&sides, size).await?;
@@ -57,7 +57,7 @@ pub(crate) async fn measure(size: Size) -> anyhow::Result<()> {
 
 /// Lists alone.
 pub(crate) async fn lists(size: Size) -> anyhow::Result<()> {
-    read_lists(&Sides::start(&bench_dir()).await?, size).await
+    read_lists(&Sides::start(&bench_dir()?).await?, size).await
 }
 
 async fn memory(sides: &Sides, name: &str, size: Size) -> anyhow::Result<()> {
@@ -170,7 +170,7 @@ async fn use_definitions(sides: &Sides, size: Size) -> anyhow::Result<()> {
 
 /// What many large definitions cost that nobody uses.
 async fn keep_definitions(size: Size) -> anyhow::Result<()> {
-    let (sides, count) = (Sides::start(&bench_dir()).await?, size.of(DEFINITIONS));
+    let (sides, count) = (Sides::start(&bench_dir()?).await?, size.of(DEFINITIONS));
     let define = |client: Client, number: u64| async move {
         objects::create(&client, objects::DEFINITIONS, objects::large(number).to_string()).await
     };

@@ -129,11 +129,14 @@ pub(crate) fn resident_kib(pid: u32) -> anyhow::Result<u64> {
     line.trim().trim_end_matches(" kB").trim().parse().context("reading VmRSS")
 }
 
+/// Returns the `dhow` binary that was built with the same profile as this program.
 pub(crate) fn binary() -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe().context("finding this program")?;
     let dhow = own.with_file_name("dhow");
     if !dhow.exists() {
-        bail!("`{}` is not there: run `cargo build --release` first", dhow.display());
+        let dir = own.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+        let profile = if dir == "debug" { "dev" } else { &dir };
+        bail!("`{}` does not exist: run `cargo build --profile {profile}` first", dhow.display());
     }
     Ok(dhow)
 }

@@ -14,6 +14,7 @@ mod watch;
 
 use crate::cluster::root;
 use crate::figure;
+use anyhow::Context as _;
 use etcd::Etcd;
 use load::{Outcome, closed_loop, median, value};
 use ours::Ours;
@@ -38,7 +39,7 @@ const KILLS: usize = 50;
 /// `only` names members and callers; whatever is named leaves out everything else.
 pub(crate) async fn measure(seconds: u32, only: (Option<usize>, Option<usize>)) -> anyhow::Result<()> {
     let length = Duration::from_secs(seconds.into());
-    let dir = bench_dir();
+    let dir = bench_dir()?;
     let etcd = etcd::program();
     if etcd.is_none() {
         println!("SKIPPED: the peer `etcd`: install it, or set ETCD");
@@ -60,17 +61,19 @@ pub(crate) async fn measure(seconds: u32, only: (Option<usize>, Option<usize>)) 
 
 /// A control node with many nodes and pods.
 pub(crate) async fn nodes() -> anyhow::Result<()> {
-    nodes::measure(&bench_dir()).await
+    nodes::measure(&bench_dir()?).await
 }
 
 /// A control node whose disk is copied while it writes.
 pub(crate) async fn power() -> anyhow::Result<()> {
-    power::measure(&bench_dir()).await
+    power::measure(&bench_dir()?).await
 }
 
-/// Where data directories lie.
-pub(crate) fn bench_dir() -> PathBuf {
-    std::env::var_os("BENCH_DIR").map_or_else(|| root().join("target"), PathBuf::from)
+/// Creates and returns the parent of all data directories. It is not a temporary directory, which may be in memory.
+pub(crate) fn bench_dir() -> anyhow::Result<PathBuf> {
+    let dir = std::env::var_os("BENCH_DIR").map_or_else(|| root().join("target"), PathBuf::from);
+    std::fs::create_dir_all(&dir).with_context(|| format!("creating `{}`", dir.display()))?;
+    Ok(dir)
 }
 
 async fn compare(

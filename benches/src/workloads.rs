@@ -185,7 +185,7 @@ async fn replicas(client: &Client, count: usize) -> anyhow::Result<String> {
 
 /// The same on nodes that decide and talk as agents do.
 async fn replicas_on_agents(count: usize) -> anyhow::Result<()> {
-    let control = Control::start(&bench_dir())?;
+    let control = Control::start(&bench_dir()?)?;
     let mut nodes = Nodes::join(&control).await?;
     let took = replicas(&control.client()?, count).await?;
     figure(&format!("Dhow: {count} replicas on {NODES} agents, created to all ready"), took);

@@ -74,7 +74,7 @@ pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<Strin
     let suite = suite::build(&home, &say)?;
     let dhow = match &options.binary {
         Some(binary) => binary.clone(),
-        None => cargo::build("quick")?,
+        None => cargo::build("release")?,
     };
     let data = home.join("cluster");
     match std::fs::remove_dir_all(&data) {

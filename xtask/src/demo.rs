@@ -16,7 +16,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Runs the demonstration; with `once` the cluster ends after the answer, else at Ctrl-C.
 pub fn run(once: bool, say: impl Fn(&str)) -> anyhow::Result<String> {
     say("building dhow (the first time takes some minutes)");
-    let dhow = cargo::build("quick")?;
+    let dhow = cargo::build("release")?;
     let data = cargo::target_dir()?.join("demo");
     let mut cluster = Cluster::start(&dhow, &data, &["--bind", "127.0.0.1:0"], &say)?;
     cluster.client(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"])?;

@@ -58,9 +58,9 @@ impl Side {
 
     async fn start(&self) -> anyhow::Result<Server> {
         Ok(match self {
-            Self::Dhow => Server::Dhow(Control::start(&bench_dir())?),
+            Self::Dhow => Server::Dhow(Control::start(&bench_dir()?)?),
             Self::Kubernetes { etcd, apiserver, scheduler, controllers } => {
-                let mut server = Kubernetes::start(etcd, apiserver, "", &bench_dir()).await?;
+                let mut server = Kubernetes::start(etcd, apiserver, "", &bench_dir()?).await?;
                 server.control(scheduler, controllers)?;
                 Server::Kubernetes(server)
             }
