@@ -1,47 +1,28 @@
-//! The real `kubectl` drives the built binary: what a Kubernetes user types works on the samples, unchanged.
-//!
-//! Uses the program that `DHOW_TEST_KUBECTL` names, else `kubectl` of the PATH; says loudly when there is none.
-#![allow(missing_docs, unreachable_pub, dead_code, clippy::unwrap_used)]
+//! Runs everyday `kubectl` commands against the built binary and the samples.
 
 mod accounts;
 mod custom;
-#[path = "../e2e/harness.rs"]
-mod harness;
 mod policies;
-mod programs;
 mod terminal;
 mod toolbox;
 mod twins;
 
-use harness::{Cluster, eventually, http_get};
+use crate::harness::{self, Cluster, Lines, eventually, find_kubectl, http_get};
+use dhow_testing::skip;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
-
-/// The oldest minor version that these tests are for.
-const MINOR_MIN: u32 = 30;
 
 #[test]
 fn kubectl_works_unchanged() {
-    let Some((kubectl, minor)) = find_kubectl() else {
-        eprintln!(
-            "\n!!!!!!!! SKIPPED: no kubectl 1.{MINOR_MIN} or newer: install one, or set DHOW_TEST_KUBECTL !!!!!!!!\n"
-        );
-        return;
-    };
+    let Some((kubectl, minor)) = find_kubectl() else { return };
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
     cluster.push_samples();
     let client = Kubectl { cluster: &cluster, program: kubectl };
     twins::templates_are_as_recorded(&client.program);
     applies_and_shows(&client);
-    let like = twins::DESCRIBES_LIKE;
-    if minor != like {
-        eprintln!("\n!!!!!!!! SKIPPED: descriptions are compared with kubectl 1.{like}, this is 1.{minor} !!!!!!!!\n");
-    }
     twins::answers_are_the_same(&cluster, &client.program, minor);
     twins::apply_does_the_same(&cluster, &client.program);
     scales_and_rolls_out(&client);
@@ -78,10 +59,7 @@ impl Kubectl<'_> {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let out = BufReader::new(process.stdout.take().unwrap());
-        let (sender, lines) = mpsc::channel();
-        // The thread ends with the program's output.
-        std::thread::spawn(move || out.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        let lines = Lines::read("kubectl", process.stdout.take().unwrap());
         Background { process, lines }
     }
 }
@@ -89,22 +67,7 @@ impl Kubectl<'_> {
 /// A `kubectl` that runs until it is dropped.
 struct Background {
     process: Child,
-    lines: mpsc::Receiver<String>,
-}
-
-impl Background {
-    /// Waits for a line that contains `text`.
-    #[track_caller]
-    fn line_with(&mut self, text: &str) -> String {
-        let mut seen = Vec::new();
-        loop {
-            match self.lines.recv_timeout(harness::PATIENCE) {
-                Ok(line) if line.contains(text) => return line,
-                Ok(line) => seen.push(line),
-                Err(why) => panic!("kubectl did not say `{text}` ({why}), only: {seen:?}"),
-            }
-        }
-    }
+    lines: Lines,
 }
 
 impl Drop for Background {
@@ -193,7 +156,7 @@ fn resizes(client: &Kubectl<'_>) {
     let output = patch(same);
     let said = harness::text(&output.stderr);
     if said.contains("invalid subresource value") {
-        return;
+        return skip("this kubectl is too old to resize a Pod");
     }
     assert!(output.status.success(), "{said}");
     client.ok("wait --for=jsonpath={.status.containerStatuses[0].resources.limits.cpu}=200m pod/busy --timeout=60s");
@@ -250,14 +213,6 @@ fn keeps_data(client: &Kubectl<'_>) {
     });
 }
 
-fn find_kubectl() -> Option<(String, u32)> {
-    let program = std::env::var("DHOW_TEST_KUBECTL").unwrap_or_else(|_| "kubectl".to_owned());
-    let output = Command::new(&program).args(["version", "--client", "-o", "json"]).output().ok()?;
-    let version: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
-    let minor = version["clientVersion"]["minor"].as_str()?.trim_end_matches('+').parse::<u32>().ok()?;
-    (minor >= MINOR_MIN).then_some((program, minor))
-}
-
 fn applies_and_shows(client: &Kubectl<'_>) {
     let manifest = client.cluster.sample("samples/hello-http/hello-http.yaml");
     assert_eq!(
@@ -303,12 +258,12 @@ fn applies_and_shows(client: &Kubectl<'_>) {
 }
 
 fn scales_and_rolls_out(client: &Kubectl<'_>) {
-    let mut watch = client.spawn("get pods -w");
-    watch.line_with("hello-http-");
+    let watch = client.spawn("get pods -w");
+    watch.lines.line_with("hello-http-");
     client.ok("scale deployment/hello-http --replicas=3");
     client.ok("rollout status deployment/hello-http --timeout=60s");
-    watch.line_with("Pending");
-    watch.line_with("Running");
+    watch.lines.line_with("Pending");
+    watch.lines.line_with("Running");
     assert!(client.ok("get deploy hello-http").contains("3/3"));
 
     client.ok("set env deployment/hello-http COLOR=blue");
@@ -332,7 +287,6 @@ fn scales_and_rolls_out(client: &Kubectl<'_>) {
 /// By WebSocket and, as older versions have it, by SPDY.
 #[test]
 fn kubectl_runs_commands_in_containers() {
-    // The other test says loudly that there is none.
     let Some((kubectl, _)) = find_kubectl() else { return };
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
@@ -385,16 +339,16 @@ fn follows_logs_and_forwards_ports(client: &Kubectl<'_>) {
     client.ok(&format!("apply -f {manifest}"));
     client.ok("rollout status deployment/echo-tcp --timeout=60s");
     assert!(client.ok("logs deployment/echo-tcp").contains("echoing on"));
-    let mut follow = client.spawn("logs -f deployment/echo-tcp");
-    follow.line_with("echoing on");
+    let follow = client.spawn("logs -f deployment/echo-tcp");
+    follow.lines.line_with("echoing on");
 
-    let mut forward = client.spawn("port-forward deployment/echo-tcp :7000");
-    let port = forwarded_port(&forward.line_with("Forwarding from 127.0.0.1:"));
+    let forward = client.spawn("port-forward deployment/echo-tcp :7000");
+    let port = forwarded_port(&forward.lines.line_with("Forwarding from 127.0.0.1:"));
     let echoed = eventually(|| {
         harness::exchange(port, b"across").and_then(|got| if got == "across" { Ok(got) } else { Err(got) })
     });
     assert_eq!(echoed, "across");
-    follow.line_with(": 6 bytes");
+    follow.lines.line_with(": 6 bytes");
     // Nothing tells when it has joined: what the program says from then on is shown.
     let attached = client.spawn("attach deployment/echo-tcp");
     eventually(|| {
@@ -402,8 +356,8 @@ fn follows_logs_and_forwards_ports(client: &Kubectl<'_>) {
         attached.lines.try_iter().find(|line| line.contains(": 6 bytes")).ok_or_else(|| "nothing yet".to_owned())
     });
 
-    let mut forward = client.spawn("port-forward service/hello-http :80");
-    let port = forwarded_port(&forward.line_with("Forwarding from 127.0.0.1:"));
+    let forward = client.spawn("port-forward service/hello-http :80");
+    let port = forwarded_port(&forward.lines.line_with("Forwarding from 127.0.0.1:"));
     assert!(http_get(port, "/forwarded").contains("you asked for /forwarded"));
 }
 

@@ -1,18 +1,13 @@
 //! Operators that are made with others' frameworks: each serves the same kind of the built binary's API, with the rights of
 //! its own account. `operators/build.sh` builds them.
-#![allow(missing_docs, unreachable_pub, dead_code, clippy::print_stderr, clippy::unwrap_used)]
 
-#[path = "../e2e/harness.rs"]
-mod harness;
-
+use crate::harness::{self, Cluster, Lines, eventually};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use harness::{Cluster, eventually};
+use dhow_testing::{ChildExt as _, skip};
 use serde_json::Value as Tree;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
 
 /// The manifests and sources of the operators.
 const HERE: &str = "tests/clients/operators";
@@ -76,8 +71,7 @@ fn serves_greetings(operator: &Operator) {
     let program = root.join("target/operators").join(operator.program);
     if !program.exists() {
         let language = operator.language;
-        eprintln!("\n!!!!!!!! SKIPPED: the operator in {language} is not built: {HERE}/build.sh {language} !!!!!!!!\n");
-        return;
+        return skip(format!("the operator is not built: run `{HERE}/build.sh {language}`"));
     }
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
@@ -102,7 +96,7 @@ fn serves_greetings(operator: &Operator) {
     let mut first = start("first", operator.args[0]);
     assert_eq!(greet("Hello"), "first");
     let mut second = start("second", operator.args[1]);
-    second.line_with(operator.waits);
+    second.lines.line_with(operator.waits);
     assert_eq!(greet("Hi"), "first", "only one leads");
     first.end();
     assert_eq!(greet("Bye"), "second", "the next one leads");
@@ -166,35 +160,20 @@ fn kubeconfig_of_account(cluster: &Cluster) -> String {
 /// A process of an operator, ended with the test.
 struct Process {
     child: Child,
-    lines: mpsc::Receiver<String>,
+    lines: Lines,
 }
 
 impl Process {
     fn start(name: &'static str, mut command: Command) -> Process {
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        let said = BufReader::new(child.stderr.take().unwrap());
-        let (sender, lines) = mpsc::channel();
-        // The thread ends with the program's output. What it prints is shown if the test fails.
-        std::thread::spawn(move || {
-            for line in said.lines().map_while(Result::ok) {
-                eprintln!("{name}: {line}");
-                // Nobody may listen any more.
-                let _unheard = sender.send(line);
-            }
-        });
+        let lines = Lines::read(name, child.stderr.take().unwrap());
         Process { child, lines }
-    }
-
-    /// Waits for a line that contains `text`.
-    #[track_caller]
-    fn line_with(&self, text: &str) {
-        while !self.lines.recv_timeout(harness::PATIENCE).expect(text).contains(text) {}
     }
 
     /// Asks it to end, and waits until it has.
     fn end(&mut self) {
         harness::signal(&self.child, libc::SIGTERM);
-        assert!(self.child.wait().unwrap().success());
+        assert!(self.child.wait_in_time().unwrap().success());
     }
 }
 

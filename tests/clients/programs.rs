@@ -4,16 +4,20 @@
 use crate::harness::{Cluster, eventually, text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dhow_testing::{CommandExt as _, skip};
 use serde_json::{Value, json};
-use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 /// The account, its Role, and what it works with.
 const WORKER: &str = "tests/clients/worker.yaml";
 
 /// What `run.sh` ends with where a toolchain is missing.
 const SKIPPED: i32 = 77;
+
+/// The first run of the Go program downloads and compiles client-go.
+const RUN_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// What each program prints.
 const OUTCOMES: &str = "\
@@ -54,12 +58,10 @@ fn programs_do_what_their_role_allows_and_nothing_else() {
 fn run(language: &str, kubeconfig: &str) -> Option<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut program = Command::new(root.join("tests/clients/run.sh"));
-    let output = program.arg(language).env("KUBECONFIG", kubeconfig).output().unwrap();
+    let output = program.arg(language).env("KUBECONFIG", kubeconfig).output_within(RUN_TIMEOUT).unwrap();
     let errors = text(&output.stderr);
     if output.status.code() == Some(SKIPPED) {
-        // Not by the macro, whose output a test that passes does not show.
-        let words = format!("\n!!!!!!!! SKIPPED: the client program in {language}: {} !!!!!!!!\n", errors.trim());
-        std::io::stderr().write_all(words.as_bytes()).unwrap();
+        skip(format!("the client program in {language} cannot run: {}", errors.trim()));
         return None;
     }
     assert!(output.status.success(), "{language}: {}: {errors}", output.status);

@@ -1,12 +1,12 @@
 //! Certificates by annotation, from a real ACME authority: Pebble, which asks the Ingress' host as Let's Encrypt does.
 
 use std::net::{IpAddr, TcpListener};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use dhow_testing::{CommandExt as _, skip};
 use serde_json::{Value as Tree, json};
 
-use crate::harness::{Cluster, eventually, own_address, text};
+use crate::harness::{Cluster, eventually, find_kubectl, has_programs, own_address, reserve_processors, text, tool};
 
 /// A program that ends with the test.
 struct Running(Child);
@@ -14,11 +14,7 @@ struct Running(Child);
 impl Running {
     /// Starts one of those that `tests/guests/toolchains.sh acme` installs; `None` if it is not there.
     fn start(name: &str, args: &[&str]) -> Option<Self> {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        let tools = std::env::var_os("GUEST_TOOLS").map_or_else(|| root.join("target/guest-tools"), Into::into);
-        let installed = tools.join("bin").join(name);
-        let program = if installed.exists() { installed } else { name.into() };
-        let mut command = Command::new(program);
+        let mut command = Command::new(tool(name));
         command.args(args).env("PEBBLE_VA_NOSLEEP", "1").stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().ok().map(Self)
     }
@@ -37,6 +33,11 @@ fn free_port(ip: IpAddr) -> u16 {
 
 #[test]
 fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
+    let Some((kubectl, _)) = find_kubectl() else { return };
+    if !has_programs(&["openssl", "curl"]) {
+        return;
+    }
+    let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let ip = own_address(dir.path());
     let [names, directory, management, http, unused] = [(); 5].map(|()| free_port(ip));
@@ -54,18 +55,15 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
         ["-doh", ""],
     ];
     let Some(_names) = Running::start("pebble-challtestsrv", by_name.as_flattened()) else {
-        eprintln!("\n!!!!!!!! SKIPPED: there is no ACME authority: tests/guests/toolchains.sh acme !!!!!!!!\n");
-        return;
+        return skip("Pebble is not installed: run `tests/guests/toolchains.sh acme`");
     };
     let san = format!("subjectAltName=IP:{ip}");
     let made = Command::new("openssl")
         .args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=ca", "-addext", &san])
         .args(["-keyout", &key, "-out", &certificate])
-        .output();
-    if !made.is_ok_and(|made| made.status.success()) || Command::new("kubectl").arg("version").output().is_err() {
-        eprintln!("SKIPPED: certificates by ACME need `openssl`, `kubectl` and `curl`");
-        return;
-    }
+        .output_in_time()
+        .unwrap();
+    assert!(made.status.success(), "{made:?}");
     // Certificates live for twelve seconds, so that one is renewed after eight.
     let settings = json!({"pebble": {
         "listenAddress": format!("{ip}:{directory}"), "managementListenAddress": format!("{ip}:{management}"),
@@ -81,10 +79,10 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
     let ports = ["--ingress-http-port", &http, "--ingress-https-port", "0"];
     let cluster = Cluster::start(dir.path(), &[&account[..], &ports].concat());
     cluster.push_samples();
-    cluster.ok("kubectl", &["apply", "-f", &cluster.sample("samples/hello-http/hello-http.yaml")]);
+    cluster.ok(&kubectl, &["apply", "-f", &cluster.sample("samples/hello-http/hello-http.yaml")]);
     let ingress = |name: &str| {
         let rule = format!("--rule={name}.test/*=hello-http:80,tls={name}");
-        cluster.ok("kubectl", &["create", "ingress", name, &rule, "--annotation=dhow.dev/acme=true"]);
+        cluster.ok(&kubectl, &["create", "ingress", name, &rule, "--annotation=dhow.dev/acme=true"]);
     };
     ingress("hello");
     ingress("blocked");
@@ -95,9 +93,9 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
         let asked = cluster.run("curl", &["-sSf", "--cacert", &certificate, "-o", &root, &roots]);
         if asked.status.success() { Ok(()) } else { Err(text(&asked.stderr)) }
     });
-    let events = || cluster.ok("kubectl", &["get", "events", "-o", "custom-columns=R:.reason,M:.message"]);
+    let events = || cluster.ok(&kubectl, &["get", "events", "-o", "custom-columns=R:.reason,M:.message"]);
     let found = || -> Result<String, String> {
-        let secret = cluster.run("kubectl", &["get", "secret", "hello", "-o", "json"]);
+        let secret = cluster.run(&kubectl, &["get", "secret", "hello", "-o", "json"]);
         let secret: Tree = serde_json::from_slice(&secret.stdout).map_err(|_| events())?;
         Ok(secret["data"]["tls.crt"].to_string())
     };
@@ -105,7 +103,7 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
     // `curl` checks the chain and the host.
     let ask = || {
         let tree: Tree =
-            serde_json::from_str(&cluster.ok("kubectl", &["get", "ingress", "hello", "-o", "json"])).unwrap();
+            serde_json::from_str(&cluster.ok(&kubectl, &["get", "ingress", "hello", "-o", "json"])).unwrap();
         let ports = tree["status"]["loadBalancer"]["ingress"][0]["ports"].as_array().cloned().unwrap_or_default();
         let port = ports.get(1).ok_or("there is no port for TLS yet")?["port"].clone();
         let (at, url) = (format!("hello.test:{port}:{ip}"), format!("https://hello.test:{port}/there"));

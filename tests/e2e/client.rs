@@ -1,7 +1,7 @@
 //! The client's verbs against a cluster: what a person types in the first hour.
 
-use crate::harness::{Cluster, ON_FULL_DISKS, eventually, exchange, http_get, text};
-use std::io::{BufRead as _, BufReader};
+use crate::harness::{Cluster, Lines, ON_FULL_DISKS, eventually, exchange, http_get, text};
+use dhow_testing::CommandExt as _;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -82,10 +82,10 @@ fn forward(cluster: &Cluster, args: &[&str]) -> (Forward, SocketAddr) {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut line = String::new();
-    BufReader::new(process.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    let lines = Lines::read("port-forward", process.stdout.take().unwrap());
     let forward = Forward(process);
-    let address = line.strip_prefix("Forwarding from ").and_then(|rest| rest.split(' ').next()?.parse().ok());
+    let line = lines.after("Forwarding from ");
+    let address = line.split(' ').next().and_then(|address| address.parse().ok());
     (forward, address.unwrap_or_else(|| panic!("{line}")))
 }
 
@@ -159,7 +159,7 @@ struct Down<'a>(&'a Path);
 impl Drop for Down<'_> {
     fn drop(&mut self) {
         // It may have been stopped.
-        let _stopped = Command::new(DHOW).args(["down", "--data-dir"]).arg(self.0).output();
+        let _stopped = Command::new(DHOW).args(["down", "--data-dir"]).arg(self.0).output_in_time();
     }
 }
 
@@ -171,7 +171,8 @@ fn a_cluster_joins_a_kubeconfig_and_runs_in_the_background() {
         .unwrap();
     let dhow = |args: &[&str], data: &Path| {
         let mut command = Command::new(DHOW);
-        let output = command.env("KUBECONFIG", &config).args(args).arg("--data-dir").arg(data).output().unwrap();
+        let output =
+            command.env("KUBECONFIG", &config).args(args).arg("--data-dir").arg(data).output_in_time().unwrap();
         (output.status.success(), text(&output.stdout), text(&output.stderr))
     };
     let path = config.display().to_string();
@@ -181,7 +182,7 @@ fn a_cluster_joins_a_kubeconfig_and_runs_in_the_background() {
     assert!(is_up && said.contains("ready: https://127.0.0.1:"), "{said}{err}");
     let merged = std::fs::read_to_string(&config).unwrap();
     assert!(merged.contains("https://prod:1") && merged.contains("current-context: dhow\n"), "{merged}");
-    let nodes = Command::new(DHOW).env("KUBECONFIG", &config).args(["get", "nodes"]).output().unwrap();
+    let nodes = Command::new(DHOW).env("KUBECONFIG", &config).args(["get", "nodes"]).output_in_time().unwrap();
     assert!(text(&nodes.stdout).contains("Ready"), "{nodes:?}");
 
     let (again, _, err) = dhow(&up, &data);

@@ -1,10 +1,12 @@
 //! Starts the built `dhow` as a process, talks to it, and ends it by its id.
 
+use dhow_testing::{ChildExt as _, CommandExt as _, skip};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 use std::time::{Duration, Instant};
 
 /// How long anything may take before the test fails. Generous: the machine may be busy, and nothing waits for it
@@ -13,6 +15,104 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// No Pod has to leave because somebody else has filled the disk of the machine that runs the tests.
 pub const ON_FULL_DISKS: [&str; 2] = ["--eviction-hard", "memory.available<1Mi"];
+
+/// The oldest minor version of `kubectl` that the tests support.
+const KUBECTL_MINOR_MIN: u32 = 30;
+
+/// Keeps tests whose guests spin apart from tests that depend on timing.
+static PROCESSORS: RwLock<()> = RwLock::new(());
+
+/// For a test that keeps all processors busy. Hold the guard until its cluster has stopped.
+pub fn saturate_processors() -> RwLockWriteGuard<'static, ()> {
+    PROCESSORS.write().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// For a test that depends on timing: no test saturates the processors while the guard is held.
+pub fn reserve_processors() -> RwLockReadGuard<'static, ()> {
+    PROCESSORS.read().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the path of a tool that `tests/guests/toolchains.sh` has installed, or else its name, to be found on `PATH`.
+pub fn tool(name: &str) -> String {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let tools = std::env::var_os("GUEST_TOOLS").map_or_else(|| root.join("target/guest-tools"), Into::into);
+    let installed = tools.join("bin").join(name);
+    if installed.exists() { installed.display().to_string() } else { name.to_owned() }
+}
+
+/// Checks that all of these programs are on `PATH`, and reports the test as skipped if one is not.
+#[track_caller]
+pub fn has_programs(programs: &[&str]) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let missing = programs.iter().find(|name| !std::env::split_paths(&path).any(|dir| dir.join(name).is_file()));
+    if let Some(name) = missing {
+        skip(format!("`{name}` is not installed"));
+    }
+    missing.is_none()
+}
+
+/// Returns `kubectl` and its minor version, or reports the test as skipped. `DHOW_TEST_KUBECTL` selects another program.
+#[track_caller]
+pub fn find_kubectl() -> Option<(String, u32)> {
+    let program = std::env::var("DHOW_TEST_KUBECTL").unwrap_or_else(|_| tool("kubectl"));
+    let output = Command::new(&program).args(["version", "--client", "-o", "json"]).output_in_time();
+    let minor = output.ok().and_then(|output| {
+        let version: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
+        version["clientVersion"]["minor"].as_str()?.trim_end_matches('+').parse::<u32>().ok()
+    });
+    let found = minor.filter(|minor| *minor >= KUBECTL_MINOR_MIN).map(|minor| (program, minor));
+    if found.is_none() {
+        skip(format!(
+            "kubectl 1.{KUBECTL_MINOR_MIN} or newer is not installed: run `tests/guests/toolchains.sh kubectl`"
+        ));
+    }
+    found
+}
+
+/// The output of a running process, line by line. It is also shown if the test fails.
+pub struct Lines(mpsc::Receiver<String>);
+
+impl Lines {
+    pub fn read(name: &'static str, pipe: impl Read + Send + 'static) -> Self {
+        let (sender, lines) = mpsc::channel();
+        std::thread::spawn(move || {
+            // Drains the pipe even after the receiver is gone, so that the process never blocks on it.
+            for line in BufReader::new(pipe).lines().map_while(Result::ok) {
+                #[allow(clippy::print_stderr, reason = "the test harness captures it")]
+                {
+                    eprintln!("{name}: {line}");
+                }
+                let _sent = sender.send(line);
+            }
+        });
+        Self(lines)
+    }
+
+    /// Waits for the next line that contains `text`, and returns it.
+    #[track_caller]
+    pub fn line_with(&self, text: &str) -> String {
+        let (deadline, mut seen) = (Instant::now() + PATIENCE, Vec::new());
+        loop {
+            match self.0.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+                Ok(line) if line.contains(text) => return line,
+                Ok(line) => seen.push(line),
+                Err(why) => panic!("no line contains `{text}` ({why}); the output was: {seen:?}"),
+            }
+        }
+    }
+
+    /// Returns the lines that have arrived, without waiting for more.
+    #[allow(dead_code, reason = "only one of the two test programs uses it")]
+    pub fn try_iter(&self) -> impl Iterator<Item = String> {
+        self.0.try_iter()
+    }
+
+    /// Waits for the next line that contains `text`, and returns what follows it.
+    #[track_caller]
+    pub fn after(&self, text: &str) -> String {
+        self.line_with(text).split_once(text).unwrap().1.to_owned()
+    }
+}
 
 /// An address of this machine for the cluster in `data` alone, where there are more than one: node ports are few, and two
 /// clusters that run at a time may give out the same.
@@ -48,18 +148,10 @@ impl Cluster {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let out = BufReader::new(process.stdout.take().unwrap());
+        let lines = Lines::read("dhow up", process.stdout.take().unwrap());
         let mut cluster = Self { process, url: String::new(), address, data: data.to_owned() };
-        let mut said = Vec::new();
-        for line in out.lines() {
-            let line = line.unwrap();
-            if let Some(url) = line.strip_prefix("ready: ").filter(|url| url.starts_with("https://")) {
-                url.clone_into(&mut cluster.url);
-                return cluster;
-            }
-            said.push(line);
-        }
-        panic!("the cluster ended before it was ready; it said: {said:?}");
+        cluster.url = format!("https://{}", lines.after("ready: https://"));
+        cluster
     }
 
     /// Where the kubeconfig is.
@@ -75,13 +167,13 @@ impl Cluster {
     /// Kills the process without warning.
     pub fn kill(mut self) {
         self.signal(libc::SIGKILL);
-        self.process.wait().unwrap();
+        self.process.wait_in_time().unwrap();
     }
 
     /// Asks the process to end and returns how it did.
     pub fn stop(mut self) -> std::process::ExitStatus {
         self.signal(libc::SIGTERM);
-        self.process.wait().unwrap()
+        self.process.wait_in_time().unwrap()
     }
 
     /// Runs a command against the cluster and returns what it said.
@@ -93,7 +185,7 @@ impl Cluster {
             .env("KUBECONFIG", self.kubeconfig())
             .env("HOME", &self.data)
             .args(args)
-            .output()
+            .output_in_time()
             .unwrap()
     }
 
@@ -108,7 +200,6 @@ impl Cluster {
 
     /// As [`Cluster::run`], and it must fail; returns its standard error.
     #[track_caller]
-    #[allow(dead_code, reason = "not every test that shares this file refuses something")]
     pub fn refused(&self, program: impl AsRef<std::ffi::OsStr>, args: &[&str]) -> String {
         let output = self.run(program, args);
         assert!(!output.status.success(), "{args:?} succeeded: {}", text(&output.stdout));
@@ -160,19 +251,16 @@ impl Cluster {
     }
 
     /// Where its API is.
-    #[allow(dead_code, reason = "not every test that shares this file starts further nodes")]
     pub fn url(&self) -> &str {
         &self.url
     }
 
     /// The address that the cluster has for itself.
-    #[allow(dead_code, reason = "not every test that shares this file opens ports")]
     pub fn address(&self) -> IpAddr {
         self.address
     }
 
     /// A port that nobody has at the cluster's address.
-    #[allow(dead_code, reason = "not every test that shares this file opens ports")]
     pub fn free_port(&self) -> u16 {
         TcpListener::bind((self.address, 0)).unwrap().local_addr().unwrap().port()
     }

@@ -1,11 +1,9 @@
 //! Images from their registry to their removal, and what a program tells of itself: on the built binary.
-#![allow(missing_docs, unreachable_pub, dead_code, clippy::unwrap_used, clippy::print_stderr)]
 
-mod harness;
-
-use harness::{Cluster, eventually, exchange, http_get, text};
+use crate::harness::{Cluster, Lines, eventually, exchange, http_get, text};
+use dhow_testing::skip;
 use serde_json::{Value, json};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -213,11 +211,15 @@ impl Drop for Registry {
 const BASIC: &str = "cm9ib3Q6c2VjcmV0";
 
 impl Registry {
-    /// `None` where it is not installed.
+    /// Reports the test as skipped if `docker-registry` is not installed.
+    #[track_caller]
     fn start(dir: &Path) -> Option<Self> {
         let named = std::env::var_os("DOCKER_REGISTRY").map(PathBuf::from);
-        let program =
-            named.into_iter().chain([PathBuf::from("/usr/bin/docker-registry")]).find(|path| path.exists())?;
+        let mut programs = named.into_iter().chain([PathBuf::from("/usr/bin/docker-registry")]);
+        let Some(program) = programs.find(|path| path.exists()) else {
+            skip("`docker-registry` is not installed, and DOCKER_REGISTRY does not point to it");
+            return None;
+        };
         let htpasswd = dir.join("htpasswd");
         // `robot` and `secret`.
         std::fs::write(&htpasswd, "robot:$2y$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n").unwrap();
@@ -234,13 +236,10 @@ impl Registry {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut lines = BufReader::new(process.stderr.take().unwrap()).lines().map_while(Result::ok);
-        let authority = lines.find_map(|line| {
-            let rest = line.split_once("listening on ")?.1;
-            Some(rest.split(['"', ',', ' ']).next()?.to_owned())
-        });
-        std::thread::spawn(move || lines.for_each(drop));
-        Some(Self { process, authority: authority.unwrap() })
+        let lines = Lines::read("registry", process.stderr.take().unwrap());
+        let mut registry = Self { process, authority: String::new() };
+        lines.after("listening on ").split(['"', ',', ' ']).next().unwrap().clone_into(&mut registry.authority);
+        Some(registry)
     }
 
     /// Pushes an image; its layers and its configuration are told with their media types.
@@ -299,10 +298,7 @@ fn digest_of(bytes: &[u8]) -> String {
 #[test]
 fn a_registry_elsewhere_lets_in_whose_pod_or_account_has_the_secret() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(registry) = Registry::start(dir.path()) else {
-        eprintln!("SKIPPED: `docker-registry` is not installed and DOCKER_REGISTRY does not name it");
-        return;
-    };
+    let Some(registry) = Registry::start(dir.path()) else { return };
     let config = ("application/vnd.wasm.config.v0+json", &b"{}"[..]);
     registry.push("team/tool", "1.0", &[("application/wasm", &program("tests/guests/tool.wasm"))], config);
     let host = &registry.authority;
@@ -342,10 +338,7 @@ fn a_registry_elsewhere_lets_in_whose_pod_or_account_has_the_secret() {
 #[test]
 fn a_container_sees_the_files_of_its_image_and_starts_where_that_says() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(registry) = Registry::start(dir.path()) else {
-        eprintln!("SKIPPED: `docker-registry` is not installed and DOCKER_REGISTRY does not name it");
-        return;
-    };
+    let Some(registry) = Registry::start(dir.path()) else { return };
     let mut archive = tar::Builder::new(Vec::new());
     for (path, bytes) in [
         ("srv/site/shell.wasm", dhow_toolbox::wasm()),
@@ -395,10 +388,7 @@ fn a_container_sees_the_files_of_its_image_and_starts_where_that_says() {
 #[test]
 fn images_that_other_tools_push_run_as_pods() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(registry) = Registry::start(dir.path()) else {
-        eprintln!("SKIPPED: `docker-registry` is not installed and DOCKER_REGISTRY does not name it");
-        return;
-    };
+    let Some(registry) = Registry::start(dir.path()) else { return };
     let (shell, tool) = (dhow_toolbox::wasm(), program("tests/guests/tool.wasm"));
     let page = format!("<p>{}</p>\n", "long ".repeat(30));
     let application = json!({"spin_lock_version": 0, "metadata": {"name": "site"},
@@ -485,10 +475,7 @@ spec: {type: NodePort, selector: {app: shop}, ports: [{port: 80, targetPort: 808
 #[test]
 fn the_components_of_a_spin_application_run_as_one_container() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(registry) = Registry::start(dir.path()) else {
-        eprintln!("SKIPPED: `docker-registry` is not installed and DOCKER_REGISTRY does not name it");
-        return;
-    };
+    let Some(registry) = Registry::start(dir.path()) else { return };
     let (http, visits) = (program("tests/guests/http.wasm"), program("samples/visits/visits.wasm"));
     let trigger = |component: &str, route: &str| {
         let config = json!({"component": component, "route": route});

@@ -1,16 +1,11 @@
 //! The world comes in: an Ingress with TLS and a Service of type LoadBalancer, made by `kubectl`, asked by `curl`.
 
-use crate::harness::{Cluster, eventually, http_get, text};
+use crate::harness::{Cluster, eventually, find_kubectl, has_programs, http_get, text};
 use serde_json::{Value as Tree, json};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::process::{Command, Stdio};
-
-fn runs(program: &str, argument: &str) -> bool {
-    Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
-}
 
 fn object(cluster: &Cluster, kind: &str, name: &str) -> Tree {
-    serde_json::from_str(&cluster.ok("kubectl", &["get", kind, name, "-o", "json"])).unwrap()
+    serde_json::from_str(&cluster.dhow(&["get", kind, name, "-o", "json"])).unwrap()
 }
 
 /// The addresses in a status, once there are so many.
@@ -32,28 +27,28 @@ fn addresses(cluster: &Cluster, kind: &str, name: &str, count: usize) -> Vec<Soc
 
 #[test]
 fn an_ingress_with_tls_leads_to_the_sample() {
-    if !runs("kubectl", "version") || !runs("curl", "--version") || !runs("openssl", "version") {
-        eprintln!("SKIPPED: an Ingress needs `kubectl`, `curl` and `openssl`");
+    let Some((kubectl, _)) = find_kubectl() else { return };
+    if !has_programs(&["curl", "openssl"]) {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
     let ports = ["--ingress-http-port", "0", "--ingress-https-port", "0"];
     let cluster = Cluster::start_on(Ipv4Addr::LOCALHOST.into(), dir.path(), &ports);
     cluster.push_samples();
-    cluster.ok("kubectl", &["apply", "-f", &cluster.sample("samples/hello-http/hello-http.yaml")]);
+    cluster.ok(&kubectl, &["apply", "-f", &cluster.sample("samples/hello-http/hello-http.yaml")]);
     let file = |name: &str| dir.path().join(name).display().to_string();
     let (key, certificate) = (file("tls.key"), file("tls.crt"));
     let names = ["-subj", "/CN=hello.test", "-addext", "subjectAltName=DNS:hello.test"];
     let made = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", &key, "-out", &certificate];
     cluster.ok("openssl", &[&made[..], &names].concat());
     let (key, cert) = (format!("--key={key}"), format!("--cert={certificate}"));
-    cluster.ok("kubectl", &["create", "secret", "tls", "hello", &key, &cert]);
-    cluster.ok("kubectl", &["create", "ingress", "hello", "--rule=hello.test/*=hello-http:80,tls=hello"]);
-    cluster.ok("kubectl", &["rollout", "status", "deployment/hello-http"]);
+    cluster.ok(&kubectl, &["create", "secret", "tls", "hello", &key, &cert]);
+    cluster.ok(&kubectl, &["create", "ingress", "hello", "--rule=hello.test/*=hello-http:80,tls=hello"]);
+    cluster.ok(&kubectl, &["rollout", "status", "deployment/hello-http"]);
 
     // One, or one of each family.
     let own = "jsonpath={.items[0].status.addresses[?(@.type==\"InternalIP\")].address}";
-    let families = cluster.ok("kubectl", &["get", "nodes", "-o", own]).split(' ').count();
+    let families = cluster.ok(&kubectl, &["get", "nodes", "-o", own]).split(' ').count();
     let ask = |addresses: &[SocketAddr], more: &[&str], url: &str| {
         let resolve = |at: &SocketAddr| {
             let ip = if at.is_ipv6() { format!("[{}]", at.ip()) } else { at.ip().to_string() };
@@ -77,7 +72,7 @@ fn an_ingress_with_tls_leads_to_the_sample() {
     let spec = json!({"type": "LoadBalancer", "ipFamilyPolicy": "PreferDualStack", "selector": {"app": "hello-http"},
         "ports": [{"port": free, "targetPort": 8080}]});
     let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "balanced"}, "spec": spec});
-    cluster.ok("kubectl", &["apply", "-f", &cluster.manifest("balanced.json", &service.to_string())]);
+    cluster.ok(&kubectl, &["apply", "-f", &cluster.manifest("balanced.json", &service.to_string())]);
     for balanced in addresses(&cluster, "service", "balanced", families) {
         assert_eq!(balanced.port(), free);
         assert!(http_get(balanced, "/balanced").contains("you asked for /balanced"));
@@ -87,7 +82,7 @@ fn an_ingress_with_tls_leads_to_the_sample() {
     let free = cluster.free_port();
     let sample = std::fs::read_to_string(cluster.sample("samples/network/tlsroute.yaml")).unwrap();
     let sample = sample.replace("7443", &free.to_string());
-    cluster.ok("kubectl", &["apply", "-f", &cluster.manifest("tlsroute.yaml", &sample)]);
+    cluster.ok(&kubectl, &["apply", "-f", &cluster.manifest("tlsroute.yaml", &sample)]);
     let (at, url) =
         (SocketAddr::new(cluster.address(), free), format!("https://kubernetes.default.svc:{free}/version"));
     let version = eventually(|| ask(&[at], &["-k"], &url));

@@ -1,9 +1,6 @@
 //! What becomes of containers that use too much or misbehave, and of their neighbours: on the built binary, with real guests.
-#![allow(missing_docs, unreachable_pub, dead_code, clippy::unwrap_used)]
 
-mod harness;
-
-use harness::{Cluster, eventually, exchange, http_get};
+use crate::harness::{Cluster, eventually, exchange, http_get, saturate_processors};
 use serde_json::Value;
 
 /// Guests that misbehave, each in a Pod of its own, beside one that does not.
@@ -182,6 +179,7 @@ spec:
 
 #[test]
 fn who_never_comes_to_run_holds_up_nobody_and_can_be_deleted() {
+    let _processors = saturate_processors();
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
     let manifest = NEVER_THERE.replace('@', &hostile(&cluster, "spin-in-init"));
@@ -217,6 +215,7 @@ fn hostile(cluster: &Cluster, name: &str) -> String {
 
 #[test]
 fn hostile_guests_harm_nobody_and_status_says_why_they_ended() {
+    let _processors = saturate_processors();
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
     cluster.dhow(&["push", "tests/guests/http.wasm", "http:1.0"]);

@@ -1,6 +1,6 @@
 //! A node whose agent is killed: its pods serve elsewhere within seconds, and go on there when it is back.
 
-use crate::harness::{ON_FULL_DISKS, eventually, own_address};
+use crate::harness::{ON_FULL_DISKS, eventually, own_address, reserve_processors};
 use crate::members::{Member, Process};
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -43,6 +43,7 @@ fn answers(service: SocketAddr) -> Result<(), String> {
 
 #[test]
 fn the_pods_of_a_killed_node_serve_elsewhere_until_it_is_back() {
+    let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let server = Member::first(dir.path());
     let start = |name: &str| {

@@ -1,9 +1,9 @@
 //! Control nodes of three as real processes: killed, stopped, filled up, emptied, restarted and restored, under load.
 
-use crate::harness::{ON_FULL_DISKS, eventually, exchange, http_get, text};
+use crate::harness::{Lines, ON_FULL_DISKS, eventually, exchange, has_programs, http_get, reserve_processors, text};
 use dhow_client::{Client, Config};
+use dhow_testing::{Capability, ChildExt as _, CommandExt as _, skip_unsupported};
 use serde_json::json;
-use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -17,17 +17,9 @@ impl Process {
     /// Starts it and waits for its `ready:` line; gives what follows there.
     pub(crate) fn start(command: &mut Command) -> (Self, String) {
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let out = BufReader::new(process.stdout.take().unwrap());
+        let lines = Lines::read("dhow", process.stdout.take().unwrap());
         let process = Self(process);
-        let mut said = Vec::new();
-        for line in out.lines() {
-            let line = line.unwrap();
-            if let Some(url) = line.strip_prefix("ready: ") {
-                return (process, url.to_owned());
-            }
-            said.push(line);
-        }
-        panic!("the process ended before it was ready; it said: {said:?}");
+        (process, lines.after("ready: "))
     }
 
     fn signal(&self, signal: i32) {
@@ -124,7 +116,7 @@ impl Member {
     fn stop(&mut self) {
         let mut process = self.process.take().unwrap();
         process.signal(libc::SIGTERM);
-        assert!(process.0.wait().unwrap().success());
+        assert!(process.0.wait_in_time().unwrap().success());
     }
 
     fn run(&self, args: &[&str]) -> Output {
@@ -132,7 +124,7 @@ impl Member {
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap())
             .env("KUBECONFIG", self.data.join("dhow.kubeconfig"))
             .args(args)
-            .output()
+            .output_in_time()
             .unwrap()
     }
 
@@ -252,6 +244,7 @@ fn all_there(member: &Member, names: &[String]) {
 
 #[test]
 fn three_control_nodes_survive_kills_and_stops_of_their_leader() {
+    let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let mut members = three(dir.path());
     let agents: Vec<Process> = ["n1", "n2"]
@@ -315,6 +308,7 @@ fn plain_sample(dir: &Path) -> String {
 
 #[test]
 fn a_rolling_restart_and_a_lost_data_directory_lose_nothing() {
+    let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let mut members = three(dir.path());
     let load = Load::start(&members[0], "rolling");
@@ -341,7 +335,7 @@ fn a_rolling_restart_and_a_lost_data_directory_lose_nothing() {
 }
 
 fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
+    assert!(Command::new("cp").arg("-r").args([from, to]).output_in_time().unwrap().status.success());
 }
 
 #[test]
@@ -415,7 +409,7 @@ fn an_agent_shows_its_metrics_where_it_is_told_to_and_nothing_else() {
             assert!(answer.starts_with("HTTP/1.1 404 "), "{request}: {answer}");
         }
     }
-    let second = agent("n2", &address.to_string()).output().unwrap();
+    let second = agent("n2", &address.to_string()).output_in_time().unwrap();
     let said = String::from_utf8_lossy(&second.stderr);
     assert!(!second.status.success() && said.contains("name another --metrics-bind-address"), "{said}");
 }
@@ -423,6 +417,7 @@ fn an_agent_shows_its_metrics_where_it_is_told_to_and_nothing_else() {
 /// Certificates of a few seconds: whatever shows one has to show a fresh one in time, or be shut out.
 #[test]
 fn an_agent_outlives_its_certificates() {
+    let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let server = Member::launch(dir.path(), "a", &["--certificate-seconds", "6"]);
     let token = server.dhow(&["token", "create"]);
@@ -521,7 +516,7 @@ fn joins_that_cannot_be_are_refused_with_the_reason() {
                 "--data-dir",
             ])
             .arg(dir.path().join("refused"))
-            .output()
+            .output_in_time()
             .unwrap();
         let err = text(&output.stderr);
         assert!(!output.status.success() && err.contains(says), "{says}: {err}");
@@ -532,16 +527,19 @@ fn joins_that_cannot_be_are_refused_with_the_reason() {
 
 /// Whether this machine lets us mount a small file system that nobody else sees.
 fn can_mount() -> bool {
-    let tried = Command::new("unshare").args(["-Urm", "mount", "-t", "tmpfs", "none", "/mnt"]).status();
-    tried.is_ok_and(|status| status.success())
+    let tried = Command::new("unshare").args(["-Urm", "mount", "-t", "tmpfs", "none", "/mnt"]).output_in_time();
+    tried.is_ok_and(|output| output.status.success())
 }
 
 #[test]
 fn a_full_disk_stops_one_member_and_nobody_else() {
-    if !can_mount() {
-        eprintln!("SKIPPED: no mount namespaces here");
+    if !has_programs(&["unshare", "mount"]) {
         return;
     }
+    if !can_mount() {
+        return skip_unsupported(Capability::Namespaces);
+    }
+    let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let small = dir.path().join("a");
     std::fs::create_dir(&small).unwrap();

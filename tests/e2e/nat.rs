@@ -6,9 +6,10 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use dhow_testing::{Capability, ChildExt as _, CommandExt as _, skip_unsupported};
 use serde_json::Value as Tree;
 
-use crate::harness::{ON_FULL_DISKS, eventually, text};
+use crate::harness::{ON_FULL_DISKS, eventually, has_programs, reserve_processors, text};
 use crate::members::Process;
 
 /// A network namespace. It lives as long as its one process, which ends with its input, and so with this test.
@@ -37,7 +38,7 @@ impl Space {
     #[track_caller]
     fn run(&self, line: &str) {
         let mut words = line.split_whitespace();
-        let output = self.command(words.next().unwrap()).args(words).output().unwrap();
+        let output = self.command(words.next().unwrap()).args(words).output_in_time().unwrap();
         assert!(output.status.success(), "{line}: {}", text(&output.stderr));
     }
 
@@ -46,7 +47,7 @@ impl Space {
     fn filter(&self, rules: &str) {
         let mut process = self.command("nft").args(["-f", "-"]).stdin(Stdio::piped()).spawn().unwrap();
         process.stdin.take().unwrap().write_all(rules.as_bytes()).unwrap();
-        assert!(process.wait().unwrap().success(), "{rules}");
+        assert!(process.wait_in_time().unwrap().success(), "{rules}");
     }
 }
 
@@ -57,14 +58,18 @@ impl Drop for Space {
     }
 }
 
-/// Whether this machine lets us make such networks.
-fn can_translate() -> bool {
-    let Some(space) = Space::new() else { return false };
+/// Returns the capability that this machine lacks for building such networks, if any.
+fn missing_capability() -> Option<Capability> {
+    let Some(space) = Space::new() else {
+        // SAFETY: geteuid(2) takes no arguments and always succeeds.
+        return Some(if unsafe { libc::geteuid() } == 0 { Capability::Namespaces } else { Capability::Root });
+    };
     let works = |(program, args): (&str, &str)| {
-        let tried = space.command(program).args(args.split(' ')).output();
+        let tried = space.command(program).args(args.split(' ')).output_in_time();
         tried.is_ok_and(|output| output.status.success())
     };
-    [("ip", "link set lo up"), ("nft", "add table ip nat")].into_iter().all(works)
+    let can_translate = [("ip", "link set lo up"), ("nft", "add table ip nat")].into_iter().all(works);
+    (!can_translate).then_some(Capability::Nftables)
 }
 
 /// A router and a node behind it.
@@ -125,7 +130,7 @@ impl Control<'_> {
         let mut command = self.internet.command(env!("CARGO_BIN_EXE_dhow"));
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         command.current_dir(root).env("HOME", &self.data).env("KUBECONFIG", self.data.join("dhow.kubeconfig"));
-        let output = command.args(args).output().unwrap();
+        let output = command.args(args).output_in_time().unwrap();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
@@ -204,10 +209,13 @@ spec:
 
 #[test]
 fn nodes_behind_different_address_translations_meet() {
-    if !can_translate() {
-        eprintln!("SKIPPED: nodes behind NAT are not tested: it takes root, `unshare`, `nsenter`, `ip` and `nft`");
+    if !has_programs(&["unshare", "nsenter", "ip", "nft"]) {
         return;
     }
+    if let Some(capability) = missing_capability() {
+        return skip_unsupported(capability);
+    }
+    let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
     let internet = Space::new().unwrap();
     for line in ["ip link set lo up", "ip link add wire type bridge", "ip address add 198.51.100.1/24 dev wire"] {

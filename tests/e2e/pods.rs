@@ -1,9 +1,6 @@
 //! What a container finds in its pod, and what becomes of it around its life: on the built binary, with real guests.
-#![allow(missing_docs, unreachable_pub, dead_code, clippy::unwrap_used)]
 
-mod harness;
-
-use harness::{Cluster, PATIENCE, eventually, http_get, text};
+use crate::harness::{Cluster, PATIENCE, eventually, http_get, text};
 use serde_json::Value;
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};

@@ -1,7 +1,8 @@
 //! Who may talk to whom, and the ways in beside node ports: ports of the host and the proxy.
 
-use crate::harness::{Cluster, eventually, http_get};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use crate::harness::{Cluster, Lines, PATIENCE, eventually, http_get};
+use crate::members::Process;
+use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
@@ -91,14 +92,12 @@ fn by_proxy(cluster: &Cluster, url: &str) -> String {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let (mut out, mut said) = (BufReader::new(proxy.stdout.take().unwrap()), String::new());
-    out.read_line(&mut said).unwrap();
-    let at = said.split("http://").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
-    let mut stream = TcpStream::connect(at).unwrap();
+    let lines = Lines::read("dhow connect", proxy.stdout.take().unwrap());
+    let _proxy = Process(proxy);
+    let mut stream = TcpStream::connect(lines.after("http://").split(' ').next().unwrap()).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     write!(stream, "GET {url} HTTP/1.1\r\nhost: x\r\n\r\n").unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
-    proxy.kill().unwrap();
-    proxy.wait().unwrap();
     answer.split_once("\r\n\r\n").map_or(answer.clone(), |(_, body)| body.to_owned())
 }

@@ -1,10 +1,7 @@
 //! What pods find in their volumes, what outlives them, and that nothing leads out: on the built binary, with real
 //! guests.
-#![allow(missing_docs, unreachable_pub, dead_code, clippy::unwrap_used)]
 
-mod harness;
-
-use harness::{Cluster, eventually, http_get};
+use crate::harness::{Cluster, eventually, http_get, text};
 use serde_json::Value;
 use std::path::Path;
 
@@ -109,7 +106,7 @@ fn get(cluster: &Cluster, what: &[&str]) -> Value {
 fn log(cluster: &Cluster, pod: &str, container: &str, wanted: impl Fn(&str) -> bool) -> String {
     eventually(|| {
         let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["logs", pod, "-c", container]);
-        let log = harness::text(&output.stdout);
+        let log = text(&output.stdout);
         if wanted(&log) { Ok(log) } else { Err(format!("{pod}/{container} says: {log}")) }
     })
 }

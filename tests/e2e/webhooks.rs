@@ -1,9 +1,7 @@
 //! The real `kubectl` and an admission webhook that is a pod of the cluster, on the built binary.
-#![allow(missing_docs, unreachable_pub, dead_code, clippy::unwrap_used, clippy::print_stderr)]
 
-mod harness;
-
-use harness::{Cluster, eventually};
+use crate::harness::{Cluster, eventually, find_kubectl, has_programs, text};
+use dhow_testing::CommandExt as _;
 use std::process::Command;
 
 const SAMPLE: &str = "samples/admission-webhook/admission-webhook";
@@ -11,9 +9,12 @@ const SAMPLE: &str = "samples/admission-webhook/admission-webhook";
 /// The steps of the sample's manifest, as a user types them.
 #[test]
 fn a_webhook_in_a_pod_labels_and_refuses_pods() {
+    let Some((kubectl, _)) = find_kubectl() else { return };
+    if !has_programs(&["openssl"]) {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let (certificate, key) = (dir.path().join("tls.crt"), dir.path().join("tls.key"));
-    let kubectl = std::env::var("DHOW_TEST_KUBECTL").unwrap_or_else(|_| "kubectl".to_owned());
     let openssl = Command::new("openssl")
         .args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "365"])
         .args(["-subj", "/CN=admission-webhook", "-addext", "subjectAltName=DNS:admission-webhook.default.svc"])
@@ -21,12 +22,9 @@ fn a_webhook_in_a_pod_labels_and_refuses_pods() {
         .arg(&key)
         .arg("-out")
         .arg(&certificate)
-        .output();
-    let has_kubectl = Command::new(&kubectl).args(["version", "--client"]).output().is_ok_and(|it| it.status.success());
-    if !has_kubectl || !openssl.is_ok_and(|made| made.status.success()) {
-        eprintln!("SKIPPED: it takes `kubectl` and `openssl`");
-        return;
-    }
+        .output_in_time()
+        .unwrap();
+    assert!(openssl.status.success(), "{openssl:?}");
     let data = dir.path().join("data");
     let cluster = Cluster::start(&data, &["--nodes", "2"]);
     cluster.dhow(&["push", &format!("{SAMPLE}.wasm"), "admission-webhook:1.0"]);
@@ -35,8 +33,8 @@ fn a_webhook_in_a_pod_labels_and_refuses_pods() {
         [("cert", &certificate), ("key", &key)].map(|(name, file)| format!("--{name}={}", file.display()));
     cluster.ok(&kubectl, &["create", "secret", "tls", "admission-webhook", &cert, &key]);
     let bundle = cluster.ok("base64", &["-w0", &certificate.display().to_string()]);
-    let text = std::fs::read_to_string(cluster.sample(&format!("{SAMPLE}.yaml"))).unwrap();
-    let manifest = cluster.manifest("webhook.yaml", &text.replace("CA_BUNDLE", bundle.trim()));
+    let sample = std::fs::read_to_string(cluster.sample(&format!("{SAMPLE}.yaml"))).unwrap();
+    let manifest = cluster.manifest("webhook.yaml", &sample.replace("CA_BUNDLE", bundle.trim()));
     let parts = std::fs::read_to_string(&manifest).unwrap();
     // The webhooks are asked from the moment when they are registered: their pod comes first.
     let (pods, hooks) = parts.split_at(parts.find("---\napiVersion: admissionregistration").unwrap());
@@ -46,7 +44,7 @@ fn a_webhook_in_a_pod_labels_and_refuses_pods() {
 
     eventually(|| {
         let run = cluster.run(&kubectl, &["run", "good", "--image=tool:1.0", "--restart=Never", "--", "print", "1"]);
-        if run.status.success() { Ok(()) } else { Err(harness::text(&run.stderr)) }
+        if run.status.success() { Ok(()) } else { Err(text(&run.stderr)) }
     });
     let label = cluster.ok(&kubectl, &["get", "pod", "good", "-o", "jsonpath={.metadata.labels.admitted-by}"]);
     assert_eq!(label, "webhook");
@@ -59,7 +57,7 @@ fn a_webhook_in_a_pod_labels_and_refuses_pods() {
     cluster.ok(&kubectl, &["scale", "deployment/admission-webhook", "--replicas=0"]);
     let gone = eventually(|| {
         let run = cluster.run(&kubectl, &["run", "late", "--image=tool:1.0", "--restart=Never", "--dry-run=server"]);
-        if run.status.success() { Err("the webhook still answers".to_owned()) } else { Ok(harness::text(&run.stderr)) }
+        if run.status.success() { Err("the webhook still answers".to_owned()) } else { Ok(text(&run.stderr)) }
     });
     assert!(gone.contains("failed calling webhook \"label.admission-webhook.example.com\""), "{gone}");
 }

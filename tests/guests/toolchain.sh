@@ -1,9 +1,10 @@
-# Sourced by the scripts that build guests of other languages: where their tools are.
+# shellcheck shell=bash
+# Locates test tools. Sourced by the scripts that install them, build guests with them or run clients.
 
-# The tools that `toolchains.sh` installs.
+# Where `toolchains.sh` installs the tools.
 tools=${GUEST_TOOLS:-$(dirname "${BASH_SOURCE[0]}")/../../target/guest-tools}
 
-# tool NAME: prints where it is; fails where it is not.
+# tool NAME: prints the path of a tool, or fails if it is not installed.
 tool() {
     local at
     for at in "$tools/python/bin/$1" "$tools/node/node_modules/.bin/$1"; do
@@ -15,7 +16,7 @@ tool() {
     command -v "$1"
 }
 
-# missing WORDS: ends the script as one that could not do its work.
+# missing MESSAGE: exits with the status that tells a test to skip.
 missing() {
     echo "$*" >&2
     exit 77

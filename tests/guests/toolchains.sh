@@ -1,38 +1,87 @@
 #!/usr/bin/env bash
-# Installs toolchains for the guests of other languages, and the client libraries of `tests/clients`, in versions that were
-# seen to work, where the tests look for them: target/guest-tools, or GUEST_TOOLS. Names which: `toolchains.sh c python js
-# clients acme`. Go comes from elsewhere.
+# Installs pinned versions of the tools that tests need into target/guest-tools, or into GUEST_TOOLS if that is set.
+# Usage: toolchains.sh c python js clients kubectl helm acme (or some of these). Go, Python and Node.js must be installed
+# already, and micromamba for `helm`.
 set -euo pipefail
 cd "$(dirname "$0")"
 source toolchain.sh
-mkdir -p "$tools"
+mkdir -p "$tools/bin"
+tools=$(realpath "$tools")
 
 pip_install() {
     [[ -d $tools/python ]] || python3 -m venv "$tools/python"
     "$tools/python/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
 }
 
-for language in "$@"; do
-    case $language in
+# Unpacks wasi-libc and the compiler's built-in functions from Debian 13, the first release whose wasi-libc has sockets.
+# It uses the system's mirror but package lists of its own, so it installs nothing on the system and needs no root.
+unpack_wasi_libc() (
+    mirror=$1
+    work=$(mktemp -d)
+    trap 'rm -r "$work"' EXIT
+    cd "$work"
+    mkdir -p lists/partial
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >sources.list
+    apt=(apt-get -qq -o "Dir::Etc::sourcelist=$work/sources.list" -o Dir::Etc::sourceparts=/dev/null
+        -o "Dir::State::lists=$work/lists" -o "Dir::Cache=$work/cache" -o Acquire::Languages=none
+        -o "APT::Sandbox::User=$(id -un)")
+    "${apt[@]}" update
+    "${apt[@]}" download wasi-libc libclang-rt-19-dev-wasm32
+    for package in *.deb; do
+        dpkg-deb --extract "$package" root
+    done
+    mkdir sysroot
+    cp -rL root/usr/include/wasm32-wasip2 sysroot/include
+    cp -rL root/usr/lib/wasm32-wasip2 sysroot/lib
+    cp root/usr/lib/llvm-19/lib/clang/19/lib/wasi/libclang_rt.builtins-wasm32.a sysroot/lib/builtins.a
+    mv sysroot "$tools/wasi-libc"
+)
+
+for name in "$@"; do
+    case $name in
         c)
-            # Zig compiles; libc and what links are of Rust's target.
+            # Zig is the compiler. The linker comes with Rust, and libc with Debian or with Rust's WASI target.
             pip_install ziglang==0.17.1
-            [[ -f $(rustc --print sysroot)/lib/rustlib/wasm32-wasip2/lib/self-contained/libc.a ]] || rustup target add wasm32-wasip2
+            # shellcheck disable=SC2016 # apt expands the field.
+            mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' 2>/dev/null | grep -m1 '/debian/$') || true
+            if [[ -z $mirror ]]; then
+                rustup target add wasm32-wasip2
+            elif [[ ! -d $tools/wasi-libc ]]; then
+                unpack_wasi_libc "$mirror"
+            fi
             ;;
         python) pip_install componentize-py==0.25.1 ;;
-        js) npm install --no-audit --no-fund --no-save --silent --prefix "$tools/node" @bytecodealliance/componentize-js@0.23.0 "@bytecodealliance/jco@1.15.1" ;;
+        js) npm install --no-audit --no-fund --no-save --loglevel=error --prefix "$tools/node" @bytecodealliance/componentize-js@0.23.0 @bytecodealliance/jco@1.15.1 ;;
         clients)
             pip_install kubernetes==37.0.2
-            # In a folder of its own: npm would remove the other packages.
-            npm install --no-audit --no-fund --no-save --silent --prefix "$tools/clients" @kubernetes/client-node@1.4.0
+            # A separate prefix, because npm would remove the packages of `js`.
+            npm install --no-audit --no-fund --no-save --loglevel=error --prefix "$tools/clients" @kubernetes/client-node@1.4.0
+            # Fills Go's build cache, so that the test does not have to compile client-go.
+            go -C ../clients/go build -o /dev/null .
+            ;;
+        kubectl)
+            # Built from source, which shares most of its compilation with the Go client. The module v0.N.P is kubectl 1.N.P.
+            module=$(go -C ../clients/go list -m -f '{{.Version}}' k8s.io/kubectl)
+            IFS=. read -r _ minor patch <<<"$module"
+            git="-X k8s.io/component-base/version.git"
+            go -C ../clients/go build -o "$tools/bin/kubectl" \
+                -ldflags "-s -w ${git}Major=1 ${git}Minor=$minor ${git}Version=v1.$minor.$patch" ./kubectl
+            ;;
+        helm)
+            for version in 3.19 4.2; do
+                program=helm${version%.*}
+                [[ -x $tools/$program/bin/helm ]] ||
+                    micromamba create --quiet --yes --prefix "$tools/$program" --channel conda-forge "kubernetes-helm=$version"
+                ln -sf "../$program/bin/helm" "$tools/bin/$program"
+            done
             ;;
         acme)
-            # An authority that issues certificates as Let's Encrypt does, and a name server for it.
+            # Pebble, the test CA of Let's Encrypt, and its DNS server.
             pebble=github.com/letsencrypt/pebble/v2/cmd
-            GOBIN=$(realpath "$tools")/bin go install "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
+            GOBIN=$tools/bin go install "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
             ;;
         *)
-            echo "there is no toolchain for \`$language\` here: c, python, js, clients, acme" >&2
+            echo "unknown tool \`$name\`: expected c, python, js, clients, kubectl, helm or acme" >&2
             exit 2
             ;;
     esac

@@ -17,6 +17,8 @@ pub enum Capability {
     /// Permission to create mount or network namespaces.
     Namespaces,
     Ipv6,
+    /// A kernel with nftables.
+    Nftables,
     /// A writable file system in memory, such as `/dev/shm`.
     Tmpfs,
 }
@@ -40,6 +42,7 @@ pub fn skip_unsupported(capability: Capability) {
         Capability::Root => "it must run as root",
         Capability::Namespaces => "this machine does not allow creating namespaces",
         Capability::Ipv6 => "this machine has no IPv6",
+        Capability::Nftables => "this kernel does not support nftables",
         Capability::Tmpfs => "this machine has no writable tmpfs",
     });
 }

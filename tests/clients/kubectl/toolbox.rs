@@ -1,7 +1,8 @@
 //! A shell in every pod: exec, cp, attach and debug with the toolbox that every node has.
 
-use super::harness::eventually;
-use super::{Cluster, Kubectl, find_kubectl, terminal};
+use super::{Kubectl, terminal};
+use crate::harness::{Cluster, eventually, find_kubectl};
+use dhow_testing::ChildExt as _;
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
@@ -68,14 +69,13 @@ fn run_once(client: &Kubectl<'_>, sockets: bool, args: &[&str], input: &str) -> 
         .unwrap();
     // Who has ended before reads nothing.
     let _ended = process.stdin.take().unwrap().write_all(input.as_bytes());
-    let output = process.wait_with_output().unwrap();
+    let output = process.output_in_time().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
 #[test]
 fn kubectl_finds_a_shell_in_every_pod() {
-    // Another test says loudly that there is none.
     let Some((program, _)) = find_kubectl() else { return };
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
@@ -248,15 +248,15 @@ fn follows(client: &Kubectl<'_>) {
         assert_eq!(code, Some(0), "{err}");
     };
     write("echo first >/data/log");
-    let mut follower = client.spawn("exec tool -c echo -- tail -f /shared/log");
-    follower.line_with("first");
+    let follower = client.spawn("exec tool -c echo -- tail -f /shared/log");
+    follower.lines.line_with("first");
     write("echo second >>/data/log");
-    follower.line_with("second");
+    follower.lines.line_with("second");
     write("echo 'tail -F /shared/late 2>&1' >/data/follow");
-    let mut follower = client.spawn("exec tool -c echo -- sh /shared/follow");
-    follower.line_with("waiting for it");
+    let follower = client.spawn("exec tool -c echo -- sh /shared/follow");
+    follower.lines.line_with("waiting for it");
     write("echo third >/data/late");
-    follower.line_with("third");
+    follower.lines.line_with("third");
 }
 
 fn copies(client: &Kubectl<'_>, sockets: bool, dir: &std::path::Path) {

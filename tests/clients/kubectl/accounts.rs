@@ -1,6 +1,6 @@
 //! Service accounts, as `kubectl` asks for their tokens and shows them.
 
-use crate::Kubectl;
+use super::Kubectl;
 use crate::harness::eventually;
 use serde_json::Value;
 

@@ -1,17 +1,14 @@
 //! An operator's own kind: as a definition brings it, as `kubectl` uses it, and as a restart finds it.
 
-use crate::harness::{Cluster, eventually, text};
-use crate::{Kubectl, MINOR_MIN, find_kubectl, words};
+use super::{Kubectl, words};
+use crate::harness::{Cluster, eventually, find_kubectl, text};
 
 /// A definition and its first object.
 const OPERATOR: &str = "tests/clients/operator.yaml";
 
 #[test]
 fn operators_bring_their_own_kinds() {
-    let Some((program, _)) = find_kubectl() else {
-        eprintln!("\n!!!!!!!! SKIPPED: no kubectl 1.{MINOR_MIN} or newer !!!!!!!!\n");
-        return;
-    };
+    let Some((program, _)) = find_kubectl() else { return };
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);
     let client = Kubectl { cluster: &cluster, program: program.clone() };

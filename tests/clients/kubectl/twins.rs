@@ -1,15 +1,16 @@
 //! Our own client beside `kubectl`: on the same cluster both say the same, and both do the same.
 
 use crate::harness::{Cluster, eventually, text};
+use dhow_testing::{CommandExt as _, skip};
 use serde_json::{Value as Tree, json};
 use std::process::Command;
 
 /// `kubectl`'s descriptions change between versions; ours are those of this minor version.
-pub const DESCRIBES_LIKE: u32 = 36;
+const DESCRIBES_LIKE: u32 = 36;
 
 /// The templates that our own unit tests try, and what they must give.
-const TEMPLATES: &str = include_str!("../../api/src/jsonpath/cases.jsonl");
-const TEMPLATE_OBJECT: &str = include_str!("../../api/src/jsonpath/object.json");
+const TEMPLATES: &str = include_str!("../../../api/src/jsonpath/cases.jsonl");
+const TEMPLATE_OBJECT: &str = include_str!("../../../api/src/jsonpath/object.json");
 
 /// How many `kubectl` run at a time: starting it is most of the work.
 const AT_ONCE: usize = 4;
@@ -90,7 +91,7 @@ fn check_template(kubectl: &str, object: &std::path::Path, line: &str) {
         .arg(format!("jsonpath={template}"))
         .arg("-f")
         .arg(object)
-        .output()
+        .output_in_time()
         .unwrap();
     let found = output.status.success().then(|| text(&output.stdout));
     // Maps come in random order.
@@ -111,7 +112,7 @@ pub fn answers_are_the_same(cluster: &Cluster, kubectl: &str, minor: u32) {
         same(cluster, kubectl, question);
     }
     if minor != DESCRIBES_LIKE {
-        return;
+        return skip(format!("comparing `describe` needs kubectl 1.{DESCRIBES_LIKE}, but this is 1.{minor}"));
     }
     for what in DESCRIBED {
         same(cluster, kubectl, &[&["describe"], *what].concat());

@@ -1,6 +1,8 @@
 //! A person at a terminal: `exec -it`, typed at through a pseudo-terminal.
 
-use crate::{Kubectl, harness, words};
+use super::{Kubectl, words};
+use crate::harness;
+use dhow_testing::{ChildExt as _, Deadline};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::fd::{FromRawFd as _, OwnedFd};
@@ -62,7 +64,9 @@ impl Screen {
     /// Waits until the screen shows a text, and goes on behind it.
     #[track_caller]
     fn shows(&mut self, text: &str) {
+        let deadline = Deadline::new(format!("the screen to show `{text}`"));
         loop {
+            deadline.check();
             if let Some(at) = self.seen.find(text) {
                 self.seen.drain(..at + text.len());
                 return;
@@ -76,7 +80,7 @@ impl Screen {
 
     /// Waits for the end of the program, and gives its exit code.
     fn code(mut self) -> Option<i32> {
-        self.process.wait().unwrap().code()
+        self.process.wait_in_time().unwrap().code()
     }
 }
 

@@ -1,0 +1,10 @@
+//! Tests the built binary with real Kubernetes clients: `kubectl`, Helm, client libraries and operator frameworks.
+#![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
+
+#[allow(dead_code, reason = "the end-to-end tests use the rest")]
+#[path = "../e2e/harness.rs"]
+mod harness;
+mod helm;
+mod kubectl;
+mod operators;
+mod programs;
