@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the guests in C into the directory that is named: `program.wasm`, `handler.wasm`. Ends with 77 where there is no
-# toolchain; ../README.md says which there are.
+# Builds the C guests, `program.wasm` and `handler.wasm`, into the given directory. Exits with 77 if there is no toolchain;
+# ../README.md lists the supported ones.
 set -euo pipefail
 out=$(realpath "$1")
 cd "$(dirname "$0")"
@@ -13,21 +13,28 @@ if [[ -n ${WASI_SDK_PATH:-} ]]; then
     exit
 fi
 
-# Zig's compiler and headers; libc, the linker and what makes components of modules come with Rust's target wasm32-wasip2.
-zig=$(tool zig) || zig=$(tool python-zig) || missing "neither WASI_SDK_PATH is set nor \`zig\` is installed"
+# Zig is the compiler. The linker, which also turns modules into components, comes with Rust.
+zig=$(tool zig) || zig=$(tool python-zig) || missing "WASI_SDK_PATH is not set and \`zig\` is not installed"
 rustlib=$(rustc --print sysroot)/lib/rustlib
-libs=$rustlib/wasm32-wasip2/lib
 bin=$rustlib/$(rustc -vV | sed -n 's/^host: //p')/bin
-[[ -f $libs/self-contained/libc.a ]] || missing "Rust's target wasm32-wasip2 is not installed, whose libc is used"
+if [[ -d $tools/wasi-libc ]]; then
+    libc=$tools/wasi-libc/lib
+    builtins=("$libc/builtins.a")
+    headers=(-I "$tools/wasi-libc/include")
+else
+    libc=$rustlib/wasm32-wasip2/lib/self-contained
+    builtins=("$libc"/../libcompiler_builtins-*.rlib)
+    headers=(-D__wasilibc_use_wasip2)
+fi
+[[ -f $libc/libc.a ]] || missing "wasi-libc is not installed: run \`tests/guests/toolchains.sh c\`"
 
 # compile SOURCE START ENTRY FLAGS...
 compile() {
     local source=$1 start=$2 entry=$3
     shift 3
-    "$zig" cc -target wasm32-wasi -D__wasilibc_use_wasip2 -Os -Wall -Wextra -c "$source.c" -o "$out/$source.o"
+    "$zig" cc -target wasm32-wasi "${headers[@]}" -Os -Wall -Wextra -c "$source.c" -o "$out/$source.o"
     "$bin/wasm-component-ld" --wasm-ld-path "$bin/gcc-ld/wasm-ld" --entry "$entry" --strip-all "$@" \
-        "$libs/self-contained/$start.o" "$out/$source.o" "$libs/self-contained/libc.a" "$libs"/libcompiler_builtins-*.rlib \
-        -o "$out/$source.wasm"
+        "$libc/$start.o" "$out/$source.o" "$libc/libc.a" "${builtins[@]}" -o "$out/$source.wasm"
 }
 compile program crt1-command _start
 compile handler crt1-reactor _initialize --component-type handler.wit
