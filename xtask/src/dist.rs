@@ -36,11 +36,11 @@ struct Parts {
     completions: Vec<(&'static str, Vec<u8>)>,
 }
 
-/// Builds the packages into `target/dist`, of a given binary or a fresh release build.
+/// Builds the packages into `target/dist`, from the given binary or from a fresh build with the `dist` profile.
 pub fn run(binary: Option<PathBuf>, say: impl Fn(&str)) -> anyhow::Result<String> {
     let binary = match binary {
         Some(binary) => binary,
-        None => cargo::build("release")?,
+        None => cargo::build("dist")?,
     };
     let out = cargo::target_dir()?.join("dist");
     fs::create_dir_all(&out).with_context(|| format!("making the directory `{}`", out.display()))?;
@@ -98,6 +98,7 @@ fn archive(name: &str, parts: &Parts) -> Vec<Entry> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dhow_testing::{CommandExt as _, skip};
 
     /// Packages of a small program; that of the real binary takes a release build.
     fn parts() -> Parts {
@@ -128,10 +129,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("dhow.deb");
         fs::write(&path, deb::package(&parts(), "x86_64").unwrap()).unwrap();
-        let dpkg = |args: &[&str]| Command::new("dpkg-deb").args(args).arg(&path).output();
+        let dpkg = |args: &[&str]| Command::new("dpkg-deb").args(args).arg(&path).output_in_time();
         let Ok(fields) = dpkg(&["--field"]) else {
-            println!("SKIPPED: there is no dpkg-deb on this machine");
-            return;
+            return skip("`dpkg-deb` is not installed");
         };
         let fields = String::from_utf8(fields.stdout).unwrap();
         assert!(fields.contains("Package: dhow\n") && fields.contains("Depends: libc6 (>= 2.34)"), "{fields}");

@@ -6,7 +6,7 @@ fn the_committed_table_is_fresh() {
         Ok(_) => {}
         // The sources are crates that no build needs, so a machine without network may lack them.
         Err(error) if error.is::<xtask::schema::NoSources>() => {
-            println!("SKIPPED: the schema table was not compared with its sources: {error:#}");
+            dhow_testing::skip(format!("the sources of the schema table are unavailable: {error:#}"));
         }
         Err(error) => panic!("{error:#}"),
     }

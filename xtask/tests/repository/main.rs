@@ -1,0 +1,4 @@
+//! Checks that generated files and documents agree with the code.
+
+mod layers;
+mod schema;
