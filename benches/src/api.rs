@@ -1,7 +1,7 @@
-//! Dhow's API server beside a real `kube-apiserver` with etcd: one client program drives both, in turns.
+//! Compares Dhow's API server with a real `kube-apiserver` on etcd. One client drives both, alternately.
 //!
-//! Needs `kube-apiserver` and `etcd` (or the programs that `KUBE_APISERVER` and `ETCD` name); says so where they are
-//! missing. Data lies in the directory that `BENCH_DIR` names, or below `target`.
+//! Needs `kube-apiserver` and `etcd` (or `KUBE_APISERVER` and `ETCD`), and reports if they are missing. Data is stored
+//! in `BENCH_DIR`, or below `target`.
 
 mod loads;
 mod objects;
@@ -83,7 +83,11 @@ async fn read_lists(sides: &Sides, size: Size) -> anyhow::Result<()> {
                 let answer = client.request(Method::GET, objects::CONFIG_MAPS, form, None).await?;
                 times.push(begun.elapsed().as_secs_f64() * 1e3);
                 if !answer.status.is_success() || answer.body.len() < maps as usize * VALUE_BYTES {
-                    bail!("the list is refused or too short: {}, {} bytes", answer.status, answer.body.len());
+                    bail!(
+                        "the list request failed or the response is too short: {}, {} bytes",
+                        answer.status,
+                        answer.body.len()
+                    );
                 }
             }
             median(times).context("it was listed")

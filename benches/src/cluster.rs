@@ -1,4 +1,4 @@
-//! A `dhow up` process of its own, ended by its id.
+//! Runs `dhow up` as a child process, and kills it by its process ID.
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
@@ -24,7 +24,7 @@ impl Cluster {
 
     /// The same with more flags.
     pub(crate) fn start_with(flags: &[&str]) -> anyhow::Result<Self> {
-        let dir = tempfile::tempdir().context("making a data directory")?;
+        let dir = tempfile::tempdir().context("creating a data directory")?;
         let start = Instant::now();
         let mut process = Command::new(binary()?)
             .args(["up", "--bind", "127.0.0.1:0", "--data-dir"])
@@ -41,7 +41,7 @@ impl Cluster {
                 return Ok(cluster);
             }
         }
-        bail!("`dhow up` ended before it was ready")
+        bail!("`dhow up` exited before it was ready")
     }
 
     /// An API client with the administrator's certificate.
@@ -58,7 +58,7 @@ impl Cluster {
             .stdout(Stdio::null())
             .status()
             .context("running `dhow`")?;
-        if status.success() { Ok(()) } else { bail!("`dhow {}` ended with {status}", args.join(" ")) }
+        if status.success() { Ok(()) } else { bail!("`dhow {}` exited with {status}", args.join(" ")) }
     }
 
     /// Resident memory of the process, in KiB.
@@ -131,7 +131,7 @@ pub(crate) fn resident_kib(pid: u32) -> anyhow::Result<u64> {
 
 /// Returns the `dhow` binary that was built with the same profile as this program.
 pub(crate) fn binary() -> anyhow::Result<PathBuf> {
-    let own = std::env::current_exe().context("finding this program")?;
+    let own = std::env::current_exe().context("locating the current executable")?;
     let dhow = own.with_file_name("dhow");
     if !dhow.exists() {
         let dir = own.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();

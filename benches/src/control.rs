@@ -1,5 +1,5 @@
-//! `dhow server` and `dhow agent` as processes of their own, so that each one's memory is seen by itself. Both are ended
-//! by their ids.
+//! Runs `dhow server` and `dhow agent` as separate child processes, so that their memory can be measured separately.
+//! Both are killed by process ID.
 
 use crate::cluster::{binary, root};
 use anyhow::{Context as _, bail};
@@ -30,7 +30,7 @@ impl Process {
                 return Ok(process);
             }
         }
-        bail!("the process ended before it was ready")
+        bail!("the process exited before it was ready")
     }
 }
 
@@ -58,7 +58,7 @@ impl Control {
 
     /// The same with more flags.
     pub(crate) fn start_with(parent: &Path, flags: &[&OsStr]) -> anyhow::Result<Self> {
-        let made = tempfile::tempdir_in(parent).context("making a data directory")?;
+        let made = tempfile::tempdir_in(parent).context("creating a data directory")?;
         let started = Self::run(made.path().to_owned(), flags)?;
         Ok(Self { _made: Some(made), ..started })
     }
@@ -97,7 +97,7 @@ impl Control {
         let mut command = Command::new(binary()?);
         let output = command.current_dir(root()).env("KUBECONFIG", self.kubeconfig()).args(args).output()?;
         if !output.status.success() {
-            bail!("`dhow {}` ended with {}", args.join(" "), output.status);
+            bail!("`dhow {}` exited with {}", args.join(" "), output.status);
         }
         Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     }
@@ -122,7 +122,7 @@ impl Agent {
 
     /// The same with more flags.
     pub(crate) fn start_with(control: &Control, name: &str, parent: &Path, flags: &[&str]) -> anyhow::Result<Self> {
-        let dir = tempfile::tempdir_in(parent).context("making a data directory")?;
+        let dir = tempfile::tempdir_in(parent).context("creating a data directory")?;
         let token = control.dhow(&["token", "create"])?;
         let process = Self::process(control, &[&["--token", &token, "--name", name], flags].concat(), dir.path())?;
         Ok(Self { process, dir, flags: flags.iter().map(|flag| (*flag).to_owned()).collect() })
@@ -195,7 +195,7 @@ impl std::fmt::Display for Resident {
         let Self { now, peak, once, own } = self;
         write!(
             f,
-            "{now:.0} MB, at most {peak:.0} MB; {once:.0} MB where each page counts once; {own:.0} MB without files"
+            "{now:.0} MB, at most {peak:.0} MB; {once:.0} MB with shared pages counted once; {own:.0} MB without files"
         )
     }
 }

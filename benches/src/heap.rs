@@ -1,4 +1,4 @@
-//! The allocator of this binary, which counts what each thread holds: so a measurement can tell the memory of one part.
+//! A global allocator that counts the bytes each thread holds, to measure the memory of a single component.
 
 use mimalloc::MiMalloc;
 use std::alloc::{GlobalAlloc, Layout};

@@ -1,5 +1,5 @@
-//! The peer: Kubernetes' own control plane as processes on an etcd of their own, over loopback. All are ended by their
-//! ids.
+//! Runs the Kubernetes control plane and its own etcd on loopback, for comparison. All processes are killed by process
+//! ID.
 
 use crate::store::etcd::{Etcd, free_port};
 use anyhow::{Context as _, bail};
@@ -64,7 +64,7 @@ impl Kubernetes {
     /// roles allow.
     pub(crate) async fn start(etcd: &str, apiserver: &str, others: &str, parent: &Path) -> anyhow::Result<Self> {
         let etcd = Etcd::start(etcd, 1, parent).await?;
-        let dir = tempfile::tempdir_in(parent).context("making a directory for kube-apiserver")?;
+        let dir = tempfile::tempdir_in(parent).context("creating a directory for kube-apiserver")?;
         let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
         let now = Time::from_secs(i64::try_from(since_epoch.as_secs())?);
         let ca = Ca::create("benchmark", now)?;
@@ -117,7 +117,7 @@ impl Kubernetes {
         let begun = Instant::now();
         while peer.client.get("/api/v1/namespaces/default").await.is_err() {
             if begun.elapsed() > PATIENCE {
-                bail!("kube-apiserver does not get ready");
+                bail!("kube-apiserver did not become ready");
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

@@ -1,9 +1,9 @@
-//! Measures the built `dhow` as a process and prints figures and ratios; nothing here passes or fails.
+//! Benchmarks the built `dhow` binary and prints figures and ratios. Nothing here passes or fails.
 //!
-//! `cargo run --release -p dhow-benches -- all` runs every measurement that the machine has the peers for. Each
-//! measurement is a file; what it needs beside `target/release/dhow` (built first) stands in its `//!`.
+//! `cargo run --profile dist -p dhow-benches -- all` runs every benchmark whose tools are installed. Build `dhow` with
+//! the same profile first. Each benchmark is one file, whose first comment lists any other prerequisites.
 
-#![expect(clippy::print_stdout, reason = "a benchmark speaks to its user")]
+#![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 mod api;
 mod cluster;
@@ -25,34 +25,34 @@ static ALLOCATOR: heap::Counting = heap::Counting;
 
 #[derive(Parser)]
 struct Args {
-    /// What to measure
+    /// The benchmark to run
     #[arg(default_value = "all")]
     what: What,
-    /// How many single-pod Deployments the latency is taken over
+    /// Number of single-Pod Deployments to measure latency with
     #[arg(long, default_value_t = 100)]
     rounds: usize,
-    /// How many replicas the large Deployment has [default: 1000; 10000 on the simulated nodes of `workloads`]
+    /// Number of replicas in the large Deployment [default: 1000; 10000 on the simulated nodes of `workloads`]
     #[arg(long)]
     replicas: Option<u32>,
-    /// Of `workloads`: how many nodes are simulated
+    /// For `workloads`: number of simulated nodes
     #[arg(long, default_value_t = 5000)]
     nodes: usize,
-    /// Of `workloads`: how many pods are created one by one
+    /// For `workloads`: number of Pods created individually
     #[arg(long, default_value_t = 50_000)]
     pods: usize,
-    /// Of `workloads`: how many Jobs are created
+    /// For `workloads`: number of Jobs
     #[arg(long, default_value_t = 1000)]
     jobs: usize,
-    /// How many seconds each measurement of a rate lasts
+    /// Duration of each rate measurement, in seconds
     #[arg(long, default_value_t = 5)]
     seconds: u32,
-    /// Of `store`: compares with etcd only at this many callers, and measures nothing else
+    /// For `store`: compares with etcd only at this many callers, and measures nothing else
     #[arg(long)]
     callers: Option<usize>,
-    /// Of `store`: compares with etcd only with this many members, and measures nothing else
+    /// For `store`: compares with etcd only with this many members, and measures nothing else
     #[arg(long)]
     members: Option<usize>,
-    /// Of `api`: divides the numbers of objects by this, to try it out
+    /// For `api`: divides the object counts by this, for a quick trial
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     divisor: u32,
 }
@@ -66,39 +66,39 @@ enum What {
     Latency,
     /// Time until a large Deployment is Ready, and memory per pod
     Replicas,
-    /// Of `runtime`: requests a second through a node port, beside `wasmtime serve`
+    /// Part of `runtime`: requests per second through a NodePort, compared with `wasmtime serve`
     Http,
-    /// The agent's size, HTTP, ten thousand idle programs, CPU limits, ends of spinning programs
+    /// The agent's size, HTTP, ten thousand idle programs, CPU limits, termination of spinning programs
     Runtime,
-    /// Requests a second through an Ingress, beside `nginx` and `traefik`
+    /// Requests per second through an Ingress, compared with `nginx` and `traefik`
     Ingress,
-    /// Of `runtime`: ten thousand idle programs
+    /// Part of `runtime`: ten thousand idle programs
     Density,
-    /// Of `runtime`: CPU limits, ends of spinning programs
+    /// Part of `runtime`: CPU limits, termination of spinning programs
     Limits,
-    /// Of `runtime`: what an HTTP container's clients notice of endless loops and floods beside it
+    /// Part of `runtime`: latency of an HTTP container next to endless loops and log floods
     Neighbours,
-    /// Of `runtime`: how containers share processors by their CPU requests
+    /// Part of `runtime`: how containers share processors by their CPU requests
     Weights,
-    /// What `services`, `streams` and `endpoints` measure
+    /// Runs `services`, `streams` and `endpoints`
     Network,
-    /// Of `network`: HTTP between pods, through a Service and to another node
+    /// Part of `network`: HTTP between pods, through a Service and to another node
     Services,
-    /// Of `network`: bytes a second of a stream between two nodes, beside tokio with rustls
+    /// Part of `network`: throughput of a stream between two nodes, compared with tokio with rustls
     Streams,
-    /// Of `network`: an agent with 10,000 Services
+    /// Part of `network`: an agent with 10,000 Services
     Endpoints,
-    /// Durable writes, reads and lists of the replicated store, beside etcd
+    /// Durable writes, reads and lists of the replicated store, compared with etcd
     Store,
-    /// Requests, lists, watches, custom objects and memory, beside `kube-apiserver`
+    /// Requests, lists, watches, custom objects and memory, compared with `kube-apiserver`
     Api,
-    /// Of `api`: lists in protobuf and JSON
+    /// Part of `api`: lists in protobuf and JSON
     Lists,
-    /// Of `store`: memory of a control node with 10,000 pods on 100 nodes
+    /// Part of `store`: memory of a control node with 10,000 pods on 100 nodes
     Nodes,
-    /// Of `store`: acknowledged writes after power cuts
+    /// Part of `store`: acknowledged writes after power cuts
     Power,
-    /// Scheduler and controllers on thousands of simulated nodes, beside Kubernetes' own
+    /// Scheduler and controllers on thousands of simulated nodes, compared with Kubernetes
     Workloads,
 }
 
@@ -151,7 +151,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints one figure in the form of the table in `benches/README.md`.
+/// Prints one figure as a row of two columns.
 pub(crate) fn figure(name: &str, value: impl std::fmt::Display) {
     println!("{name:<58} {value}");
 }

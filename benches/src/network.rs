@@ -1,5 +1,5 @@
-//! The network of pods and Services: what a Service and the way to another node cost, and what an agent does with ten thousand
-//! Services. Real agents, as processes on one machine; clients and servers are containers, but for the peers.
+//! Pod and Service networking: the overhead of a Service and of a hop to another node, and an agent with 10,000
+//! Services. The agents are real processes on one machine. Clients and servers are containers, except in the baselines.
 
 mod endpoints;
 mod http;
@@ -44,7 +44,7 @@ struct Nodes {
 impl Nodes {
     /// Starts so many nodes that know the program [`LOAD`].
     fn start(count: usize) -> anyhow::Result<Self> {
-        let dir = tempfile::tempdir().context("making a data directory")?;
+        let dir = tempfile::tempdir().context("creating a data directory")?;
         let control = Control::start(dir.path())?;
         let agents = NODES[..count].iter().map(|name| Agent::start(&control, name, dir.path()));
         let agents = agents.collect::<anyhow::Result<_>>()?;
@@ -54,7 +54,9 @@ impl Nodes {
     }
 
     fn push(&self, file: &str, image: &str) -> anyhow::Result<()> {
-        self.control.dhow(&["push", root().join(file).to_str().context("a path of text")?, image]).map(drop)
+        self.control
+            .dhow(&["push", root().join(file).to_str().context("the path is not valid UTF-8")?, image])
+            .map(drop)
     }
 
     /// Makes a pod on a node, and gives its address once it is ready.
@@ -81,7 +83,7 @@ impl Nodes {
         if pod["status"]["phase"] != "Succeeded" {
             bail!("the client `{}` failed: {said}", args.join(" "));
         }
-        let (count, nanos) = said.split_once(' ').context("a client says what it did and how long that took")?;
+        let (count, nanos) = said.split_once(' ').context("the client did not report a count and a duration")?;
         Ok(count.parse::<f64>()? / nanos.parse::<f64>()? * 1e9)
     }
 
@@ -95,7 +97,7 @@ impl Nodes {
                 return Ok(pod);
             }
             if begun.elapsed() > PATIENCE {
-                bail!("the pod `{name}` was not as wanted within {PATIENCE:?}: {}", pod["status"]);
+                bail!("the pod `{name}` did not reach the expected state within {PATIENCE:?}: {}", pod["status"]);
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }

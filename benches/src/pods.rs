@@ -1,4 +1,4 @@
-//! How fast pods become Ready: one at a time, and a thousand at once.
+//! Measures how fast Pods become Ready, one at a time and a thousand at once.
 
 use crate::cluster::{Cluster, post};
 use crate::figure;

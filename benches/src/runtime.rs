@@ -1,6 +1,5 @@
-//! What containers cost and how well they are held to their limits: HTTP beside `wasmtime serve`, ten thousand idle
-//! programs on one agent, CPU limits, what neighbours notice, the end of a program that does not stop by itself, and the
-//! size of it all.
+//! Container overhead and limit enforcement: HTTP against `wasmtime serve`, 10,000 idle programs on one agent, CPU
+//! limits, noisy neighbors, terminating a program that never exits, and the footprint of the binary.
 
 mod density;
 mod http;
@@ -103,7 +102,7 @@ async fn until(watcher: &mut Watcher, mut is_it: impl FnMut(&Event) -> bool) -> 
         }
     };
     if tokio::time::timeout(PATIENCE, wait).await.is_err() {
-        bail!("a pod was not as wanted within {PATIENCE:?}");
+        bail!("a pod did not reach the expected state within {PATIENCE:?}");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! From an empty data directory to ready, and the memory of an idle cluster.
+//! Measures the time from an empty data directory to ready, and the memory of an idle cluster.
 
 use crate::cluster::Cluster;
 use crate::figure;

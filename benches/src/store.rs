@@ -1,8 +1,7 @@
-//! The store beside etcd: durable puts of 1 KiB and linearizable reads by so many callers at a time, one member and
-//! three, on the same disk in the same run; creates through our HTTPS API; a list of 10,000 pods.
+//! Compares the store with etcd: durable 1 KiB puts and linearizable reads at several levels of concurrency, with one
+//! and three members, on the same disk in the same run. Also measures creates over HTTPS and a list of 10,000 Pods.
 //!
-//! Needs `etcd` (or the program that `ETCD` names); says so where it is missing. Data lies in the directory that
-//! `BENCH_DIR` names, or below `target`.
+//! Needs `etcd` (or `ETCD`), and reports if it is missing. Data is stored in `BENCH_DIR`, or below `target`.
 
 pub(crate) mod etcd;
 mod failover;
@@ -42,7 +41,7 @@ pub(crate) async fn measure(seconds: u32, only: (Option<usize>, Option<usize>)) 
     let dir = bench_dir()?;
     let etcd = etcd::program();
     if etcd.is_none() {
-        println!("SKIPPED: the peer `etcd`: install it, or set ETCD");
+        println!("SKIPPED: the comparison with `etcd`: install it, or set ETCD");
     }
     for members in [1, 3].into_iter().filter(|count| only.0.is_none_or(|only| only == *count)) {
         for callers in CALLERS.into_iter().filter(|count| only.1.is_none_or(|only| only == *count)) {

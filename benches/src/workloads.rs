@@ -1,11 +1,12 @@
-//! Scheduler and controllers beside Kubernetes' own: pods bound a second, a large Deployment, many Jobs, a lost node.
+//! Compares the scheduler and controllers with those of Kubernetes: Pods bound per second, a large Deployment, many
+//! Jobs and a lost node.
 //!
-//! Needs `kwok`, and for the peer `etcd`, `kube-apiserver`, `kube-scheduler` and `kube-controller-manager` (or the
-//! programs that `KWOK`, `ETCD`, `KUBE_APISERVER`, `KUBE_SCHEDULER` and `KUBE_CONTROLLER_MANAGER` name); says so where
-//! they are missing.
+//! Needs `kwok`, and for the comparison `etcd`, `kube-apiserver`, `kube-scheduler` and `kube-controller-manager` (or
+//! `KWOK`, `ETCD`, `KUBE_APISERVER`, `KUBE_SCHEDULER` and `KUBE_CONTROLLER_MANAGER`). Reports if they are missing.
 //!
-//! `kwok` plays the nodes on the same processors. While pods are created one by one and bound, which needs nothing of the
-//! nodes, it stands still, for either control plane: it runs for 5 s of each 20, so that no node counts as lost.
+//! `kwok` simulates the nodes on the same processors. Creating and binding single Pods needs nothing from the nodes, so
+//! `kwok` is paused during that phase for both control planes. It runs for 5 s out of every 20, so that no node is
+//! considered lost.
 
 mod deciding;
 mod lost;
@@ -66,7 +67,9 @@ pub(crate) async fn measure(counts: Counts) -> anyhow::Result<()> {
     };
     let sides = Side::all();
     if sides.len() < 2 {
-        println!("SKIPPED: the peer: install etcd and Kubernetes' control plane, or set ETCD, KUBE_APISERVER …");
+        println!(
+            "SKIPPED: the comparison with Kubernetes: install etcd and the Kubernetes control plane, or set ETCD, KUBE_APISERVER …"
+        );
     }
     // One at a time is up, so that neither idles beside the other's load.
     for side in &sides {
@@ -141,7 +144,7 @@ async fn schedule(plane: &Plane, counts: Counts, (what, is_apart): (&str, bool))
             match tokio::time::timeout(left, unbound.next()).await {
                 Ok(Event::Deleted(_)) => bound += 1,
                 Ok(Event::Applied(_)) => continue,
-                Ok(Event::Restarted(_)) => bail!("the watch of pods lost its place, so that bindings were not counted"),
+                Ok(Event::Restarted(_)) => bail!("the Pod watch expired, so some bindings were not counted"),
                 Err(_) => break,
             }
             last = Instant::now();
@@ -152,7 +155,7 @@ async fn schedule(plane: &Plane, counts: Counts, (what, is_apart): (&str, bool))
     created?;
     let (bound, seconds) = bound?;
     let nodes = counts.nodes;
-    let value = format!("{:.0} a second ({bound} in {seconds:.1} s)", bound as f64 / seconds.max(0.001));
+    let value = format!("{:.0} per second ({bound} in {seconds:.1} s)", bound as f64 / seconds.max(0.001));
     plane.tell(&format!("{what} on {nodes} nodes, created to bound"), value);
     tokio::time::sleep(SETTLE).await;
     for ((name, before), (_, after)) in before.into_iter().zip(plane.memory()?) {

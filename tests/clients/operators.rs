@@ -1,5 +1,5 @@
-//! Operators that are made with others' frameworks: each serves the same kind of the built binary's API, with the rights of
-//! its own account. `operators/build.sh` builds them.
+//! Tests operators written with third-party frameworks. Each reconciles the same custom resource with the permissions
+//! of its ServiceAccount. `operators/build.sh` builds them.
 
 use crate::harness::{self, Cluster, Lines, eventually};
 use base64::Engine as _;

@@ -1,5 +1,5 @@
-//! Programs with the client libraries of Go, Python and JavaScript. Each has the token of a service account that a Role
-//! allows a little in its own namespace: that works, and all else is refused.
+//! Tests the Go, Python and JavaScript client libraries. Each program uses the token of a ServiceAccount whose Role
+//! allows a few requests in one namespace. Those must succeed, and all others must be denied.
 
 use crate::harness::{Cluster, eventually, text};
 use base64::Engine as _;

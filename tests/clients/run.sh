@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the client program in Go, Python or JavaScript (`run.sh go`) with the kubeconfig that KUBECONFIG names. Ends with 77
-# where its toolchain or client library is missing.
+# Runs the Go, Python or JavaScript client (`run.sh go`) with the kubeconfig in KUBECONFIG. Exits with 77 if its toolchain or
+# library is missing.
 set -euo pipefail
 cd "$(dirname "$0")"
 source ../guests/toolchain.sh
@@ -8,7 +8,7 @@ case $1 in
     go)
         go=$(tool go) || missing "\`go\` is not installed"
         cd go
-        said=$("$go" mod download 2>&1) || missing "client-go cannot be had: $said"
+        said=$("$go" mod download 2>&1) || missing "client-go could not be downloaded: $said"
         "$go" run .
         ;;
     python)

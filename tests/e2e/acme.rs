@@ -1,4 +1,5 @@
-//! Certificates by annotation, from a real ACME authority: Pebble, which asks the Ingress' host as Let's Encrypt does.
+//! Tests certificates requested by annotation against a real ACME server, Pebble, which validates the Ingress host as
+//! Let's Encrypt does.
 
 use std::net::{IpAddr, TcpListener};
 use std::process::{Child, Command, Stdio};

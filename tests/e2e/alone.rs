@@ -1,4 +1,4 @@
-//! A node that is started while no control node answers: its pods run from what it knew.
+//! Tests that a node which starts while no control node is reachable runs its Pods from its cached state.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Buckets of `wasi:keyvalue` that the cluster keeps: pods of several nodes see one.
+//! Tests cluster-backed `wasi:keyvalue` buckets, which Pods on different nodes share.
 
 use crate::harness::{Cluster, eventually, http_get};
 use std::net::SocketAddr;

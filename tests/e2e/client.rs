@@ -1,4 +1,4 @@
-//! The client's verbs against a cluster: what a person types in the first hour.
+//! Tests the everyday commands of the `dhow` client against a cluster.
 
 use crate::harness::{Cluster, Lines, ON_FULL_DISKS, eventually, exchange, http_get, text};
 use dhow_testing::CommandExt as _;

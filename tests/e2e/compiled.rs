@@ -1,4 +1,4 @@
-//! Agents that compile nothing, and a control node that does it for them: as real processes.
+//! Tests agents that do not compile and get their code from a control node, as real processes.
 
 use crate::harness::{ON_FULL_DISKS, eventually};
 use crate::members::{Member, Process};

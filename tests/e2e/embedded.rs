@@ -1,5 +1,5 @@
-//! `samples/embedded-node`: a device's own program with a node in it, and a pod that steers the device, also while the
-//! control plane is away.
+//! Tests `samples/embedded-node`: a device's program that embeds a node, and a Pod that controls the device even while
+//! the control plane is down.
 
 #[allow(clippy::print_stdout, reason = "a program says that it is ready")]
 #[path = "../../samples/embedded-node/src/main.rs"]

@@ -1,4 +1,4 @@
-//! Pods and Services with an address of each family, and the port where load balancers ask for endpoints.
+//! Tests dual-stack Pods and Services, and the health check port for load balancers.
 
 use crate::harness::{Cluster, ask_once, eventually};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Starts the built `dhow` as a process, talks to it, and ends it by its id.
+//! Starts the built `dhow` as a child process, runs commands against it, and locates the tools that tests need.
 
 use dhow_testing::{ChildExt as _, CommandExt as _, skip};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -301,7 +301,7 @@ pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     loop {
         match attempt() {
             Ok(value) => return value,
-            Err(last) if start.elapsed() > PATIENCE => panic!("did not happen within {PATIENCE:?}: {last}"),
+            Err(last) if start.elapsed() > PATIENCE => panic!("timed out after {PATIENCE:?}: {last}"),
             Err(_) => std::thread::sleep(Duration::from_millis(20)),
         }
     }

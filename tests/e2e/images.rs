@@ -1,4 +1,4 @@
-//! Images from their registry to their removal, and what a program tells of itself: on the built binary.
+//! Tests the image life cycle from pull to garbage collection, and the diagnostics available for a program.
 
 use crate::harness::{Cluster, Lines, eventually, exchange, http_get, text};
 use dhow_testing::skip;

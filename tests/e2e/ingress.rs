@@ -1,4 +1,4 @@
-//! The world comes in: an Ingress with TLS and a Service of type LoadBalancer, made by `kubectl`, asked by `curl`.
+//! Tests an Ingress with TLS and a LoadBalancer Service, created with `kubectl` and called with `curl`.
 
 use crate::harness::{Cluster, eventually, find_kubectl, has_programs, http_get, text};
 use serde_json::{Value as Tree, json};

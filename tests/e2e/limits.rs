@@ -1,4 +1,4 @@
-//! What becomes of containers that use too much or misbehave, and of their neighbours: on the built binary, with real guests.
+//! Tests how containers that exceed their limits or misbehave are handled, and that their neighbors are unaffected.
 
 use crate::harness::{Cluster, eventually, exchange, http_get, saturate_processors};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! A node whose agent is killed: its pods serve elsewhere within seconds, and go on there when it is back.
+//! Tests that the Pods of a killed agent serve from another node within seconds, and resume when the agent returns.
 
 use crate::harness::{ON_FULL_DISKS, eventually, own_address, reserve_processors};
 use crate::members::{Member, Process};

@@ -1,4 +1,5 @@
-//! The built binary as real processes: the samples answer, bad manifests do no harm, and a killed cluster comes back.
+//! End-to-end tests of the built binary. This file checks that the samples respond, that bad manifests do no harm, and
+//! that a killed cluster recovers.
 #![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
 
 mod acme;

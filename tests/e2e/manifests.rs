@@ -1,4 +1,4 @@
-//! Manifests that the manual and the samples show: a cluster takes them, and no kind lacks one.
+//! Checks that a cluster accepts the manifests in the documentation and the samples, and that every kind has one.
 
 use crate::harness::Cluster;
 use std::fs;

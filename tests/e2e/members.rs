@@ -1,4 +1,4 @@
-//! Control nodes of three as real processes: killed, stopped, filled up, emptied, restarted and restored, under load.
+//! Tests three control nodes under load: killed, paused, out of disk space, wiped, restarted and restored.
 
 use crate::harness::{Lines, ON_FULL_DISKS, eventually, exchange, has_programs, http_get, reserve_processors, text};
 use dhow_client::{Client, Config};

@@ -1,5 +1,5 @@
-//! Nodes behind address translations, in network namespaces that this test makes for itself: a control node on a small
-//! internet, and three sites with a router each, all with the same private addresses.
+//! Tests nodes behind NAT, in network namespaces that the test creates: a control node on a simulated internet, and
+//! three sites that each have a router and the same private addresses.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};

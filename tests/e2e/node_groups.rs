@@ -1,4 +1,4 @@
-//! `samples/node-pool`: nodes come for pods that fit on none, and go when nothing runs on them.
+//! Tests `samples/node-pool`: nodes are added for unschedulable Pods and removed when they are empty.
 
 use crate::harness::{Cluster, ON_FULL_DISKS, eventually, signal};
 use std::path::Path;

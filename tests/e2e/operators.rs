@@ -1,4 +1,5 @@
-//! The sample operator: a component that calls the API as a host interface, with the rights of its service account.
+//! Tests the sample operator, a component that calls the API through a host interface with the permissions of its
+//! ServiceAccount.
 
 use crate::harness::{Cluster, eventually, http_get, text};
 

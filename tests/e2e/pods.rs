@@ -1,4 +1,4 @@
-//! What a container finds in its pod, and what becomes of it around its life: on the built binary, with real guests.
+//! Tests a container's environment and life cycle, with real guests.
 
 use crate::harness::{Cluster, PATIENCE, eventually, http_get, text};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Who may talk to whom, and the ways in beside node ports: ports of the host and the proxy.
+//! Tests network policies, host ports and the local proxy.
 
 use crate::harness::{Cluster, Lines, PATIENCE, eventually, http_get};
 use crate::members::Process;

@@ -1,4 +1,4 @@
-//! What an earlier version has stored, opened by this one.
+//! Tests that this version opens the data of an earlier release.
 
 use crate::harness::{Cluster, http_get};
 use std::path::{Path, PathBuf};

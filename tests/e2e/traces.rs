@@ -1,4 +1,4 @@
-//! One request through an Ingress and two Pods, as a collector of OpenTelemetry hears of it.
+//! Tests the spans that an OpenTelemetry collector receives for one request through an Ingress and two Pods.
 
 use crate::harness::{Cluster, eventually, exchange, http_get};
 use serde_json::{Value as Tree, json};

@@ -1,5 +1,4 @@
-//! What pods find in their volumes, what outlives them, and that nothing leads out: on the built binary, with real
-//! guests.
+//! Tests the contents of volumes, their persistence, and that a Pod cannot escape from them, with real guests.
 
 use crate::harness::{Cluster, eventually, http_get, text};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! The real `kubectl` and an admission webhook that is a pod of the cluster, on the built binary.
+//! Tests an admission webhook that runs as a Pod, with `kubectl`.
 
 use crate::harness::{Cluster, eventually, find_kubectl, has_programs, text};
 use dhow_testing::CommandExt as _;

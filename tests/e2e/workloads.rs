@@ -1,4 +1,4 @@
-//! Samples of workloads, policies and the network, and a Deployment whose first pod comes with the first request.
+//! Tests the workload, policy and network samples, and a Deployment that scales from zero on the first request.
 
 use crate::harness::{Cluster, ask_once, eventually, http_get};
 

@@ -6,7 +6,7 @@ use std::process::Command;
 
 /// The workspace's directory.
 pub(crate) fn root() -> anyhow::Result<&'static Path> {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask lies in the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask is inside the workspace")
 }
 
 /// Where cargo puts what it builds.
@@ -27,7 +27,7 @@ pub(crate) fn build(profile: &str) -> anyhow::Result<PathBuf> {
 /// Runs a command, which has to succeed.
 pub(crate) fn check(command: &mut Command) -> anyhow::Result<()> {
     let status = command.status().with_context(|| format!("running {command:?}"))?;
-    if status.success() { Ok(()) } else { bail!("{command:?} ended with {status}") }
+    if status.success() { Ok(()) } else { bail!("{command:?} exited with {status}") }
 }
 
 /// Cargo, without the variables that it has set for this program: build scripts that watch them, such as that of `ring`,

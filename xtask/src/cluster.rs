@@ -1,4 +1,4 @@
-//! A cluster of the built binary, for as long as a task needs it.
+//! Runs a cluster from the built binary for the duration of a task.
 
 use anyhow::{Context as _, bail};
 use std::io::BufReader;
@@ -64,5 +64,5 @@ fn wait_until_ready(out: impl std::io::BufRead, say: &impl Fn(&str)) -> anyhow::
             return Ok(());
         }
     }
-    bail!("the cluster ended before it was ready")
+    bail!("the cluster exited before it was ready")
 }

@@ -1,7 +1,8 @@
-//! Runs Kubernetes' own conformance tests against a cluster of this checkout, and compares with the last recorded run.
+//! Runs the Kubernetes conformance tests against a cluster built from this checkout, and compares the results with the
+//! recorded ones.
 //!
-//! [`suite`] builds the tests from Kubernetes' Go module, [`images`] pushes WebAssembly programs under the names of the
-//! tests' images, [`one`] runs a test as a process of its own, and [`results`] is the table of all outcomes.
+//! [`suite`] builds the tests from the Kubernetes Go module, [`images`] pushes WebAssembly programs under the names of
+//! the test images, [`one`] runs a test in its own process, and [`results`] is the table of all outcomes.
 
 mod images;
 mod one;
@@ -42,22 +43,22 @@ pub struct Options {
     /// Runs only the tests whose names contain this text.
     #[arg(long, value_name = "TEXT")]
     focus: Option<String>,
-    /// Runs only the tests that do not pass in the record.
+    /// Runs only the tests that are not recorded as passing.
     #[arg(long)]
     failed: bool,
-    /// How many tests run at a time.
+    /// Number of tests to run in parallel.
     #[arg(long, default_value_t = 3)]
     jobs: usize,
-    /// How long one test may take, in seconds. The slowest wait for up to ten minutes.
+    /// Time limit for one test, in seconds. The slowest tests wait for up to ten minutes.
     #[arg(long, default_value_t = 720, value_name = "SECONDS")]
     timeout: u64,
-    /// Where the cluster listens. Some tests are skipped if that is a loopback address.
+    /// The address that the cluster listens on. Some tests are skipped on a loopback address.
     #[arg(long, default_value = "127.0.0.1:0", value_name = "IP:PORT")]
     bind: String,
-    /// Takes this binary instead of building one.
+    /// Uses this binary instead of building one.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// Writes the outcomes into the record.
+    /// Saves the outcomes as the recorded results.
     #[arg(long)]
     record: bool,
 }
@@ -68,7 +69,7 @@ pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<Strin
     let mut recorded = Results::read(&record)?;
     let wanted: Vec<Row> = recorded.rows().filter(|row| options.wants(row)).cloned().collect();
     if wanted.is_empty() {
-        bail!("no test of `{RECORD}` fits --class, --focus and --failed");
+        bail!("no test of `{RECORD}` matches --class, --focus and --failed");
     }
     let home = cargo::target_dir()?.join("conformance");
     let suite = suite::build(&home, &say)?;
@@ -117,7 +118,7 @@ pub fn run(options: &Options, say: impl Fn(&str) + Sync) -> anyhow::Result<Strin
         found.rows().for_each(|row| recorded.insert(row.clone()));
         recorded.write(&record)?;
     } else if !worse.is_empty() {
-        bail!("{summary}\nthese passed before:\n{}", worse.join("\n"));
+        bail!("{summary}\nthese tests passed before:\n{}", worse.join("\n"));
     }
     Ok(summary)
 }

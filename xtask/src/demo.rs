@@ -1,4 +1,4 @@
-//! The README's first command: builds, starts a cluster, deploys `samples/hello-http` and shows its answer.
+//! Builds Dhow, starts a cluster, deploys `samples/hello-http` and prints its response.
 
 use crate::cargo;
 use crate::cluster::Cluster;
@@ -15,7 +15,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the demonstration; with `once` the cluster ends after the answer, else at Ctrl-C.
 pub fn run(once: bool, say: impl Fn(&str)) -> anyhow::Result<String> {
-    say("building dhow (the first time takes some minutes)");
+    say("building dhow (the first build takes several minutes)");
     let dhow = cargo::build("release")?;
     let data = cargo::target_dir()?.join("demo");
     let mut cluster = Cluster::start(&dhow, &data, &["--bind", "127.0.0.1:0"], &say)?;
@@ -27,8 +27,8 @@ pub fn run(once: bool, say: impl Fn(&str)) -> anyhow::Result<String> {
     say(answer()?.trim_end());
     if !once {
         let kubeconfig = cluster.kubeconfig().display();
-        say(&format!("the cluster goes on; in another shell:\n  export KUBECONFIG={kubeconfig}"));
-        say("  kubectl get pods        # or, without kubectl: dhow get pods\nCtrl-C ends it");
+        say(&format!("the cluster is still running; in another shell:\n  export KUBECONFIG={kubeconfig}"));
+        say("  kubectl get pods        # or, without kubectl: dhow get pods\npress Ctrl-C to stop it");
         cluster.wait()?;
     }
     Ok("done".to_owned())
@@ -40,6 +40,6 @@ fn answer() -> anyhow::Result<String> {
     // HTTP/1.0: its answers are not cut into chunks, whose lengths would stand between the lines.
     write!(stream, "GET /demo HTTP/1.0\r\nhost: {SAMPLE}\r\n\r\n")?;
     let mut text = String::new();
-    stream.read_to_string(&mut text).context("reading the sample's answer")?;
-    if text.split(' ').nth(1) == Some("200") { Ok(text) } else { bail!("the sample answered: {text}") }
+    stream.read_to_string(&mut text).context("reading the sample's response")?;
+    if text.split(' ').nth(1) == Some("200") { Ok(text) } else { bail!("unexpected response from the sample: {text}") }
 }

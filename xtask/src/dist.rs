@@ -1,6 +1,6 @@
-//! Packs what people download: an archive, a Debian package and an OCI image, each with one binary.
+//! Builds the release packages: an archive, a Debian package and an OCI image, each with one binary.
 //!
-//! The same binary gives the same files: times are zero, and owners are root.
+//! The output is reproducible for a given binary: timestamps are zero and the owner is root.
 
 mod deb;
 mod oci;
@@ -43,7 +43,7 @@ pub fn run(binary: Option<PathBuf>, say: impl Fn(&str)) -> anyhow::Result<String
         None => cargo::build("dist")?,
     };
     let out = cargo::target_dir()?.join("dist");
-    fs::create_dir_all(&out).with_context(|| format!("making the directory `{}`", out.display()))?;
+    fs::create_dir_all(&out).with_context(|| format!("creating the directory `{}`", out.display()))?;
     let parts = Parts::of(&binary, &out)?;
     let machine = std::env::consts::ARCH;
     let name = format!("dhow-{VERSION}-{machine}-linux");

@@ -1,4 +1,4 @@
-//! Writes the reference of the command line, which the built binary makes of its own help.
+//! Writes the command-line reference, which the built binary generates from its help.
 
 use crate::cargo;
 use anyhow::{Context as _, bail};
@@ -18,7 +18,7 @@ pub fn reference(check: bool) -> anyhow::Result<String> {
         }
         return Ok(format!("{REFERENCE} is up to date"));
     }
-    fs::create_dir_all(path.parent().context("the reference lies in a directory")?).context("making `docs`")?;
+    fs::create_dir_all(path.parent().context("the reference has a parent directory")?).context("creating `docs`")?;
     fs::write(&path, fresh).with_context(|| format!("writing `{REFERENCE}`"))?;
     Ok(format!("{REFERENCE} written"))
 }
@@ -26,12 +26,12 @@ pub fn reference(check: bool) -> anyhow::Result<String> {
 /// Writes a manual page for each verb.
 pub fn manual(dir: &Path) -> anyhow::Result<String> {
     manual_of(&cargo::build("dev")?, dir)?;
-    Ok(format!("manual pages written into {}", dir.display()))
+    Ok(format!("manual pages written to {}", dir.display()))
 }
 
 /// Writes the manual pages of a binary.
 pub(crate) fn manual_of(binary: &Path, dir: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(dir).with_context(|| format!("making the directory `{}`", dir.display()))?;
+    fs::create_dir_all(dir).with_context(|| format!("creating the directory `{}`", dir.display()))?;
     cargo::check(Command::new(binary).args(["reference", "man"]).arg(dir))
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn manual_of(binary: &Path, dir: &Path) -> anyhow::Result<()> {
 pub(crate) fn output(command: &mut Command) -> anyhow::Result<Vec<u8>> {
     let output = command.output().with_context(|| format!("running {command:?}"))?;
     if !output.status.success() {
-        bail!("{command:?} ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+        bail!("{command:?} exited with {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
     }
     Ok(output.stdout)
 }

@@ -1,8 +1,8 @@
-//! Checks and code generation for the repository, behind `cargo xtask <task>`.
+//! Checks and code generation for the repository, run as `cargo xtask <task>`.
 //!
-//! [`schema`] makes the table of Kubernetes types that the `api` crate is driven by. It lives in a library so that a
-//! test can compare the committed table with a fresh one in the ordinary test run. [`docs`] and [`dist`] ask the built
-//! binary for its reference, manual pages and completions. [`conformance`] runs Kubernetes' own tests.
+//! [`schema`] generates the table of Kubernetes types that drives the `api` crate. It is in a library so that an
+//! ordinary test can compare the committed table with a fresh one. [`docs`] and [`dist`] get the reference, manual
+//! pages and completions from the built binary. [`conformance`] runs the Kubernetes conformance tests.
 
 mod cargo;
 mod cluster;

@@ -13,40 +13,40 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Makes the table of Kubernetes types (`api/schema/table.txt`) from the sources of two dependencies.
+    /// Generates the table of Kubernetes types (`api/schema/table.txt`) from the sources of two dependencies.
     Schema {
         /// Writes nothing; fails if the committed table differs.
         #[arg(long)]
         check: bool,
     },
-    /// Checks that the samples' committed binaries belong to their sources.
+    /// Checks that the samples' committed binaries match their sources.
     Samples {
-        /// Writes the record instead, after a build.
+        /// Records the hashes instead; run this after a build.
         #[arg(long)]
         record: bool,
     },
-    /// Writes the reference of the command line (`docs/cli.md`).
+    /// Writes the command-line reference (`docs/cli.md`).
     Docs {
         /// Writes nothing; fails if the committed reference differs.
         #[arg(long)]
         check: bool,
     },
-    /// Writes manual pages of all verbs into a directory.
+    /// Writes the manual pages of all commands to a directory.
     Man {
-        /// The directory; it is made if it is not there.
+        /// The output directory, which is created if necessary.
         dir: std::path::PathBuf,
     },
-    /// Builds what people download: an archive, a Debian package and an OCI image, in `target/dist`.
+    /// Builds the release packages: an archive, a Debian package and an OCI image, in `target/dist`.
     Dist {
-        /// Takes this binary instead of building one.
+        /// Uses this binary instead of building one.
         #[arg(long, value_name = "FILE")]
         binary: Option<std::path::PathBuf>,
     },
-    /// Runs Kubernetes' conformance tests, and compares with the recorded outcomes.
+    /// Runs the Kubernetes conformance tests and compares the results with the recorded ones.
     Conformance(xtask::conformance::Options),
-    /// Builds, starts a cluster, deploys a sample and shows its answer.
+    /// Builds Dhow, starts a cluster, deploys a sample and prints its response.
     Demo {
-        /// Ends the cluster after the answer.
+        /// Stops the cluster after the response.
         #[arg(long)]
         once: bool,
     },
@@ -76,7 +76,7 @@ fn main() -> ExitCode {
     }
 }
 
-#[expect(clippy::print_stderr, reason = "a command-line tool speaks to its user")]
+#[expect(clippy::print_stderr, reason = "a command-line tool prints to its user")]
 fn say(text: &str) {
     eprintln!("{text}");
 }

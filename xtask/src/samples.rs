@@ -1,7 +1,7 @@
-//! Checks that the samples' `.wasm` files belong to their sources, by a record of hashes that the build script writes.
+//! Checks that the samples' `.wasm` files match their sources, using the hashes that the build script records.
 //!
-//! Builds of the standard library are not bit-identical between machines, so rebuilt binaries are not compared;
-//! the record holds what was hashed when the binaries were built.
+//! Builds of the standard library are not bit-identical between machines, so rebuilt binaries are not compared. The
+//! record holds the hashes from the time the binaries were built.
 
 use anyhow::{Context as _, bail};
 use sha2::{Digest as _, Sha256};
@@ -35,7 +35,7 @@ pub fn check() -> anyhow::Result<String> {
     if !drifted.is_empty() {
         bail!("these files changed since the samples were built: {}; run samples/build.sh", drifted.join(", "));
     }
-    Ok("the samples' binaries belong to their sources".to_owned())
+    Ok("the samples' binaries match their sources".to_owned())
 }
 
 fn drift(recorded: &BTreeMap<String, String>, found: &BTreeMap<String, String>) -> Vec<String> {
@@ -46,7 +46,7 @@ fn drift(recorded: &BTreeMap<String, String>, found: &BTreeMap<String, String>) 
 
 fn root() -> anyhow::Result<PathBuf> {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
-    Ok(manifest.parent().context("xtask lies in the workspace")?.to_owned())
+    Ok(manifest.parent().context("xtask is inside the workspace")?.to_owned())
 }
 
 /// Hashes of all files of a sample, by their path from the workspace's root.

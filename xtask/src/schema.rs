@@ -1,4 +1,4 @@
-//! Makes `api/schema/table.txt`: the facts about every Kubernetes type that Dhow speaks, without any prose.
+//! Generates `api/schema/table.txt`: the structure of every Kubernetes type that Dhow supports, without descriptions.
 //!
 //! Three sources are joined. `k8s-openapi` knows the true JSON names, the JSON types and what is required. `k8s-pb`
 //! knows the protobuf field numbers, and its doc comments keep the markers of the Go sources (`+listType`,
@@ -189,7 +189,7 @@ impl Sources {
                 .find(|package| package["name"] == name)
                 .with_context(|| format!("the crate `{name}` is not among the workspace's dependencies"))?;
             let manifest = package["manifest_path"].as_str().context("a package without manifest_path")?;
-            Ok(Path::new(manifest).parent().context("a manifest without folder")?.join("src"))
+            Ok(Path::new(manifest).parent().context("a manifest path without a parent directory")?.join("src"))
         };
         Ok(Sources { openapi: find("k8s-openapi")?.join(RELEASE), protobuf: find("k8s-pb")? })
     }

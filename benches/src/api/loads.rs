@@ -1,4 +1,4 @@
-//! Loads of one API server, by clients that each have a connection of their own.
+//! Load generators for one API server. Each client has its own connection.
 
 use super::sides::{Side, User};
 use crate::store::load::closed_loop;
@@ -109,7 +109,7 @@ where
         let client = &clients[watcher / WATCHES_PER_CONNECTION];
         let answer = client.stream(Method::GET, &watch, "application/json", None).await?;
         if !answer.status().is_success() {
-            bail!("the watch is refused: {}", answer.status());
+            bail!("the watch request failed: {}", answer.status());
         }
         watches.spawn(async move {
             let (mut body, mut events) = (answer.into_body(), 0);

@@ -1,4 +1,4 @@
-//! The objects that are written, as text: to put them together shall cost the clients little.
+//! The objects that the clients write, built as text to keep the clients' overhead low.
 
 use crate::store::load::value;
 use crate::store::{VALUE_BYTES, name};

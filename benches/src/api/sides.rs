@@ -1,5 +1,5 @@
-//! The two API servers that are compared: `dhow server`, and a real `kube-apiserver` on an etcd of its own. Both run as
-//! processes of their own and know the same users.
+//! The two API servers under comparison: `dhow server`, and a real `kube-apiserver` with its own etcd. Both run as
+//! separate processes and have the same users.
 
 use crate::control::Control;
 use crate::figure;
@@ -84,7 +84,9 @@ impl Side {
 
     async fn theirs(users: &str, parent: &Path) -> anyhow::Result<Option<Self>> {
         let (Some(etcd), Some(program)) = (etcd::program(), program("KUBE_APISERVER", "kube-apiserver")) else {
-            println!("SKIPPED: the peer `kube-apiserver`: install it and `etcd`, or set KUBE_APISERVER and ETCD");
+            println!(
+                "SKIPPED: the comparison with `kube-apiserver`: install it and `etcd`, or set KUBE_APISERVER and ETCD"
+            );
             return Ok(None);
         };
         let peer = Kubernetes::start(&etcd, &program, users, parent).await?;
@@ -103,7 +105,7 @@ pub(super) struct Sides {
 impl Sides {
     /// Starts both with no data, which will lie below `parent`.
     pub(super) async fn start(parent: &Path) -> anyhow::Result<Self> {
-        let dir = tempfile::tempdir_in(parent).context("making a directory for the API servers")?;
+        let dir = tempfile::tempdir_in(parent).context("creating a directory for the API servers")?;
         let tokens = dir.path().join("tokens.csv");
         let worker = format!("{},worker,2\n", User::Worker.token());
         std::fs::write(&tokens, format!("{ADMIN},admin,1,\"system:masters\"\n{worker}"))?;

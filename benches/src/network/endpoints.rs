@@ -1,4 +1,4 @@
-//! An agent that knows 10,000 Services with 100,000 endpoints: its memory, and how soon it follows a change of one of them.
+//! Measures the memory of an agent with 10,000 Services and 100,000 endpoints, and how fast it applies a change to one.
 
 use super::{NODES, Nodes, PATIENCE};
 use crate::cluster::post;
@@ -47,13 +47,13 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
     times.sort_by(f64::total_cmp);
     let [half, most] = [times[CHANGES / 2], times[CHANGES * 99 / 100]];
     let all = format!("{SERVICES} Services with {} endpoints", SERVICES * ENDPOINTS_EACH);
-    figure(&format!("{all}: a change until a node follows it"), format!("{half:.1} ms, p99 {most:.1} ms"));
+    figure(&format!("{all}: time for a node to apply a change"), format!("{half:.1} ms, p99 {most:.1} ms"));
     tokio::time::sleep(SETTLE).await;
-    figure("  the agent that has seen them come, resident", Resident::of(nodes.agents[0].pid())?);
+    figure("  the agent that watched their creation, resident", Resident::of(nodes.agents[0].pid())?);
     let agent = nodes.agents.remove(0);
     let (agent, ()) = agent.around(&nodes.control, NODES[0], async { Ok(()) }).await?;
     tokio::time::sleep(SETTLE).await;
-    figure("  an agent that has found them there, resident", Resident::of(agent.pid())?);
+    figure("  an agent that started afterwards, resident", Resident::of(agent.pid())?);
     Ok(())
 }
 
@@ -90,7 +90,7 @@ impl Moving {
         client.update(&format!("{SLICE_PATH}/{MOVING}"), &slice).await?;
         while !self.answer().await.is_ok_and(|answer| answer.contains(&expected)) {
             if begun.elapsed() > PATIENCE {
-                bail!("the node does not follow a change within {PATIENCE:?}");
+                bail!("the node did not apply a change within {PATIENCE:?}");
             }
         }
         Ok(begun.elapsed())

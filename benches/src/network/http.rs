@@ -1,5 +1,4 @@
-//! Requests a second from a pod to one on its own node: by its address, and through a Service. The same to a pod on another
-//! node.
+//! Measures requests per second between Pods, directly and through a Service, on one node and across nodes.
 
 use super::{NODES, Nodes, ROUNDS, median};
 use crate::cluster::post;

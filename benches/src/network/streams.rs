@@ -1,5 +1,5 @@
-//! Bytes a second of one TCP stream between pods of two nodes, and of one node, beside tokio with rustls over loopback: both send
-//! and take pieces of 64 KiB.
+//! Measures the throughput of one TCP stream between Pods, on one node and across nodes, against tokio with rustls over
+//! loopback. Both read and write 64 KiB chunks.
 
 use super::{LOAD, NODES, Nodes, ROUNDS, median};
 use crate::figure;
@@ -61,7 +61,7 @@ impl Peer {
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 if let Err(error) = take(&acceptor, socket).await {
-                    println!("the peer's stream broke: {error}");
+                    println!("the baseline stream failed: {error}");
                 }
             }
         });

@@ -1,7 +1,7 @@
-//! Ten thousand idle programs on one agent: how soon all of them run, and what they cost. Once as a Deployment, with
-//! what the control node does until a pod is bound; once with pods that wait for their node when the agent starts.
+//! Measures the start-up time and memory of 10,000 idle programs on one agent. One run uses a Deployment and includes
+//! the control node's work up to binding. The other uses Pods that are already waiting when the agent starts.
 //!
-//! Needs `vm.max_map_count` of 75,000 or more for all of them; with less, there are as many as the node says it takes.
+//! Needs a `vm.max_map_count` of at least 75,000. With less, it runs as many Pods as the node's capacity allows.
 
 use super::{NODE, Pair, SETTLE, is_running, pod};
 use crate::cluster::{post, root};
@@ -44,7 +44,7 @@ async fn one((what, file, args): (&str, &str, &[&str])) -> anyhow::Result<u64> {
     let dir = tempfile::tempdir()?;
     let pair = Pair::start(dir.path()).await?;
     let path = root().join(file);
-    pair.control.dhow(&["push", path.to_str().context("a path of text")?, "idle:1.0"])?;
+    pair.control.dhow(&["push", path.to_str().context("the path is not valid UTF-8")?, "idle:1.0"])?;
     let container = json!({"name": "idle", "image": "idle:1.0", "args": args});
     // The image is on the node and compiled.
     pair.run(&pod("first", container.clone())).await?;
@@ -76,7 +76,7 @@ async fn waiting(count: u64) -> anyhow::Result<()> {
     let pair = Pair::start(dir.path()).await?;
     let (what, file, args) = PROGRAMS[0];
     let path = root().join(file);
-    pair.control.dhow(&["push", path.to_str().context("a path of text")?, "idle:1.0"])?;
+    pair.control.dhow(&["push", path.to_str().context("the path is not valid UTF-8")?, "idle:1.0"])?;
     let container = json!({"name": "idle", "image": "idle:1.0", "args": args});
     pair.run(&pod("first", container.clone())).await?;
     let Pair { agent, client, control } = pair;
@@ -85,7 +85,7 @@ async fn waiting(count: u64) -> anyhow::Result<()> {
     let (agent, begun) = agent.around(&control, NODE, begun_when).await?;
     let running = all_running(&client, count).await?;
     let (of, took) = (running.len(), begun.elapsed().as_secs_f64());
-    figure(&format!("{of} {what} programs that wait for the agent, all Running"), format!("{took:.2} s"));
+    figure(&format!("{of} {what} programs pending before the agent starts, all Running"), format!("{took:.2} s"));
     drop((agent, control));
     Ok(())
 }
@@ -117,19 +117,19 @@ async fn create_bound(client: Client, container: Tree, count: u64) -> anyhow::Re
 /// How many pods more the node takes, but not more than [`PODS`].
 async fn room(client: &Client) -> anyhow::Result<u64> {
     let node = client.get(&format!("/api/v1/nodes/{NODE}")).await?;
-    let pods = node["status"]["allocatable"]["pods"].as_str().context("a node says how many pods it takes")?;
+    let pods = node["status"]["allocatable"]["pods"].as_str().context("the node does not report its Pod capacity")?;
     // The shortest form of a quantity.
     let pods: u64 = match pods.strip_suffix('k') {
         Some(thousands) => thousands.parse::<u64>()? * 1000,
         None => pods.parse()?,
     };
     let maps = std::fs::read_to_string("/proc/sys/vm/max_map_count")?;
-    figure("pods that the node says it takes", format!("{pods}, with vm.max_map_count={}", maps.trim()));
+    figure("Pod capacity of the node", format!("{pods}, with vm.max_map_count={}", maps.trim()));
     if pods < PODS {
         println!("note: for {PODS} of them, run `sysctl -w vm.max_map_count=1048576` first");
     }
     if pods == 0 {
-        bail!("the node takes no pods");
+        bail!("the node has no Pod capacity");
     }
     // One is there already.
     Ok((pods - 1).min(PODS))

@@ -1,8 +1,7 @@
-//! Requests a second of a hello handler through a node port, with CPU and memory limits on, beside `wasmtime serve` on
-//! the same component: with its default settings, and with those that served this component fastest. In turns in one
-//! run.
+//! Measures requests per second of a hello handler through a NodePort, with CPU and memory limits on. It alternates
+//! with `wasmtime serve` on the same component, with the default settings and with the fastest settings found.
 //!
-//! Needs `wrk`, and `wasmtime` 48 (or the program that `WASMTIME` names); says so where one is missing.
+//! Needs `wrk` and `wasmtime` 48 (or `WASMTIME`), and reports if one is missing.
 
 use super::median;
 use crate::cluster::{Cluster, post, root};
@@ -41,7 +40,7 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
         peers = vec![Peer::start(&program, &[])?, Peer::start(&program, &PEER_BEST)?];
         servers.extend(peers.iter().map(|peer| peer.port));
     } else {
-        println!("SKIPPED: the peer `wasmtime serve`: install wasmtime 48, or set WASMTIME");
+        println!("SKIPPED: the comparison with `wasmtime serve`: install wasmtime 48, or set WASMTIME");
     }
     let mut rates: Vec<Vec<f64>> = vec![Vec::new(); servers.len()];
     for _ in 0..ROUNDS {
@@ -51,7 +50,7 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     }
     let rates: Vec<f64> = rates.iter_mut().map(|rates| median(rates)).collect();
     let say = |name: &str, rate: f64, than: Option<&f64>| {
-        let ratio = than.map(|than| format!(", {:.2} times the peer", rate / than)).unwrap_or_default();
+        let ratio = than.map(|than| format!(", {:.2} times wasmtime serve", rate / than)).unwrap_or_default();
         figure(name, format!("{rate:.0} requests/s{ratio}"));
     };
     say("hello through a NodePort, an instance per request", rates[0], rates.get(2));
@@ -138,7 +137,7 @@ fn answering(port: u16) -> anyhow::Result<()> {
     let start = Instant::now();
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
         if start.elapsed() > Duration::from_secs(20) {
-            bail!("nothing listens on port {port}");
+            bail!("nothing is listening on port {port}");
         }
         std::thread::sleep(Duration::from_millis(20));
     }

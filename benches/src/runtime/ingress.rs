@@ -1,7 +1,7 @@
-//! Requests a second and p99 of a hello handler through an Ingress, beside nginx and Traefik as proxies before the same pods, and beside
-//! the way without a proxy. In turns in one run.
+//! Measures requests per second and p99 latency of a hello handler through an Ingress. It alternates with nginx and
+//! Traefik in front of the same Pods, and with no proxy.
 //!
-//! Needs `wrk`, and as peers `nginx` and `traefik` (or the program that `TRAEFIK` names); says so where one is missing.
+//! Needs `wrk`, `nginx` and `traefik` (or `TRAEFIK`), and reports if one is missing.
 
 use super::http::{Load, deploy, runs, wrk};
 use super::median;
@@ -40,11 +40,11 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     let mut peers = Vec::new();
     match runs("nginx", "-v") {
         true => peers.push(("nginx", nginx(dir.path(), direct)?)),
-        false => println!("SKIPPED: the peer nginx: install `nginx`"),
+        false => println!("SKIPPED: the comparison with nginx: install `nginx`"),
     }
     match runs(&traefik, "version") {
         true => peers.push(("Traefik", traefik_before(&traefik, dir.path(), direct)?)),
-        false => println!("SKIPPED: the peer Traefik: install `traefik`, or set TRAEFIK"),
+        false => println!("SKIPPED: the comparison with Traefik: install `traefik`, or set TRAEFIK"),
     }
     let mut ways = vec![("an Ingress", port), ("a NodePort, without a proxy", direct)];
     ways.extend(peers.iter().map(|(name, peer)| (*name, peer.port)));
@@ -72,7 +72,7 @@ fn free_port() -> anyhow::Result<u16> {
 fn answering(port: u16) -> anyhow::Result<()> {
     let start = Instant::now();
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
-        anyhow::ensure!(start.elapsed() < PATIENCE, "nothing listens on port {port}");
+        anyhow::ensure!(start.elapsed() < PATIENCE, "nothing is listening on port {port}");
         std::thread::sleep(Duration::from_millis(20));
     }
     Ok(())

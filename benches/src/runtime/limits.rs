@@ -1,8 +1,8 @@
-//! How exactly a CPU limit holds a program that never stops computing, and how soon such a program is gone when its pod
-//! is deleted.
+//! Measures how accurately a CPU limit throttles a spinning program, and how fast that program ends when its Pod is
+//! deleted.
 //!
-//! The CPU time is the kernel's for the whole agent, less what the agent takes when it has nothing to do, and not what
-//! the agent believes to have measured. So it has the cost of holding the guest back in it.
+//! The CPU time is the kernel's figure for the whole agent minus the agent's idle usage, not the agent's own
+//! accounting. It therefore includes the overhead of throttling.
 
 use super::{PODS, Pair, pod, until, watch};
 use crate::figure;
@@ -40,7 +40,7 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
     let pair = Pair::start(dir.path()).await?;
     let file = dir.path().join("spin.wasm");
     fs::write(&file, wat::parse_str(SPIN)?)?;
-    pair.control.dhow(&["push", file.to_str().context("a path of text")?, IMAGE])?;
+    pair.control.dhow(&["push", file.to_str().context("the path is not valid UTF-8")?, IMAGE])?;
     tokio::time::sleep(WARM_UP).await;
     let idle_m = used_m(&pair, MEASURED_SMALL).await?;
     figure("an idle agent", format!("{idle_m:.1}m used"));
@@ -99,7 +99,7 @@ async fn kills(pair: &Pair) -> anyhow::Result<()> {
     times.sort_unstable();
     let at = |percent: usize| times[(times.len() * percent / 100).min(times.len() - 1)].as_secs_f64() * 1e3;
     figure(
-        &format!("delete of a spinning program's pod to its end, {KILLS} times"),
+        &format!("time to delete the Pod of a spinning program, {KILLS} times"),
         format!("p50 {:.1} ms   p99 {:.1} ms", at(50), at(99)),
     );
     Ok(())
@@ -108,7 +108,7 @@ async fn kills(pair: &Pair) -> anyhow::Result<()> {
 /// CPU time of a process, that of threads which have ended included.
 fn cpu(pid: u32) -> anyhow::Result<Duration> {
     let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
-    let pid = i32::try_from(pid).context("a process has a small number")?;
+    let pid = i32::try_from(pid).context("the process ID is out of range")?;
     // SAFETY: both calls write to one place of the right type each.
     let failed = unsafe {
         libc::clock_getcpuclockid(pid, &raw mut clock) != 0 || libc::clock_gettime(clock, &raw mut time) != 0

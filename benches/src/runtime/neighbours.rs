@@ -1,7 +1,7 @@
-//! What an HTTP container's clients notice of programs beside it that compute for ever, or flood their log.
+//! Measures the latency of an HTTP container next to programs that spin or flood their log.
 //!
-//! Neither has a limit of its own. Requests come one by one at a steady pace, each on a connection of its own, so that the
-//! container never has much to do itself. All cases are measured in turns.
+//! Neither neighbor has a limit. Requests are sent one at a time at a steady rate, each on a new connection, so the
+//! container itself is nearly idle. The cases are measured alternately.
 
 use super::{PODS, http, is_running, median, pod, until, watch};
 use crate::cluster::{Cluster, post, root};
@@ -35,7 +35,11 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
     for program in ["spin", "flood"] {
         let file = tempfile::Builder::new().suffix(".wasm").tempfile()?;
         std::fs::write(file.path(), wat::parse_file(root().join(format!("tests/guests/hostile/{program}.wat")))?)?;
-        cluster.dhow(&["push", file.path().to_str().context("a path of text")?, &format!("{program}:1.0")])?;
+        cluster.dhow(&[
+            "push",
+            file.path().to_str().context("the path is not valid UTF-8")?,
+            &format!("{program}:1.0"),
+        ])?;
     }
     let port = http::deploy(&cluster, "neighbour", json!({})).await?;
     let client = cluster.client()?;
@@ -63,7 +67,7 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
         let [p50, p99] = [0, 1].map(|at| median(&mut found.iter().map(|times| times[at]).collect::<Vec<_>>()));
         let times = p99 / *alone.get_or_insert(p99);
         figure(
-            &format!("requests to an HTTP container beside {who}"),
+            &format!("requests to an HTTP container next to {who}"),
             format!("p50 {p50:.2} ms   p99 {p99:.2} ms, {times:.2} times"),
         );
     }
@@ -83,7 +87,7 @@ async fn latencies(port: u16) -> anyhow::Result<Vec<f64>> {
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await?;
         if !answer.starts_with(b"HTTP/1.1 200 ") {
-            bail!("the container answered `{}`", String::from_utf8_lossy(&answer));
+            bail!("unexpected response from the container: `{}`", String::from_utf8_lossy(&answer));
         }
         times.push(begun.elapsed().as_secs_f64() * 1e3);
     }

@@ -1,5 +1,5 @@
-//! How containers with CPU requests share processors that are short: an HTTP one that `wrk` keeps busy, whose polls are
-//! short, and such as compute for ever. By what the node counts for each, as `kubectl top` does.
+//! Measures how CPU requests divide contended processors between spinning containers and an HTTP container with short
+//! polls that `wrk` keeps busy. Uses the node's accounting, as `kubectl top` does.
 
 use super::{PODS, http, is_running, pod, until, watch};
 use crate::cluster::{Cluster, post, root};
@@ -28,7 +28,7 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
     cluster.dhow(&["push", http::COMPONENT, "hello-http:1.0"])?;
     let file = tempfile::Builder::new().suffix(".wasm").tempfile()?;
     std::fs::write(&file, wat::parse_file(root().join("tests/guests/hostile/spin.wat"))?)?;
-    cluster.dhow(&["push", file.path().to_str().context("a path of text")?, "spin:1.0"])?;
+    cluster.dhow(&["push", file.path().to_str().context("the path is not valid UTF-8")?, "spin:1.0"])?;
     let port = http::deploy(&cluster, HTTP.0, json!({})).await?;
     let client = cluster.client()?;
     for (name, request_m) in COMPUTING {
@@ -48,7 +48,7 @@ pub(crate) async fn measure() -> anyhow::Result<()> {
     let rows = [HTTP].into_iter().chain(COMPUTING).zip(before.into_iter().zip(after));
     for ((name, request_m), (before, after)) in rows {
         let percent = (after - before) / MEASURED.as_secs_f64() / 1e7;
-        let kind = if name == HTTP.0 { "an HTTP container under load" } else { "one that computes" };
+        let kind = if name == HTTP.0 { "an HTTP container under load" } else { "a spinning container" };
         figure(&format!("{kind}, {request_m}m requested"), format!("{percent:.0} % of a core"));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The peer: local etcd processes, called over gRPC as its own client does, on kept HTTP/2 connections.
+//! Runs local etcd processes and calls them as etcd's client does: with gRPC over persistent HTTP/2 connections.
 
 use anyhow::{Context as _, bail};
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -51,7 +51,7 @@ impl Etcd {
 
     /// Starts `count` members below `parent` and waits until they take writes.
     pub(crate) async fn start(program: &str, count: usize, parent: &std::path::Path) -> anyhow::Result<Self> {
-        let dir = tempfile::tempdir_in(parent).context("making a directory for etcd")?;
+        let dir = tempfile::tempdir_in(parent).context("creating a directory for etcd")?;
         let ports: Vec<[u16; 2]> =
             (0..count).map(|_| Ok([free_port()?, free_port()?])).collect::<anyhow::Result<_>>()?;
         let cluster: Vec<String> =
@@ -81,7 +81,7 @@ impl Etcd {
             };
             match tried {
                 Ok(()) => return Ok(etcd),
-                Err(error) if begun.elapsed() > PATIENCE => return Err(error.context("etcd does not take writes")),
+                Err(error) if begun.elapsed() > PATIENCE => return Err(error.context("etcd does not accept writes")),
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         }

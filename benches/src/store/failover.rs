@@ -1,4 +1,4 @@
-//! Three control nodes as processes: how long after the leader's SIGKILL a write is accepted again.
+//! Measures the time from the leader's SIGKILL to the next accepted write, with three control node processes.
 
 use crate::cluster::binary;
 use crate::figure;
@@ -47,7 +47,7 @@ impl Member {
                 return Ok(member);
             }
         }
-        bail!("`dhow server` ended before it was ready")
+        bail!("`dhow server` exited before it was ready")
     }
 
     fn client(&self) -> anyhow::Result<Client> {
@@ -103,7 +103,7 @@ async fn settled_leader(members: &[Member]) -> anyhow::Result<usize> {
     let client = members[0].client()?;
     loop {
         if begun.elapsed() > PATIENCE {
-            bail!("the members do not settle");
+            bail!("the members did not converge");
         }
         if let Ok(answer) = client.get("/dhow/v1/members").await {
             let list: Vec<_> = answer["members"].as_array().into_iter().flatten().collect();
@@ -135,7 +135,7 @@ async fn accepted(members: &[Member], dead: usize, number: usize) -> anyhow::Res
         let created = left[attempt % left.len()].create("/api/v1/namespaces/default/configmaps", &tree);
         match tokio::time::timeout(Duration::from_millis(500), created).await {
             Ok(Ok(_)) => return Ok(()),
-            _ if begun.elapsed() > PATIENCE => bail!("no write is accepted any more"),
+            _ if begun.elapsed() > PATIENCE => bail!("writes are no longer accepted"),
             _ => tokio::time::sleep(RETRY).await,
         }
     }

@@ -1,4 +1,4 @@
-//! A closed loop: so many callers, each with one request under way at a time.
+//! A closed-loop load generator: a fixed number of callers, each with one request in flight.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! A control node as a process with 100 nodes and 10,000 pods: its memory, its store, and its syncs at rest.
+//! Measures the memory, store size and idle sync rate of a control node with 100 nodes and 10,000 Pods.
 //!
-//! A node here is what an agent is to a control node: it joins with a token and talks by its own certificate and
-//! connection, keeps a QUIC link, renews its lease, follows the objects that an agent follows, and lets the agent's own
-//! deciding part run the pods that the scheduler binds to it. Only containers are missing: each start succeeds at once.
+//! To the control node, a simulated node looks like an agent. It joins with a token, uses its own certificate and
+//! connection, keeps a QUIC link, renews its Lease, watches what an agent watches, and runs its Pods through the
+//! agent's real state machine. Only the containers are missing: every start succeeds immediately.
 
 use crate::cluster::{Sum, until};
 use crate::control::{Control, Resident, bytes_below, syncs};
@@ -77,11 +77,11 @@ pub(crate) async fn measure(parent: &Path) -> anyhow::Result<()> {
     figure("its data directory", format!("{:.1} MB", mb("")?));
     let pid = control.pid();
     match tokio::task::spawn_blocking(move || syncs(pid, REST)).await?? {
-        Some(count) => figure("syncs a second at rest", format!("{:.2}", count as f64 / REST.as_secs_f64())),
+        Some(count) => figure("syncs per second when idle", format!("{:.2}", count as f64 / REST.as_secs_f64())),
         None => println!("SKIPPED: counting syncs needs `strace`"),
     }
     figure("resident after that", Resident::of(control.pid())?);
-    figure("events that are kept beside the pods", events);
+    figure("Events stored in addition to the Pods", events);
     nodes.check()
 }
 
@@ -158,7 +158,7 @@ async fn settle(client: &Client) -> anyhow::Result<u64> {
             return Ok(count);
         }
         if begun.elapsed() > PATIENCE {
-            bail!("events still came after {PATIENCE:?}");
+            bail!("events were still arriving after {PATIENCE:?}");
         }
         before = Some(count);
         tokio::time::sleep(SETTLE).await;

@@ -1,4 +1,5 @@
-//! Our side: one control node inside this process, and further ones as processes that it talks to over loopback QUIC.
+//! Dhow's side of the comparison: one control node in this process, and the others as processes reached over loopback
+//! QUIC.
 
 use crate::cluster::binary;
 use anyhow::{Context as _, bail};
@@ -34,7 +35,7 @@ impl Drop for Other {
 impl Ours {
     /// Starts `count` members below `parent` and waits until all of them vote.
     pub(crate) async fn start(count: usize, parent: &Path) -> anyhow::Result<Self> {
-        let dir = tempfile::tempdir_in(parent).context("making a directory for the members")?;
+        let dir = tempfile::tempdir_in(parent).context("creating a directory for the members")?;
         let address = "127.0.0.1:0".parse().context("an address")?;
         let server = Server::start(dhow_server::Config::new(dir.path().join("m0"), address)).await?;
         let kubeconfig = tempfile::NamedTempFile::new_in(dir.path())?;
@@ -103,7 +104,7 @@ pub(crate) async fn put(replica: &Replica, name: &str, value: &str) -> anyhow::R
 pub(crate) async fn get(replica: &Replica, name: &str) -> anyhow::Result<()> {
     replica.barrier().await?;
     let found = replica.state().get(&Key::new("configmaps", "bench", name)).is_some();
-    if found { Ok(()) } else { bail!("`{name}` is not there") }
+    if found { Ok(()) } else { bail!("`{name}` does not exist") }
 }
 
 /// Creates one ConfigMap through the HTTPS API. What is sent is put together as text: the peer's client does no more.

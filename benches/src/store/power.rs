@@ -1,10 +1,9 @@
-//! Power cuts with a real file system: a control node's data lies in a loop-mounted image, which is copied while it
-//! writes. A copy holds what the file system had handed to its disk by then, and nothing that only waited in memory. It
-//! is mounted, which replays the file system's own journal, and a control node opened on it must hold every write that
-//! was acknowledged before.
+//! Simulates power cuts on a real file system. A control node stores its data in a loop-mounted image, which is copied
+//! while the node writes. The copy contains what the file system had written to its disk, and nothing that was only in
+//! memory. Mounting the copy replays the journal, and a control node started on it must have every acknowledged write.
 //!
-//! Needs `mkfs.ext4` and the right to mount; says so where that is not there. The process stands still while its image
-//! is copied, so that the copy shows one moment.
+//! Needs `mkfs.ext4` and permission to mount, and reports if either is missing. The process is paused during the copy,
+//! so that the copy shows a single point in time.
 
 use crate::cluster::root;
 use crate::control::Control;
@@ -45,7 +44,7 @@ pub(crate) async fn measure(parent: &Path) -> anyhow::Result<()> {
     let live = match made {
         Ok(live) => live,
         Err(why) => {
-            println!("SKIPPED: power cuts with a file system of its own: {why:#}");
+            println!("SKIPPED: power cuts on a dedicated file system: {why:#}");
             return Ok(());
         }
     };
@@ -77,7 +76,7 @@ pub(crate) async fn measure(parent: &Path) -> anyhow::Result<()> {
     }
     figure(
         &format!("power cuts of an ext4 image, {CUTS}"),
-        format!("{lost} acknowledged writes lost, {checked} looked at"),
+        format!("{lost} acknowledged writes lost, {checked} checked"),
     );
     Ok(())
 }
@@ -148,7 +147,7 @@ impl Drop for Mounted {
 fn run(program: &str, args: &[&str], paths: &[&Path]) -> anyhow::Result<()> {
     let ended = Command::new(program).args(args).args(paths).current_dir(root()).stderr(Stdio::null()).status();
     let ended = ended.with_context(|| format!("running `{program}`"))?;
-    if ended.success() { Ok(()) } else { bail!("`{program}` ended with {ended}") }
+    if ended.success() { Ok(()) } else { bail!("`{program}` exited with {ended}") }
 }
 
 /// A time until the next cut, from the clock: the moments need not come again.

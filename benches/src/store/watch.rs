@@ -1,5 +1,5 @@
-//! Watches over HTTPS: how soon a change arrives when few of many watchers want it, and how many deliveries a second
-//! there are when all of them do.
+//! Measures watches over HTTPS: the latency of an event that matches few of many watchers, and deliveries per second
+//! when it matches all of them.
 
 use super::name;
 use super::ours::{self, Ours};
@@ -39,7 +39,7 @@ pub(crate) async fn measure(dir: &Path) -> anyhow::Result<()> {
 async fn watch(client: Client, path: String, told: mpsc::Sender<(Instant, u64)>) -> anyhow::Result<()> {
     let answer = client.stream(Method::GET, &path, "application/json", None).await?;
     if !answer.status().is_success() {
-        bail!("the watch is refused: {}", answer.status());
+        bail!("the watch request failed: {}", answer.status());
     }
     tokio::spawn(async move {
         let mut body = answer.into_body();
@@ -89,7 +89,7 @@ async fn few_of_many(dir: &Path) -> anyhow::Result<()> {
         crate::cluster::post(&client, "/api/v1/namespaces/default/pods", &pod).await?;
         let mut left = INTERESTED as u64;
         while left > 0 {
-            let next = tokio::time::timeout(PATIENCE, told.recv()).await.context("a watcher was not told")?;
+            let next = tokio::time::timeout(PATIENCE, told.recv()).await.context("a watcher missed an event")?;
             let (at, events) = next.context("the watches go on")?;
             times.extend((0..events).map(|_| at.duration_since(begun)));
             left = left.saturating_sub(events);
@@ -98,7 +98,7 @@ async fn few_of_many(dir: &Path) -> anyhow::Result<()> {
     times.sort_unstable();
     let at = |share: f64| times[(times.len() as f64 * share) as usize].as_secs_f64() * 1e3;
     figure(
-        &format!("{WATCHERS} watchers, {INTERESTED} match: create sent to event there"),
+        &format!("{WATCHERS} watchers, {INTERESTED} match: time from create to event"),
         format!("p50 {:.2} ms   p99 {:.2} ms", at(0.5), at(0.99)),
     );
     figure("resident with them (client and server)", format!("{:.0} MB", super::own_resident_mb()?));

@@ -1,5 +1,5 @@
-//! The controllers' machine alone, with nodes and pods in memory and a store that answers at once: how fast it places pods,
-//! and what it remembers of them.
+//! Measures the scheduling rate and memory of the controllers' state machine alone, with nodes and Pods in memory and a
+//! store that responds immediately.
 
 use crate::heap;
 use anyhow::Context as _;

@@ -1,5 +1,5 @@
-//! A node that is lost with all its processes, or falls silent: how soon a Service answers again whose only pod ran there.
-//! A control node and two agents on loopback.
+//! Measures how fast a Service recovers when the node of its only Pod is killed or stops responding. Runs one control
+//! node and two agents on loopback.
 
 use crate::cluster::post;
 use crate::control::{Agent, Control};
@@ -34,7 +34,7 @@ enum Loss {
 }
 
 pub(super) async fn measure() -> anyhow::Result<()> {
-    let dir = tempfile::tempdir().context("making a data directory")?;
+    let dir = tempfile::tempdir().context("creating a data directory")?;
     let control = Control::start(dir.path())?;
     control.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"])?;
     let mut agents = Vec::new();
@@ -65,7 +65,7 @@ pub(super) async fn measure() -> anyhow::Result<()> {
         times.sort();
         let each: Vec<String> = times.iter().map(|took| format!("{:.2}", took.as_secs_f64())).collect();
         let value = format!("{} s (of {})", each[ROUNDS / 2], each.join(", "));
-        figure(&format!("a Service answers again whose node was {what}, after"), value);
+        figure(&format!("recovery of a Service whose node was {what}"), value);
     }
     Ok(())
 }
@@ -105,7 +105,7 @@ async fn settled(client: &Client) -> anyhow::Result<usize> {
             return Ok(at);
         }
         if begun.elapsed() > PATIENCE {
-            bail!("the cluster was not as before {PATIENCE:?} after a loss: {pods}");
+            bail!("the cluster had not recovered {PATIENCE:?} after losing a node: {pods}");
         }
         tokio::time::sleep(REST * 10).await;
     }
@@ -119,7 +119,7 @@ async fn answered(service: SocketAddr) -> anyhow::Result<Duration> {
             return Ok(begun.elapsed());
         }
         if begun.elapsed() > PATIENCE {
-            bail!("no answer from {service} within {PATIENCE:?}");
+            bail!("no response from {service} within {PATIENCE:?}");
         }
         tokio::time::sleep(REST).await;
     }

@@ -1,5 +1,5 @@
-//! A control plane, ours or the peer, with nodes that `kwok` simulates: it keeps their leases and says that their pods
-//! run. Both have the same ones.
+//! A Dhow or Kubernetes control plane with nodes simulated by `kwok`, which renews their Leases and reports their Pods
+//! as running. Both control planes get the same nodes.
 
 use crate::cluster::{Sum, post, resident_kib, until};
 use crate::control::Control;
@@ -188,7 +188,7 @@ fn signal(processes: &[Process], signal: i32) {
 }
 
 fn simulator(kwok: &str, kubeconfig: &Path, group: &str) -> anyhow::Result<Process> {
-    let kubeconfig = kubeconfig.to_str().context("the path of a kubeconfig is text")?;
+    let kubeconfig = kubeconfig.to_str().context("the kubeconfig path is not valid UTF-8")?;
     let args = [
         format!("--kubeconfig={kubeconfig}"),
         "--manage-all-nodes=false".to_owned(),

@@ -1,4 +1,4 @@
-//! Service accounts, as `kubectl` asks for their tokens and shows them.
+//! Tests requesting and showing ServiceAccount tokens with `kubectl`.
 
 use super::Kubectl;
 use crate::harness::eventually;

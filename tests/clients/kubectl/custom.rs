@@ -1,4 +1,4 @@
-//! An operator's own kind: as a definition brings it, as `kubectl` uses it, and as a restart finds it.
+//! Tests a custom resource: defining it, using it with `kubectl`, and finding it after a restart.
 
 use super::{Kubectl, words};
 use crate::harness::{Cluster, eventually, find_kubectl, text};

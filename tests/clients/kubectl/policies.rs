@@ -1,4 +1,4 @@
-//! Admission policies as a user of kubectl meets them.
+//! Tests admission policies with `kubectl`.
 
 use super::Kubectl;
 

@@ -1,4 +1,4 @@
-//! A person at a terminal: `exec -it`, typed at through a pseudo-terminal.
+//! Tests interactive `exec -it` through a pseudo-terminal.
 
 use super::{Kubectl, words};
 use crate::harness;

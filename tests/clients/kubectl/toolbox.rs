@@ -1,4 +1,4 @@
-//! A shell in every pod: exec, cp, attach and debug with the toolbox that every node has.
+//! Tests `exec`, `cp`, `attach` and `debug` with the toolbox that every node provides.
 
 use super::{Kubectl, terminal};
 use crate::harness::{Cluster, eventually, find_kubectl};

@@ -1,4 +1,4 @@
-//! Our own client beside `kubectl`: on the same cluster both say the same, and both do the same.
+//! Checks that Dhow's client and `kubectl` print the same output and make the same changes on one cluster.
 
 use crate::harness::{Cluster, eventually, text};
 use dhow_testing::{CommandExt as _, skip};

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds operators by frameworks of several languages, where the tests look for them: target/operators. Names which:
-# `build.sh go rust python`. The languages' own tools come from elsewhere.
+# Builds the test operators into target/operators. Usage: build.sh go rust python (or some of these). The languages'
+# toolchains must be installed already.
 set -euo pipefail
 cd "$(dirname "$0")"
 out=$(realpath -m ../../../target/operators)
@@ -14,7 +14,7 @@ for language in "$@"; do
             "$out/venv/bin/python" -m pip install --quiet --disable-pip-version-check kopf==1.45.2 kubernetes==37.0.2
             ;;
         *)
-            echo "there is no operator in \`$language\` here: go, rust, python" >&2
+            echo "unknown language \`$language\`: expected go, rust or python" >&2
             exit 2
             ;;
     esac

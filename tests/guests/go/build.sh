@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Builds the guest in Go into the directory that is named: `program.wasm`. Ends with 77 where there is no toolchain.
+# Builds the Go guest, `program.wasm`, into the given directory.
+# Exits with 77 if there is no toolchain.
 set -euo pipefail
 out=$(realpath "$1")
 cd "$(dirname "$0")"

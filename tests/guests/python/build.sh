@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the guests in Python into the directory that is named: `command.wasm`, `handler.wasm`. Ends with 77 where there
-# is no toolchain.
+# Builds the Python guests, `command.wasm` and `handler.wasm`, into the given directory.
+# Exits with 77 if there is no toolchain.
 set -euo pipefail
 out=$(realpath "$1")
 cd "$(dirname "$0")"

@@ -1,4 +1,4 @@
-//! Mistakes that can be planted in how the parts are driven.
+//! Bugs that can be planted in the driver, to prove that the checks detect them.
 
 /// A mistake to plant. Each is one that a driver could make; the parts themselves stay as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Those who write and read, each one thing after the other, through any member; and what they were told.
+//! Clients that issue reads and writes one at a time through any member, and the history of their results.
 
 use crate::Bug;
 use crate::linear::{Answer, Call, Judgement, Operation, Value, judge};
@@ -188,13 +188,13 @@ impl World {
                     self.after(1, Event::Propose { node, life, id: again, data });
                 }
                 Some(waiting) => self.lose(waiting),
-                None => self.fail(format!("{id:?} is lost on member {node} and does not wait")),
+                None => self.fail(format!("{id:?} is lost on member {node} but is not pending")),
             }
         }
         for id in reads {
             match self.running(node).reading.remove(&id) {
                 Some(operation) => self.answer_nothing(operation),
-                None => self.fail(format!("{id:?} is lost on member {node} and does not wait")),
+                None => self.fail(format!("{id:?} is lost on member {node} but is not pending")),
             }
         }
     }
@@ -345,7 +345,7 @@ impl World {
                 Judgement::Linearizable => {}
                 Judgement::Undecided => self.report.undecided += 1,
                 Judgement::Impossible => {
-                    self.fail(format!("what clients saw of key {key} cannot have happened in any order"));
+                    self.fail(format!("the history of key {key} is not linearizable"));
                 }
             }
         }

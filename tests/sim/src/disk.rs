@@ -1,4 +1,4 @@
-//! A disk that keeps what was synced, and of the rest what it pleases.
+//! A simulated disk that keeps synced data, and an arbitrary part of unsynced data.
 
 use dhow_consensus::{Entry, HardState, Install, Members, Persist, Position, Restored};
 use dhow_state::{HistoryMax, Object, State};

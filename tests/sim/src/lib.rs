@@ -1,29 +1,28 @@
-//! A whole control plane in one thread, run from one seed: members, their disks and clocks, the network between them,
-//! clients, watchers, and an operator who adds and removes members.
+//! Deterministic simulation of a whole control plane in one thread: members with their disks and clocks, the network,
+//! clients, watchers, and an operator that adds and removes members.
 //!
-//! A [`World`] draws from its generator what goes wrong in it and what happens next. First there is a storm: messages
-//! are lost, late, doubled and out of order; ways are cut, also in one direction; processes die and lose what was not
-//! synced, or stand still; disks are slow, fail, or are lost for good; clocks go at their own pace; members come and go,
-//! and may be witnesses. Then it is calm, and all must come to rest. A seed is the whole run: equal seeds give equal
-//! traces.
+//! A [`World`] draws its faults and events from a seeded generator. A run starts with a fault phase: messages are lost,
+//! delayed, duplicated and reordered; links are cut, sometimes in one direction; processes pause, or crash and lose
+//! unsynced data; disks are slow, fail or are lost permanently; clocks drift; members join and leave, and may be
+//! witnesses. Then the faults stop and the cluster must converge. The same seed always gives the same trace.
 //!
-//! What is checked after every step: one leader a term; entries, members and the state's hash are the same at the same
-//! index, on every member and in every life; no write is done twice, or after it was refused; revisions and reads are
-//! not older than what anyone was told before; a watcher gets every change once and in order. At the end: all
-//! acknowledged writes are there, nobody waits, all states and watchers agree, and what clients saw of each key is
+//! Checked after every step: there is one leader per term; entries, membership and the state hash are equal at equal
+//! indexes, on every member and across restarts; no write is applied twice or after it was rejected; revisions and
+//! reads are never older than an earlier response; a watcher gets every change once and in order. Checked at the end:
+//! all acknowledged writes exist, no request is pending, all states and watchers agree, and the history of each key is
 //! linearizable.
 //!
-//! [`Bug`]s can be planted in the driving of the parts, to show that the checks are awake.
+//! [`Bug`]s can be planted in the driver to prove that the checks detect them.
 //!
-//! The tests run 200 seeds. For longer, and for one seed in words:
+//! The tests run 200 seeds. To run more, or to print the steps of one seed:
 //!
 //! ```text
 //! cargo run --release -p dhow-sim-tests -- --seeds 100000
 //! cargo run --release -p dhow-sim-tests -- --replay 17
 //! ```
 //!
-//! Only the driving is written anew here: consensus and state are those of production. What production's driver does
-//! with threads, files and sockets is tested where it is.
+//! Only the driver is specific to the simulation: consensus and state are the production code. The production driver's
+//! use of threads, files and sockets is tested in its own crate.
 
 mod bug;
 mod clients;

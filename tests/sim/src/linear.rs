@@ -1,9 +1,9 @@
-//! Whether there is an order in which what clients saw could have happened, one after the other.
+//! Checks that a history of client operations is linearizable.
 //!
-//! Wing and Gong's search with Lowe's memory, one key at a time (linearizability is local), as Porcupine does it: walk
-//! over calls and returns; take an operation whose call is before the first return that is left, if it fits the state;
-//! at a return that is not taken yet, go back. What was tried from the same state with the same operations taken is not
-//! tried again.
+//! This is Wing and Gong's search with Lowe's memoization, as in Porcupine, one key at a time (linearizability is
+//! local). It walks the calls and returns, and picks an operation that was called before the first remaining return and
+//! that fits the state. At a return whose operation has not been picked, it backtracks. A state with the same set of
+//! picked operations is never explored twice.
 
 use std::collections::HashSet;
 

@@ -1,6 +1,6 @@
-//! Many seeds for a long time, or one seed in words.
+//! Runs many seeds, or prints the steps of one.
 
-#![allow(clippy::print_stdout, reason = "a report for a human is what this program is for")]
+#![allow(clippy::print_stdout, reason = "this program prints a report")]
 
 use dhow_sim_tests::{Bug, Report, World};
 use std::process::ExitCode;
@@ -43,7 +43,7 @@ fn show(seed: u64, bug: Bug) -> ExitCode {
     match World::try_seed(seed, bug, true) {
         Ok(report) => {
             report.trace.iter().for_each(|line| println!("{line}"));
-            println!("seed {seed} holds every promise");
+            println!("seed {seed} passed every check");
             ExitCode::SUCCESS
         }
         Err(violation) => {
@@ -72,10 +72,10 @@ fn soak(from: u64, seeds: u64, bug: Bug) -> ExitCode {
                     }
                     if let Err(violation) = &first {
                         failed.store(true, Ordering::Relaxed);
-                        println!("seed {seed}, {violation}\n  replay it in words with --replay {seed}");
+                        println!("seed {seed}, {violation}\n  print its steps with --replay {seed}");
                     } else if first != second {
                         failed.store(true, Ordering::Relaxed);
-                        println!("seed {seed} does not replay");
+                        println!("seed {seed} is not deterministic");
                     }
                     if (seed + 1 - from).is_multiple_of(1_000) {
                         println!("{} seeds", seed + 1 - from);

@@ -1,4 +1,4 @@
-//! Messages on their way: lost, late, doubled, and out of order.
+//! A simulated network that loses, delays, duplicates and reorders messages.
 
 use crate::disk::Image;
 use crate::world::{Event, World};

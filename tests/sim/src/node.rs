@@ -1,5 +1,5 @@
-//! A member, and what drives it: consensus on one side, its disk, its state and the network on the other. Production
-//! does the same with threads and sockets.
+//! A member and its driver, which connects consensus to the disk, the state and the network. The production driver does
+//! the same with threads and sockets.
 
 use crate::Bug;
 use crate::clients::Waiting;
@@ -241,12 +241,12 @@ impl World {
                 }
                 Out::ReadReady(read) => match self.running(id).reading.remove(&read) {
                     Some(operation) => self.answer_read(id, operation),
-                    None => self.fail(format!("{read:?} is answered on member {id} and does not wait")),
+                    None => self.fail(format!("{read:?} is answered on member {id} but is not pending")),
                 },
                 Out::Lost { proposals, reads } => self.lose_all(id, proposals, reads),
                 Out::Refused(proposal, why) => match self.running(id).waiting.remove(&proposal) {
                     Some(waiting) => self.refuse(waiting, why),
-                    None => self.fail(format!("{proposal:?} is refused on member {id} and does not wait")),
+                    None => self.fail(format!("{proposal:?} is refused on member {id} but is not pending")),
                 },
                 Out::Role { role, term } => self.note_role(id, role, term),
                 Out::Forgot { known, last } => {
@@ -370,7 +370,7 @@ impl World {
         running.members = members.unwrap_or_else(|| running.members.clone());
         let waiting = proposal.and_then(|proposal| running.waiting.remove(&proposal));
         if proposal.is_some() && waiting.is_none() {
-            return self.fail(format!("{proposal:?} is committed on member {id} and does not wait"));
+            return self.fail(format!("{proposal:?} is committed on member {id} but is not pending"));
         }
         if witness {
             return waiting.into_iter().for_each(|waiting| self.lose(waiting));

@@ -1,4 +1,4 @@
-//! Who adds and removes members while everything else goes on.
+//! The operator, which adds and removes members during a run.
 
 use crate::clients::Waiting;
 use crate::disk::Disk;

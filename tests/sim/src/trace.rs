@@ -1,4 +1,4 @@
-//! What happened, in words: hashed always, kept if someone wants to read it.
+//! The trace of a run. It is always hashed, and kept as text on request.
 
 use dhow_types::Time;
 use std::fmt::{self, Write};

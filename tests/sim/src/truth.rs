@@ -1,4 +1,4 @@
-//! What has been seen to be so, by whichever member came first, and must be so ever after.
+//! Records the first observation of each fact by any member, and checks that later observations agree.
 
 use crate::linear::Value;
 use dhow_types::Revision;
@@ -45,7 +45,7 @@ impl Truth {
             }
             let (first, _) = *self.writes.entry(write).or_insert((index, moment));
             if first != index {
-                return Err(format!("write {write} is done twice, as entry {first} and as entry {index}"));
+                return Err(format!("write {write} was applied twice, as entry {first} and as entry {index}"));
             }
         }
         match self.log.get(&index) {
@@ -62,7 +62,7 @@ impl Truth {
     pub(crate) fn check_state(&self, index: u64, revision: Revision, hash: u64) -> Result<(), String> {
         match self.log.get(&index) {
             Some(known) if known.hash != hash || known.revision != revision => Err(format!(
-                "a state at entry {index} and revision {revision} is not what it was at {}",
+                "a state at entry {index} and revision {revision} differs from the state at {}",
                 known.revision
             )),
             _ => Ok(()),

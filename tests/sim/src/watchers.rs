@@ -1,4 +1,4 @@
-//! Those who watch everything: no gap, no change twice, no step back, on whichever member they are.
+//! Watchers of all keys. On any member, they must see no gap, no duplicate and no older revision.
 
 use crate::Bug;
 use crate::world::{Event, World};
@@ -86,7 +86,7 @@ impl World {
         let watcher = &self.watchers[n];
         let equal = found.eq(watcher.objects.iter().map(|(key, revision)| (key, *revision)));
         if !equal || state.revision() != watcher.after {
-            self.fail(format!("watcher {n} does not have what member {node} has"));
+            self.fail(format!("watcher {n} differs from member {node}"));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What goes wrong in a run, drawn from its seed: each run has some kinds of faults and not others, so that they meet in
-//! many ways and none hides the rest.
+//! The faults of a run, drawn from its seed. Each run enables only some kinds, so that many combinations occur and no
+//! kind masks the others.
 
 use crate::world::{Event, World};
 use dhow_consensus::{In, LagMax, Role};
@@ -112,13 +112,13 @@ impl World {
             5 if self.weather.pauses => self.pause_one(),
             6..8 if self.weather.cuts => self.cut_some(),
             8 => {
-                self.note(format_args!("all ways are open"));
+                self.note(format_args!("all links are restored"));
                 self.net.cut.clear();
             }
             9 if self.weather.transfers => {
                 if let Some(id) = self.random_node() {
                     let to = self.random_node().filter(|_| self.rng.chance(1, 2));
-                    self.note(format_args!("{id} shall hand over to {to:?}"));
+                    self.note(format_args!("{id} is asked to transfer leadership to {to:?}"));
                     self.give(id, In::TransferLeadership { to });
                 }
             }
@@ -144,7 +144,7 @@ impl World {
         let until = self.now + 20 + self.rng.below(2_000);
         let id = if self.rng.chance(1, 2) { self.leader() } else { self.random_node() };
         if let Some(id) = id {
-            self.note(format_args!("{id} stands still until {}", until.as_ms()));
+            self.note(format_args!("{id} is paused until {}", until.as_ms()));
             self.node(id).paused_until = until;
         }
     }

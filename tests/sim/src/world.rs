@@ -1,4 +1,4 @@
-//! One run: everything that there is, what happens next, and what must hold.
+//! One run: its components, its event loop and its invariants.
 
 use crate::Bug;
 use crate::clients::{Asked, Client};
@@ -363,7 +363,7 @@ impl World {
     fn check_rest(&mut self) -> Result<(), Violation> {
         if !self.is_at_rest() {
             let words: Vec<String> = self.nodes.iter().map(|(id, node)| format!("{id}: {}", describe(node))).collect();
-            self.fail(format!("the members do not come to rest: {}", words.join("; ")));
+            self.fail(format!("the members do not converge: {}", words.join("; ")));
         }
         self.verdict()
     }

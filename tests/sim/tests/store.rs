@@ -1,4 +1,4 @@
-//! Many seeds of a simulated control plane.
+//! Runs the simulated control plane with many seeds.
 
 #![allow(clippy::unwrap_used, reason = "a test may stop where it finds what it does not expect")]
 

@@ -37,7 +37,7 @@ const SHELLS: [&str; 5] = ["busybox:1.37.0-1", "nonroot:1.5", "glibc-dns-testing
 /// Pushes all of them.
 pub(super) fn push(cluster: &Cluster, home: &Path) -> anyhow::Result<()> {
     let send = |file: &Path, image: &str| -> anyhow::Result<()> {
-        let file = file.to_str().context("the checkout's path is no text")?;
+        let file = file.to_str().context("the path of the checkout is not valid UTF-8")?;
         cluster.client(&["push", file, &format!("{REPOSITORY}/{image}")])
     };
     let programs = cargo::root()?.join("tests/conformance/images");

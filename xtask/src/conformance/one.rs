@@ -1,4 +1,4 @@
-//! One test: a process of its own, with a time limit and a log.
+//! Runs one test in its own process, with a time limit and a log.
 
 use anyhow::Context as _;
 use std::collections::BTreeMap;
@@ -72,7 +72,7 @@ impl Runner {
         let ended = wait(process, self.timeout + GRACE)?;
         let text = std::fs::read(&log).with_context(|| format!("reading `{}`", log.display()))?;
         let (outcome, why) = judge(&String::from_utf8_lossy(&text));
-        Ok((outcome, if ended { why } else { "no end within the time limit".to_owned() }))
+        Ok((outcome, if ended { why } else { "timed out".to_owned() }))
     }
 }
 
@@ -143,7 +143,7 @@ fn judge(log: &str) -> (Outcome, String) {
     if log.contains("SUCCESS! -- 1 Passed") {
         (Outcome::Pass, String::new())
     } else if log.contains("Ran 0 of") && !log.contains("[SKIPPED]") {
-        (Outcome::Fail, "the suite has no test of this name".to_owned())
+        (Outcome::Fail, "the suite has no test with this name".to_owned())
     } else if log.contains("0 Passed | 0 Failed") {
         (Outcome::Skip, reason("[SKIPPED]", "\n\n"))
     } else {
@@ -176,7 +176,11 @@ mod tests {
     fn outcomes_are_read_from_logs() {
         for (log, outcome, why) in [
             ("Ran 1 of 7 Specs\nSUCCESS! -- 1 Passed | 0 Failed", Outcome::Pass, ""),
-            ("Ran 0 of 7 Specs\nSUCCESS! -- 0 Passed | 0 Failed", Outcome::Fail, "the suite has no test of this name"),
+            (
+                "Ran 0 of 7 Specs\nSUCCESS! -- 0 Passed | 0 Failed",
+                Outcome::Fail,
+                "the suite has no test with this name",
+            ),
             ("[SKIPPED] needs\n two nodes\n\nRan 0 of 7\n0 Passed | 0 Failed", Outcome::Skip, "needs two nodes"),
             ("<< Timeline\n[FAILED] timed\nout\nIn [It] at: x\n0 Passed | 1 Failed", Outcome::Fail, "timed out"),
         ] {

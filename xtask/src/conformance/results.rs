@@ -1,4 +1,4 @@
-//! The table of outcomes: a line for each test, with its class, its name and, if it cannot pass, why.
+//! The table of outcomes: one line per test, with its class, its name and, if it cannot pass, the reason.
 
 use anyhow::Context as _;
 use std::collections::BTreeMap;
@@ -57,10 +57,10 @@ impl Results {
         for line in text.lines() {
             let mut cells = line.split('\t').map(str::to_owned);
             let (Some(outcome), Some(class), Some(name)) = (cells.next(), cells.next(), cells.next()) else {
-                anyhow::bail!("`{line}` has no three cells");
+                anyhow::bail!("`{line}` does not have three columns");
             };
             let known = Outcome::ALL.into_iter().find(|known| known.name() == outcome);
-            let outcome = known.with_context(|| format!("`{outcome}` is no outcome"))?;
+            let outcome = known.with_context(|| format!("`{outcome}` is not a known outcome"))?;
             results.insert(Row { outcome, class, name, note: cells.next().unwrap_or_default() });
         }
         Ok(results)

@@ -1,4 +1,4 @@
-//! Kubernetes' test program, built from its Go module.
+//! Builds the Kubernetes test program from its Go module.
 
 use anyhow::{Context as _, bail};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ pub(super) fn build(home: &Path, say: &impl Fn(&str)) -> anyhow::Result<PathBuf>
     if program.exists() {
         return Ok(program);
     }
-    say("building Kubernetes' tests (once; it takes a quarter of an hour, and needs Go)");
+    say("building the Kubernetes tests (needed once; takes about 15 minutes and requires Go)");
     let sources = home.join("sources");
     std::fs::create_dir_all(&sources).with_context(|| format!("making `{}`", sources.display()))?;
     let module = download(&sources)?;
@@ -44,7 +44,7 @@ fn download(dir: &Path) -> anyhow::Result<PathBuf> {
     let answer: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     match answer.get("Dir").and_then(serde_json::Value::as_str) {
         Some(dir) => Ok(dir.into()),
-        None => bail!("go found no {module}: {}", String::from_utf8_lossy(&output.stderr).trim()),
+        None => bail!("go could not find {module}: {}", String::from_utf8_lossy(&output.stderr).trim()),
     }
 }
 

@@ -1,5 +1,5 @@
-//! The OCI image, as an archive that `docker load`, `podman load` and `skopeo` read. It is made from scratch: the binary, the
-//! shared libraries that it needs, and certificates of authorities.
+//! The OCI image, as an archive for `docker load`, `podman load` and `skopeo`. It has no base image, only the binary,
+//! its shared libraries and the CA certificates.
 
 use super::pack::{Entry, gzip, tar};
 use super::{Parts, VERSION};

@@ -1,4 +1,4 @@
-//! Says whether a server can be reached: by how it ends, and in one word why not.
+//! Reports by its exit code whether a server is reachable, and prints a one-word reason if it is not.
 
 use std::io::ErrorKind;
 use std::net::{TcpStream, ToSocketAddrs, UdpSocket};

@@ -1,5 +1,5 @@
-//! Verifies the token of a service account as any program does that knows nothing but OpenID Connect: by what its issuer
-//! publishes. Upstream's program tries public authorities afterwards; here the cluster's counts alone.
+//! Verifies a ServiceAccount token as a generic OpenID Connect client does, using the documents that the issuer publishes.
+//! Upstream's program falls back to public CAs; this one trusts only the cluster's CA.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::ToSocketAddrs;

@@ -1,6 +1,6 @@
-//! An API server for one kind, in the place of upstream's `sample-apiserver`. It keeps its objects in memory.
+//! An API server for one kind that stands in for upstream's `sample-apiserver`. It keeps its objects in memory.
 //!
-//! Requests have to name their user, as the aggregator does; the certificate that proves it to be one is not looked at.
+//! Requests must name their user, as the aggregator's do. The aggregator's client certificate is not verified.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

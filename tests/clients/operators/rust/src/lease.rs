@@ -1,4 +1,5 @@
-//! Leader election by a Lease, as client-go has it: one process acts, others wait until the Lease is given up or runs out.
+//! Leader election with a Lease, as in client-go: one process leads, and the others wait until the Lease is released or
+//! expires.
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;

@@ -1,6 +1,6 @@
-//! Serves Greetings as operators by kube-rs do: each Greeting has a ConfigMap with its text.
+//! A kube-rs operator that maintains a ConfigMap with the text of each Greeting.
 //!
-//! Takes its name from `NAME`, and serves the namespace `NAMESPACE`.
+//! Reads its identity from `NAME`, and the namespace to watch from `NAMESPACE`.
 
 mod lease;
 
