@@ -27,7 +27,7 @@ const DEFINITIONS: u64 = 500;
 /// How long both are left alone before their memory is read.
 const REST: Duration = Duration::from_secs(30);
 /// How long a definition may take until its kind is served.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How large the measurements are.
 #[derive(Clone, Copy)]
@@ -191,7 +191,7 @@ async fn keep_definitions(size: Size) -> anyhow::Result<()> {
 async fn until_served(client: &Client, path: &str) -> anyhow::Result<()> {
     let begun = Instant::now();
     while let Err(error) = client.get(path).await {
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > TIMEOUT {
             return Err(error).with_context(|| format!("{path} is not served"));
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

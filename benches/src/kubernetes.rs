@@ -15,7 +15,7 @@ use std::time::{Duration, Instant, SystemTime};
 /// The token of this program, which may do everything.
 pub(crate) const ADMIN: &str = "token-of-admin";
 /// How long the peer may take until it is ready.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const YEAR_MS: u64 = 365 * 24 * 3600 * 1000;
 
 /// A program of the machine: the one that a variable names, or this one.
@@ -116,7 +116,7 @@ impl Kubernetes {
         let peer = Self { processes: vec![("kube-apiserver", process)], client, config, etcd, dir };
         let begun = Instant::now();
         while peer.client.get("/api/v1/namespaces/default").await.is_err() {
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 bail!("kube-apiserver did not become ready");
             }
             tokio::time::sleep(Duration::from_millis(100)).await;

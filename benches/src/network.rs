@@ -23,7 +23,7 @@ const LOAD: (&str, &str) = ("benches/src/network/guest/load.wasm", "load:1.0");
 /// Each way is measured this often, in turns, so that a drift of the machine's speed hits all.
 const ROUNDS: usize = 3;
 /// When waiting for a pod is given up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
 pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
@@ -96,8 +96,8 @@ impl Nodes {
             if is_it(&pod) {
                 return Ok(pod);
             }
-            if begun.elapsed() > PATIENCE {
-                bail!("the pod `{name}` did not reach the expected state within {PATIENCE:?}: {}", pod["status"]);
+            if begun.elapsed() > TIMEOUT {
+                bail!("the pod `{name}` did not reach the expected state within {TIMEOUT:?}: {}", pod["status"]);
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }

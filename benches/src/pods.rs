@@ -14,7 +14,7 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const SETTLE: Duration = Duration::from_secs(5);
 
 /// When waiting is given up.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn deployment(name: &str, replicas: u32) -> Tree {
     json!({
@@ -47,7 +47,7 @@ pub(crate) async fn latency(rounds: usize) -> anyhow::Result<()> {
         post(&client, DEPLOYMENTS, &deployment(&name, 1)).await?;
         let start = Instant::now();
         loop {
-            match tokio::time::timeout(PATIENCE, watcher.next()).await? {
+            match tokio::time::timeout(TIMEOUT, watcher.next()).await? {
                 Event::Applied(pod) if is_ready(&pod) => break,
                 _ => {}
             }
@@ -97,8 +97,8 @@ async fn until_ready(client: &Client, app: &str, count: u32) -> anyhow::Result<(
             ready.extend(names.map(str::to_owned));
         }
     };
-    if tokio::time::timeout(PATIENCE, wait).await.is_err() {
-        bail!("{} of {count} pods of `{app}` were Ready within {PATIENCE:?}", ready.len());
+    if tokio::time::timeout(TIMEOUT, wait).await.is_err() {
+        bail!("{} of {count} pods of `{app}` were Ready within {TIMEOUT:?}", ready.len());
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ pub(crate) use weights::measure as weights;
 const SETTLE: Duration = Duration::from_secs(15);
 
 /// When waiting for pods is given up.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The node of these measurements.
 const NODE: &str = "bench";
@@ -101,8 +101,8 @@ async fn until(watcher: &mut Watcher, mut is_it: impl FnMut(&Event) -> bool) -> 
             }
         }
     };
-    if tokio::time::timeout(PATIENCE, wait).await.is_err() {
-        bail!("a pod did not reach the expected state within {PATIENCE:?}");
+    if tokio::time::timeout(TIMEOUT, wait).await.is_err() {
+        bail!("a pod did not reach the expected state within {TIMEOUT:?}");
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ use crate::store::bench_dir;
 use crate::store::nodes::{NODES, Nodes};
 use anyhow::bail;
 use dhow_client::{Client, Event};
-use plane::{PATIENCE, Plane, Side, is_ready};
+use plane::{Plane, Side, TIMEOUT, is_ready};
 use serde::Deserialize;
 use serde_json::{Value as Tree, json};
 use std::time::{Duration, Instant};
@@ -140,7 +140,7 @@ async fn schedule(plane: &Plane, counts: Counts, (what, is_apart): (&str, bool))
     let binding = async {
         let (mut bound, mut last) = (0, begun);
         while bound < counts.pods {
-            let left = PATIENCE.saturating_sub(begun.elapsed());
+            let left = TIMEOUT.saturating_sub(begun.elapsed());
             match tokio::time::timeout(left, unbound.next()).await {
                 Ok(Event::Deleted(_)) => bound += 1,
                 Ok(Event::Applied(_)) => continue,
@@ -151,7 +151,7 @@ async fn schedule(plane: &Plane, counts: Counts, (what, is_apart): (&str, bool))
         }
         Ok((bound, last.duration_since(begun).as_secs_f64()))
     };
-    let (created, bound) = plane.while_still(async { tokio::join!(creation, binding) }).await;
+    let (created, bound) = plane.while_paused(async { tokio::join!(creation, binding) }).await;
     created?;
     let (bound, seconds) = bound?;
     let nodes = counts.nodes;
@@ -182,7 +182,7 @@ async fn replicas(client: &Client, count: usize) -> anyhow::Result<String> {
     let begun = Instant::now();
     post(client, DEPLOYMENTS, &deployment(count)).await?;
     let ready = |deployment: &Tree| deployment["status"]["readyReplicas"].as_u64().unwrap_or(0);
-    until(client, DEPLOYMENTS, Sum { wanted: count as u64, patience: PATIENCE }, ready).await?;
+    until(client, DEPLOYMENTS, Sum { wanted: count as u64, patience: TIMEOUT }, ready).await?;
     Ok(format!("{:.1} s", begun.elapsed().as_secs_f64()))
 }
 

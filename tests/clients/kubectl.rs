@@ -2,10 +2,10 @@
 
 mod accounts;
 mod custom;
+mod parity;
 mod policies;
 mod terminal;
 mod toolbox;
-mod twins;
 
 use crate::harness::{self, Cluster, Lines, eventually, find_kubectl, http_get};
 use dhow_testing::skip;
@@ -21,18 +21,18 @@ fn kubectl_works_unchanged() {
     let cluster = Cluster::start(dir.path(), &[]);
     cluster.push_samples();
     let client = Kubectl { cluster: &cluster, program: kubectl };
-    twins::templates_are_as_recorded(&client.program);
+    parity::templates_are_as_recorded(&client.program);
     applies_and_shows(&client);
-    twins::answers_are_the_same(&cluster, &client.program, minor);
-    twins::apply_does_the_same(&cluster, &client.program);
+    parity::output_is_the_same(&cluster, &client.program, minor);
+    parity::apply_does_the_same(&cluster, &client.program);
     scales_and_rolls_out(&client);
     follows_logs_and_forwards_ports(&client);
     shows_what_is_used(&client);
     keeps_data(&client);
-    accounts::speak_for_themselves(&client);
+    accounts::authenticate_with_tokens(&client);
     creates_by_command(&client);
     refuses_bad_input(&client);
-    policies::judge_and_change(&client);
+    policies::validate_and_mutate(&client);
     deletes(&client);
 }
 

@@ -1,6 +1,6 @@
 //! Tests dual-stack Pods and Services, and the health check port for load balancers.
 
-use crate::harness::{Cluster, ask_once, eventually};
+use crate::harness::{Cluster, eventually, get_once};
 use serde_json::Value;
 use std::net::SocketAddr;
 
@@ -67,7 +67,7 @@ fn a_service_is_reached_by_its_address_of_ipv6() {
     let port = u16::try_from(service["spec"]["healthCheckNodePort"].as_u64().unwrap()).unwrap();
     let says = |status: &str, endpoints: usize| {
         eventually(|| {
-            let answer = ask_once(SocketAddr::new(cluster.address(), port), "/")?;
+            let answer = get_once(SocketAddr::new(cluster.address(), port), "/")?;
             let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
             let body: Value = serde_json::from_str(body).map_err(|error| format!("{error}: {answer}"))?;
             let is_so = answer.starts_with(status) && body["localEndpoints"] == endpoints;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// How long anything may take before the test fails. Generous: the machine may be busy, and nothing waits for it
 /// in a good run.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// No Pod has to leave because somebody else has filled the disk of the machine that runs the tests.
 pub const ON_FULL_DISKS: [&str; 2] = ["--eviction-hard", "memory.available<1Mi"];
@@ -91,7 +91,7 @@ impl Lines {
     /// Waits for the next line that contains `text`, and returns it.
     #[track_caller]
     pub fn line_with(&self, text: &str) -> String {
-        let (deadline, mut seen) = (Instant::now() + PATIENCE, Vec::new());
+        let (deadline, mut seen) = (Instant::now() + TIMEOUT, Vec::new());
         loop {
             match self.0.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) if line.contains(text) => return line,
@@ -301,7 +301,7 @@ pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     loop {
         match attempt() {
             Ok(value) => return value,
-            Err(last) if start.elapsed() > PATIENCE => panic!("timed out after {PATIENCE:?}: {last}"),
+            Err(last) if start.elapsed() > TIMEOUT => panic!("timed out after {TIMEOUT:?}: {last}"),
             Err(_) => std::thread::sleep(Duration::from_millis(20)),
         }
     }
@@ -311,7 +311,7 @@ pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
 #[track_caller]
 pub fn http_get(at: SocketAddr, path: &str) -> String {
     eventually(|| {
-        let answer = ask_once(at, path)?;
+        let answer = get_once(at, path)?;
         match answer.split_once("\r\n\r\n") {
             Some((head, body)) if head.starts_with("HTTP/1.1 200") => Ok(body.to_owned()),
             _ => Err(answer),
@@ -320,7 +320,7 @@ pub fn http_get(at: SocketAddr, path: &str) -> String {
 }
 
 /// The whole answer to an HTTP GET that is sent once.
-pub fn ask_once(at: SocketAddr, path: &str) -> Result<String, String> {
+pub fn get_once(at: SocketAddr, path: &str) -> Result<String, String> {
     let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
     converse(at, request.as_bytes(), AfterSending::Listen)
 }
@@ -339,7 +339,7 @@ enum AfterSending {
 fn converse(at: SocketAddr, bytes: &[u8], then: AfterSending) -> Result<String, String> {
     let work = || -> std::io::Result<Vec<u8>> {
         let mut stream = TcpStream::connect(at)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(bytes)?;
         if matches!(then, AfterSending::Close) {
             stream.shutdown(std::net::Shutdown::Write)?;

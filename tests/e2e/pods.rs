@@ -1,6 +1,6 @@
 //! Tests a container's environment and life cycle, with real guests.
 
-use crate::harness::{Cluster, PATIENCE, eventually, http_get, text};
+use crate::harness::{Cluster, TIMEOUT, eventually, http_get, text};
 use serde_json::Value;
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
@@ -365,7 +365,7 @@ fn hooks_run_and_datagrams_come_in() {
     for (client, word) in &clients {
         client.connect(port).unwrap();
         // A datagram may get lost, and is until the pod has its socket.
-        client.set_read_timeout(Some(PATIENCE / 600)).unwrap();
+        client.set_read_timeout(Some(TIMEOUT / 600)).unwrap();
         eventually(|| {
             let mut answer = [0; 16];
             let exchange = client.send(word.as_bytes()).and_then(|_| client.recv(&mut answer));

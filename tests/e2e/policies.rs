@@ -1,6 +1,6 @@
 //! Tests network policies, host ports and the local proxy.
 
-use crate::harness::{Cluster, Lines, PATIENCE, eventually, http_get};
+use crate::harness::{Cluster, Lines, TIMEOUT, eventually, http_get};
 use crate::members::Process;
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -95,7 +95,7 @@ fn by_proxy(cluster: &Cluster, url: &str) -> String {
     let lines = Lines::read("dhow connect", proxy.stdout.take().unwrap());
     let _proxy = Process(proxy);
     let mut stream = TcpStream::connect(lines.after("http://").split(' ').next().unwrap()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "GET {url} HTTP/1.1\r\nhost: x\r\n\r\n").unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();

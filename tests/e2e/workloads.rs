@@ -1,6 +1,6 @@
 //! Tests the workload, policy and network samples, and a Deployment that scales from zero on the first request.
 
-use crate::harness::{Cluster, ask_once, eventually, http_get};
+use crate::harness::{Cluster, eventually, get_once, http_get};
 
 #[test]
 fn the_samples_of_single_kinds_work() {
@@ -61,7 +61,7 @@ fn the_first_request_waits_for_the_first_pod() {
     assert_eq!(replicas(), "0");
     // Many at a time, and none of them fails.
     let ask = || {
-        let answer = ask_once(port, "/first").unwrap();
+        let answer = get_once(port, "/first").unwrap();
         assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("you asked for /first"), "{answer}");
     };
     std::thread::scope(|scope| (0..50).for_each(|_| drop(scope.spawn(ask))));

@@ -17,7 +17,7 @@ const WATCHERS: usize = 100;
 const WATCHES_PER_CONNECTION: usize = 50;
 const WATCHED_WRITERS: usize = 4;
 /// How long events may take until all are delivered.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One request of a load.
 #[derive(Clone, Copy)]
@@ -130,6 +130,6 @@ where
         }
         anyhow::Ok(())
     };
-    tokio::time::timeout(PATIENCE, delivered).await.context("not all events arrived")??;
+    tokio::time::timeout(TIMEOUT, delivered).await.context("not all events arrived")??;
     Ok((WATCHERS as u64 * writes) as f64 / begun.elapsed().as_secs_f64())
 }

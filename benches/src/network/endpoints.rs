@@ -1,6 +1,6 @@
 //! Measures the memory of an agent with 10,000 Services and 100,000 endpoints, and how fast it applies a change to one.
 
-use super::{NODES, Nodes, PATIENCE};
+use super::{NODES, Nodes, TIMEOUT};
 use crate::cluster::post;
 use crate::control::Resident;
 use crate::figure;
@@ -89,8 +89,8 @@ impl Moving {
         let (begun, expected) = (Instant::now(), format!("Hello from {name},"));
         client.update(&format!("{SLICE_PATH}/{MOVING}"), &slice).await?;
         while !self.answer().await.is_ok_and(|answer| answer.contains(&expected)) {
-            if begun.elapsed() > PATIENCE {
-                bail!("the node did not apply a change within {PATIENCE:?}");
+            if begun.elapsed() > TIMEOUT {
+                bail!("the node did not apply a change within {TIMEOUT:?}");
             }
         }
         Ok(begun.elapsed())

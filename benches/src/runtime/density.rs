@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 const PODS: u64 = 10_000;
 
 /// When waiting for all of them is given up.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Pods are created by so many at a time.
 const CALLERS: usize = 32;
@@ -152,8 +152,8 @@ async fn all_running(client: &Client, count: u64) -> anyhow::Result<BTreeSet<Str
             running.extend(pods.iter().filter(|pod| is_running(pod)).filter_map(name));
         }
     };
-    if tokio::time::timeout(PATIENCE, wait).await.is_err() {
-        bail!("{} of {count} programs ran within {PATIENCE:?}", running.len());
+    if tokio::time::timeout(TIMEOUT, wait).await.is_err() {
+        bail!("{} of {count} programs ran within {TIMEOUT:?}", running.len());
     }
     Ok(running)
 }

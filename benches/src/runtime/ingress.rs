@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// Each way is measured this often, in turns, so that a drift of the machine's speed hits all.
 const ROUNDS: usize = 3;
 /// When waiting for a port is given up.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     if !runs("wrk", "--version") {
@@ -72,7 +72,7 @@ fn free_port() -> anyhow::Result<u16> {
 fn answering(port: u16) -> anyhow::Result<()> {
     let start = Instant::now();
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
-        anyhow::ensure!(start.elapsed() < PATIENCE, "nothing is listening on port {port}");
+        anyhow::ensure!(start.elapsed() < TIMEOUT, "nothing is listening on port {port}");
         std::thread::sleep(Duration::from_millis(20));
     }
     Ok(())

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
 /// How long etcd may take to answer its first write.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running etcd of one or more members.
 pub(crate) struct Etcd {
@@ -81,7 +81,7 @@ impl Etcd {
             };
             match tried {
                 Ok(()) => return Ok(etcd),
-                Err(error) if begun.elapsed() > PATIENCE => return Err(error.context("etcd does not accept writes")),
+                Err(error) if begun.elapsed() > TIMEOUT => return Err(error.context("etcd does not accept writes")),
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         }

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// How long anything may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Between two attempts to write.
 const RETRY: Duration = Duration::from_millis(5);
@@ -102,7 +102,7 @@ async fn settled_leader(members: &[Member]) -> anyhow::Result<usize> {
     let begun = Instant::now();
     let client = members[0].client()?;
     loop {
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > TIMEOUT {
             bail!("the members did not converge");
         }
         if let Ok(answer) = client.get("/dhow/v1/members").await {
@@ -135,7 +135,7 @@ async fn accepted(members: &[Member], dead: usize, number: usize) -> anyhow::Res
         let created = left[attempt % left.len()].create("/api/v1/namespaces/default/configmaps", &tree);
         match tokio::time::timeout(Duration::from_millis(500), created).await {
             Ok(Ok(_)) => return Ok(()),
-            _ if begun.elapsed() > PATIENCE => bail!("writes are no longer accepted"),
+            _ if begun.elapsed() > TIMEOUT => bail!("writes are no longer accepted"),
             _ => tokio::time::sleep(RETRY).await,
         }
     }

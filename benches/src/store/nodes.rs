@@ -46,7 +46,7 @@ const TELLINGS_MAX: usize = 2;
 const STATUSES_MAX: usize = 256;
 
 /// How long everything may take to be Ready.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The cluster is at rest when no event came for so long: the last ones are on their way for a minute or two.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ pub(crate) async fn measure(parent: &Path) -> anyhow::Result<()> {
     }
     let pods = DEPLOYMENTS * REPLICAS;
     let ready = |deployment: &Tree| deployment["status"]["readyReplicas"].as_u64().unwrap_or(0);
-    until(&client, "/apis/apps/v1/deployments", Sum { wanted: pods as u64, patience: PATIENCE }, ready).await?;
+    until(&client, "/apis/apps/v1/deployments", Sum { wanted: pods as u64, patience: TIMEOUT }, ready).await?;
     figure(&format!("{pods} pods on {NODES} nodes, all Ready"), format!("{:.1} s", begun.elapsed().as_secs_f64()));
     figure("resident then", Resident::of(control.pid())?);
     let since = Instant::now();
@@ -108,7 +108,7 @@ impl Nodes {
             };
             nodes.spawn(Node { name, number, client: Client::new(config)?, link }.run());
         }
-        let all = Sum { wanted: NODES as u64, patience: PATIENCE };
+        let all = Sum { wanted: NODES as u64, patience: TIMEOUT };
         until(&control.client()?, "/api/v1/nodes", all, |node| u64::from(is_ready(node))).await?;
         Ok(Self(nodes))
     }
@@ -157,8 +157,8 @@ async fn settle(client: &Client) -> anyhow::Result<u64> {
         if before == Some(count) {
             return Ok(count);
         }
-        if begun.elapsed() > PATIENCE {
-            bail!("events were still arriving after {PATIENCE:?}");
+        if begun.elapsed() > TIMEOUT {
+            bail!("events were still arriving after {TIMEOUT:?}");
         }
         before = Some(count);
         tokio::time::sleep(SETTLE).await;

@@ -12,7 +12,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// How long joined members may take to become voters.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A control plane of one or more members; the first one, which leads, is in this process.
 pub(crate) struct Ours {
@@ -68,7 +68,7 @@ impl Ours {
             if roles.filter(|role| *role == "voter" || *role == "leader").count() == count {
                 return Ok(());
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 bail!("not all members vote: {members}");
             }
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -28,7 +28,7 @@ const EAGER_WRITERS: u64 = 4;
 const TOLD_MAX: usize = 65_536;
 
 /// How long deliveries may take in all.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn measure(dir: &Path) -> anyhow::Result<()> {
     few_of_many(dir).await?;
@@ -89,7 +89,7 @@ async fn few_of_many(dir: &Path) -> anyhow::Result<()> {
         crate::cluster::post(&client, "/api/v1/namespaces/default/pods", &pod).await?;
         let mut left = INTERESTED as u64;
         while left > 0 {
-            let next = tokio::time::timeout(PATIENCE, told.recv()).await.context("a watcher missed an event")?;
+            let next = tokio::time::timeout(TIMEOUT, told.recv()).await.context("a watcher missed an event")?;
             let (at, events) = next.context("the watches go on")?;
             times.extend((0..events).map(|_| at.duration_since(begun)));
             left = left.saturating_sub(events);
@@ -130,7 +130,7 @@ async fn all_of_many(dir: &Path) -> anyhow::Result<()> {
     let mut seen = 0;
     let mut last = begun;
     while seen < wanted {
-        match tokio::time::timeout(PATIENCE, told.recv()).await {
+        match tokio::time::timeout(TIMEOUT, told.recv()).await {
             Ok(Some((at, events))) => (seen, last) = (seen + events, at),
             Ok(None) | Err(_) => bail!("only {seen} of {wanted} events arrived"),
         }

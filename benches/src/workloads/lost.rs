@@ -18,7 +18,7 @@ const ANSWER: Duration = Duration::from_millis(100);
 /// Between two requests.
 const REST: Duration = Duration::from_millis(20);
 /// When waiting is given up.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const NODES: [(&str, IpAddr); 2] =
@@ -104,8 +104,8 @@ async fn settled(client: &Client) -> anyhow::Result<usize> {
         {
             return Ok(at);
         }
-        if begun.elapsed() > PATIENCE {
-            bail!("the cluster had not recovered {PATIENCE:?} after losing a node: {pods}");
+        if begun.elapsed() > TIMEOUT {
+            bail!("the cluster had not recovered {TIMEOUT:?} after losing a node: {pods}");
         }
         tokio::time::sleep(REST * 10).await;
     }
@@ -118,8 +118,8 @@ async fn answered(service: SocketAddr) -> anyhow::Result<Duration> {
         if tokio::task::spawn_blocking(move || ask(service)).await?.is_ok_and(|answer| answer.contains("Hello from")) {
             return Ok(begun.elapsed());
         }
-        if begun.elapsed() > PATIENCE {
-            bail!("no response from {service} within {PATIENCE:?}");
+        if begun.elapsed() > TIMEOUT {
+            bail!("no response from {service} within {TIMEOUT:?}");
         }
         tokio::time::sleep(REST).await;
     }

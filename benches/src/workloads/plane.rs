@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// How long one measurement may take.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1800);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1800);
 /// Requests at a time of those who create objects.
 const CREATORS: usize = 32;
 const ZONES: usize = 3;
@@ -106,7 +106,7 @@ impl Plane {
     }
 
     /// Does something that needs nothing of the nodes while they stand still.
-    pub(super) async fn while_still<T>(&self, work: impl Future<Output = T>) -> T {
+    pub(super) async fn while_paused<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
             let still = Still::all(&self.simulators);
@@ -151,7 +151,7 @@ impl Plane {
 
     /// Looks at a list until its items add up to `wanted`.
     pub(super) async fn until(&self, path: &str, wanted: u64, count: impl Fn(&Tree) -> u64) -> anyhow::Result<()> {
-        until(&self.client, path, Sum { wanted, patience: PATIENCE }, count).await
+        until(&self.client, path, Sum { wanted, patience: TIMEOUT }, count).await
     }
 
     /// Resident memory of each process, in KiB.

@@ -53,7 +53,7 @@ impl Caller<'_> {
     }
 }
 
-pub fn speak_for_themselves(client: &Kubectl<'_>) {
+pub fn authenticate_with_tokens(client: &Kubectl<'_>) {
     eventually(|| {
         let found =
             client.cluster.run(&client.program, &["get", "configmap/kube-root-ca.crt", "serviceaccount/default"]);

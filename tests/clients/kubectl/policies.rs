@@ -42,7 +42,7 @@ metadata: {name: team.example.com}
 spec: {policyName: team.example.com}
 "#;
 
-pub(super) fn judge_and_change(client: &Kubectl<'_>) {
+pub(super) fn validate_and_mutate(client: &Kubectl<'_>) {
     let manifest = client.cluster.manifest("policies.yaml", POLICIES);
     client.ok(&format!("apply -f {manifest}"));
     let why = client.refused("create configmap many -n policed --from-literal=a=1 --from-literal=b=2");

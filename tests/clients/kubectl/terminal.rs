@@ -71,7 +71,7 @@ impl Screen {
                 self.seen.drain(..at + text.len());
                 return;
             }
-            match self.shows.recv_timeout(harness::PATIENCE) {
+            match self.shows.recv_timeout(harness::TIMEOUT) {
                 Ok(bytes) => self.seen.push_str(&String::from_utf8_lossy(&bytes)),
                 Err(why) => panic!("the screen does not show `{text}` ({why}), only: {:?}", self.seen),
             }
@@ -103,7 +103,7 @@ fn open_terminal() -> (OwnedFd, OwnedFd) {
     unsafe { (OwnedFd::from_raw_fd(ours), OwnedFd::from_raw_fd(theirs)) }
 }
 
-pub fn is_typed_at(client: &Kubectl<'_>) {
+pub fn runs_interactively(client: &Kubectl<'_>) {
     let mut shell = Screen::start(client, "exec -it tool -c c -- sh");
     shell.types("echo $((6 * 7)) in all\r");
     // What is typed is echoed; the answer is what nobody has typed.

@@ -88,7 +88,7 @@ fn kubectl_finds_a_shell_in_every_pod() {
         copies(&client, sockets, &dir.path().join(format!("{sockets}")));
     }
     follows(&client);
-    terminal::is_typed_at(&client);
+    terminal::runs_interactively(&client);
     is_an_image(&client);
     attaches(&client);
     debugs(&client);
@@ -114,7 +114,7 @@ fn dhow_finds_a_shell_in_every_pod() {
     });
     runs_commands(&client, true);
     copies(&client, true, &dir.path().join("files"));
-    terminal::is_typed_at(&client);
+    terminal::runs_interactively(&client);
     refuses(&client, dir.path());
 }
 

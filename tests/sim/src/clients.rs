@@ -82,7 +82,7 @@ impl World {
     fn record(&mut self, client: usize, key: usize, call: Call, value: Value) -> usize {
         let called = self.moment();
         let operation = Operation { call, called, answer: Answer::Unknown, answered: u64::MAX };
-        let floor = self.truth.newest();
+        let floor = self.oracle.newest();
         self.asked.push(Asked { client, key, operation, value, floor, void: false });
         let at = self.asked.len() - 1;
         if client < self.clients.len() {
@@ -226,7 +226,7 @@ impl World {
                 value_in(txn.ops[0].value().expect("every write carries its value")).expect("every value has a number")
             }
         };
-        let refused = self.truth.refuse(value);
+        let refused = self.oracle.refuse(value);
         self.check(refused);
     }
 
@@ -267,7 +267,7 @@ impl World {
         if let Some(revision) = revision {
             let write = value.unwrap_or(Value::MAX - at as u64);
             let known = match value {
-                Some(_) => self.truth.acknowledge(write, revision, floor),
+                Some(_) => self.oracle.acknowledge(write, revision, floor),
                 None if revision <= floor => Err(format!("operation {at} got revision {revision} after {floor}")),
                 None => Ok(()),
             };
@@ -335,7 +335,7 @@ impl World {
                 .filter_map(|asked| match asked.operation {
                     Operation { answer: Answer::Unknown, call: Call::Read, .. } => None,
                     Operation { answer: Answer::Unknown, .. } => {
-                        let answered = self.truth.done_at(asked.value)?;
+                        let answered = self.oracle.done_at(asked.value)?;
                         Some(Operation { answered, ..asked.operation })
                     }
                     answered => Some(answered),

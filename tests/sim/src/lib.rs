@@ -27,14 +27,14 @@
 mod bug;
 mod clients;
 mod disk;
+mod faults;
 mod linear;
 mod network;
 mod node;
 mod operator;
+mod oracle;
 mod trace;
-mod truth;
 mod watchers;
-mod weather;
 mod world;
 
 pub use bug::Bug;

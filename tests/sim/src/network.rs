@@ -19,7 +19,7 @@ pub(crate) struct Network {
 impl World {
     pub(crate) fn send(&mut self, from: u64, messages: Vec<Message>) {
         for Message { to, bytes } in messages {
-            if self.net.cut.contains(&(from, to)) || self.rng.below(1_000) < self.weather.lost {
+            if self.net.cut.contains(&(from, to)) || self.rng.below(1_000) < self.faults.lost {
                 // Sometimes the sender finds out.
                 if self.rng.chance(1, 20) {
                     let life = self.node(from).life;
@@ -27,7 +27,7 @@ impl World {
                 }
                 continue;
             }
-            let copies = 1 + usize::from(self.rng.below(1_000) < self.weather.doubled);
+            let copies = 1 + usize::from(self.rng.below(1_000) < self.faults.doubled);
             for _ in 0..copies {
                 let at = self.arrival(from, to);
                 self.at(at, Event::Deliver { from, to, bytes: bytes.clone() });
@@ -36,12 +36,12 @@ impl World {
     }
 
     fn arrival(&mut self, from: u64, to: u64) -> Time {
-        let mut delay = 1 + self.rng.below(self.weather.delay_ms);
-        if self.rng.below(1_000) < self.weather.late {
+        let mut delay = 1 + self.rng.below(self.faults.delay_ms);
+        if self.rng.below(1_000) < self.faults.late {
             delay += self.rng.below(600);
         }
         let mut at = self.now + delay;
-        if self.weather.ordered {
+        if self.faults.ordered {
             let last = self.net.last.entry((from, to)).or_insert(at);
             at = at.max(*last);
             *last = at;
@@ -63,7 +63,7 @@ impl World {
             position.index -= 1;
         }
         let life = self.node(from).life;
-        let delay = 5 + self.rng.below(8 * self.weather.delay_ms);
+        let delay = 5 + self.rng.below(8 * self.faults.delay_ms);
         self.note(format_args!("{from} sends an image at {} to {to}", position.index));
         self.after(delay, Event::Image { from, life, to, message, position, image });
     }
@@ -76,7 +76,7 @@ impl World {
         position: Position,
         image: Arc<Image>,
     ) {
-        let lost = self.rng.below(1_000) < self.weather.lost;
+        let lost = self.rng.below(1_000) < self.faults.lost;
         let arrives = !lost && !self.net.cut.contains(&(from, to)) && self.is_running(to);
         if arrives {
             let members = image.members.clone();

@@ -4,7 +4,7 @@
 use crate::Bug;
 use crate::clients::Waiting;
 use crate::disk::{Disk, Image, Write};
-use crate::truth::Done;
+use crate::oracle::Done;
 use crate::world::{Event, World};
 use bytes::Bytes;
 use dhow_consensus::{
@@ -104,7 +104,7 @@ impl Running {
 
 impl World {
     pub(crate) fn add_node(&mut self, id: u64, disk: Disk, witness: bool) {
-        let skew = self.weather.skew;
+        let skew = self.faults.skew;
         let percent = if skew { 75 + self.rng.below(60) as i64 } else { 100 };
         let clock = Clock { offset_ms: self.rng.below(1_000_000) as i64, percent };
         let never = Time::from_ms(0);
@@ -130,7 +130,7 @@ impl World {
         let state = image.state_at(HISTORY, revision);
         self.note(format_args!("{id} starts at {} with {} entries", applied.index, restored.entries.len()));
         if !self.nodes[&id].witness && self.bug != Bug::ReusedRevision {
-            let known = self.truth.check_state(applied.index, state.revision(), state.hash());
+            let known = self.oracle.check_state(applied.index, state.revision(), state.hash());
             self.check(known);
         }
         let config = Config {
@@ -139,7 +139,7 @@ impl World {
             seed: self.rng.next_u64(),
             tick_ms: TICK_MS,
             witness: self.nodes[&id].witness,
-            lag_max: self.weather.lag_max,
+            lag_max: self.faults.lag_max,
         };
         let consensus = match Consensus::new(config, restored) {
             Ok(consensus) => consensus,
@@ -163,7 +163,7 @@ impl World {
             applying,
             vote,
         });
-        let pause = 1 + self.rng.below(self.weather.flush_ms);
+        let pause = 1 + self.rng.below(self.faults.flush_ms);
         self.after(pause, Event::Flush { node: id, life });
         self.plan_wake(id);
     }
@@ -259,7 +259,7 @@ impl World {
     fn note_role(&mut self, id: u64, role: Role, term: u64) {
         self.note(format_args!("{id} is {role:?} in term {term}"));
         if role == Role::Leader {
-            let led = self.truth.lead(term, id);
+            let led = self.oracle.lead(term, id);
             self.check(led);
         }
     }
@@ -268,9 +268,9 @@ impl World {
         let hard = persist.hard_state;
         let votes = hard.vote != 0 && self.running(id).vote != (hard.term, hard.vote);
         self.running(id).vote = (hard.term, hard.vote);
-        if votes && hard.vote != id && self.rng.below(1_000) < self.weather.deadly_votes {
+        if votes && hard.vote != id && self.rng.below(1_000) < self.faults.deadly_votes {
             // Long enough for the disk and the answer, not for much else.
-            let (life, pause) = (self.node(id).life, 1 + self.weather.sync_ms + self.rng.below(20));
+            let (life, pause) = (self.node(id).life, 1 + self.faults.sync_ms + self.rng.below(20));
             self.after(pause, Event::Crash { node: id, life });
         }
         if self.bug == Bug::ForgottenVote && persist.entries.is_empty() {
@@ -288,7 +288,7 @@ impl World {
         self.report.images += 1;
         let (state, witness) = (image.state(HISTORY), self.node(id).witness);
         if !witness && self.bug != Bug::ImageAtWrongPosition {
-            let known = self.truth.check_state(install.position.index, state.revision(), state.hash());
+            let known = self.oracle.check_state(install.position.index, state.revision(), state.hash());
             self.check(known);
         }
         let running = self.running(id);
@@ -304,7 +304,7 @@ impl World {
     }
 
     pub(crate) fn plan_sync(&mut self, id: u64) {
-        let (now, sync_ms) = (self.now, self.weather.sync_ms);
+        let (now, sync_ms) = (self.now, self.faults.sync_ms);
         let slow = if self.nodes[&id].slow_until > now { 100 + self.rng.below(400) } else { 0 };
         let pause = 1 + self.rng.below(sync_ms) + slow;
         let node = self.node(id);
@@ -317,12 +317,12 @@ impl World {
     }
 
     pub(crate) fn handle_synced(&mut self, id: u64) {
-        if self.rng.below(1_000) < self.weather.failing_syncs {
+        if self.rng.below(1_000) < self.faults.failing_syncs {
             self.note(format_args!("the disk of {id} fails"));
             let rest = self.rng.below(500);
             return self.crash(id, rest);
         }
-        let skips = self.bug == Bug::SkippedSync && !self.weather.is_clear && self.rng.chance(1, 3);
+        let skips = self.bug == Bug::SkippedSync && !self.faults.is_clear && self.rng.chance(1, 3);
         let node = self.node(id);
         let count = node.running.as_mut().and_then(|running| running.syncing.take()).unwrap_or(0);
         let number = if skips { node.disk.number(count) } else { node.disk.sync(count) };
@@ -392,7 +392,7 @@ impl World {
         let (revision, hash) = (running.state.revision(), running.state.hash());
         let done = Done { term, what, members: change, revision, hash };
         let moment = self.moment();
-        let known = self.truth.apply(index, write, done, moment);
+        let known = self.oracle.apply(index, write, done, moment);
         self.check(known);
         if let Some(waiting) = waiting {
             self.finish(waiting, revision, ended.transpose());
@@ -400,7 +400,7 @@ impl World {
     }
 
     pub(crate) fn handle_flush(&mut self, id: u64) {
-        let (life, takes, pause) = (self.node(id).life, self.rng.below(60), self.weather.flush_ms);
+        let (life, takes, pause) = (self.node(id).life, self.rng.below(60), self.faults.flush_ms);
         let mut image = (*self.running(id).image()).clone();
         if self.bug == Bug::ForgottenMembers {
             image.members = self.nodes[&id].disk.read().0.members.clone();

@@ -35,9 +35,9 @@ impl World {
         self.after(pause, Event::Operator);
         let Some(leader) = self.leader().filter(|_| self.operator.is_idle()) else { return };
         let members = self.running(leader).consensus.members().clone();
-        let changes = if self.weather.wipes {
+        let changes = if self.faults.wipes {
             self.replace_lost(&members)
-        } else if self.weather.churn {
+        } else if self.faults.churn {
             self.churn(&members)
         } else {
             return;

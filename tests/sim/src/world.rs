@@ -3,13 +3,13 @@
 use crate::Bug;
 use crate::clients::{Asked, Client};
 use crate::disk::{Disk, Image};
+use crate::faults::Faults;
 use crate::network::Network;
 use crate::node::{Node, Running};
 use crate::operator::Operator;
+use crate::oracle::Oracle;
 use crate::trace::Trace;
-use crate::truth::Truth;
 use crate::watchers::Watcher;
-use crate::weather::Weather;
 use bytes::Bytes;
 use dhow_consensus::{In, Members, Position, ProposalId, Role};
 use dhow_types::{Rng, Time};
@@ -44,7 +44,7 @@ pub(crate) enum Event {
     GiveUp { operation: usize },
     Watch(usize),
     Operator,
-    Weather,
+    Fault,
 }
 
 /// What must hold and does not.
@@ -127,7 +127,7 @@ impl Report {
 pub struct World {
     pub(crate) rng: Rng,
     pub(crate) bug: Bug,
-    pub(crate) weather: Weather,
+    pub(crate) faults: Faults,
     pub(crate) now: Time,
     pub(crate) nodes: BTreeMap<u64, Node>,
     pub(crate) net: Network,
@@ -135,7 +135,7 @@ pub struct World {
     pub(crate) asked: Vec<Asked>,
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) operator: Operator,
-    pub(crate) truth: Truth,
+    pub(crate) oracle: Oracle,
     pub(crate) report: Report,
     trace: Trace,
     queue: BTreeMap<(Time, u64), Event>,
@@ -151,7 +151,7 @@ impl World {
     /// A run that follows from `seed`. Its words are kept if someone wants to read them.
     pub fn new(seed: u64, bug: Bug, keep_trace: bool) -> Self {
         let mut rng = Rng::new(seed);
-        let weather = Weather::draw(&mut rng);
+        let faults = Faults::draw(&mut rng);
         let clients = 2 + rng.below(4) as usize;
         let mut world = Self {
             rng,
@@ -162,8 +162,8 @@ impl World {
             clients: (0..clients).map(|_| Client::default()).collect(),
             asked: Vec::new(),
             watchers: (0..WATCHERS).map(|_| Watcher::default()).collect(),
-            operator: Operator::new(weather.founders),
-            truth: Truth::default(),
+            operator: Operator::new(faults.founders),
+            oracle: Oracle::default(),
             report: Report::default(),
             trace: Trace::new(keep_trace),
             queue: BTreeMap::new(),
@@ -173,27 +173,27 @@ impl World {
             last_moment: 0,
             clients_end: false,
             violation: None,
-            weather,
+            faults,
         };
-        world.note(format_args!("{:?}", world.weather.clone()));
+        world.note(format_args!("{:?}", world.faults.clone()));
         world.found();
         world
     }
 
     fn found(&mut self) {
-        let voters: Vec<u64> = (1..=self.weather.founders).collect();
+        let voters: Vec<u64> = (1..=self.faults.founders).collect();
         // A log may begin with its first entry, or behind what everyone had already.
         let index = self.rng.below(2);
         let position = Position { index, term: index };
         for id in &voters {
             let members = Members { voters: voters.clone(), ..Members::default() };
-            let witness = self.weather.witness && *id == self.weather.founders;
+            let witness = self.faults.witness && *id == self.faults.founders;
             self.add_node(*id, Disk::founded(position, members), witness);
         }
         (0..self.clients.len()).for_each(|client| self.after(client as u64, Event::Client(client)));
         (0..WATCHERS).for_each(|n| self.after(n as u64, Event::Watch(n)));
         self.after(1_000, Event::Operator);
-        self.after(1_000, Event::Weather);
+        self.after(1_000, Event::Fault);
     }
 
     /// Runs a seed; also an end of the process that a part asks for is a violation.
@@ -224,7 +224,7 @@ impl World {
         self.verdict()?;
         self.report.trace_hash = self.trace.hash();
         self.report.trace = self.trace.lines().to_vec();
-        self.report.terms = self.truth.terms();
+        self.report.terms = self.oracle.terms();
         Ok(self.report)
     }
 
@@ -272,7 +272,7 @@ impl World {
             Event::GiveUp { operation } => self.answer_nothing(operation),
             Event::Watch(n) => self.handle_watch(n),
             Event::Operator => self.handle_operator(),
-            Event::Weather => self.handle_weather(),
+            Event::Fault => self.inject_fault(),
         }
     }
 
@@ -309,7 +309,7 @@ impl World {
     /// All faults are over.
     fn clear_up(&mut self) {
         self.note(format_args!("calm"));
-        self.weather.clear();
+        self.faults.clear();
         self.net.cut.clear();
         let (now, ids) = (self.now, self.nodes.keys().copied().collect::<Vec<_>>());
         for id in ids {
@@ -322,8 +322,8 @@ impl World {
             }
             self.start(id);
         }
-        let faults = |event: &Event| matches!(event, Event::Weather | Event::Operator | Event::Crash { .. });
-        self.queue.retain(|_, event| !faults(event));
+        let is_fault = |event: &Event| matches!(event, Event::Fault | Event::Operator | Event::Crash { .. });
+        self.queue.retain(|_, event| !is_fault(event));
     }
 
     /// Those that count in the end.
@@ -387,7 +387,7 @@ impl World {
             self.watch(n, *id, false);
             self.check_watcher(n, *id);
         }
-        let known = self.truth.check_end();
+        let known = self.oracle.check_end();
         self.check(known);
         self.judge();
     }

@@ -7,7 +7,7 @@ use dhow_types::Rng;
 
 /// How bad it is.
 #[derive(Clone, Debug)]
-pub(crate) struct Weather {
+pub(crate) struct Faults {
     /// Members from the beginning.
     pub(crate) founders: u64,
     /// The last founder only votes.
@@ -42,14 +42,14 @@ pub(crate) struct Weather {
     pub(crate) is_clear: bool,
 }
 
-impl Weather {
+impl Faults {
     pub(crate) fn draw(rng: &mut Rng) -> Self {
         let founders = [1, 3, 3, 3, 3, 3, 5, 5][rng.below(8) as usize];
         let some = |of: u64, rng: &mut Rng| if rng.chance(1, 2) { 1 + rng.below(of) } else { 0 };
         let entries = 5 + rng.below(60) as usize;
         let wipes = founders > 1 && rng.chance(1, 4);
         let witness = founders == 3 && !wipes && rng.chance(1, 6);
-        let mut weather = Self {
+        let mut faults = Self {
             founders,
             witness,
             wipes,
@@ -73,11 +73,11 @@ impl Weather {
             pace_ms: 80 + rng.below(500),
             is_clear: false,
         };
-        if weather.deadly_votes > 0 {
+        if faults.deadly_votes > 0 {
             // Elections that cross each other: many leaders die, and votes come late.
-            (weather.late, weather.crashes, weather.pace_ms) = (100 + rng.below(250), true, 60 + rng.below(150));
+            (faults.late, faults.crashes, faults.pace_ms) = (100 + rng.below(250), true, 60 + rng.below(150));
         }
-        weather
+        faults
     }
 
     /// The sun comes out.
@@ -91,44 +91,44 @@ impl Weather {
 
 impl World {
     /// The next fault.
-    pub(crate) fn handle_weather(&mut self) {
-        let pace = self.weather.pace_ms;
+    pub(crate) fn inject_fault(&mut self) {
+        let pace = self.faults.pace_ms;
         let pause = 1 + self.rng.below(2 * pace);
-        self.after(pause, Event::Weather);
+        self.after(pause, Event::Fault);
         match self.rng.below(12) {
-            0..3 if self.weather.crashes => {
+            0..3 if self.faults.crashes => {
                 let id = self.random_node();
                 self.crash_for_a_while(id);
             }
-            3 if self.weather.crashes => {
+            3 if self.faults.crashes => {
                 if let Some(leader) = self.leader() {
                     self.crash_for_a_while(Some(leader));
                 }
             }
-            4 if self.weather.crashes && self.rng.chance(1, 3) => {
+            4 if self.faults.crashes && self.rng.chance(1, 3) => {
                 let all: Vec<u64> = self.nodes.keys().copied().collect();
                 all.into_iter().for_each(|id| self.crash_for_a_while(Some(id)));
             }
-            5 if self.weather.pauses => self.pause_one(),
-            6..8 if self.weather.cuts => self.cut_some(),
+            5 if self.faults.pauses => self.pause_one(),
+            6..8 if self.faults.cuts => self.cut_some(),
             8 => {
                 self.note(format_args!("all links are restored"));
                 self.net.cut.clear();
             }
-            9 if self.weather.transfers => {
+            9 if self.faults.transfers => {
                 if let Some(id) = self.random_node() {
                     let to = self.random_node().filter(|_| self.rng.chance(1, 2));
                     self.note(format_args!("{id} is asked to transfer leadership to {to:?}"));
                     self.give(id, In::TransferLeadership { to });
                 }
             }
-            10 if self.weather.slow_disks => {
+            10 if self.faults.slow_disks => {
                 let (id, until) = (self.random_node(), self.now + 100 + self.rng.below(1_500));
                 if let Some(node) = id.and_then(|id| self.nodes.get_mut(&id)) {
                     node.slow_until = until;
                 }
             }
-            11 if self.weather.wipes => self.wipe_one(),
+            11 if self.faults.wipes => self.wipe_one(),
             _ => {}
         }
     }

@@ -17,7 +17,7 @@ pub(crate) struct Done {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Truth {
+pub(crate) struct Oracle {
     leaders: BTreeMap<u64, u64>,
     log: BTreeMap<u64, Done>,
     /// Where each write was done, and at which moment first.
@@ -26,7 +26,7 @@ pub(crate) struct Truth {
     acknowledged: BTreeMap<Revision, Value>,
 }
 
-impl Truth {
+impl Oracle {
     /// A member leads in a term.
     pub(crate) fn lead(&mut self, term: u64, member: u64) -> Result<(), String> {
         let known = *self.leaders.entry(term).or_insert(member);

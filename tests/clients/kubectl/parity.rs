@@ -107,7 +107,7 @@ fn check_template(kubectl: &str, object: &std::path::Path, line: &str) {
 
 /// Asks both, and compares what they print and whether they succeed; descriptions only with the version that ours are
 /// like.
-pub fn answers_are_the_same(cluster: &Cluster, kubectl: &str, minor: u32) {
+pub fn output_is_the_same(cluster: &Cluster, kubectl: &str, minor: u32) {
     for question in QUESTIONS {
         same(cluster, kubectl, question);
     }
