@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dhow_agent::ContainerRef;
+use dhow_agent::k8s::Pod;
 use dhow_quic::KubeletStream;
 use dhow_tasks::{Stop, Tasks};
 use dhow_types::{Chain, Uid};
@@ -37,7 +38,6 @@ use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use k8s_openapi::api::core::v1::Pod;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};

@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use dhow_agent::k8s::Pod;
 use dhow_files::{Access, NewFile};
 use dhow_tasks::Stop;
 use dhow_types::{Chain, Uid};
-use k8s_openapi::api::core::v1::Pod;
 use parking_lot::{Mutex, RwLock};
 use serde::de::DeserializeOwned;
 

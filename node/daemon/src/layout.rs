@@ -32,10 +32,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use crate::volumes::in_memory;
+use dhow_agent::k8s::Pod;
 use dhow_agent::volumes::api_access;
 use dhow_agent::{Keep, PodRef};
 use dhow_types::Uid;
-use k8s_openapi::api::core::v1::Pod;
 
 /// Beside a pod's volumes in memory: what its containers alone have of them. No volume's name has a dot.
 const PRIVATE: &str = ".containers";

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_agent::env::{ClaimedVolume, Entries, Objects, References};
+use dhow_agent::k8s::PersistentVolumeClaim;
 use dhow_api::Tree;
 use dhow_client::{Client, resource_path};
 use dhow_types::Chain;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use dhow_runtime_contract::PullPolicy;
 use dhow_types::{Time, Uid};
-use k8s_openapi::api::core::v1::{Container, ContainerRestartRule, ContainerStatus, Pod};
 use serde::Serialize;
 
 use crate::backoff::Backoff;
 use crate::ephemeral::is_ephemeral;
+use crate::k8s::{Container, ContainerRestartRule, ContainerStateTerminated, ContainerStatus, Pod};
 use crate::message::ProbeKind;
 use crate::pod::health::ContainerTrouble;
 use crate::pod::resize::ResizeMisfit;
@@ -355,7 +355,7 @@ fn adopt_stored(now: Time, pod: &Pod, mut containers: Vec<ContainerRun>) -> Vec<
             exit_code: CODE_KILLED,
             reason: LOST.to_owned(),
             message: "The node agent was stopped while the container ran.".to_owned(),
-            started_at: running.started_at.as_ref().map_or(now, |t| time(&t.0)),
+            started_at: running.started_at.map_or(now, |t| t.0),
             finished_at: now,
             container_id: stored.container_id.clone().unwrap_or_default(),
         });
@@ -381,19 +381,15 @@ fn adopt_stored(now: Time, pod: &Pod, mut containers: Vec<ContainerRun>) -> Vec<
     containers
 }
 
-fn terminated(stored: &k8s_openapi::api::core::v1::ContainerStateTerminated) -> Terminated {
+fn terminated(stored: &ContainerStateTerminated) -> Terminated {
     Terminated {
         exit_code: stored.exit_code,
         reason: stored.reason.clone().unwrap_or_default(),
         message: stored.message.clone().unwrap_or_default(),
-        started_at: stored.started_at.as_ref().map_or(Time::from_ms(0), |t| time(&t.0)),
-        finished_at: stored.finished_at.as_ref().map_or(Time::from_ms(0), |t| time(&t.0)),
+        started_at: stored.started_at.map_or(Time::from_ms(0), |t| t.0),
+        finished_at: stored.finished_at.map_or(Time::from_ms(0), |t| t.0),
         container_id: stored.container_id.clone().unwrap_or_default(),
     }
-}
-
-pub(crate) fn time(stamp: &k8s_openapi::jiff::Timestamp) -> Time {
-    Time::from_ms(stamp.as_millisecond())
 }
 
 /// `containerID` of an attempt.

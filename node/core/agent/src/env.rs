@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use dhow_api::quantity::Quantity;
 use dhow_types::{CLUSTER_DOMAIN, IpPair};
-use k8s_openapi::api::core::v1::{Container, EnvVarSource, PersistentVolumeClaim, Pod, ResourceFieldSelector};
 use serde_json::Value;
 
+use crate::k8s::{self, Container, EnvVarSource, PersistentVolumeClaim, Pod, ResourceFieldSelector};
 use crate::spec;
 use crate::volumes::{PersistentVolume, TokenWish};
 
@@ -355,9 +355,7 @@ pub fn resource(
     let container = named.unwrap_or(container).ok_or_else(unknown)?;
     let (list, resource) = selector.resource.split_once('.').ok_or_else(unknown)?;
     let resources = container.resources.as_ref();
-    let find = |map: Option<&BTreeMap<String, k8s_openapi::apimachinery::pkg::api::resource::Quantity>>| {
-        Quantity::parse(&map?.get(resource)?.0).ok()
-    };
+    let find = |map: Option<&BTreeMap<String, k8s::Quantity>>| Quantity::parse(&map?.get(resource)?.0).ok();
     let limit = find(resources.and_then(|r| r.limits.as_ref()));
     let request = find(resources.and_then(|r| r.requests.as_ref()));
     let all = match resource {

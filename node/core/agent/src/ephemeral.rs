@@ -4,7 +4,7 @@
 //! none of them needs to know, [`join`] puts them behind the ordinary ones once, when a pod comes in. The list that
 //! they came in stays, which tells them apart.
 
-use k8s_openapi::api::core::v1::{Container, EphemeralContainer, Pod};
+use crate::k8s::{Container, EphemeralContainer, Pod};
 
 /// Puts the pod's ephemeral containers behind its ordinary ones.
 pub fn join(pod: &mut Pod) {

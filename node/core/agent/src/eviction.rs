@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use dhow_api::quantity::Quantity;
 use dhow_types::{Time, Uid};
-use k8s_openapi::api::core::v1::{Container, Pod};
 
+use crate::k8s::{Container, Pod};
 use crate::spec;
 
 /// A pod of this priority or more is the system's, and stays.

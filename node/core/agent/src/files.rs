@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use dhow_runtime_contract::{Bounds, Exit};
 use dhow_types::IpPair;
-use k8s_openapi::api::core::v1::{Container, Pod};
 
+use crate::k8s::{Container, Pod};
 use crate::{env, spec};
 
 /// What is taken of a termination message, as a kubelet does: of the file…

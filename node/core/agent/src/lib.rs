@@ -24,6 +24,7 @@ pub mod eviction;
 pub mod files;
 pub mod images;
 pub mod ipam;
+pub mod k8s;
 mod message;
 mod pod;
 pub mod probe;

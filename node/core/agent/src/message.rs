@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use dhow_runtime_contract::{Bounds, Exit, MemoryInUse, PullPolicy, RequestFault};
 use dhow_types::{IpPair, Time, Uid};
-use k8s_openapi::api::core::v1::{LifecycleHandler, Pod, Probe};
+
+use crate::k8s::{LifecycleHandler, Pod, Probe};
 
 /// A container of a pod of this node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use dhow_runtime_contract::{Exit, ExitReason};
 use dhow_types::{IpPair, Time, Uid};
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::agent::{Config, Totals};
 use crate::backoff::Backoff;
 use crate::container::{
     ContainerRole, ContainerRun, ContainerStep, Halt, Terminated, WaitingReason, added, adopt, container_id,
-    short_duration, time,
+    short_duration,
 };
+use crate::k8s::{Pod, PodSpec};
 use crate::message::{
     ContainerRef, EventKind, HookKind, In, Keep, Out, PodEvent, PodRef, ProbeKind, ProbeOutcome, StartFault, Written,
 };
@@ -132,7 +132,7 @@ impl PodRun {
         let (pod, asked) = resize::adopt(now, pod);
         let status = pod.status.as_ref();
         let archived = matches!(status.and_then(|s| s.phase.as_deref()), Some("Succeeded" | "Failed"));
-        let start_time = status.and_then(|s| s.start_time.as_ref()).map_or(now, |t| time(&t.0));
+        let start_time = status.and_then(|s| s.start_time).map_or(now, |t| t.0);
         let mut this = Self {
             uid,
             requests: PodRequests::of(&pod),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use dhow_types::Time;
-use k8s_openapi::api::core::v1::{Container, Probe};
 
+use crate::k8s::{Container, Probe};
 use crate::message::{ProbeKind, ProbeOutcome};
 
 /// The first wait of a readiness or startup probe that has not succeeded yet. A Wasm program needs milliseconds, not

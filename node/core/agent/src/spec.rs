@@ -8,9 +8,8 @@ use dhow_api::kinds::pod_annotations::{CORE_DUMP, KEYVALUE, OF_CLUSTER};
 use dhow_api::quantity::Quantity;
 use dhow_runtime_contract::{Bounds, ContainerSpec, HttpServing, Mount, PodLimits, Scratch};
 use dhow_types::Uid;
-use k8s_openapi::api::core::v1::{Container, Pod};
-use k8s_openapi::apimachinery::pkg::api::resource;
 
+use crate::k8s::{self, Container, Pod};
 use crate::volumes::api_access;
 use crate::{env, eviction};
 
@@ -45,7 +44,7 @@ pub fn pod_limit(pod: &Pod, name: &str) -> Option<Quantity> {
     amount(pod.spec.as_ref()?.resources.as_ref()?.limits.as_ref()?, name)
 }
 
-pub(crate) fn amount(amounts: &BTreeMap<String, resource::Quantity>, name: &str) -> Option<Quantity> {
+pub(crate) fn amount(amounts: &BTreeMap<String, k8s::Quantity>, name: &str) -> Option<Quantity> {
     Quantity::parse(&amounts.get(name)?.0).ok()
 }
 

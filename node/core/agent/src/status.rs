@@ -5,11 +5,11 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 
 use dhow_types::{IpPair, Time};
-use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 
 use crate::agent::Config;
 use crate::backoff::Backoff;
 use crate::container::{ContainerRun, ContainerStep, Terminated, container_id};
+use crate::k8s::{PodCondition, PodStatus};
 use crate::message::Written;
 use crate::pod::{PodRun, health, resize};
 use form::{Address, ConditionStatus, ContainerStatus, Entry, LastState, State, Status};
@@ -146,7 +146,7 @@ impl Conditions {
     pub(crate) fn of(status: Option<&PodStatus>) -> Self {
         let stored = status.and_then(|s| s.conditions.as_ref()).into_iter().flatten();
         let list = stored.filter_map(|c| {
-            let since = Time::from_ms(c.last_transition_time.as_ref()?.0.as_millisecond());
+            let since = c.last_transition_time?.0;
             let holds = c.status == "True";
             Some(Condition { name: c.type_.clone().into(), holds, since, failed_once: !holds })
         });
@@ -346,9 +346,8 @@ impl PodRun {
     fn disruption(&self, now: Time) -> Option<ConditionStatus> {
         let failure = self.failure.as_ref().filter(|failure| failure.disrupted)?;
         let stored = self.pod.status.as_ref().and_then(|s| s.conditions.as_ref()).into_iter().flatten();
-        let since = stored
-            .filter(|c| c.type_ == DISRUPTED && c.status == "True")
-            .find_map(|c| Some(Time::from_ms(c.last_transition_time.as_ref()?.0.as_millisecond())));
+        let since =
+            stored.filter(|c| c.type_ == DISRUPTED && c.status == "True").find_map(|c| Some(c.last_transition_time?.0));
         Some(ConditionStatus {
             name: DISRUPTED,
             status: "True",

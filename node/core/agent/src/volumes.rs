@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use dhow_runtime_contract::PullPolicy;
-use k8s_openapi::api::core::v1::{Container, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource, Volume};
 
 use crate::container::pull_policy;
 use crate::env::{self, ConfigFault, Entries, Objects, PodLocation, References};
+use crate::k8s::{Container, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource, Volume, VolumeMount};
 
 pub mod api_access;
 mod claims;
@@ -197,7 +197,7 @@ pub fn plan(pod: &Pod, place: &PodLocation, objects: &Objects) -> Vec<Result<Vol
 /// Where a container sees which volumes, in the order of its spec.
 pub fn mounts(pod: &Pod, container: &Container, env: &[(String, String)]) -> Result<Vec<MountPlan>, VolumeFault> {
     let value = |name: &str| env.iter().rev().find(|(n, _)| n == name).map(|(_, value)| value.as_str());
-    let mount = |m: &k8s_openapi::api::core::v1::VolumeMount| {
+    let mount = |m: &VolumeMount| {
         let volume = volumes(pod).find(|v| v.name == m.name).ok_or_else(|| VolumeFault::NoVolume(m.name.clone()))?;
         let sub_path = match (&m.sub_path, &m.sub_path_expr) {
             (_, Some(expr)) if !expr.is_empty() => expanded(&m.name, expr, value)?,

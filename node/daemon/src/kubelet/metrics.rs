@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 
+use dhow_agent::k8s::Container;
 use dhow_agent::spec;
 use dhow_api::quantity::Quantity;
 use dhow_mesh::{CallsReading, ServiceId};
@@ -18,7 +19,6 @@ use dhow_quic::Path as LinkPath;
 use dhow_runtime_contract::Usage;
 use dhow_switch::EdgeReading;
 use dhow_types::NodeName;
-use k8s_openapi::api::core::v1::Container;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, text};
 use prometheus_client::metrics::MetricType;

@@ -11,10 +11,10 @@ use std::io;
 use std::time::Duration;
 
 use dhow_agent::ContainerRef;
+use dhow_agent::k8s::Pod;
 use dhow_engine::{Container, Io};
 use dhow_quic::channels::{Channel, read_frame, write_frame};
 use dhow_runtime_contract::Exit;
-use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, DuplexStream, duplex,

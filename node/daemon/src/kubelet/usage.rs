@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_agent::k8s::Pod;
 use dhow_agent::rate::{Rate, SAMPLE_EVERY_MS, Sample, Samples};
 use dhow_agent::{ContainerRef, In, Strain};
 use dhow_engine::Container;
@@ -14,7 +15,6 @@ use dhow_runtime_contract::{ClientRequests, Usage};
 use dhow_switch::Traffic;
 use dhow_tasks::Stop;
 use dhow_types::{Time, Uid};
-use k8s_openapi::api::core::v1::Pod;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 

@@ -124,7 +124,7 @@ pub(crate) fn taken(all: impl Iterator<Item = Metadata>) -> FileTotals {
 mod tests {
     use super::*;
     use crate::layout::Layout;
-    use k8s_openapi::api::core::v1::Pod;
+    use dhow_agent::k8s::Pod;
     use serde_json::json;
     use std::os::unix::fs::PermissionsExt;
 

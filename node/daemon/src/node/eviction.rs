@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use dhow_agent::In;
 use dhow_agent::eviction::{ClaimUse, ContainerUse, Evictor, FileUse, Observation, PodUse, Pressure, Stock};
+use dhow_agent::k8s::{Container, Pod, Volume};
 use dhow_agent::volume_health::VolumeHealth;
 use dhow_agent::volumes::{claim_name, in_memory};
 use dhow_tasks::Stop;
 use dhow_types::Uid;
-use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::mpsc;
 
 use crate::clock::now;
@@ -138,10 +138,8 @@ fn pod_use(live: &LivePod, disk: Option<&Arc<DiskUse>>, sizes: &BTreeMap<PathBuf
 /// Whether a pod says how much it may store, or stores something in memory, of which there is less.
 fn may_soon_be_over(pod: &Pod) -> bool {
     let Some(spec) = &pod.spec else { return false };
-    let sized = |volume: &k8s_openapi::api::core::v1::Volume| {
-        volume.empty_dir.as_ref().is_some_and(|dir| dir.size_limit.is_some())
-    };
-    let limits = |container: &k8s_openapi::api::core::v1::Container| {
+    let sized = |volume: &Volume| volume.empty_dir.as_ref().is_some_and(|dir| dir.size_limit.is_some());
+    let limits = |container: &Container| {
         let limits = container.resources.as_ref().and_then(|resources| resources.limits.as_ref());
         limits.is_some_and(|limits| limits.contains_key("ephemeral-storage"))
     };

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use dhow_agent::ephemeral;
+use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::volumes::api_access;
-use k8s_openapi::api::core::v1::{Container, Pod};
 
 /// What was decoded of a pod, to be kept. A list that was just decoded has room for more, which comes to some KiB a pod.
 pub(crate) fn compact(mut pod: Box<Pod>) -> Arc<Pod> {
@@ -16,7 +16,6 @@ pub(crate) fn compact(mut pod: Box<Pod>) -> Arc<Pod> {
         spec.containers.iter_mut().for_each(fit_container);
         spec.init_containers.iter_mut().flatten().for_each(fit_container);
         fit(&mut spec.init_containers);
-        fit(&mut spec.tolerations);
         fit(&mut spec.volumes);
     }
     if let Some(status) = &mut pod.status {
@@ -49,7 +48,7 @@ mod tests {
     fn no_room_is_left_over_in_what_is_kept() {
         let pod = compact(Box::new(
             serde_json::from_value(json!({
-                "spec": {"containers": [{"name": "c", "env": [{"name": "A"}]}], "tolerations": [{"key": "a"}]},
+                "spec": {"containers": [{"name": "c", "env": [{"name": "A"}]}], "volumes": [{"name": "a"}]},
                 "status": {"containerStatuses": [{
                     "name": "c", "ready": true, "restartCount": 0, "image": "i", "imageID": "i",
                 }]},
@@ -59,7 +58,7 @@ mod tests {
         let (spec, status) = (pod.spec.as_ref().unwrap(), pod.status.as_ref().unwrap());
         assert_eq!(spec.containers.capacity(), 1);
         assert_eq!(spec.containers[0].env.as_ref().unwrap().capacity(), 1);
-        assert_eq!(spec.tolerations.as_ref().unwrap().capacity(), 1);
+        assert_eq!(spec.volumes.as_ref().unwrap().capacity(), 1);
         assert_eq!(status.container_statuses.as_ref().unwrap().capacity(), 1);
     }
 }

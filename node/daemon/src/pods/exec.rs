@@ -8,10 +8,10 @@
 
 use std::time::Duration;
 
+use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, StartFault};
 use dhow_engine::{Container, Io};
 use dhow_runtime_contract::EntryPoint;
-use k8s_openapi::api::core::v1::Pod;
 
 use crate::pods::container_files::{ContainerFiles, WritableFile};
 use crate::pods::prepare::container_spec;

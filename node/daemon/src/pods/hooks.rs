@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_agent::k8s::{LifecycleHandler, Pod};
 use dhow_agent::{ContainerRef, HookKind, In, spec};
-use k8s_openapi::api::core::v1::{LifecycleHandler, Pod};
 
 use crate::pods::{exec, probes};
 use crate::shared::Shared;

@@ -2,11 +2,11 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{EventKind, PodEvent, PodRef};
 use dhow_mesh::Proto;
 use dhow_switch::{HostPort, HostPortEvent, HostPorts, PodNet};
 use dhow_types::IpPair;
-use k8s_openapi::api::core::v1::{Container, Pod};
 
 use crate::clock::now;
 use crate::shared::Shared;

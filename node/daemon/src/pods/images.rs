@@ -6,13 +6,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, PullFault, PulledImage, StartFault};
 use dhow_client::Client;
 use dhow_engine::{Engine, LoadError, Program};
 use dhow_image::{Defaults, Image, Keyring, Prospect, PullError, Registries, Sources, Store};
 use dhow_runtime_contract::{ContainerSpec, PullPolicy};
 use dhow_types::Chain;
-use k8s_openapi::api::core::v1::{Container, Pod};
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 use crate::objects::ObjectReader;

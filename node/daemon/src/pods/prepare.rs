@@ -6,13 +6,13 @@ use std::sync::Arc;
 use dhow_agent::env;
 use dhow_agent::ephemeral::is_ephemeral;
 use dhow_agent::eviction::rooms_in_memory;
+use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, StartFault, files, spec, volumes};
 use dhow_engine::{Io, Program};
 use dhow_image::Image;
 use dhow_runtime_contract::{ContainerSpec, LogConfig};
 use dhow_switch::PodNet;
 use dhow_types::{Chain, IpPair};
-use k8s_openapi::api::core::v1::{Container, Pod};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use crate::layout::AttemptDir;

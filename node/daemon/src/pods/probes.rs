@@ -8,10 +8,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_agent::k8s::{Container, IntOrString, Pod, Probe};
 use dhow_agent::{ContainerRef, In, ProbeKind, ProbeOutcome, spec};
 use dhow_switch::Switch;
-use k8s_openapi::api::core::v1::{Container, Pod, Probe};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use crate::pods::exec;
 use crate::pods::probes::connect::{connect, port_number};

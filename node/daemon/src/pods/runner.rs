@@ -15,12 +15,12 @@ use std::time::Duration;
 
 use dhow_agent::eviction::Evictor;
 use dhow_agent::ipam::Ipam;
+use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, ContainerRef, In, Out, PodRef};
 use dhow_client::{Client, Event};
 use dhow_tasks::Stop;
 use dhow_types::{Machine, NodeName, Uid};
 use futures_util::FutureExt;
-use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 

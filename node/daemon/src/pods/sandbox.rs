@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use dhow_agent::k8s::Pod;
 use dhow_engine::Container;
 use dhow_image::Image;
 use dhow_switch::{HostPorts, PodNet};
 use dhow_types::{IpPair, Uid};
-use k8s_openapi::api::core::v1::Pod;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::kubelet::usage::LivePod;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use dhow_agent::k8s::{Pod, PodDNSConfigOption};
 use dhow_agent::{In, Keep, PodRef, env, files};
 use dhow_switch::{DnsPolicy, PodDns, PodIdentity};
 use dhow_types::{IpPair, Uid};
-use k8s_openapi::api::core::v1::{Pod, PodDNSConfigOption};
 
 use crate::layout::Removal;
 use crate::pods::host_ports;

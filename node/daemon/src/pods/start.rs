@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, EventKind, In, PodEvent, PodRef, PullFault, StartFault};
 use dhow_runtime_contract::{Exit, PullPolicy};
-use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 

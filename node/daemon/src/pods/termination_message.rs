@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use dhow_agent::files::{self, MESSAGE_LOG_BYTES_MAX, MESSAGE_LOG_LINES};
+use dhow_agent::k8s::Container;
 use dhow_runtime_contract::Exit;
-use k8s_openapi::api::core::v1::Container;
 
 use crate::kubelet::logs;
 use crate::pods::container_files::{ContainerFiles, WritableFile};

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use dhow_agent::ephemeral::is_ephemeral;
 use dhow_agent::eviction::{Stock, rooms_in_memory};
+use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, PulledImage};
 use dhow_engine::Container;
 use dhow_files::{Access, walk};
 use dhow_image::{Defaults, Image};
 use dhow_runtime_contract::{Exit, Mount};
-use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use tokio::fs;
 use tokio::sync::OnceCell;

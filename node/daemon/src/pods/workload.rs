@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use dhow_agent::k8s::{Container, Pod};
 use dhow_mesh::{NamedPort, Proto, Workload};
 use dhow_types::Uid;
-use k8s_openapi::api::core::v1::{Container, Pod};
 
 use crate::shared::Shared;
 

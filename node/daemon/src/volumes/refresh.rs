@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::env::References;
+use dhow_agent::k8s::{Pod, ResourceRequirements};
 use dhow_agent::volumes::{self, TokenWish};
 use dhow_agent::{EventKind, PodEvent, PodRef, granted};
 use dhow_api::Tree;
 use dhow_client::Client;
 use dhow_tasks::Stop;
 use dhow_types::Uid;
-use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 

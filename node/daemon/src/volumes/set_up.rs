@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use dhow_agent::k8s::Pod;
 use dhow_agent::volumes::{self, MountPlan, VolumeContent, VolumePlan};
 use dhow_image::Image;
 use dhow_runtime_contract::Mount;
 use dhow_types::{Chain, IpPair, Uid};
-use k8s_openapi::api::core::v1::Pod;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{DiskError, VolumeDir, in_memory, mount, open_to_all, remove_if_there, write_files};

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use dhow_agent::k8s::Pod;
 use dhow_agent::volumes::{self, TokenWish};
 use dhow_api::meta;
 use dhow_client::{Client, ClientError, resource_path};
 use dhow_types::{Chain, Time, Uid};
-use k8s_openapi::api::core::v1::Pod;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use tokio::sync::Semaphore;

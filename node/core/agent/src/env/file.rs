@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use k8s_openapi::api::core::v1::FileKeySelector;
-
 use crate::env::{ConfigFault, Objects};
+use crate::k8s::FileKeySelector;
 
 /// What separates words within a line.
 const BLANK: [char; 2] = [' ', '\t'];

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use dhow_types::Time;
-use k8s_openapi::api::core::v1::{Container, Pod};
 
 use super::resize::{PodRequests, scarce};
 use super::{Failure, PodRun};
 use crate::agent::Config;
+use crate::k8s::{Container, Pod};
 use crate::message::{EventKind, Out};
 use crate::status::SCHEDULED;
 

@@ -1,9 +1,9 @@
 //! What a pod asks for and does not get: who asked is told, once a pod.
 
 use dhow_types::Time;
-use k8s_openapi::api::core::v1::{Container, PodSpec};
 
 use super::PodRun;
+use crate::k8s::{Container, PodSpec};
 use crate::message::{EventKind, Out};
 
 /// A reason for programs and a sentence for people.

@@ -12,13 +12,13 @@ use dhow_api::kinds::pod_requests::{Amounts, effective};
 use dhow_api::quantity::Quantity;
 use dhow_runtime_contract::MemoryInUse;
 use dhow_types::Time;
-use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 use serde_json::{Map, Value, json};
 
 use super::{Ending, PodRun, RUNNING_WRITE_MS, Sandbox};
 use crate::agent::{Config, Totals};
 use crate::container::ContainerStep;
 use crate::ephemeral::is_ephemeral;
+use crate::k8s::{Container, Pod, ResourceRequirements};
 use crate::message::{ContainerRef, EventKind, Out};
 use crate::spec;
 use crate::status::ConditionReason;

@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use dhow_types::Time;
-use k8s_openapi::api::core::v1::ResourceRequirements;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde::{Serialize, Serializer};
 
 use crate::container::Terminated;
+use crate::k8s::{Quantity, ResourceRequirements};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -6,9 +6,9 @@
 use std::sync::LazyLock;
 
 use dhow_api::kinds::api_access::{DIR, NAME_PREFIX, source};
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ProjectedVolumeSource, Volume, VolumeMount};
 
 use crate::ephemeral::is_ephemeral;
+use crate::k8s::{Container, Pod, PodSpec, ProjectedVolumeSource, Volume, VolumeMount};
 
 /// The volume's name where its own is not known any more.
 pub const NAME: &str = "kube-api-access";

@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use dhow_api::quantity::Quantity;
-use k8s_openapi::api::core::v1::{
-    CSIPersistentVolumeSource, HostPathVolumeSource, LocalVolumeSource, ObjectReference, Pod, Volume,
-    VolumeNodeAffinity,
-};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity as Amount;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize;
 
 use super::VolumeContent;
 use crate::env::{ClaimedVolume, Objects, PodLocation};
+use crate::k8s::{
+    CSIPersistentVolumeSource, HostPathVolumeSource, LocalVolumeSource, ObjectMeta, ObjectReference, Pod,
+    Quantity as Amount, Volume, VolumeNodeAffinity,
+};
 
 /// The driver whose volumes are directories of one node.
 pub const LOCAL_DRIVER: &str = "dhow.dev/local";

@@ -1,7 +1,8 @@
 //! Tokens of service accounts that volumes show: which ones a pod wants, and when each is exchanged for a fresh one.
 
 use dhow_types::Time;
-use k8s_openapi::api::core::v1::{Pod, ServiceAccountTokenProjection};
+
+use crate::k8s::{Pod, ServiceAccountTokenProjection};
 
 /// How long a token is good for that asks for no time, in seconds: the default of the API, for pods that have none.
 const SECONDS_USUAL: i64 = 3600;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use dhow_agent::k8s::{Container, IntOrString};
 use dhow_switch::{NetError, Stream, Switch};
-use k8s_openapi::api::core::v1::Container;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 /// The number of a port, which may be named after one of the container's.
 pub(super) fn port_number(port: &IntOrString, container: &Container) -> Result<u16, String> {
