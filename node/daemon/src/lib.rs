@@ -41,13 +41,10 @@
 #![warn(missing_docs)]
 
 mod api;
-mod buckets;
 mod clock;
-mod cluster_api;
 mod compiled;
 mod config;
-mod health_checks;
-mod ingress;
+mod guests;
 mod kubelet;
 mod last_known;
 mod layout;
@@ -55,11 +52,9 @@ mod network;
 mod node;
 mod objects;
 mod pods;
-mod proxy;
 mod shared;
 mod singleflight;
 mod small_map;
-mod turns;
 mod volumes;
 
 pub use config::{Compile, Config, address_of_node, address_towards, parse_label};

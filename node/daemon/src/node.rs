@@ -38,13 +38,15 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::Config;
-use crate::buckets::Buckets;
-use crate::cluster_api::ApiCalls;
 use crate::compiled::by_control_node;
 use crate::config::{Compile, addresses_of, both_addresses, kept_address, own_address};
+use crate::guests::buckets::Buckets;
+use crate::guests::cluster_api::ApiCalls;
+use crate::kubelet;
 use crate::kubelet::usage::UsageMeters;
 use crate::last_known::{self, LastKnown};
 use crate::layout::Layout;
+use crate::network::{self, feeds, health_checks, proxy};
 use crate::node::address::follow_address;
 use crate::node::control_nodes::{ControlNodes, JoinedServer, LinkParts};
 use crate::node::events::{Recorder, tell_of_node};
@@ -61,7 +63,6 @@ use crate::volumes::host_path::HostPaths;
 use crate::volumes::reclaim::reclaim_volumes;
 use crate::volumes::refresh::{Refresh, refresh_volumes};
 use crate::volumes::tokens::Tokens;
-use crate::{health_checks, kubelet, network, proxy};
 
 /// How long the tasks of one group may take to end.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
@@ -273,7 +274,7 @@ impl Node {
                 ports: config.ingress_ports,
                 spans: config.spans.clone(),
             };
-            let serving = crate::ingress::serve(shared.clone(), proxy, node_ports.numbers(), ingress.stop_token());
+            let serving = network::ingress::serve(shared.clone(), proxy, node_ports.numbers(), ingress.stop_token());
             ingress.spawn("ingress", serving);
         }
         pods.spawn("start", run((shared.clone(), changed), registration, pods.clone(), background.clone()));
@@ -454,7 +455,7 @@ async fn run(
         }
     };
     let mut lists = Vec::new();
-    for (name, feed, listed) in network::feeds(&shared, &background.stop_token()) {
+    for (name, feed, listed) in feeds::start(&shared, &background.stop_token()) {
         background.spawn(name, feed);
         lists.push(listed);
     }

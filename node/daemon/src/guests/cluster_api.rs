@@ -16,8 +16,8 @@ use dhow_types::{Chain, Uid};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
+use crate::guests::turns::Turns;
 use crate::shared::LateShared;
-use crate::turns::Turns;
 use crate::volumes::tokens::TokenError;
 use request::Request;
 use watch::Follower;

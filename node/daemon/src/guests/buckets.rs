@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde_json::{Map, json};
 use sha2::{Digest, Sha256};
 
-use crate::turns::Turns;
+use crate::guests::turns::Turns;
 use pace::Paces;
 
 /// Requests that are under way for all guests of the node; others wait. The agent's own share the connection.
