@@ -42,12 +42,12 @@ fn outcomes(pods: Vec<PodRef>, answer: Result<Response, ClientError>) -> Vec<(Po
             tracing::warn!(
                 status = answer.status.as_u16(),
                 body = shown(&answer.body),
-                "statuses of pods were refused"
+                "Pod status updates were rejected"
             );
             Vec::new()
         }
         Err(err) => {
-            tracing::debug!(err = %Chain(&err), "writing the statuses of pods failed");
+            tracing::debug!(err = %Chain(&err), "updating Pod statuses failed");
             Vec::new()
         }
     };
@@ -57,7 +57,7 @@ fn outcomes(pods: Vec<PodRef>, answer: Result<Response, ClientError>) -> Vec<(Po
             Some(Tree::Null) => Written::Ok,
             Some(refusal) if refusal["code"] == 404 => Written::Gone,
             Some(refusal) => {
-                tracing::warn!(namespace = %pod.namespace, name = %pod.name, %refusal, "the status of a pod was refused");
+                tracing::warn!(namespace = %pod.namespace, name = %pod.name, %refusal, "Pod status update was rejected");
                 Written::Retry
             }
             None => Written::Retry,
@@ -84,11 +84,11 @@ pub(crate) async fn delete_pod(client: &Client, pod: &PodRef) -> Written {
         Ok(answer) => {
             let body = shown(&answer.body);
             let (namespace, name) = (&pod.namespace, &pod.name);
-            tracing::warn!(namespace, name, status = answer.status.as_u16(), body, "deleting a pod was refused");
+            tracing::warn!(namespace, name, status = answer.status.as_u16(), body, "Pod deletion was rejected");
             Written::Retry
         }
         Err(err) => {
-            tracing::debug!(namespace = %pod.namespace, name = %pod.name, err = %Chain(&err), "deleting a pod failed");
+            tracing::debug!(namespace = %pod.namespace, name = %pod.name, err = %Chain(&err), "deleting a Pod failed");
             Written::Retry
         }
     }

@@ -68,7 +68,7 @@ async fn fetch_for(
     if answer.status() == StatusCode::NOT_FOUND {
         wanted.compiling.notify_one();
         let program = tokio::fs::read(&wanted.wasm).await;
-        let program = program.map_err(|error| failed(format!("the program cannot be read: {error}")))?;
+        let program = program.map_err(|error| failed(format!("cannot read the program: {error}")))?;
         answer = ask(client, Method::POST, &path, Some(program.into())).await?;
     }
     let (head, body) = answer.into_parts();
@@ -77,7 +77,7 @@ async fn fetch_for(
     }
     let settings = settings.to_string();
     let received = receive(ca_pem, (&wanted.digest, &settings), &head.headers, body, &wanted.to).await;
-    received.map_err(|why| failed(format!("the code that the control node sent cannot be used: {why}")))
+    received.map_err(|why| failed(format!("cannot use the code from the control node: {why}")))
 }
 
 /// Asks a control node; the next one if that one cannot serve.
@@ -97,7 +97,7 @@ async fn ask(
         };
         if !lost || attempt == ATTEMPTS_MAX {
             return answer
-                .map_err(|error| failed(format!("the control node cannot be asked to compile it: {}", Chain(&error))));
+                .map_err(|error| failed(format!("the compile request to the control node failed: {}", Chain(&error))));
         }
         attempt += 1;
     }
@@ -112,7 +112,7 @@ async fn refusal(status: StatusCode, body: Body) -> Refusal {
         StatusCode::UNPROCESSABLE_ENTITY | StatusCode::PAYLOAD_TOO_LARGE => {
             Refusal::Other(NotCompiled::Refused(message))
         }
-        _ => failed(format!("the control node does not compile it: {message}")),
+        _ => failed(format!("the control node did not compile it: {message}")),
     }
 }
 
@@ -134,16 +134,18 @@ where
 {
     let header = |name: &str| {
         let value = headers.get(name).and_then(|value| value.to_str().ok());
-        value.map(str::to_owned).ok_or_else(|| format!("it says nothing of `{name}`"))
+        value.map(str::to_owned).ok_or_else(|| format!("the response lacks `{name}`"))
     };
     let (kind, signature) = (header("dhow-code-kind")?, header("dhow-code-signature")?);
     let mut file = NewFile::create(to, Access::Private).map_err(|error| error.to_string())?;
     let (mut hash, mut bytes) = (Sha256::new(), 0);
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|error| format!("it broke off: {error}"))?.into_data() else { continue };
+        let Ok(data) = frame.map_err(|error| format!("the response was interrupted: {error}"))?.into_data() else {
+            continue;
+        };
         bytes += data.len() as u64;
         if bytes > CODE_BYTES_MAX {
-            return Err(format!("it has more than {CODE_BYTES_MAX} bytes"));
+            return Err(format!("it exceeds {CODE_BYTES_MAX} bytes"));
         }
         hash.update(&data);
         // To the page cache, in pieces of a frame's size.

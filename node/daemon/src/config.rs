@@ -178,7 +178,7 @@ pub async fn address_of_node(server: &str, data_dir: &Path) -> IpAddr {
         && let Err(error) =
             dhow_files::write(&data_dir.join(ADDRESS_FILE), format!("{found}\n").as_bytes(), Access::Public)
     {
-        tracing::debug!(%error, "the node's address cannot be kept");
+        tracing::debug!(%error, "saving the node's address failed");
     }
     found
 }
@@ -225,11 +225,11 @@ pub(crate) async fn addresses_of(server: &str) -> Vec<SocketAddr> {
     match tokio::time::timeout(LOOKUP_MAX, tokio::net::lookup_host(&authority)).await {
         Ok(Ok(found)) => found.collect(),
         Ok(Err(err)) => {
-            tracing::warn!(authority, %err, "the API server's address is not known");
+            tracing::warn!(authority, %err, "cannot resolve the API server's address");
             Vec::new()
         }
         Err(_) => {
-            tracing::warn!(authority, "looking up the API server's address takes too long");
+            tracing::warn!(authority, "resolving the API server's address timed out");
             Vec::new()
         }
     }
@@ -237,7 +237,7 @@ pub(crate) async fn addresses_of(server: &str) -> Vec<SocketAddr> {
 
 /// Reads a label for a node, `KEY=VALUE`.
 pub fn parse_label(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("a label has the form KEY=VALUE")?;
+    let (key, value) = text.split_once('=').ok_or("a label must have the form KEY=VALUE")?;
     match validate::qualified_name(key).into_iter().chain(validate::label_value(value)).next() {
         Some(fault) => Err(fault),
         None => Ok((key.to_owned(), value.to_owned())),

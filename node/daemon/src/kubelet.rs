@@ -89,7 +89,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, tasks: Tasks, mut streams: mpsc::
     let slots = Arc::new(Semaphore::new(STREAMS_MAX));
     while let Some(Some(incoming)) = stop.or(streams.recv()).await {
         if incoming.peer.starts_with(NODE_PREFIX) {
-            tracing::warn!(peer = incoming.peer, "a node asked for the kubelet API and was refused");
+            tracing::warn!(peer = incoming.peer, "denied a kubelet API request from another node");
             continue;
         }
         let Some(Ok(slot)) = stop.or(slots.clone().acquire_owned()).await else { return };
@@ -109,7 +109,7 @@ pub(crate) async fn serve_figures(shared: Arc<Shared>, tasks: Tasks, listener: T
             None => return,
             Some(Ok((stream, _))) => stream,
             Some(Err(err)) => {
-                tracing::debug!(%err, "a connection for metrics could not be accepted");
+                tracing::debug!(%err, "accepting a metrics connection failed");
                 tokio::time::sleep(ACCEPT_REST).await;
                 continue;
             }
@@ -132,7 +132,7 @@ async fn converse(shared: Arc<Shared>, tasks: Tasks, scope: Scope, stream: Box<d
     }
     let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
     if let Err(err) = connection.await {
-        tracing::debug!(err = %Chain(&err), "a stream of the kubelet API broke");
+        tracing::debug!(err = %Chain(&err), "kubelet API stream failed");
     }
 }
 
@@ -152,7 +152,7 @@ async fn answer(
         (&Method::GET, ["metrics", which @ ..]) => metrics_page(&shared, which, &request),
         _ if scope == Scope::Figures => {
             let there = "/metrics, /metrics/cadvisor, /metrics/resource, /stats/summary and /healthz";
-            Err(Refusal(StatusCode::NOT_FOUND, format!("there is nothing here but GET of {there}\n")))
+            Err(Refusal(StatusCode::NOT_FOUND, format!("only GET requests for {there} are served here\n")))
         }
         (&Method::GET, ["containerLogs", namespace, pod, container]) => {
             container_logs(&shared, (namespace, pod, container), request.uri().query().unwrap_or_default())
@@ -237,7 +237,7 @@ fn container_logs(
         latest
     };
     let reader = LogReader::open(&logs.file(attempt), options)
-        .map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("the log cannot be read: {err}")))?;
+        .map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot read the log: {err}")))?;
     let (shared, container) = (shared.clone(), container.to_owned());
     let running = move || is_running(&shared, &uid, &container, attempt);
     let pieces = stream::try_unfold((reader, running), |(reader, running)| async move {
@@ -260,14 +260,14 @@ async fn core_dump(
     let logs = shared.layout.logs(&pod, container);
     let path = logs.and_then(|logs| logs.latest_core()).ok_or_else(|| {
         let how = if dhow_agent::spec::wants_core_dump(&pod) {
-            "it has not trapped, or has more memory than is dumped"
+            "it has not trapped, or its memory exceeds the dump size limit"
         } else {
             "annotate the pod with `dhow.dev/core-dump: \"true\"` before it traps"
         };
-        none(format!("container \"{container}\" in pod \"{name}\" has left no core dump: {how}"))
+        none(format!("container \"{container}\" in pod \"{name}\" has no core dump: {how}"))
     })?;
     let failed =
-        |err: std::io::Error| Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("the dump cannot be read: {err}"));
+        |err: std::io::Error| Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot read the core dump: {err}"));
     let file = tokio::fs::File::open(path).await.map_err(failed)?;
     let pieces = stream::try_unfold(file, |mut file| async move {
         let mut piece = bytes::BytesMut::with_capacity(DUMP_PIECE_BYTES);
@@ -350,7 +350,7 @@ fn session(
             }
         };
         if let Some(Err(err)) = stop.or(work).await {
-            tracing::debug!(%err, "a session broke");
+            tracing::debug!(%err, "session failed");
         }
     });
     Ok(switch)
@@ -385,7 +385,7 @@ fn port_forward(
         .ok_or_else(|| Refusal(StatusCode::NOT_FOUND, format!("pod \"{name}\" not found on this node")))?;
     // Dialled before the answer, so that "connection refused" can still be said.
     let stream = shared.switch.dial_pod(&uid, port).map_err(|err| {
-        let why = format!("failed to connect to localhost:{port} inside of pod \"{name}\": {err}");
+        let why = format!("failed to connect to localhost:{port} inside pod \"{name}\": {err}");
         Refusal(StatusCode::BAD_GATEWAY, why)
     })?;
     let stop = tasks.stop_token();
@@ -394,10 +394,10 @@ fn port_forward(
             match hyper::upgrade::on(&mut request).await {
                 Ok(upgraded) => {
                     if let Err(err) = dhow_switch::splice(stream, TokioIo::new(upgraded)).await {
-                        tracing::debug!(%err, "a forwarded connection broke");
+                        tracing::debug!(%err, "forwarded connection failed");
                     }
                 }
-                Err(err) => tracing::debug!(err = %Chain(&err), "a port-forward was not upgraded"),
+                Err(err) => tracing::debug!(err = %Chain(&err), "upgrading a port-forward connection failed"),
             }
         };
         stop.or(work).await;

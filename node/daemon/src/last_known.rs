@@ -269,9 +269,9 @@ pub(crate) async fn keep(shared: Arc<Shared>, stop: Stop) {
         match tokio::task::spawn_blocking(write).await {
             Ok(Ok(())) => {}
             Ok(Err(err)) => {
-                tracing::warn!(err = %Chain(&err), "what a start without control nodes needs was not written")
+                tracing::warn!(err = %Chain(&err), "saving the state for an offline start failed")
             }
-            Err(err) => tracing::error!(%err, "writing what is known of pods panicked"),
+            Err(err) => tracing::error!(%err, "saving the state for an offline start panicked"),
         }
         rest = WRITE_EVERY.max(began.elapsed() * REST_TIMES);
     }

@@ -101,7 +101,7 @@ impl AttemptDir {
             made.iter().for_each(|dir| remove(dhow_files::remove_dir_all(dir), dir));
         });
         if let Err(err) = removed.await {
-            tracing::error!(%err, "removing a container's own files panicked");
+            tracing::error!(%err, "removing a container's private files panicked");
         }
     }
 }
@@ -334,7 +334,7 @@ impl Removal {
 /// Removes what [`Layout::orphans`] found.
 pub(crate) fn remove_orphans(orphans: &[PathBuf]) {
     for path in orphans {
-        tracing::info!(path = %path.display(), "removing what a deleted pod left");
+        tracing::info!(path = %path.display(), "removing the files of a deleted Pod");
         let removed = if path.is_dir() { dhow_files::remove_dir_all(path) } else { std::fs::remove_file(path) };
         remove(removed, path);
     }
@@ -349,7 +349,7 @@ fn component(text: &str) -> Option<&str> {
 fn remove(result: io::Result<()>, path: &Path) {
     match result {
         Err(err) if err.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(path = %path.display(), %err, "could not remove what a pod left");
+            tracing::warn!(path = %path.display(), %err, "removing the files of a Pod failed");
         }
         _ => {}
     }

@@ -83,7 +83,7 @@ const KUBELET_QUEUE_MAX: usize = 64;
 #[non_exhaustive]
 pub enum NodeError {
     /// The data directory could not be used.
-    #[error("the data directory `{}` cannot be used", path.display())]
+    #[error("cannot use the data directory `{}`", path.display())]
     DataDir {
         /// Which directory.
         path: PathBuf,
@@ -92,7 +92,7 @@ pub enum NodeError {
         source: std::io::Error,
     },
     /// Another agent runs there: both would run the same pods, and write over each other's files.
-    #[error("another agent (process {owner}) uses the data directory `{}`: stop it, or name another directory", path.display())]
+    #[error("another agent (process {owner}) is using the data directory `{}`: stop it, or choose another directory", path.display())]
     InUse {
         /// Which directory.
         path: PathBuf,
@@ -100,16 +100,16 @@ pub enum NodeError {
         owner: String,
     },
     /// The client for the API server could not be made.
-    #[error("the API client cannot be made")]
+    #[error("cannot create the API client")]
     Client(#[from] ClientError),
     /// The container runtime could not be made.
-    #[error("the container runtime cannot be made")]
+    #[error("cannot create the container runtime")]
     Engine(#[from] EngineError),
     /// The image store could not be opened.
-    #[error("the image store cannot be opened")]
+    #[error("cannot open the image store")]
     Images(#[source] PullError),
     /// The address for metrics could not be listened on.
-    #[error("metrics cannot be served on {address}: free the port, or name another --metrics-bind-address")]
+    #[error("cannot serve metrics on {address}: free the port, or set a different --metrics-bind-address")]
     Metrics {
         /// Which address.
         address: SocketAddr,
@@ -118,7 +118,7 @@ pub enum NodeError {
         source: std::io::Error,
     },
     /// The address for the proxy could not be listened on.
-    #[error("the proxy cannot be served on {address}: free the port, or name another --proxy-bind-address")]
+    #[error("cannot serve the proxy on {address}: free the port, or set a different --proxy-bind-address")]
     Proxy {
         /// Which address.
         address: SocketAddr,
@@ -127,10 +127,10 @@ pub enum NodeError {
         source: std::io::Error,
     },
     /// Anybody could get into the cluster by it.
-    #[error("the proxy asks nobody who they are: {0} is no address of the loopback, such as 127.0.0.1:1080")]
+    #[error("the proxy does not authenticate clients: {0} is not a loopback address such as 127.0.0.1:1080")]
     ProxyOpen(SocketAddr),
     /// The QUIC endpoint could not be made.
-    #[error("the QUIC endpoint cannot be made")]
+    #[error("cannot create the QUIC endpoint")]
     Quic(#[from] QuicError),
 }
 
@@ -236,7 +236,7 @@ impl Node {
             background.spawn("health checks", checks);
         }
         let path_news = tell_paths(fabric.paths(), client.clone(), name.clone(), background.stop_token());
-        background.spawn("path news", path_news);
+        background.spawn("path events", path_news);
         let link_parts = LinkParts { endpoint: endpoint.clone(), fabric: fabric.clone(), switch };
         serving.spawn("control links", control.clone().keep_links(link_parts, serving.stop_token()));
         let links = control.links();
@@ -347,7 +347,7 @@ impl Node {
         shared.switch.close();
         endpoint.close();
         if tokio::time::timeout(DRAIN_MAX, endpoint.drained()).await.is_err() {
-            tracing::debug!("some peers were not told of the stop; their connections time out");
+            tracing::debug!("some peers were not notified of the shutdown; their connections will time out");
         }
         done("network");
         drop(lock);
@@ -450,7 +450,7 @@ async fn run(
     let ipam = match Ipam::new(&cidr) {
         Ok(ipam) => ipam,
         Err(err) => {
-            tracing::error!(err = %Chain(&err), "the node's range of pod addresses cannot be used");
+            tracing::error!(err = %Chain(&err), "cannot use the node's Pod CIDR");
             return;
         }
     };
@@ -467,7 +467,7 @@ async fn run(
         }
     }
     let (switch, client, node) = (shared.switch.clone(), shared.client.clone(), shared.node.clone());
-    background.spawn("calls for pods", calls::run(switch, client, node, background.stop_token()));
+    background.spawn("scale from zero", calls::run(switch, client, node, background.stop_token()));
     pods.spawn("images", gc::run(shared.clone(), stop.clone()));
     pods.spawn("volumes", refresh_volumes(shared.clone(), changed, stop.clone()));
     pods.spawn("deleted volumes", reclaim_volumes(shared.clone(), stop.clone()));
@@ -479,7 +479,7 @@ async fn run(
         if is_alone {
             let Some(given) = stop.or(registration.register(Some(&cidr))).await else { return };
             if given != cidr {
-                tracing::error!(given, cidr, "this node has another range of pod addresses now: restart its agent");
+                tracing::error!(given, cidr, "this node's Pod CIDR has changed: restart its agent");
             }
         }
         registration.keep(cidr, stop).await;
@@ -496,7 +496,7 @@ async fn go_alone(shared: &Arc<Shared>, registration: &Registration) -> String {
     let known = shared.last_known.clone();
     match tokio::task::spawn_blocking(move || known.go_alone()).await {
         Ok(Some(cidr)) => {
-            tracing::warn!("no control node answers: the pods that this node knows are started without one");
+            tracing::warn!("no control node is reachable: starting the last known Pods offline");
             cidr
         }
         _ => std::future::pending().await,
@@ -507,7 +507,7 @@ async fn go_alone(shared: &Arc<Shared>, registration: &Registration) -> String {
 fn open_node_ports(switch: &Switch, ip: IpAddr, (client, node): (&Client, &NodeName), tasks: &Tasks) -> NodePorts {
     let (node_ports, events) = NodePorts::start(switch, both_addresses(ip));
     let news = report_node_ports(events, client.clone(), node.clone(), tasks.stop_token());
-    tasks.spawn("node port news", news);
+    tasks.spawn("node port events", news);
     node_ports
 }
 
@@ -526,9 +526,9 @@ async fn report_node_ports(mut events: mpsc::Receiver<NodePortEvent>, client: Cl
             }
             NodePortEvent::Failed { port, error } => {
                 if taken.insert(port) {
-                    tracing::warn!(%port, error, "a node port cannot be opened");
+                    tracing::warn!(%port, error, "opening a node port failed");
                     let message = format!(
-                        "node port {port} cannot be opened on this node: {error}; free it or give the service another"
+                        "cannot open node port {port} on this node: {error}; free it or give the Service a different one"
                     );
                     tell_of_node(&client, &node, EventKind::Warning, "NodePortUnavailable", &message).await;
                 }

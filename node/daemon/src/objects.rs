@@ -118,8 +118,8 @@ impl ObjectReader {
         }
         if source == Source::Secret && self.last_known.is_alone() {
             return Err(format!(
-                "secret \"{name}\" is not here: no control node has answered since the node was started, and a node keeps no \
-                 secrets on its disk"
+                "secret \"{name}\" is unavailable: no control node has responded since the node started, and nodes \
+                 do not store Secrets on disk"
             ));
         }
         let _permit = self.reads.acquire().await.expect("the semaphore is never closed");

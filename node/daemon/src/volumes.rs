@@ -32,7 +32,7 @@ const DATA_NEXT: &str = "..data_tmp";
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DiskError {
     /// The disk said no. Where a volume lies is not for the pod's owner to know.
-    #[error("the volume's directory on the node cannot be used")]
+    #[error("cannot use the volume's directory on the node")]
     Io(#[source] io::Error),
     /// A host path is not what the pod says.
     #[error("hostPath type check failed: `{path}` is not a {wanted}")]
@@ -51,22 +51,22 @@ pub(crate) enum DiskError {
     )]
     NotAllowed(String),
     /// The host has no memory that looks like files.
-    #[error("this node cannot keep an emptyDir in memory; use the default medium")]
+    #[error("this node does not support an emptyDir in memory; use the default medium")]
     NoMemory,
     /// A name that could leave the directory of volumes.
-    #[error("`{0}` cannot be the name of a volume's directory")]
+    #[error("`{0}` is not a valid name for a volume directory")]
     BadName(String),
     /// Nothing is there to be mounted.
-    #[error("the subPath `{0}` does not exist in the volume, and is not made where it is mounted read-only")]
+    #[error("the subPath `{0}` does not exist in the volume, and is not created for a read-only mount")]
     NoSubPath(String),
     /// A link leads out of the volume.
-    #[error("the subPath `{0}` leaves its volume")]
+    #[error("the subPath `{0}` escapes its volume")]
     Escapes(String),
 }
 
 fn io_at(path: &Path) -> impl FnOnce(io::Error) -> DiskError + '_ {
     move |source| {
-        tracing::debug!(path = %path.display(), %source, "a volume cannot be used");
+        tracing::debug!(path = %path.display(), %source, "cannot use a volume");
         DiskError::Io(source)
     }
 }

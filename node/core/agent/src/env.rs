@@ -134,7 +134,7 @@ pub enum ConfigFault {
         key: String,
     },
     /// The variables are too long together, or the arguments.
-    #[error("argument list too long: the variables may have {} MiB, and the arguments as much", TEXT_BYTES_MAX >> 20)]
+    #[error("argument list too long: the environment and the arguments are each limited to {} MiB", TEXT_BYTES_MAX >> 20)]
     TooLong,
     /// A field path that has no value for a container.
     #[error("unsupported fieldPath: {0}")]

@@ -83,7 +83,7 @@ pub struct Thresholds(BTreeMap<Signal, Least>);
 
 /// A threshold that cannot be understood.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no eviction threshold: write e.g. `memory.available<100Mi,nodefs.available<10%`")]
+#[error("invalid eviction threshold `{0}`: expected a value like `memory.available<100Mi,nodefs.available<10%`")]
 pub struct ThresholdFault(String);
 
 impl Default for Thresholds {

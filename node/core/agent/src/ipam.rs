@@ -22,12 +22,12 @@ pub struct Ipam {
 
 /// A text that is not an IPv4 range with room for pods.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not an IPv4 range with room for pods, like `10.64.0.0/18`")]
+#[error("`{0}` is not an IPv4 range large enough for Pods, such as `10.64.0.0/18`")]
 pub struct BadRange(pub String);
 
 /// No address is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node's pod addresses are used up")]
+#[error("the node has no free Pod addresses")]
 pub struct UsedUp;
 
 impl Ipam {

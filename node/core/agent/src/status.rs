@@ -237,7 +237,7 @@ impl PodRun {
             container_statuses: self.mains().map(|c| self.container_status(c)).collect(),
             ephemeral_container_statuses: self.ephemerals().map(|c| self.container_status(c)).collect(),
         };
-        serde_json::to_string(&status).expect("the fields of a status have names")
+        serde_json::to_string(&status).expect("a status has only string keys")
     }
 
     /// The lists merge by address: an earlier address must be replaced, not joined.

@@ -39,7 +39,7 @@ fn event(at: Time, pod: &PodUse, volume: &str, capacity: u64) -> PodEvent {
         field: String::new(),
         kind: EventKind::Warning,
         reason: "VolumeConditionAbnormal",
-        message: format!("Volume {volume}: it holds more than its capacity of {}", binary(capacity)),
+        message: format!("Volume {volume}: usage exceeds its capacity of {}", binary(capacity)),
         at,
     }
 }
@@ -72,7 +72,7 @@ mod tests {
             let names: Vec<_> = events.iter().map(|event| event.pod.name.as_str()).collect();
             assert_eq!(names, told, "{a} {b}");
             for event in events {
-                assert_eq!(event.message, "Volume data: it holds more than its capacity of 10Mi");
+                assert_eq!(event.message, "Volume data: usage exceeds its capacity of 10Mi");
             }
         }
         assert!(overfull.observe(Time::from_ms(0), &[]).is_empty());

@@ -130,7 +130,7 @@ pub enum VolumeFault {
         variable: String,
     },
     /// A path that leaves the volume.
-    #[error("MountVolume.SetUp failed for volume \"{volume}\" : path `{path}` must stay inside of the volume")]
+    #[error("MountVolume.SetUp failed for volume \"{volume}\" : path `{path}` must stay inside the volume")]
     Path {
         /// The volume's name in the pod.
         volume: String,
@@ -139,7 +139,7 @@ pub enum VolumeFault {
     },
     /// A kind of volume that this node does not have.
     #[error(
-        "MountVolume.SetUp failed for volume \"{volume}\" : this node has no volumes of this type; use emptyDir, configMap, secret, downwardAPI, projected, image or persistentVolumeClaim"
+        "MountVolume.SetUp failed for volume \"{volume}\" : this node does not support this volume type; use emptyDir, configMap, secret, downwardAPI, projected, image or persistentVolumeClaim"
     )]
     Unsupported {
         /// The volume's name in the pod.
@@ -147,7 +147,7 @@ pub enum VolumeFault {
     },
     /// A medium of an `emptyDir` that this node does not have. A secret may be meant for memory: it must not land on a disk.
     #[error(
-        "MountVolume.SetUp failed for volume \"{volume}\" : unknown storage medium \"{medium}\"; use Memory, or none for the disk"
+        "MountVolume.SetUp failed for volume \"{volume}\" : unknown storage medium \"{medium}\"; use Memory, or omit it to use the disk"
     )]
     Medium {
         /// The volume's name in the pod.
@@ -300,7 +300,7 @@ fn projected(
             files.downward(pod, place, s.items.as_deref(), mode)?;
         } else if let Some(s) = &source.service_account_token {
             let wish = TokenWish::of(pod, s);
-            let none = || Err(format!("no token of the service account \"{}\"", wish.account));
+            let none = || Err(format!("no token for service account \"{}\"", wish.account));
             let token = objects.tokens.get(&wish).cloned().unwrap_or_else(none);
             let token = token.map_err(|why| VolumeFault::NoToken { volume: files.volume.to_owned(), why })?;
             files.put(&s.path, token.into_bytes(), mode)?;

@@ -111,7 +111,7 @@ impl ClusterBuckets for Buckets {
                 bytes += value.as_ref().map_or(0, Bytes::len);
                 if bytes > CHANGES_BYTES_MAX {
                     return Err(refused(format!(
-                        "these values have more than {CHANGES_BYTES_MAX} bytes together: set fewer at a time"
+                        "the values exceed {CHANGES_BYTES_MAX} bytes in total: set fewer at a time"
                     )));
                 }
             }
@@ -127,7 +127,7 @@ impl ClusterBuckets for Buckets {
             checked?;
             let list = client.get_as(&path, METADATA).await.map_err(failed)?;
             if !meta::text(&list, "metadata.continue").is_empty() {
-                return Err(refused(format!("of more than {KEYS_MAX} keys there is no list")));
+                return Err(refused(format!("cannot list more than {KEYS_MAX} keys")));
             }
             let keys = meta::list(&list, "items").iter().filter_map(|map| meta::annotation(map, KEY));
             Ok(keys.map(str::to_owned).collect())
@@ -142,13 +142,10 @@ fn collection(bucket: &BucketId) -> String {
 /// The name of a key's ConfigMap.
 fn name(bucket: &BucketId, key: &str) -> io::Result<String> {
     if let [fault, ..] = &validate::label_value(&bucket.name)[..] {
-        return Err(refused(format!(
-            "`{}` cannot be the name of one, as it is written to a label: {fault}",
-            bucket.name
-        )));
+        return Err(refused(format!("bucket name `{}` is not a valid label value: {fault}", bucket.name)));
     }
     if key.len() > KEY_BYTES_MAX {
-        return Err(refused(format!("a key has at most {KEY_BYTES_MAX} bytes in them, this has {}", key.len())));
+        return Err(refused(format!("keys are limited to {KEY_BYTES_MAX} bytes, got {}", key.len())));
     }
     // No name of a bucket has a zero byte.
     let hash = Sha256::new().chain_update(&bucket.name).chain_update([0]).chain_update(key).finalize();
@@ -159,7 +156,7 @@ fn name(bucket: &BucketId, key: &str) -> io::Result<String> {
 fn config_map(bucket: &BucketId, key: &str, value: &[u8]) -> io::Result<Tree> {
     if value.len() > VALUE_BYTES_MAX {
         let len = value.len();
-        return Err(refused(format!("a value has at most {VALUE_BYTES_MAX} bytes in them, this has {len}")));
+        return Err(refused(format!("values are limited to {VALUE_BYTES_MAX} bytes, got {len}")));
     }
     let meta = json!({"labels": {BUCKET: bucket.name}, "annotations": {KEY: key}});
     Ok(json!({"metadata": meta, "binaryData": {VALUE: STANDARD.encode(value)}}))
@@ -176,7 +173,7 @@ fn is_first(written: Result<Tree, ClientError>) -> io::Result<bool> {
 
 fn entry(map: &Tree) -> io::Result<Entry> {
     let value = STANDARD.decode(meta::text(map, &format!("binaryData.{VALUE}")));
-    let value = value.map_err(|err| refused(format!("the ConfigMap `{}` holds no value: {err}", meta::name(map))))?;
+    let value = value.map_err(|err| refused(format!("ConfigMap `{}` has no valid value: {err}", meta::name(map))))?;
     Ok(Entry { value, version: meta::resource_version(map).to_owned() })
 }
 
@@ -185,7 +182,7 @@ fn failed(err: ClientError) -> io::Error {
 }
 
 fn refused(why: String) -> io::Error {
-    io::Error::other(format!("the cluster's buckets: {why}"))
+    io::Error::other(format!("cluster buckets: {why}"))
 }
 
 #[cfg(test)]
@@ -206,9 +203,9 @@ mod tests {
         }
         let long = "x".repeat(KEY_BYTES_MAX + 1);
         for (bucket, key, why) in [
-            ("a/b", "", "`a/b` cannot be the name of one"),
+            ("a/b", "", "bucket name `a/b` is not a valid label value"),
             (&long, "", "must be no more than 63"),
-            ("a", &long, "a key has at most 1024 bytes in them, this has 1025"),
+            ("a", &long, "keys are limited to 1024 bytes, got 1025"),
         ] {
             let refused = name(bucket, key).unwrap_err();
             assert!(refused.contains(why), "{refused}");
@@ -222,6 +219,6 @@ mod tests {
         };
         assert_eq!(map("AAE=").unwrap(), Entry { value: vec![0, 1], version: "7".to_owned() });
         assert_eq!(map("").unwrap().value, [0; 0]);
-        assert!(map("?").unwrap_err().to_string().contains("the ConfigMap `m` holds no value"));
+        assert!(map("?").unwrap_err().to_string().contains("ConfigMap `m` has no valid value"));
     }
 }

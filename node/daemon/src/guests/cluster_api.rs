@@ -103,9 +103,9 @@ impl Caller {
     async fn client(&self) -> Result<Client, ApiFailure> {
         let shared = self.shared.get().map_err(unavailable)?;
         let pod = shared.sandboxes.with(&self.pod, |sandbox| sandbox.pod.clone());
-        let pod = pod.ok_or_else(|| ApiFailure::new(401, "Unauthorized", "the pod is gone"))?;
+        let pod = pod.ok_or_else(|| ApiFailure::new(401, "Unauthorized", "the Pod no longer exists"))?;
         let alone = api_access::alone(&pod);
-        let wish = volumes::references(&alone).tokens.pop_first().expect("the volume shows a token");
+        let wish = volumes::references(&alone).tokens.pop_first().expect("the volume projects a token");
         let token = shared.tokens.one(&self.pod, &alone, &wish).await.map_err(no_token)?;
         Ok(shared.client.for_bearer(token, ANSWER_BYTES_MAX))
     }
@@ -126,7 +126,7 @@ fn may_pass(code: u16) -> bool {
 }
 
 fn too_many() -> ApiFailure {
-    let message = format!("the programs of this node have {WATCHES_MAX} watches, which is the most");
+    let message = format!("the programs on this node have reached the limit of {WATCHES_MAX} watches");
     ApiFailure::new(429, "TooManyRequests", message)
 }
 

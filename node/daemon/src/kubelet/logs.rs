@@ -44,7 +44,7 @@ impl LogOptions {
     pub(crate) fn parse(query: &str, now: Time) -> Result<Self, String> {
         let mut options = Self::default();
         for (key, value) in pairs(query) {
-            let bad = || format!("invalid value `{value}` of `{key}`");
+            let bad = || format!("invalid value `{value}` for `{key}`");
             let flag = || match value.as_str() {
                 "" | "true" | "1" => Ok(true),
                 "false" | "0" => Ok(false),

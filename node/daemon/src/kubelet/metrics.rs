@@ -266,12 +266,12 @@ pub(crate) fn containers(reading: &Reading, data_dir: &Path) -> Result<String, f
     );
     page.counter(
         "dhow_container_http_requests",
-        "HTTP requests that the container was asked",
+        "HTTP requests received by the container",
         of_containers(reading, |_, container| Some(container.usage.http_requests as f64)),
     );
     page.counter(
         "dhow_container_http_failures",
-        "HTTP requests that the container did not answer",
+        "HTTP requests that the container failed to respond to",
         of_containers(reading, |_, container| Some(container.usage.http_failures as f64)),
     );
     page.counter(
@@ -394,17 +394,15 @@ fn traffic(page: &mut Page, edges: &[EdgeReading]) {
     let mut counter = |name, help, value: fn(&EdgeReading) -> u64| {
         page.counter(name, help, edges.iter().map(|edge| (labels(edge), value(edge) as f64)).collect());
     };
-    counter("dhow_traffic_connections", "TCP connections that were accepted", |edge| edge.connections);
+    counter("dhow_traffic_connections", "TCP connections accepted", |edge| edge.connections);
     counter("dhow_traffic_received_bytes", "Bytes that the destination received", |edge| edge.received_bytes);
     counter("dhow_traffic_sent_bytes", "Bytes that the destination sent", |edge| edge.sent_bytes);
     counter("dhow_traffic_requests", "HTTP requests", |edge| edge.requests);
-    counter("dhow_traffic_failures", "HTTP requests that were answered with a status of 500 or above", |edge| {
-        edge.failures
-    });
+    counter("dhow_traffic_failures", "HTTP requests with a response status of 500 or above", |edge| edge.failures);
     let asked = edges.iter().filter(|edge| edge.requests > 0);
     let times = asked
         .map(|edge| (labels(edge), Histogram { sum: edge.seconds, count: edge.requests, buckets: edge.times.clone() }));
-    page.histogram("dhow_traffic_answer_seconds", "Time until the answer to an HTTP request began", times.collect());
+    page.histogram("dhow_traffic_answer_seconds", "Time until the start of the HTTP response", times.collect());
 }
 
 /// By which path other nodes are linked.
@@ -416,7 +414,7 @@ fn links(page: &mut Page, paths: &Paths) {
         };
         (vec![("node", node.as_str().to_owned()), ("path", path.to_owned())], 1.0)
     };
-    page.gauge("dhow_node_links", "Links to other nodes, by their path", paths.iter().map(of_link).collect());
+    page.gauge("dhow_node_links", "Links to other nodes, by path", paths.iter().map(of_link).collect());
 }
 
 /// What is known of the network.
@@ -440,11 +438,9 @@ fn calls(page: &mut Page, calls: &[(ServiceId, u16, CallsReading)]) {
         let values = calls.iter().map(|(service, port, calls)| (labels(service, *port), value(calls) as f64));
         page.counter(name, help, values.collect());
     };
-    counter("dhow_service_retries", "HTTP requests that were sent again", |calls| calls.retries);
-    counter("dhow_service_ejections", "Endpoints that were left out because they kept failing", |calls| {
-        calls.ejections
-    });
-    counter("dhow_service_refused_requests", "HTTP requests beyond the number that the service takes", |calls| {
+    counter("dhow_service_retries", "HTTP requests retried", |calls| calls.retries);
+    counter("dhow_service_ejections", "Endpoints ejected after repeated failures", |calls| calls.ejections);
+    counter("dhow_service_refused_requests", "HTTP requests rejected by the Service's request limit", |calls| {
         calls.refusals
     });
 }
@@ -479,14 +475,14 @@ pub(crate) fn agent(
     let disk = host::file_system(data_dir).map(|found| found.bytes);
     page.gauge(
         "dhow_node_data_available_bytes",
-        "Bytes that are left on the file system of the node's data directory",
+        "Bytes available on the file system of the node's data directory",
         plain(disk.map(|disk| disk.available as f64)),
     );
     traffic(&mut page, &network.edges);
     calls(&mut page, &network.calls);
     let spans = |value: fn(&dhow_spans::Counts) -> u64| plain(network.spans.as_ref().map(|spans| value(spans) as f64));
-    page.counter("dhow_trace_spans_exported", "Spans that the collector has taken", spans(|spans| spans.exported));
-    let help = "Spans that found no room or that the collector did not take";
+    page.counter("dhow_trace_spans_exported", "Spans accepted by the collector", spans(|spans| spans.exported));
+    let help = "Spans dropped because the queue was full or the collector did not accept them";
     page.counter("dhow_trace_spans_dropped", help, spans(|spans| spans.dropped));
     links(&mut page, &network.paths);
     page.text()

@@ -169,7 +169,7 @@ pub(crate) async fn attach(
         Ok::<_, io::Error>(match attached {
             // How the program ended is told by its pod's status. It is not what was asked for here.
             Ok(()) => success(),
-            Err(why) => failure(format!("the session was ended: {why}")),
+            Err(why) => failure(format!("the session was terminated: {why}")),
         })
     };
     let status = tokio::select! {
@@ -195,7 +195,7 @@ impl Stdin<'_> {
             Stdin::Container { container, .. } => container.write_stdin(bytes).await,
         };
         if let Err(error) = written {
-            tracing::trace!(%error, "a program reads no more");
+            tracing::trace!(%error, "writing to the program's stdin failed");
         }
     }
 

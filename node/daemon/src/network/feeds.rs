@@ -186,12 +186,12 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
     let tree: Tree = match serde_json::from_str(text.get()) {
         Ok(tree) => tree,
         Err(err) => {
-            return tracing::warn!(%namespace, name, %err, "an object cannot be read and is left out of the network");
+            return tracing::warn!(%namespace, name, %err, "omitting an unreadable object from the network tables");
         }
     };
     match (feed.update)(&tree) {
         Ok(update) => shared.switch.apply(update),
-        Err(err) => tracing::warn!(err = %Chain(&err), "an object cannot be understood and is left out of the network"),
+        Err(err) => tracing::warn!(err = %Chain(&err), "omitting an invalid object from the network tables"),
     }
     if let Some(kind) = feed.kind.kept_as() {
         let key = format!("{kind}{namespace}/{name}");

@@ -56,7 +56,7 @@ pub(crate) async fn serve(switch: Switch, host: IpPair, stop: Stop) {
                     entry.insert(tasks);
                 }
                 Err(error) => {
-                    tracing::debug!(%error, %service, %at, "a health check cannot be opened");
+                    tracing::debug!(%error, %service, %at, "opening a health check port failed");
                     is_whole = false;
                 }
             }
@@ -92,7 +92,7 @@ async fn accept(switch: Switch, listener: TcpListener, port: (ServiceId, u16)) {
             http.half_close(true).keep_alive(false).timer(TokioTimer::new()).header_read_timeout(ASKER_MAX);
             let conversation = http.serve_connection(TokioIo::new(stream), service);
             if let Ok(Err(error)) = tokio::time::timeout(ASKER_MAX, conversation).await {
-                tracing::debug!(%error, "a health check broke off");
+                tracing::debug!(%error, "health check connection failed");
             }
             drop(slot);
         });

@@ -148,11 +148,11 @@ fn take(objects: &mut Objects, kind: Kind, event: Event) {
 fn tell(ports: &BTreeMap<u16, PortEvent>, told: &BTreeMap<u16, PortEvent>) {
     for (port, event) in ports.iter().filter(|(port, event)| told.get(*port) != Some(*event)) {
         match event {
-            PortEvent::Open { ips, port: real } if real == port => tracing::info!(%ips, port, "ingress listens"),
+            PortEvent::Open { ips, port: real } if real == port => tracing::info!(%ips, port, "Ingress is listening"),
             PortEvent::Open { ips, port: real } => {
-                tracing::warn!(%ips, port = real, instead_of = port, "ingress listens by another port than clients expect");
+                tracing::warn!(%ips, port = real, instead_of = port, "Ingress is listening on a different port than clients expect");
             }
-            PortEvent::Failed(error) => tracing::warn!(port, error, "ingress cannot listen"),
+            PortEvent::Failed(error) => tracing::warn!(port, error, "opening an Ingress port failed"),
         }
     }
 }
@@ -176,7 +176,7 @@ async fn note(shared: &Shared, ports: &BTreeMap<&str, String>) -> Result<(), ()>
     match shared.client.patch(&path, PatchType::Merge, &patch).await {
         Ok(_) => Ok(()),
         Err(error) => {
-            tracing::debug!(error = %Chain(&error), "the ports of the ingress could not be noted");
+            tracing::debug!(error = %Chain(&error), "recording the Ingress ports failed");
             // Not even a failure that comes at once is tried again at once.
             sleep(GATHER).await;
             Err(())

@@ -33,10 +33,10 @@ pub(crate) async fn follow_address(
         }
         match endpoint.move_to(now) {
             Ok(address) => {
-                tracing::info!(%before, %address, "this machine has another address");
+                tracing::info!(%before, %address, "this machine's address changed");
                 published.send_replace(address);
             }
-            Err(err) => tracing::warn!(%before, %now, err = %Chain(&err), "the links cannot follow this machine"),
+            Err(err) => tracing::warn!(%before, %now, err = %Chain(&err), "moving the links to the new address failed"),
         }
     }
 }

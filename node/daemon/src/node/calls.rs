@@ -85,7 +85,9 @@ impl Call {
         self.told = Some(Instant::now());
         match told {
             Ok(_) => self.count = count,
-            Err(err) => tracing::debug!(err = %Chain(&err), service = %self.service, "a call for a pod was not heard"),
+            Err(err) => {
+                tracing::debug!(err = %Chain(&err), service = %self.service, "requesting a Pod for a Service failed")
+            }
         }
     }
 }
@@ -100,7 +102,7 @@ fn event(service: &ServiceId, name: &str, node: &NodeName, at: Time) -> Tree {
             "kind": "Service", "namespace": &*service.namespace, "name": &*service.name, "apiVersion": "v1",
         },
         "reason": REASON,
-        "message": "a connection waits for the first Pod",
+        "message": "a connection is waiting for the first Pod",
         "source": {"component": "kubelet", "host": node.as_str()},
         "firstTimestamp": at,
         "lastTimestamp": at,

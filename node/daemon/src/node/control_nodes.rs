@@ -129,13 +129,13 @@ impl ControlNodes {
         while let Some(Ok(())) = stop.or(known.changed()).await {
             let now = known.borrow_and_update().clone();
             if let Err(err) = client.set_servers(&now.urls()) {
-                tracing::warn!(err = %Chain(&err), "the addresses of the control nodes cannot be used");
+                tracing::warn!(err = %Chain(&err), "cannot use the control node addresses");
             }
             let members = now.members();
             let text: String = members.iter().map(|addr| format!("{addr}\n")).collect();
-            tracing::info!(?members, "the control nodes");
+            tracing::info!(?members, "control nodes changed");
             if let Err(err) = dhow_files::write(&file, text.as_bytes(), Access::Private) {
-                tracing::warn!(path = %file.display(), %err, "the list of control nodes cannot be kept");
+                tracing::warn!(path = %file.display(), %err, "saving the list of control nodes failed");
             }
         }
     }
@@ -152,7 +152,7 @@ impl ControlNodes {
             kept.retain(|control, task| {
                 let keep = wanted.contains(control);
                 if !keep {
-                    tracing::info!(control, "no control node any more");
+                    tracing::info!(control, "control node was removed");
                     task.abort();
                 }
                 keep
@@ -191,7 +191,7 @@ fn remembered(file: &Path) -> BTreeSet<SocketAddr> {
         Ok(text) => text.lines().filter_map(|line| line.trim().parse().ok()).take(SERVERS_MAX).collect(),
         Err(err) => {
             if err.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(path = %file.display(), %err, "the list of control nodes cannot be read");
+                tracing::warn!(path = %file.display(), %err, "reading the list of control nodes failed");
             }
             BTreeSet::new()
         }
@@ -243,7 +243,7 @@ impl LinkParts {
             match self.endpoint.connect(addr, CONTROL_NAME).await {
                 Ok(connection) if connection.is_in(CONTROL_NODES) => return Ok(connection),
                 Ok(connection) => {
-                    why = format!("`{}` is no control node", connection.peer());
+                    why = format!("`{}` is not a control node", connection.peer());
                     connection.close();
                 }
                 Err(err) => why = Chain(&err).to_string(),

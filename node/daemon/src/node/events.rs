@@ -48,7 +48,7 @@ impl Recorder {
     /// Takes an event, or drops it if too many wait.
     pub(crate) fn record(&self, event: PodEvent) {
         if self.queue.try_send(event).is_err() {
-            tracing::debug!("too many events wait, one was dropped");
+            tracing::debug!("the event queue is full, dropped an event");
         }
     }
 }
@@ -108,7 +108,7 @@ impl Writer {
                 self.known.insert(key, Known { name, count: 1 });
             }
             // An event that cannot be written is not worth a second attempt.
-            Err(err) => tracing::debug!(err = %Chain(&err), "an event could not be written"),
+            Err(err) => tracing::debug!(err = %Chain(&err), "writing an event failed"),
         }
     }
 
@@ -120,7 +120,7 @@ impl Writer {
         match self.client.patch(&path, PatchType::Merge, &patch).await {
             Ok(_) => true,
             Err(err) => {
-                tracing::debug!(err = %Chain(&err), "an event could not be counted up");
+                tracing::debug!(err = %Chain(&err), "updating an event's count failed");
                 self.known.remove(key);
                 false
             }
@@ -194,7 +194,7 @@ fn word(kind: EventKind) -> &'static str {
 pub(crate) async fn tell_of_node(client: &Client, node: &NodeName, kind: EventKind, reason: &str, message: &str) {
     let path = resource_path("", "v1", "events", Some("default"), None);
     if let Err(err) = client.create(&path, &node_event(node, kind, reason, message, now())).await {
-        tracing::debug!(err = %Chain(&err), "an event could not be written");
+        tracing::debug!(err = %Chain(&err), "writing an event failed");
     }
 }
 

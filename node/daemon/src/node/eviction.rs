@@ -46,7 +46,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc
         volume_health.observe(now(), &seen.pods).into_iter().for_each(|event| shared.events.record(event));
         let decision = evictor.observe(now(), &seen);
         if decision.pressure != pressed {
-            tracing::info!(pressure = %decision.pressure, "the node is short of something else than before");
+            tracing::info!(pressure = %decision.pressure, "node pressure changed");
             pressed = decision.pressure;
         }
         shared.pressure.send_if_modified(|known| std::mem::replace(known, pressed) != pressed);
@@ -54,7 +54,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc
             return;
         }
         for eviction in decision.evictions {
-            tracing::info!(uid = %eviction.uid, message = eviction.message, "evicting a pod");
+            tracing::info!(uid = %eviction.uid, message = eviction.message, "evicting a Pod");
             let (uid, message, disrupted) = (eviction.uid, eviction.message, eviction.disrupted);
             let sent = answers.send(In::Evict { uid, message, grace_ms: GRACE_MS, disrupted });
             if !matches!(stop.or(sent).await, Some(Ok(()))) {
@@ -101,7 +101,7 @@ async fn observe(shared: &Arc<Shared>, all: bool) -> Observation {
                     found.insert(uid, Arc::new(disk));
                 }
             }
-            Err(err) => tracing::error!(%err, "measuring the pods' files panicked"),
+            Err(err) => tracing::error!(%err, "measuring Pod disk usage panicked"),
         }
     }
     let sizes = shared.volume_sizes.read().clone();

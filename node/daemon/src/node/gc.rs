@@ -37,7 +37,7 @@ async fn collect(shared: &Shared) {
         let percent = disk.used_percent();
         let message = format!(
             "Failed to garbage collect required amount of images. Attempted to free {wanted} bytes, but only found \
-             {freed} bytes eligible to free; the disk is used to {percent}%."
+             {freed} bytes eligible to free; the disk is {percent}% full."
         );
         tell_of_node(&shared.client, &shared.node, EventKind::Warning, "FreeDiskSpaceFailed", &message).await;
     }
@@ -76,7 +76,7 @@ async fn free(shared: &Shared, thresholds: Thresholds) -> Option<(Disk, u64, u64
     let (disk, kept, compiled) = match found.await.unwrap_or_else(|err| Err(std::io::Error::other(err))) {
         Ok((disk, kept, compiled)) => (disk?, kept, compiled),
         Err(err) => {
-            tracing::warn!(%err, "the images cannot be listed");
+            tracing::warn!(%err, "listing images failed");
             return None;
         }
     };
@@ -93,9 +93,9 @@ async fn free(shared: &Shared, thresholds: Thresholds) -> Option<(Disk, u64, u64
             Ok(true) => {
                 shared.engine.forget(&image.digest).await;
                 freed += image.bytes;
-                tracing::info!(digest = image.digest, bytes = image.bytes, "removed an image that nothing uses");
+                tracing::info!(digest = image.digest, bytes = image.bytes, "removed an unused image");
             }
-            Err(err) => tracing::warn!(err = %Chain(&err), "an image could not be removed"),
+            Err(err) => tracing::warn!(err = %Chain(&err), "removing an image failed"),
         }
     }
     Some((disk, plan.wanted, freed))

@@ -32,10 +32,10 @@ pub struct JoinedIdentity {
 #[non_exhaustive]
 pub enum JoinError {
     /// The token has not the form of a join token.
-    #[error("the join token cannot be used")]
+    #[error("invalid join token")]
     BadToken(#[from] dhow_pki::token::TokenError),
     /// The first start needs a token, and none was given.
-    #[error("this node has not joined yet: it needs a token, as `dhow token create` prints it on the control node")]
+    #[error("this node has not joined yet: it needs a token; run `dhow token create` on the control node")]
     NoToken,
     /// The data directory belongs to a node of another name.
     #[error("`{}` belongs to node `{kept}`, not to `{asked}`", data_dir.display())]
@@ -48,7 +48,7 @@ pub enum JoinError {
         asked: String,
     },
     /// The server is another one than the token was made for.
-    #[error("the server `{server}` has another CA than the one that the token was made for")]
+    #[error("the CA of server `{server}` does not match the token")]
     WrongCluster {
         /// The server.
         server: String,
@@ -71,10 +71,10 @@ pub enum JoinError {
         source: ClientError,
     },
     /// A certificate could not be made or read.
-    #[error("a certificate cannot be made or read")]
+    #[error("cannot create or read a certificate")]
     Pki(#[from] PkiError),
     /// The identity could not be kept or read.
-    #[error("the identity in `{}` cannot be read or written", path.display())]
+    #[error("cannot read or write the identity in `{}`", path.display())]
     Storage {
         /// Which file.
         path: PathBuf,
@@ -156,7 +156,7 @@ async fn ask(server: &str, token: &str, name: &str) -> Result<(Identity, String)
     })?;
     let malformed = |err: serde_json::Error| JoinError::Refused {
         name: name.to_owned(),
-        message: format!("its answer is malformed: {err}"),
+        message: format!("malformed response: {err}"),
     };
     let Answer { certificate, ca } = serde_json::from_value(answer).map_err(malformed)?;
     // What the server calls the CA must be what the token vouches for.

@@ -34,10 +34,12 @@ fn news(told: &mut Paths, now: &Paths) -> Vec<(&'static str, String)> {
         match path {
             _ if before == *path => {}
             Path::Relayed => {
-                let message = format!("packets to and from node {peer} pass a control node: no direct way is known");
+                let message = format!(
+                    "traffic to and from node {peer} is relayed through a control node: no direct path is known"
+                );
                 news.push(("LinkRelayed", message));
             }
-            Path::Direct => news.push(("LinkDirect", format!("node {peer} is reached directly now"))),
+            Path::Direct => news.push(("LinkDirect", format!("node {peer} is now reached directly"))),
         }
     }
     news

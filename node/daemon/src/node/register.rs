@@ -80,7 +80,12 @@ impl Capacity {
         let pods = pods_for(mappings);
         if pods < PODS_MAX {
             let more = format!("sysctl -w vm.max_map_count={}", mappings_for(PODS_MAX));
-            tracing::info!(pods, mappings, more, "the system's limit of memory mappings bounds the pods of this node");
+            tracing::info!(
+                pods,
+                mappings,
+                more,
+                "the system's memory mapping limit restricts the number of Pods on this node"
+            );
         }
         Self { cpus, memory, storage: host::file_system(data_dir).map_or(0, |found| found.bytes.capacity), pods }
     }
@@ -162,7 +167,7 @@ impl Registration {
         let mut pause = RETRY_MIN;
         while let Err(err) = self.put_object(cidrs).await {
             self.note(Err(&err));
-            tracing::warn!(err = %Chain(&err), "registering the node failed, trying again");
+            tracing::warn!(err = %Chain(&err), "registering the node failed, retrying");
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(RETRY_MAX);
         }
@@ -226,7 +231,7 @@ impl Registration {
             let standing = *self.standing.borrow_and_update();
             let disputed = standing != since.standing();
             if disputed && !turned && status_at.is_some() {
-                tracing::info!(?standing, "the stored status of this node is another, writing it again");
+                tracing::info!(?standing, "the stored status of this node differs, rewriting it");
                 since = since.anew(now());
             }
             let changes = Some(self.images.changes());
@@ -268,7 +273,7 @@ impl Registration {
                     {
                         tracing::debug!(err = %Chain(&err), "registering the node again failed");
                     }
-                    tracing::warn!(err = %Chain(&err), "the heartbeat failed, trying again");
+                    tracing::warn!(err = %Chain(&err), "heartbeat failed, retrying");
                     status_at = None;
                     pause = (pause * 2).min(RETRY_MAX);
                     pause

@@ -36,13 +36,13 @@ const RENEWED_REST_MS: u64 = 6 * 3_600_000;
 /// Why a certificate was not renewed.
 #[derive(Debug, thiserror::Error)]
 enum RenewError {
-    #[error("the control plane gave no new certificate")]
+    #[error("the control plane did not issue a new certificate")]
     Client(#[from] ClientError),
-    #[error("the new certificate cannot be used")]
+    #[error("cannot use the new certificate")]
     Pki(#[from] PkiError),
-    #[error("the new certificate cannot be used")]
+    #[error("cannot use the new certificate")]
     Quic(#[from] QuicError),
-    #[error("the answer is malformed")]
+    #[error("malformed response")]
     Answer(#[from] serde_json::Error),
     #[error("the new certificate is for `{0}`")]
     OtherName(String),
@@ -113,7 +113,7 @@ impl Renewal {
             let facts = match facts_of_pem(&self.identity.cert_pem) {
                 Ok(facts) => facts,
                 Err(err) => {
-                    tracing::error!(err = %Chain(&err), "this node's certificate cannot be read; it is not renewed");
+                    tracing::error!(err = %Chain(&err), "cannot read this node's certificate; it will not be renewed");
                     return;
                 }
             };
@@ -124,7 +124,7 @@ impl Renewal {
                     match result {
                         Ok(fresh) => plan.renewed(clock::now(), &fresh),
                         Err(err) => {
-                            tracing::warn!(err = %Chain(&err), "this node's certificate was not renewed, trying again");
+                            tracing::warn!(err = %Chain(&err), "renewing this node's certificate failed, retrying");
                             plan.failed(clock::now());
                         }
                     }
@@ -172,7 +172,7 @@ impl Renewal {
         for (file, text) in [("ca.crt", &self.ca_pem), ("node.crt", &self.identity.cert_pem)] {
             let path = dir.join(file);
             if let Err(err) = dhow_files::write(&path, text.as_bytes(), Access::Private) {
-                tracing::warn!(path = %path.display(), %err, "the renewed certificate cannot be kept");
+                tracing::warn!(path = %path.display(), %err, "saving the renewed certificate failed");
             }
         }
     }

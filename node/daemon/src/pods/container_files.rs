@@ -37,9 +37,7 @@ pub(crate) struct ContainerFiles {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ContainerFilesError {
     /// A file and a directory want the same place.
-    #[error(
-        "the file `{file}` cannot be mounted into the volume at `{dir}`: mount it elsewhere, or put it into that volume"
-    )]
+    #[error("cannot mount the file `{file}` into the volume at `{dir}`: mount it elsewhere, or add it to that volume")]
     Nested {
         /// The file.
         file: String,
@@ -48,11 +46,11 @@ pub(crate) enum ContainerFilesError {
     },
     /// A file of another file system cannot have a second name here.
     #[error(
-        "the file `{0}` can only be mounted with `readOnly: true`: it lies on another file system than the node's data"
+        "the file `{0}` can only be mounted with `readOnly: true`: it is on a different file system than the node's data"
     )]
     OtherFileSystem(String),
     /// The disk said no.
-    #[error("the file `{file}` cannot be mounted")]
+    #[error("cannot mount the file `{file}`")]
     Io {
         /// The file.
         file: String,
@@ -215,7 +213,7 @@ impl WritableFile {
     /// followed out of its directory.
     pub(crate) fn read_end(&self) -> String {
         self.try_read_end().unwrap_or_else(|error| {
-            tracing::debug!(%error, "a container left no message that can be read");
+            tracing::debug!(%error, "reading a container's termination message failed");
             String::new()
         })
     }

@@ -46,13 +46,13 @@ fn read_all(
             Ok(text) => {
                 bytes += text.len();
                 if bytes > BYTES_MAX {
-                    return Err(format!("couldn't read {file}: with the files before it, it has more than 1 MiB"));
+                    return Err(format!("couldn't read {file}: the env files exceed 1 MiB in total"));
                 }
                 found.insert(file, EnvFileContent::parse(&text));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
-                return Err(format!("couldn't read {file}: it leads out of the volume"));
+                return Err(format!("couldn't read {file}: the path escapes the volume"));
             }
             Err(error) => return Err(format!("couldn't read {file}: {error}")),
         }
@@ -65,7 +65,7 @@ fn text_of(place: &VolumeDir, file: &EnvFile) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(found.path())?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("it has more than {} KiB", FILE_BYTES_MAX / 1024)));
+        return Err(io::Error::other(format!("it exceeds {} KiB", FILE_BYTES_MAX / 1024)));
     }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -104,11 +104,11 @@ mod tests {
             assert_eq!(read(volume, path), Ok(None), "{volume}/{path}");
         }
         for (path, why) in [
-            ("out", "it leads out"),
-            ("up/secret", "it leads out"),
-            ("absolute/passwd", "it leads out"),
+            ("out", "the path escapes"),
+            ("up/secret", "the path escapes"),
+            ("absolute/passwd", "the path escapes"),
             ("sub", ""),
-            ("large", "it has more than 64 KiB"),
+            ("large", "it exceeds 64 KiB"),
         ] {
             let error = read("v", path).unwrap_err();
             assert!(error.starts_with(&format!("couldn't read env file \"{path}\" in volume \"v\": {why}")), "{error}");
@@ -116,6 +116,6 @@ mod tests {
         // One file by many paths.
         let many = |count| (0..count).map(|steps| file("v", &format!("{}full", "./".repeat(steps)))).collect();
         assert_eq!(read_all(&places, many(16)).map(|found| found.len()), Ok(16));
-        assert!(read_all(&places, many(17)).unwrap_err().ends_with("it has more than 1 MiB"));
+        assert!(read_all(&places, many(17)).unwrap_err().ends_with("the env files exceed 1 MiB in total"));
     }
 }

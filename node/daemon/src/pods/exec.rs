@@ -94,8 +94,8 @@ pub(crate) async fn start(
         let running = s.running.get(&at.container).map(|running| (running.attempt, running.container.clone()));
         (s.net.clone(), s.ips, s.volumes.clone(), s.images.get(&at.container).cloned().zip(running))
     });
-    let (net, ips, volumes, found) = sandbox.ok_or("the container is gone")?;
-    let (own, (attempt, within)) = found.ok_or("the container is gone")?;
+    let (net, ips, volumes, found) = sandbox.ok_or("the container no longer exists")?;
+    let (own, (attempt, within)) = found.ok_or("the container no longer exists")?;
     let fault = |fault: StartFault| match fault {
         StartFault::Config(why) | StartFault::Create(why) | StartFault::Run(why) => why,
     };
@@ -113,12 +113,12 @@ pub(crate) async fn start(
     let program = shared.images.program(&image).await.map_err(fault)?;
     if program.entry() != EntryPoint::Command {
         if is_file {
-            return Err("the program has no command to run: it only answers HTTP requests".to_owned());
+            return Err("the program has no command to run: it only serves HTTP requests".to_owned());
         }
         let word = words.first().map_or("", String::as_str);
         return Err(format!(
-            "exec: \"{word}\": executable file not found: the toolbox has no such program, and the container's own only \
-             answers HTTP requests; try `sh`"
+            "exec: \"{word}\": executable file not found: the toolbox has no such program, and the container's \
+             program only serves HTTP requests; try `sh`"
         ));
     }
     if is_toolbox && matches!(io, Io::Streams { .. }) {

@@ -23,10 +23,10 @@ pub(crate) struct Hook {
 pub(crate) async fn run(shared: &Shared, hook: Hook) -> In {
     let running = shared.sandboxes.running(&hook.at.uid, &hook.at.container);
     let result = match running.filter(|running| running.attempt == hook.attempt) {
-        None => Err("the container is gone".to_owned()),
+        None => Err("the container no longer exists".to_owned()),
         Some(running) => tokio::select! {
             result = act(shared, &hook) => result,
-            _exit = running.container.wait() => Err("the container ended before its hook did".to_owned()),
+            _exit = running.container.wait() => Err("the container exited before its hook finished".to_owned()),
         },
     };
     In::Hooked { at: hook.at, attempt: hook.attempt, hook: hook.kind, result }
@@ -39,7 +39,7 @@ async fn act(shared: &Shared, hook: &Hook) -> Result<(), String> {
         return exec::run(shared, at, pod, exec.command.clone().unwrap_or_default(), timeout).await;
     }
     if let Some(http) = &handler.http_get {
-        let gone = || "the container is gone".to_owned();
+        let gone = || "the container no longer exists".to_owned();
         let container = spec::container(pod, &at.container).ok_or_else(gone)?;
         let ip = shared.sandboxes.with(&at.uid, |sandbox| sandbox.ips.first).ok_or_else(gone)?;
         // As a kubelet has it: the request is what counts, not what is answered to it.

@@ -24,11 +24,11 @@ pub(crate) fn open(shared: &Shared, pod: &Pod, net: &PodNet) -> HostPorts {
     HostPorts::open(net, ports, move |HostPort { proto, at, .. }, event| {
         let (reason, message) = match event {
             HostPortEvent::Moved(to) => {
-                let why = "the node's process may not have ports below 1024";
-                ("HostPortMoved", format!("hostPort {}/{proto} is at {to} instead: {why}", at.port()))
+                let why = "the node's process is not permitted to bind ports below 1024";
+                ("HostPortMoved", format!("hostPort {}/{proto} is open at {to} instead: {why}", at.port()))
             }
             HostPortEvent::Failed(error) => {
-                ("HostPortUnavailable", format!("hostPort {at}/{proto} cannot be opened on this node yet: {error}"))
+                ("HostPortUnavailable", format!("cannot open hostPort {at}/{proto} on this node yet: {error}"))
             }
         };
         let (field, kind) = (String::new(), EventKind::Warning);

@@ -154,7 +154,7 @@ impl Images {
             PullFault::Unsigned(why) | PullFault::Failed(why) => why,
         })?;
         let files = image.files.as_ref().map(|files| self.store.files(files));
-        let files = files.ok_or_else(|| format!("image `{name}` has no files beside its program"))?;
+        let files = files.ok_or_else(|| format!("image `{name}` has no files other than its program"))?;
         Ok((image, files))
     }
 
@@ -178,7 +178,7 @@ impl Images {
         match self.store.pull(name, policy, self.sources(secrets, &BTreeSet::new())).await {
             Ok(image) => Ok((image, u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX))),
             Err(err) if toolbox::may_stand_in_for(name) && has_no_program(name, &err) => {
-                tracing::debug!(name, err = %Chain(&err), "the toolbox stands in for an image");
+                tracing::debug!(name, err = %Chain(&err), "running the toolbox in place of an image");
                 let image = self.toolbox.stand_in(name).await;
                 image.map(|image| (image, 0)).map_err(|err| PullFault::Failed(err.to_string()))
             }
@@ -192,13 +192,13 @@ impl Images {
     /// The image that every node has.
     pub(crate) async fn toolbox(&self) -> Result<Image, String> {
         let image = self.toolbox.image().await;
-        image.map_err(|err| format!("the toolbox cannot be written to the node's disk: {err}"))
+        image.map_err(|err| format!("cannot write the toolbox to the node's disk: {err}"))
     }
 
     /// A program that lies in a container's files.
     pub(crate) async fn in_container(&self, file: WritableFile) -> Result<Image, String> {
         let found = tokio::task::spawn_blocking(move || file.open()).await.map_err(|err| err.to_string())?;
-        let found = found.map_err(|err| format!("the program cannot be read: {err}"))?;
+        let found = found.map_err(|err| format!("cannot read the program: {err}"))?;
         // It stays open until it has been read, so this is the file that was found.
         let name = format!("file://{}", found.path().display());
         // What the container may do, its files may: they are no images, and no policy is for them.
@@ -213,8 +213,8 @@ impl Images {
         let pulled = self.store.pull(&name, PullPolicy::IfNotPresent, sources).await;
         pulled.map_err(|err| {
             // Where it lies on the node is not for the pod's owner to know.
-            tracing::debug!(err = %Chain(&err), "a program in a container cannot be read");
-            "the program cannot be read".to_owned()
+            tracing::debug!(err = %Chain(&err), "reading a program in a container failed");
+            "cannot read the program".to_owned()
         })
     }
 
@@ -261,7 +261,7 @@ fn has_no_program(name: &str, err: &PullError) -> bool {
 
 fn not_loaded(image: &Image, err: LoadError) -> StartFault {
     // An application may have several programs.
-    let which = image.defaults.routes.first().map(|route| format!("what answers `{route}`: ")).unwrap_or_default();
+    let which = image.defaults.routes.first().map(|route| format!("the handler of `{route}`: ")).unwrap_or_default();
     let why = format!("{which}{}", Chain(&err));
     match err {
         LoadError::Io { .. } => StartFault::Run(why),

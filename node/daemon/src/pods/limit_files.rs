@@ -19,7 +19,7 @@ pub(crate) fn renew(shared: &Shared, at: &ContainerRef, attempt: u32, bounds: &B
         let write = |(name, text): (&str, String)| dhow_files::write(&dir.join(name), text.as_bytes(), Access::Public);
         let written = fs::create_dir_all(&dir).and_then(|()| limit_files(bounds).into_iter().try_for_each(write));
         if let Err(error) = written {
-            tracing::warn!(path = %dir.display(), %error, "a container does not learn of its new limits");
+            tracing::warn!(path = %dir.display(), %error, "updating a container's limit files failed");
         }
     }
 }

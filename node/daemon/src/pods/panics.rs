@@ -10,8 +10,8 @@ pub(crate) async fn or_fault<T, E>(
     fault: impl FnOnce(String) -> E,
 ) -> Result<T, E> {
     AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|_| {
-        tracing::error!("a task of the agent panicked");
-        Err(fault("the node's agent failed at it; its log says more".to_owned()))
+        tracing::error!("an agent task panicked");
+        Err(fault("internal error in the node's agent; see its log".to_owned()))
     })
 }
 
@@ -24,6 +24,6 @@ mod tests {
     async fn a_panic_is_a_failure_that_is_told() {
         let panics = async { panic!("on purpose") };
         let fault = or_fault::<(), _>(panics, PullFault::Failed).await.unwrap_err();
-        assert!(matches!(fault, PullFault::Failed(why) if why.contains("its log says more")));
+        assert!(matches!(fault, PullFault::Failed(why) if why.contains("see its log")));
     }
 }

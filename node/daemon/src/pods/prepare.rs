@@ -49,7 +49,7 @@ pub(crate) async fn prepare<'a>(
     (at, attempt): (&ContainerRef, u32),
     pod: Arc<Pod>,
 ) -> Result<Prepared<'a>, StartFault> {
-    let gone = || StartFault::Run("the pod is gone".to_owned());
+    let gone = || StartFault::Run("the Pod no longer exists".to_owned());
     let (net, ips, volumes, image) = shared
         .sandboxes
         .with(&at.uid, |s| (s.net.clone(), s.ips, s.volumes.clone(), s.images.get(&at.container).cloned()))
@@ -126,7 +126,7 @@ pub(crate) async fn container_spec(
     let container = container_of(pod, at)?;
     let plans = volumes::mounts(pod, container, &env).map_err(|err| StartFault::Config(err.to_string()))?;
     let private = shared.layout.private(&at.uid, &at.container, attempt);
-    let private = private.ok_or_else(|| StartFault::Config(format!("bad container name `{}`", at.container)))?;
+    let private = private.ok_or_else(|| StartFault::Config(format!("invalid container name `{}`", at.container)))?;
     // A claim may lead to such a directory as well as the pod itself.
     let foreign_files =
         plans.iter().filter_map(|plan| volumes.places.get(&plan.volume)).any(|dir| !shared.layout.owns(&dir.path()));

@@ -41,7 +41,7 @@ pub(crate) async fn run(shared: &Shared, request: ProbeRequest) -> In {
                 outcome(exec::run(shared, &at, &pod, command, timeout).await)
             }
         },
-        _ => ProbeOutcome::Failure("the container is gone".to_owned()),
+        _ => ProbeOutcome::Failure("the container no longer exists".to_owned()),
     };
     In::Probed { at, attempt, kind, outcome }
 }

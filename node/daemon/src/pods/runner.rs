@@ -112,7 +112,7 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, ipam: Ipam, stop: Stop) {
             return;
         }
         work.shutdown().await;
-        tracing::error!("the loop that runs pods panicked; all pods of this node are restarted");
+        tracing::error!("the Pod loop panicked; restarting all Pods on this node");
         shared.engine.shutdown().await;
         for uid in shared.sandboxes.clear() {
             shared.switch.remove_pod(&uid);
@@ -182,7 +182,7 @@ impl Runner {
                 Woken::Pods(event) => self.pods(event, &mut out),
                 Woken::Answer(input) | Woken::Work(Ok(Some(input))) => self.feed(input, &mut out),
                 Woken::Work(Ok(None)) => {}
-                Woken::Work(Err(err)) => tracing::error!(%err, "a task of the agent panicked"),
+                Woken::Work(Err(err)) => tracing::error!(%err, "an agent task panicked"),
                 Woken::Time => {
                     let now = self.clock.now();
                     self.agent.wake(now, &mut out);

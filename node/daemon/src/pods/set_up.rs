@@ -91,7 +91,7 @@ pub(crate) async fn tear_down(shared: &Arc<Shared>, pod: PodRef, keep: Keep) -> 
         None => removal.run(),
     });
     if let Err(err) = removed.await {
-        tracing::error!(%err, "removing a pod's files panicked");
+        tracing::error!(%err, "removing a Pod's files panicked");
     }
     In::SandboxRemoved(pod.uid)
 }

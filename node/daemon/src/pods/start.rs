@@ -29,7 +29,7 @@ pub(crate) async fn pull(
     at: ContainerRef,
     (image, policy): (&str, PullPolicy),
 ) -> In {
-    let gone = || PullFault::Failed("the pod is gone".to_owned());
+    let gone = || PullFault::Failed("the Pod no longer exists".to_owned());
     let Some(pod) = shared.sandboxes.with(&at.uid, |sandbox| sandbox.pod.clone()) else {
         return In::Pulled { at, result: Err(gone()) };
     };
@@ -128,7 +128,7 @@ async fn start_container(
 ) -> Result<(RunningContainer, Option<Box<TerminationMessage>>), Fault> {
     let Prepared { program, spec, others, io, net, last_word, permit } = tokio::select! {
         biased;
-        _ = &mut given_up => return Err(StartFault::Run("it was given up".to_owned()).into()),
+        _ = &mut given_up => return Err(StartFault::Run("the start was canceled".to_owned()).into()),
         prepared = prepare(shared, starts, answers, (at, attempt), pod) => prepared?,
     };
     let container = shared.engine.start_application((&program, spec), others, io, net);

@@ -168,7 +168,7 @@ async fn tell(shared: &Shared, at: &ContainerRef, attempt: u32) -> Option<Mount>
         write(&dir, dhow_toolbox::STATE_FILE, text).await
     };
     if let Err(err) = written.await {
-        tracing::debug!(%err, "the state of a pod's containers cannot be written for its toolbox");
+        tracing::debug!(%err, "writing container state for the toolbox failed");
         return None;
     }
     Some(Mount {

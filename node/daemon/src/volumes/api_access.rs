@@ -60,7 +60,7 @@ async fn make(shared: &Shared, uid: &Uid) -> Result<ApiFiles, String> {
         let (pod, ips, volumes) = shared
             .sandboxes
             .with(uid, |sandbox| (sandbox.pod.clone(), sandbox.ips, sandbox.volumes.clone()))
-            .ok_or("the pod is gone")?;
+            .ok_or("the Pod no longer exists")?;
         let alone = api_access::alone(&pod);
         let made = set_up::make_late(shared, uid, &alone, ips, &volumes).await;
         let why = match made {

@@ -15,7 +15,7 @@ pub(crate) struct HostPaths(Vec<PathBuf>);
 impl HostPaths {
     pub(crate) fn new(allowed: Vec<PathBuf>) -> Self {
         for path in allowed.iter().filter(|path| !path.exists()) {
-            tracing::warn!(path = %path.display(), "pods may mount what is below a directory that is not there: make it first");
+            tracing::warn!(path = %path.display(), "an allowed host path does not exist: create it first");
         }
         Self(allowed)
     }

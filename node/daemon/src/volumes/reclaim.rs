@@ -55,9 +55,9 @@ pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
             let Some((handle, remove)) = let_go(&volume, shared.node.as_str()) else { continue };
             match stop.or(reclaim(&shared, &name, &volume, &handle, remove)).await {
                 None => return,
-                Some(Ok(())) => tracing::info!(volume = name, remove, "let a deleted volume go"),
+                Some(Ok(())) => tracing::info!(volume = name, remove, "released a deleted volume"),
                 Some(Err(why)) => {
-                    tracing::debug!(volume = name, why, "a deleted volume is not let go yet");
+                    tracing::debug!(volume = name, why, "cannot release a deleted volume yet");
                     due.insert(name, volume);
                 }
             }
@@ -94,9 +94,9 @@ async fn reclaim(
     remove: bool,
 ) -> Result<(), String> {
     if remove {
-        let dir = shared.layout.local_volume(handle).ok_or_else(|| format!("bad volume handle `{handle}`"))?;
+        let dir = shared.layout.local_volume(handle).ok_or_else(|| format!("invalid volume handle `{handle}`"))?;
         if shared.sandboxes.uses(&dir) {
-            return Err("a pod on this node still has it".to_owned());
+            return Err("a Pod on this node still uses it".to_owned());
         }
         let removed = tokio::task::spawn_blocking(move || remove_dir(&dir)).await;
         removed.map_err(|err| err.to_string())?.map_err(|err| err.to_string())?;

@@ -158,7 +158,7 @@ pub(crate) async fn make_late(
     on_disk(shared, move || {
         let removal = volumes.lock();
         if removal.is_some() {
-            return Err("the pod is gone".to_owned());
+            return Err("the Pod no longer exists".to_owned());
         }
         volumes.late_files.store(true, Ordering::Relaxed);
         node.prepare(&uid, &name, &content).map(|place| place.path()).map_err(|err| failed(&name, &err))
@@ -183,7 +183,7 @@ pub(crate) async fn on_disk<R: Send + 'static>(
 ) -> Result<R, String> {
     let _permit = shared.disk.acquire().await.expect("the semaphore is never closed");
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|err| Err(format!("the work on the pod's files broke off: {err}")))
+    done.unwrap_or_else(|err| Err(format!("the task that writes the Pod's files failed: {err}")))
 }
 
 /// Where volumes may lie.
@@ -214,7 +214,7 @@ impl Disk {
                             remove_if_there(fs::remove_dir_all(&on_disk), &on_disk)?;
                             return Ok(dir.into());
                         }
-                        Err(err) => tracing::debug!(%uid, name, err = %Chain(&err), "a secret lies on the disk"),
+                        Err(err) => tracing::debug!(%uid, name, err = %Chain(&err), "a Secret is stored on disk"),
                     }
                 }
                 write_files(&on_disk, files)?;

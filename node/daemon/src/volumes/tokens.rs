@@ -23,7 +23,7 @@ const REQUESTS_MAX: usize = 32;
 pub(crate) enum TokenError {
     #[error("failed to fetch token")]
     Client(#[from] ClientError),
-    #[error("failed to fetch token: the answer holds none")]
+    #[error("failed to fetch token: the response contains no token")]
     Empty,
 }
 
@@ -82,7 +82,7 @@ impl Tokens {
                     Ok(token)
                 }
                 (Err(err), Some((token, _, ends))) if now < ends => {
-                    tracing::debug!(%uid, err = %Chain(&err), "a token is not exchanged yet");
+                    tracing::debug!(%uid, err = %Chain(&err), "refreshing a token failed, keeping the current one");
                     Ok(token)
                 }
                 (Err(err), _) => Err(err),

@@ -94,14 +94,14 @@ fn next<'a>(lines: &mut impl Iterator<Item = (usize, &'a str)>) -> Result<Option
     let mut trimmed = lines.by_ref().map(|(line, content)| (line, content.trim_start_matches(BLANK)));
     let Some((line, content)) = trimmed.find(significant) else { return Ok(None) };
     let fault = |why| EnvFileFault { line, why };
-    let (name, rest) = content.split_once('=').ok_or(fault("there is no '='"))?;
+    let (name, rest) = content.split_once('=').ok_or(fault("missing '='"))?;
     if name.is_empty() || name.ends_with(BLANK) {
-        return Err(fault("there must be a name directly before '='"));
+        return Err(fault("expected a name directly before '='"));
     }
     let (value, after) = match rest.strip_prefix('\'') {
         Some(quoted) => {
             let more = lines.map(|(_, line)| line);
-            until_quote(quoted, more).ok_or(fault("the single quote is not closed"))?
+            until_quote(quoted, more).ok_or(fault("unterminated single quote"))?
         }
         // As a shell has it: nothing, and then another word, or a comment.
         None if rest.starts_with(BLANK) => (String::new(), rest),
@@ -170,7 +170,7 @@ ALSO=2'
     #[test]
     fn what_is_no_variable_is_named_by_its_line() {
         for (bad, why) in [
-            ("BAD", "no '='"),
+            ("BAD", "missing '='"),
             ("='x'", "a name directly before"),
             ("BAD ='x'", "a name directly before"),
             ("BAD=x", "in single quotes"),
@@ -179,7 +179,7 @@ ALSO=2'
             ("BAD= 'x'", "only a comment"),
             ("BAD='x'#y", "only a comment"),
             ("BAD='x''y'", "only a comment"),
-            ("BAD='x\ny", "not closed"),
+            ("BAD='x\ny", "unterminated"),
         ] {
             let text = format!("FIRST='1\n2'\n{bad}\n");
             let content = EnvFileContent::parse(&text);

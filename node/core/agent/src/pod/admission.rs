@@ -97,7 +97,10 @@ impl PodRun {
             let held: Vec<HostPort<'_>> = host_ports(&other.pod).filter(|_| other.holds_place()).collect();
             let port = asked.iter().find(|port| held.iter().any(|held| held.conflicts(port)))?;
             let holder = other.reference();
-            Some(format!("host port {}/{} is that of {}/{}", port.number, port.protocol, holder.namespace, holder.name))
+            Some(format!(
+                "host port {}/{} is in use by {}/{}",
+                port.number, port.protocol, holder.namespace, holder.name
+            ))
         };
         Some(Refusal { reason: "NodePorts", message: others.find_map(taken)? })
     }

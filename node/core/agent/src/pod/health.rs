@@ -44,14 +44,14 @@ impl ContainerTrouble {
                 let percent = (count * 100 / MINUTE_MS).min(100);
                 // In tens: a difference that tells nothing is worth no write.
                 let about = (percent + 5) / 10 * 10;
-                let message = format!("Container {container} was held back by its CPU limit for {about}% of a minute");
+                let message = format!("Container {container} was throttled by its CPU limit for {about}% of a minute");
                 (percent >= THROTTLED_PERCENT_MIN).then_some(ConditionReason { reason: "CPULimit", message })
             }
             Strain::Unanswered { fault, .. } => {
                 let requests = if count == 1 { "request" } else { "requests" };
                 let last = &fault.message;
                 let message = format!(
-                    "Container {container} did not answer {count} {requests} within a minute, the last: {last}"
+                    "Container {container} failed to respond to {count} {requests} in one minute, last error: {last}"
                 );
                 (count > 0).then_some(ConditionReason { reason: fault.reason.as_str(), message })
             }

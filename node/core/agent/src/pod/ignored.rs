@@ -32,8 +32,8 @@ fn those(spec: &PodSpec, is: impl Fn(&Container) -> bool) -> Option<String> {
 
 /// Nothing of a pod is in the host's network. The API server gives each port of one that asks for it a hostPort, which is open.
 fn network(spec: &PodSpec) -> Option<Word> {
-    let message = "hostNetwork is ignored but for the ports: the pod has an address of its own, and the node passes on \
-                   what comes to its ports";
+    let message = "hostNetwork is ignored except for ports: the Pod has its own address, and the node forwards its \
+                   ports to it";
     (spec.host_network == Some(true)).then(|| ("HostNetworkIgnored", message.to_owned()))
 }
 
@@ -48,7 +48,7 @@ fn processes(spec: &PodSpec) -> Vec<Word> {
         (
             reason,
             format!(
-                "{field} is ignored: a container is a Wasm instance and no process; share files or localhost instead"
+                "{field} is ignored: a container is a Wasm instance, not a process; share files or localhost instead"
             ),
         )
     };
@@ -56,7 +56,7 @@ fn processes(spec: &PodSpec) -> Vec<Word> {
     let signal = |c: &Container| c.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.stop_signal.is_some());
     if let Some(names) = those(spec, signal) {
         let message =
-            format!("stopSignal is ignored for {names}: a Wasm instance hears no signals; use a preStop hook");
+            format!("stopSignal is ignored for {names}: a Wasm instance does not receive signals; use a preStop hook");
         words.push(("StopSignalIgnored", message));
     }
     words
@@ -67,11 +67,13 @@ fn devices(spec: &PodSpec) -> Vec<Word> {
     let mut words = Vec::new();
     let privileged = |c: &Container| c.security_context.as_ref().is_some_and(|s| s.privileged == Some(true));
     if let Some(names) = those(spec, privileged) {
-        let message = format!("privileged is ignored for {names}: a Wasm guest cannot be let out of its sandbox");
+        let message = format!("privileged is ignored for {names}: a Wasm guest always runs in its sandbox");
         words.push(("PrivilegedIgnored", message));
     }
     if let Some(names) = those(spec, |c| c.volume_devices.as_ref().is_some_and(|list| !list.is_empty())) {
-        let message = format!("volumeDevices are ignored for {names}: a Wasm guest has files only; use volumeMounts");
+        let message = format!(
+            "volumeDevices are ignored for {names}: a Wasm guest cannot access block devices; use volumeMounts"
+        );
         words.push(("VolumeDevicesIgnored", message));
     }
     words

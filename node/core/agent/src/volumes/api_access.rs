@@ -14,7 +14,7 @@ use crate::k8s::{Container, Pod, PodSpec, ProjectedVolumeSource, Volume, VolumeM
 pub const NAME: &str = "kube-api-access";
 
 static SOURCE: LazyLock<ProjectedVolumeSource> =
-    LazyLock::new(|| serde_json::from_value(source()).expect("a constant that fits its type"));
+    LazyLock::new(|| serde_json::from_value(source()).expect("the constant is a valid projected volume"));
 
 /// Takes the volume out of a pod that is to be kept. From then on `automountServiceAccountToken` says whether it was there.
 pub fn set_aside(pod: &mut Pod) {

@@ -91,7 +91,7 @@ pub(super) fn claimed(
     Ok(if let Some(source) = spec.csi.as_ref().filter(|source| source.driver == LOCAL_DRIVER) {
         // What lies on another node's disk would be found empty here.
         if !lies_on(spec, &place.node_name) {
-            return Err("the volume lies on another node".to_owned());
+            return Err("the volume is on another node".to_owned());
         }
         Some(VolumeContent::Local { handle: source.volume_handle.clone() })
     } else if let Some(source) = &spec.local {

@@ -86,7 +86,7 @@ fn volumes_hold_what_their_sources_say() {
         ),
         (
             json!([{"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "t", "audience": "x"}}]}}]),
-            Err("MountVolume.SetUp failed for volume \"v\" : no token of the service account \"default\""),
+            Err("MountVolume.SetUp failed for volume \"v\" : no token for service account \"default\""),
         ),
         (
             json!([{"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "t", "audience": "gone"}}]}}]),
@@ -102,7 +102,7 @@ fn volumes_hold_what_their_sources_say() {
         ),
         (
             json!([{"name": "v", "configMap": {"name": "conf", "items": [{"key": "a", "path": "../../etc/x"}]}}]),
-            Err("MountVolume.SetUp failed for volume \"v\" : path `../../etc/x` must stay inside of the volume"),
+            Err("MountVolume.SetUp failed for volume \"v\" : path `../../etc/x` must stay inside the volume"),
         ),
         (
             json!([{"name": "v", "downwardAPI": {"items": [
@@ -120,7 +120,7 @@ fn volumes_hold_what_their_sources_say() {
         (
             json!([{"name": "v", "emptyDir": {"medium": "memory"}}]),
             Err(
-                "MountVolume.SetUp failed for volume \"v\" : unknown storage medium \"memory\"; use Memory, or none for the disk",
+                "MountVolume.SetUp failed for volume \"v\" : unknown storage medium \"memory\"; use Memory, or omit it to use the disk",
             ),
         ),
     ];
@@ -191,17 +191,17 @@ fn a_claimed_volume_is_a_directory_of_the_node_that_it_names() {
         (json!({}), local.clone(), Ok("Local { handle: \"pvc-1\" }")),
         (json!({}), json!({"hostPath": {"path": "/mnt"}}), Ok("HostPath { path: \"/mnt\", kind: \"\" }")),
         (json!({}), json!({"local": {"path": "/mnt"}}), Ok("HostPath { path: \"/mnt\", kind: \"Directory\" }")),
-        (json!({}), json!({"nfs": {"server": "s", "path": "/"}}), Err("this node has no volumes of this type")),
+        (json!({}), json!({"nfs": {"server": "s", "path": "/"}}), Err("this node does not support this volume type")),
         (json!({"metadata": {"deletionTimestamp": "2026-01-02T15:04:05Z"}}), local.clone(), Err("is being deleted")),
         (json!({"metadata": {"uid": "c2"}}), local.clone(), Err("is bound to another claim")),
         (json!({"status": {"phase": "Pending"}}), local.clone(), Err("has no volume: its phase is \"Pending\"")),
         (
             plain.clone(),
             json!({"csi": {"driver": "x", "volumeHandle": "y"}}),
-            Err("this node has no volumes of this type"),
+            Err("this node does not support this volume type"),
         ),
-        (plain.clone(), json!({"csi": local["csi"], "nodeAffinity": on("n2")}), Err("the volume lies on another node")),
-        (plain.clone(), json!({"csi": local["csi"]}), Err("the volume lies on another node")),
+        (plain.clone(), json!({"csi": local["csi"], "nodeAffinity": on("n2")}), Err("the volume is on another node")),
+        (plain.clone(), json!({"csi": local["csi"]}), Err("the volume is on another node")),
         (plain, json!({"csi": local["csi"], "volumeMode": "Block"}), Err("block volumes are not supported")),
     ];
     for (claim_change, source, wanted) in cases {

@@ -80,11 +80,11 @@ impl Metadata {
             metadata: Metadata,
         }
         if object.len() > OBJECT_BYTES_MAX {
-            let message = format!("the object has {} bytes, of {OBJECT_BYTES_MAX} at most", object.len());
+            let message = format!("the object has {} bytes, the limit is {OBJECT_BYTES_MAX}", object.len());
             return Err(ApiFailure::new(413, "RequestEntityTooLarge", message));
         }
         let read: Result<Object, _> = serde_json::from_str(object);
-        read.map(|object| object.metadata).map_err(|err| bad(format!("the object cannot be read: {err}")))
+        read.map(|object| object.metadata).map_err(|err| bad(format!("cannot parse the object: {err}")))
     }
 
     fn path(&self, kind: &ApiKind, part: ApiPart) -> Result<String, ApiFailure> {
@@ -167,9 +167,9 @@ mod tests {
         let long = format!("{{\"a\": \"{}\"}}", "x".repeat(OBJECT_BYTES_MAX));
         for (object, code, why) in [
             ("{}", 400, "the object has no `metadata.name`"),
-            ("{", 400, "the object cannot be read: EOF"),
-            (r#"{"metadata": {"name": 1}}"#, 400, "the object cannot be read: invalid type: integer"),
-            (&long, 413, "of 3145728 at most"),
+            ("{", 400, "cannot parse the object: EOF"),
+            (r#"{"metadata": {"name": 1}}"#, 400, "cannot parse the object: invalid type: integer"),
+            (&long, 413, "the limit is 3145728"),
         ] {
             let call = ApiCall::Update { object: object.to_owned(), part: ApiPart::Object, manager: String::new() };
             let refused = Request::new(&kind(""), call).unwrap_err();

@@ -32,7 +32,7 @@ impl End {
         if !may_pass(failure.code) {
             return Self::Refused(failure);
         }
-        tracing::debug!(?failure, "the watch of a program is interrupted");
+        tracing::debug!(?failure, "a program's watch was interrupted");
         Self::Lost
     }
 }
@@ -119,7 +119,7 @@ impl Place {
         match &err {
             ClientError::Api(status) if status.code != 410 => End::of(failure(err)),
             _ => {
-                tracing::debug!(err = %Chain(&err), "the watch of a program is interrupted");
+                tracing::debug!(err = %Chain(&err), "a program's watch was interrupted");
                 End::Lost
             }
         }

@@ -102,13 +102,13 @@ impl Secrets {
     /// Writes events about what is wrong. All nodes give an event the same name, so that there is one.
     fn tell_owners(&mut self, faults: Vec<Fault>) {
         for fault in faults {
-            tracing::warn!(object = %fault.owner.name, fault.message, "a Secret of an ingress cannot be used");
+            tracing::warn!(object = %fault.owner.name, fault.message, "cannot use a Secret of an Ingress");
             let path = resource_path("", "v1", "events", Some(&fault.owner.name.namespace), None);
             let (client, event) = (self.shared.client.clone(), fault.event(now(), self.shared.node.as_str()));
             self.watches.spawn(async move {
                 match client.create(&path, &event).await {
                     Err(error) if !error.is(409) => {
-                        tracing::debug!(error = %Chain(&error), "an event could not be written");
+                        tracing::debug!(error = %Chain(&error), "writing an event failed");
                     }
                     _ => {}
                 }
@@ -159,7 +159,7 @@ fn read(name: &ObjectName, known: &mut Known) -> Vec<Fault> {
             Arc::new(if is_file { Passwords::from_file(&file) } else { Passwords::from_users(users) })
         });
         if known.passwords.is_none() {
-            fault(owner, "MissingPasswords", format!("there is no Secret `{name}`: nobody is let in"));
+            fault(owner, "MissingPasswords", format!("Secret `{name}` not found: all requests are denied"));
         }
     }
     faults
@@ -210,7 +210,7 @@ async fn look(client: Client, name: ObjectName, tell: mpsc::Sender<(ObjectName, 
             Ok(tree) => Some(Some(tree)),
             Err(error) if error.is(404) => Some(None),
             Err(error) => {
-                tracing::debug!(secret = %name, error = %Chain(&error), "a Secret could not be read");
+                tracing::debug!(secret = %name, error = %Chain(&error), "reading a Secret failed");
                 None
             }
         };

@@ -66,7 +66,7 @@ fn a_new_pod_is_refused_whose_host_port_another_one_has() {
         sim.set_other("u2", json!({"containers": [container(taken)]}));
         sim.apply();
         sim.pass(2_000);
-        let wanted = is_refused.then_some("Pod was rejected: host port 8080/TCP is that of default/web");
+        let wanted = is_refused.then_some("Pod was rejected: host port 8080/TCP is in use by default/web");
         assert_eq!(sim.status()["message"].as_str(), wanted, "{port}");
         assert_eq!(sim.status()["reason"].as_str(), is_refused.then_some("NodePorts"), "{port}");
     }

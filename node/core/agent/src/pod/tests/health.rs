@@ -39,12 +39,12 @@ fn who_is_held_back_for_a_quarter_of_a_minute_is_throttled() {
     for (ms, about) in [(1_240, None), (1_250, Some(30)), (2_000, Some(40)), (5_000, Some(100)), (9_000, Some(100))] {
         let mut sim = running();
         sim.throttle(ms, 10);
-        let message = |about| format!("Container c was held back by its CPU limit for {about}% of a minute");
+        let message = |about| format!("Container c was throttled by its CPU limit for {about}% of a minute");
         let expected = about.map(|about| format!("True CPULimit {}", message(about)));
         assert_eq!((sim.told(THROTTLED), sim.told(FAILING)), (expected, None), "{ms}");
         // One when it ran, one when this was told, and one when there was more to say.
         assert!(sim.statuses.len() <= 3, "{ms}: {:?}", sim.statuses);
-        let events = sim.events.iter().filter(|event| event.starts_with("CPUThrottled: Container c was held back"));
+        let events = sim.events.iter().filter(|event| event.starts_with("CPUThrottled: Container c was throttled"));
         assert_eq!(events.count(), usize::from(about.is_some()), "{ms}: {:?}", sim.events);
     }
 }
@@ -77,7 +77,7 @@ fn the_first_request_without_an_answer_is_told_at_once_and_others_with_the_minut
     let mut sim = running();
     let written = sim.statuses.len();
     sim.strain(unanswered(1, FaultReason::Trapped));
-    let first = "Container c did not answer 1 request within a minute, the last: it broke";
+    let first = "Container c failed to respond to 1 request in one minute, last error: it broke";
     assert_eq!(sim.told(FAILING).unwrap(), format!("True Trapped {first}"));
     assert_eq!(sim.events.last().unwrap(), &format!("RequestsFailing: {first}"));
     let told = sim.events.len();
@@ -87,7 +87,7 @@ fn the_first_request_without_an_answer_is_told_at_once_and_others_with_the_minut
     }
     assert_eq!(sim.statuses.len(), written + 1);
     sim.pass(LOOK_MS);
-    let message = "Container c did not answer 111 requests within a minute, the last: it broke";
+    let message = "Container c failed to respond to 111 requests in one minute, last error: it broke";
     assert_eq!(sim.told(FAILING).unwrap(), format!("True OOMKilled {message}"));
     assert_eq!((sim.statuses.len(), sim.events.len()), (written + 2, told));
 }
