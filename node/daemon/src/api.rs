@@ -1,4 +1,4 @@
-//! The API server as the agent sees it.
+//! Writes Pod statuses to the API server and deletes Pods.
 
 use bytes::Bytes;
 use dhow_agent::{PodRef, Written};

@@ -1,7 +1,8 @@
-//! Compiled code from the control node, for an agent that has no compiler, or is not to use it.
+//! Fetches compiled code from a control node, for an agent that has no compiler or is configured not to use it.
 //!
-//! The agent asks by digest and settings; what the control node has not compiled yet is sent to it and compiled there. The
-//! connection is the agent's own, but what makes code believed is the signature of the cluster's CA under it.
+//! The agent requests code by digest and settings. If the control node has not compiled the program yet, the agent
+//! uploads it. The request uses the agent's connection, but the code is trusted only because the cluster's CA signed
+//! it.
 
 use std::fmt;
 use std::io::Write;

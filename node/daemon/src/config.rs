@@ -1,4 +1,4 @@
-//! What a node agent must be told before it starts.
+//! Configuration of a node agent.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,18 +1,18 @@
-//! What the control node asks of this node: logs, port-forwarding and sessions, over HTTP/1.1 on streams of the QUIC connection.
+//! The kubelet API: logs, port forwarding and sessions, over HTTP/1.1 on streams of the QUIC connection.
 //!
-//! | request | answer |
+//! | request | response |
 //! |---|---|
 //! | `GET /healthz` | `ok` |
-//! | `GET /stats/summary` | what the node and its pods use |
+//! | `GET /stats/summary` | resource usage of the node and its Pods |
 //! | `GET /metrics`, `/metrics/resource`, `/metrics/cadvisor` | the same for Prometheus |
 //! | `GET /containerLogs/<ns>/<pod>/<container>?…` | the log, chunked |
 //! | `GET /coreDump/<ns>/<pod>/<container>` | the latest core dump |
 //! | `GET /portForward/<ns>/<pod>/<port>` with `Upgrade: dhow-portforward` | 101, then the bytes of one connection |
 //! | `GET /exec/<ns>/<pod>/<container>?command=…` with `Upgrade: dhow-channels` | 101, then the channels of a command |
-//! | `GET /attach/<ns>/<pod>/<container>?…` with `Upgrade: dhow-channels` | 101, then the channels of the program that runs |
+//! | `GET /attach/<ns>/<pod>/<container>?…` with `Upgrade: dhow-channels` | 101, then the channels of the running program |
 //!
-//! Only the control node is answered: any other node of the cluster could otherwise read every pod's logs. The first three
-//! are also for whoever reaches the address that was named for that at the agent's start.
+//! Only control nodes are authorized; otherwise any node of the cluster could read every Pod's logs. The first three
+//! rows are also served without authentication on the metrics address, if one is configured.
 
 pub(crate) mod logs;
 mod metrics;

@@ -1,8 +1,8 @@
-//! What the control plane said last, on disk: a node that starts while no control node answers runs its pods from it.
+//! The last known cluster state on disk, from which a node runs its Pods if no control node is reachable at startup.
 //!
-//! A file of lines, one for each object that was heard of or went; the last line of an object counts. It has the node's pods,
-//! the services and endpoints that they can use alone, and what their volumes and variables come from, except secrets.
-//! The first answer of a control node ends what an earlier agent left.
+//! The file has one line per update or deletion, and the last line for an object wins. It holds the node's Pods, the
+//! Services and endpoints that they can use offline, and the sources of their volumes and variables, except Secrets.
+//! The first response from a control node supersedes the state that an earlier agent saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};

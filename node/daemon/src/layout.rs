@@ -1,27 +1,27 @@
-//! Where things lie in the data directory.
+//! The layout of the data directory.
 //!
 //! ```text
-//! images/                                   what was pulled
-//! compiled/                                 compiled code
-//! identity/                                 this node's key and certificate, the cluster's CA
-//! lock                                      the agent that the directory belongs to
-//! last-known                                what the control plane said last
-//! address                                   this node's address of the last start
-//! servers                                   the addresses of the control nodes, one a line
-//! pods/<uid>/volumes/<volume>/              volumes that end with their pod
-//! volumes/<handle>/                         volumes that outlive pods
-//! pods/<uid>/containers/<container>/<n>/     files of attempt n alone
+//! images/                                         pulled images
+//! compiled/                                       compiled code
+//! identity/                                       this node's key and certificate, the cluster's CA
+//! lock                                            identifies the agent that owns the directory
+//! last-known                                      the last known cluster state
+//! address                                         this node's address at the last start
+//! servers                                         the addresses of the control nodes, one per line
+//! pods/<uid>/volumes/<volume>/                    volumes that are removed with their Pod
+//! volumes/<handle>/                               volumes that outlive Pods
+//! pods/<uid>/containers/<container>/<n>/          private files of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.log  output of attempt n
-//! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.core what attempt n left when it trapped, if its pod wants that
+//! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.core core dump of attempt n, if it trapped and the Pod enables dumps
 //! ```
 //!
-//! Here `<xx>` is how the uid begins: a directory for each pod would cost more than all that most pods write.
+//! `<xx>` is the start of the UID: a directory per Pod would take more space than most Pods write.
 //!
-//! And in the agent's directory in memory, if the host has such:
+//! The agent's in-memory directory, if the host supports one:
 //!
 //! ```text
-//! <uid>/<volume>/                            volumes that no disk is to have
-//! <uid>/.containers/<container>/<n>/         what attempt n alone has of them
+//! <uid>/<volume>/                                 volumes that must not be written to disk
+//! <uid>/.containers/<container>/<n>/              files from those volumes that are private to attempt n
 //! ```
 
 use std::collections::BTreeSet;

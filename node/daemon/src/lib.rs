@@ -1,5 +1,5 @@
-//! The node agent: the shell that drives the deciding parts (`dhow-agent`, `dhow-mesh`) with sockets, disks and the
-//! runtime. Also the library by which a device's own program has a node in it:
+//! The node agent: the shell that drives the pure state machines (`dhow-agent`, `dhow-mesh`) with sockets, disks and
+//! the runtime. It is also the library for embedding a node in a device's own program:
 //!
 //! ```no_run
 //! use dhow_node::{Config, HostInterface, Node, Value};
@@ -10,33 +10,31 @@
 //! let mut config = Config::join("https://192.0.2.1:6443", Some("TOKEN"), "device-1", "/var/lib/device").await?;
 //! config.interfaces.push(thermometer);
 //! let node = Node::start(config).await?;
-//! // The device does its work; pods on it call the thermometer.
+//! // The device does its work; Pods on it call the thermometer.
 //! node.stop().await;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! `samples/embedded-node` is such a program. Without the feature `compiler` it is a fifth of the size: the control nodes
-//! compile for it.
+//! `samples/embedded-node` is such a program. Without the feature `compiler` it is a fifth of the size, and the control
+//! nodes compile for it.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `node` | starts and stops the agent, registers the node, keeps its certificate, its disk and its links to the control nodes |
-//! | `pods` | runs pods: the loop around the agent, containers, probes, hooks, `exec` |
-//! | `volumes` | makes the volumes of pods and keeps their content up to date |
-//! | `kubelet` | answers the control node: logs, sessions, port-forwarding, statistics, metrics |
-//! | `ingress` | serves what Ingresses ask for |
-//! | `network` | feeds the pod network with services and endpoints |
-//! | `buckets` | shared buckets of `wasi:keyvalue` |
-//! | `cluster_api` | calls the API server for programs that import `dhow:kubernetes` |
-//! | `compiled` | has a control node compile programs where the agent cannot |
+//! | `node` | starts and stops the agent, registers the node, maintains its certificate, disk and links to the control nodes |
+//! | `pods` | runs Pods: the loop around the agent, containers, probes, hooks, `exec` |
+//! | `volumes` | creates the volumes of Pods and keeps their content up to date |
+//! | `kubelet` | serves the kubelet API: logs, sessions, port forwarding, statistics, metrics |
+//! | `network` | feeds Services and endpoints to the Pod network; serves Ingresses, health checks and the local proxy |
+//! | `guests` | shared buckets of `wasi:keyvalue`, and API calls for programs that import `dhow:kubernetes` |
+//! | `compiled` | fetches compiled code from a control node if the agent cannot compile |
 //!
 //! `shared` is the state that all of them use.
 //!
-//! Invariants: decides nothing about pods. Every task belongs to a group that [`Node::stop`] ends; every queue is
-//! bounded. Stopping leaves the API's objects as they are. A name from the API never leaves the data directory
-//! (`layout`), a link in a volume never leaves the volume (`volumes`). Deliberately absent: Wasm (`dhow-engine`), the
-//! form of packets (`dhow-switch`), QUIC (`dhow-quic`).
+//! Invariants: this crate makes no decisions about Pods. Every task belongs to a group that [`Node::stop`] ends, and
+//! every queue is bounded. Stopping leaves the API objects unchanged. A name from the API never escapes the data
+//! directory (`layout`), and a link in a volume never escapes the volume (`volumes`). Deliberately absent: Wasm
+//! (`dhow-engine`), packet formats (`dhow-switch`), QUIC (`dhow-quic`).
 
 #![warn(missing_docs)]
 

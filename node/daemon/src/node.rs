@@ -1,4 +1,4 @@
-//! The running agent: what is started in which order, and stopped in the reverse one.
+//! Starts the parts of the agent in order, and stops them in reverse order.
 
 mod address;
 mod calls;

@@ -1,8 +1,8 @@
-//! Runs pods: their set-up, their containers, their probes and hooks.
+//! Runs Pods: their setup, containers, probes and hooks.
 //!
-//! `runner` is the loop; it hands each wish of the agent to one of the others. `set_up` and `start` (by `prepare` and
-//! `images`) bring a container up, `sandbox` holds what runs, `container_files` is what a container sees of files. `exec`
-//! and `toolbox` run commands beside it.
+//! `runner` is the main loop and dispatches each of the agent's actions to another module. `set_up` and `start` (using
+//! `prepare` and `images`) start a container, `sandbox` tracks running containers, and `container_files` builds a
+//! container's file system. `exec` and `toolbox` run commands alongside it.
 
 pub(crate) mod compact_pod;
 pub(crate) mod container_files;

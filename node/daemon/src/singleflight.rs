@@ -1,4 +1,4 @@
-//! One look-up for many who ask at once.
+//! Shares one lookup among concurrent callers.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,5 +1,5 @@
-//! A map for the few containers or volumes of a pod, in just the memory that they take: a `BTreeMap` sets room for
-//! eleven entries aside, which for ten thousand pods of one container each is tens of megabytes.
+//! A map for the few containers or volumes of a Pod, with no spare capacity. A `BTreeMap` allocates room for eleven
+//! entries, which wastes tens of megabytes for ten thousand single-container Pods.
 
 use std::borrow::Borrow;
 

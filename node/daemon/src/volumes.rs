@@ -1,8 +1,8 @@
 //! Volumes on disk.
 //!
-//! A volume of files is laid out as a kubelet does it, so that all its files change at one moment: the files lie in a
-//! directory of their own, `..data` links to it, and each visible name links into `..data`. An update makes a new
-//! directory and renames a new `..data` over the old one.
+//! A volume of files uses the kubelet's layout, so that all its files change atomically: the files are in a directory
+//! of their own, `..data` links to it, and each visible name links into `..data`. An update creates a new directory and
+//! renames a new `..data` over the old one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,4 +1,4 @@
-//! All pods of one node.
+//! The state machine for all Pods of one node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The waits between attempts, as a kubelet has them.
+//! The kubelet's back-off: exponential, and reset after a quiet period.
 
 use dhow_types::Time;
 

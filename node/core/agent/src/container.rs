@@ -1,4 +1,4 @@
-//! One container of a pod: where it is, and how its stored status is taken up.
+//! The state of one container, and its recovery from the stored status.
 
 use std::sync::Arc;
 

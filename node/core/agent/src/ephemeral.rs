@@ -1,8 +1,7 @@
-//! Ephemeral containers: those that are added to a pod that runs.
+//! Ephemeral containers, which are added to a running Pod.
 //!
-//! Most of what is done with a container is done with these, too, by those who find containers by their name. So that
-//! none of them needs to know, [`join`] puts them behind the ordinary ones once, when a pod comes in. The list that
-//! they came in stays, which tells them apart.
+//! Most code looks containers up by name and treats these like any other. To allow that, [`join`] appends them to the
+//! ordinary containers once, when a Pod is received. Their original list is kept to tell them apart.
 
 use crate::k8s::{Container, EphemeralContainer, Pod};
 

@@ -1,9 +1,10 @@
-//! Which pods have to leave the node because of what they use, and how the node stands: as a kubelet decides it.
+//! Decides on evictions and node pressure, as a kubelet does.
 //!
-//! First those that are over a limit of their own (an `emptyDir`'s `sizeLimit`, the pod's memory for one in memory,
-//! `ephemeral-storage` of the pod or of a container); all of them at once. If there are none and the node runs short of memory or disk, one pod a round: those
-//! that use more than they request first, then by priority, then by how much more they use. A round later is time to
-//! see what that has given back. Critical pods stay. For disk no pod leaves before the node has removed what nobody uses.
+//! Pods that exceed one of their own limits are evicted first, all at once: an `emptyDir`'s `sizeLimit`, the Pod's
+//! memory for an in-memory `emptyDir`, or `ephemeral-storage` of the Pod or a container. If there are none and the node
+//! is low on memory or disk, one Pod is evicted per round, so that the next round sees how much was freed. Pods that
+//! exceed their requests go first, then the order is by priority, then by the size of the excess. Critical Pods are
+//! never evicted. Under disk pressure, the node removes unused data before it evicts a Pod.
 
 use std::collections::BTreeMap;
 use std::fmt;

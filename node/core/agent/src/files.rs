@@ -1,4 +1,4 @@
-//! The small files that every container has, and what one of them says at its end.
+//! The small files that every container gets, and its termination message.
 
 use std::net::IpAddr;
 

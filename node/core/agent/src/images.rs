@@ -1,5 +1,5 @@
-//! Which images go when the disk fills: as a kubelet decides, those that nothing uses, the longest unused first, until
-//! enough is free.
+//! Selects the images to remove when the disk fills. Like a kubelet, it removes unused images, least recently used
+//! first, until enough space is free.
 
 use dhow_types::Time;
 

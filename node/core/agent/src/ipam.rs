@@ -1,5 +1,4 @@
-//! Which address a pod gets: the first that is free, going round the node's range, so that an address rests before it
-//! is used again.
+//! Allocates Pod addresses round-robin from the node's range, so that a freed address is not reused immediately.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -1,19 +1,20 @@
-//! What a node does with the pods that are bound to it: the part of a kubelet that decides.
+//! The decision-making half of a kubelet: it manages the Pods that are bound to a node.
 //!
-//! [`Agent`] takes what happened (a pod appeared, an image is there, a container ended, a probe answered, time passed)
-//! and gives wishes ([`Out`]): set up a sandbox, pull, start, stop, probe, run a hook, write the status, delete the pod. The shell
-//! (`dhow-node`) fulfils them and reports back. Inside, `pod` is the state machine of one pod and `container` of one
-//! of its containers, `status` turns their state into `status`, [`probe`] schedules probes, [`backoff`] the waits between
-//! attempts. [`ephemeral`] makes containers that were added later like the others. [`env`], [`volumes`],
-//! [`files`] and [`spec`] compute what a container gets; [`ipam`] picks pod addresses, [`images`] the images
-//! that go when the disk is full. [`eviction`] tells who has to leave
-//! when something runs short, [`volume_health`] which volumes hold more than they are for; [`rate`] how fast a container uses
-//! what it uses.
+//! [`Agent`] takes inputs (a Pod appeared, an image was pulled, a container exited, a probe returned, time passed) and
+//! emits actions ([`Out`]): set up a sandbox, pull, start, stop, probe, run a hook, write the status, delete the Pod.
+//! The shell (`dhow-node`) executes them and reports the results.
 //!
-//! Invariants: no clock, no chance, no I/O, no task. Every decision follows from the inputs so far. A container that
-//! the agent believes to run was reported as started and not yet as ended. A pod is deleted from the API only after
-//! each of its containers ended and its sandbox is gone. Deliberately absent: Wasm (an image is a name and a digest
-//! here), HTTP, the form of the data directory.
+//! `pod` is the state machine of one Pod and `container` that of one container; `status` turns their state into the
+//! Pod's status. [`k8s`] has the API types. [`probe`] schedules probes and [`backoff`] retries. [`ephemeral`] lets
+//! ephemeral containers be handled like the others. [`env`], [`volumes`], [`files`] and [`spec`] compute a container's
+//! configuration. [`ipam`] allocates Pod addresses, and [`images`] selects the images to remove when the disk is full.
+//! [`eviction`] selects the Pods to evict when resources run low, [`volume_health`] reports volumes that exceed their
+//! capacity, and [`rate`] computes usage rates.
+//!
+//! Invariants: no clock, randomness, I/O or tasks. Every decision follows from the inputs so far. A container that the
+//! agent considers running was reported as started and not yet as exited. A Pod is deleted from the API only after all
+//! its containers have exited and its sandbox is removed. Deliberately absent: Wasm (here an image is a name and a
+//! digest), HTTP, the layout of the data directory.
 
 pub mod agent;
 pub mod backoff;

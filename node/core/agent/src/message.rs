@@ -1,4 +1,4 @@
-//! What the agent is told and what it wishes.
+//! The inputs and outputs of the agent.
 
 use std::sync::Arc;
 

@@ -1,11 +1,11 @@
-//! The state machine of one pod.
+//! The state machine of one Pod.
 //!
-//! Level-based: an input changes what is known, then [`PodRun::advance`] looks at everything and wishes what is due.
-//! A container goes `Idle → Pulling → Starting → Running → Ended`, or back to `Idle` when it shall start (again). A
-//! sandbox goes `Absent → SettingUp → Ready → Removing → Removed`. A pod is run until it is over (all containers ended
-//! for good, an init container failed for good, or its deadline passed), deleted (`deletionTimestamp`) or gone (no
-//! object any more); then its containers are stopped, its last status is written, its sandbox torn down, and, if it was
-//! deleted, its object removed.
+//! It is level-triggered: an input updates the state, then [`PodRun::advance`] examines all of it and emits the actions
+//! that are due. A container goes `Idle → Pulling → Starting → Running → Ended`, or back to `Idle` when it is to be
+//! started again. A sandbox goes `Absent → SettingUp → Ready → Removing → Removed`. A Pod runs until it is finished
+//! (all containers exited permanently, an init container failed permanently, or its deadline passed), deleted
+//! (`deletionTimestamp`) or gone (its object no longer exists). Then its containers are stopped, its final status is
+//! written, its sandbox is torn down and, if it was deleted, its object is removed.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! When a container is asked how it is, and what the answers add up to.
+//! Schedules probes and evaluates their results.
 
 use std::sync::Arc;
 

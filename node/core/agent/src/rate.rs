@@ -1,4 +1,4 @@
-//! How fast something that only grows is growing now: over about the last fifteen seconds.
+//! Computes the rate of a counter over about the last fifteen seconds.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! What the runtime is told about a container.
+//! Builds the container specification for the runtime.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a pod's state looks like from outside: `status`, and when it is worth a write.
+//! Computes a Pod's `status` and decides when to write it.
 
 use std::borrow::Cow;
 use std::collections::hash_map::DefaultHasher;

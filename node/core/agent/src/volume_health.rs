@@ -1,5 +1,5 @@
-//! Tells of claimed volumes that hold more than they are for. Nothing keeps a guest from writing more, and no pod has to
-//! leave for it; but the disk was shared out by these sizes, and whoever runs the pod is to know.
+//! Reports claimed volumes whose usage exceeds their capacity. The capacity is not enforced and no Pod is evicted for
+//! it, but disk space was allocated by these sizes, so the Pod's owner should know.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What the volumes of a pod hold and where containers see them.
+//! Plans the content of a Pod's volumes and their mounts in containers.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! The buckets that pods of a namespace share, as the API server keeps them: a ConfigMap for each key.
+//! Buckets shared by the Pods of a namespace, stored in the API server as one ConfigMap per key.
 
 mod pace;
 

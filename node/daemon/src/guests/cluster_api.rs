@@ -1,7 +1,7 @@
-//! Calls the API server for programs that import `dhow:kubernetes`, each with the rights of its pod's service account.
+//! Calls the API server for programs that import `dhow:kubernetes`, with the permissions of each Pod's ServiceAccount.
 //!
-//! The token is the one that the pod's files have, and is fetched like them: when a program first needs it. The calls of all
-//! pods share one connection, which is not the agent's own: that one has the node's rights.
+//! The token is the one in the Pod's files, and is likewise fetched on first use. All Pods share one connection. It is
+//! separate from the agent's own, which has the node's permissions.
 
 mod request;
 mod watch;

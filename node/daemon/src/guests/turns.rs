@@ -1,4 +1,4 @@
-//! Requests to the API server for guests: some at a time, on the agent's own threads.
+//! Limits concurrent API requests for guests, and runs them on the agent's threads.
 
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
-//! Reads container logs as `kubectl logs` asks for them.
+//! Reads container logs for `kubectl logs`.
 //!
-//! A log is lines of `<time> <stream> <F|P> <text>`; `P` marks a part of a line that goes on in the next one. The file
-//! is rotated to `<file>.1`, `<file>.2`…, 1 the youngest. A reader begins in the oldest file that it needs, goes on
-//! through the younger ones, and, if it follows, waits at the end of the file for more, also across rotations, until
-//! the container has ended. It holds the files open that it has yet to read, for their names change and the oldest are
-//! removed. A follower that is so slow that a file was removed all the same reads a line that says so.
+//! A log consists of lines of the form `<time> <stream> <F|P> <text>`, where `P` marks a partial line that continues in
+//! the next one. The file is rotated to `<file>.1`, `<file>.2`…, with 1 the newest. A reader starts in the oldest file
+//! that it needs and continues through the newer ones. When following, it waits at the end of the file, across
+//! rotations, until the container exits. It keeps unread files open, because rotation renames them and removes the
+//! oldest. A follower that is so slow that it still misses a file gets a line that reports the gap.
 
 use std::cmp::Reverse;
 use std::fs::{File, Metadata};

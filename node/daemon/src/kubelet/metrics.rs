@@ -1,11 +1,11 @@
-//! The metrics of this node for Prometheus, under the names that dashboards for Kubernetes know. Clients that ask for it get
-//! the OpenMetrics format, others the older text format of Prometheus.
+//! Prometheus metrics of this node, under the names that Kubernetes dashboards expect. Clients that accept OpenMetrics
+//! get that format; others get the older Prometheus text format.
 //!
 //! | path | families |
 //! |---|---|
-//! | `/metrics` | the agent's own: pods, containers, claimed volumes, its process |
-//! | `/metrics/resource` | CPU and memory of node, pods and containers |
-//! | `/metrics/cadvisor` | per container: CPU, throttling, memory, disk, files read and written, network, HTTP requests; and with `id="/"` the whole machine |
+//! | `/metrics` | the agent's own: Pods, containers, claimed volumes, its process |
+//! | `/metrics/resource` | CPU and memory of the node, Pods and containers |
+//! | `/metrics/cadvisor` | per container: CPU, throttling, memory, disk, file I/O, network, HTTP requests; with `id="/"`, the whole machine |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,10 +1,11 @@
-//! Sessions of clients in containers: `exec` starts a command in a pod's sandbox, `attach` joins the program that runs.
+//! Client sessions in containers: `exec` starts a command in a Pod's sandbox, and `attach` connects to the running
+//! program.
 //!
-//! A terminal's size is told to the program at its start, as `COLUMNS` and `LINES`; no interface of a guest could tell it
-//! of another one later.
+//! The terminal size is passed to the program at startup as `COLUMNS` and `LINES`. No guest interface can report a
+//! later resize.
 //!
-//! A session is one stream of [`channels`]: what the client types comes in, what the program says goes out, and at the
-//! end a `Status` says how it went. It ends with the client: a command that nobody hears is ended too.
+//! A session is one stream of [`channels`] that carries the client's input, the program's output and a final `Status`.
+//! When the client disconnects, the session ends and its command is terminated.
 
 use std::convert::Infallible;
 use std::io;

@@ -1,4 +1,4 @@
-//! `/stats/summary`: what a kubelet says of the node and its pods, in one document.
+//! `/stats/summary`: the kubelet's usage report for the node and its Pods.
 
 use dhow_agent::rate::Rate;
 use dhow_types::{NodeName, Time};

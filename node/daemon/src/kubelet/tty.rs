@@ -1,6 +1,6 @@
-//! What a terminal's driver does between a client whose own terminal is raw and a program that reads lines: it echoes,
-//! lets the line be edited until it is done, and knows a few keys. It moves by backspaces alone, a column a character, so
-//! that what it echoes does not depend on the kind or the size of the terminal.
+//! The line discipline between a client with a raw terminal and a program that reads lines: echo, line editing and a
+//! few control keys. The cursor moves only by backspaces, one column per character, so the echo does not depend on the
+//! terminal's type or size.
 
 use std::collections::VecDeque;
 use std::mem;

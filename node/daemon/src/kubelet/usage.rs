@@ -1,7 +1,7 @@
-//! What the node and its pods use: counters as they are now, how fast they grow, and what lies on the disk.
+//! Resource usage of the node and its Pods: counters, rates and disk usage.
 //!
-//! Counters are read when somebody asks, and sampled every few seconds so that a rate can be told, and so that the agent
-//! hears of containers that do badly. The disk is walked by `eviction`; who asks gets what the last walk found.
+//! Counters are read on request. They are also sampled every few seconds, to compute rates and to report degraded
+//! containers to the agent. `eviction` scans the disk; requests get the result of the last scan.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Keeps the switch's tables, and what else is made of the same objects, in line with the API.
+//! Keeps the switch's tables, and other state derived from the same objects, in sync with the API server.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

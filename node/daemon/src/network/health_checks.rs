@@ -1,4 +1,4 @@
-//! Tells load balancers whether this node has endpoints of a service (`healthCheckNodePort`): 200 if so, else 503.
+//! Serves `healthCheckNodePort` for load balancers: 200 if this node has endpoints of the Service, otherwise 503.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Serves on this node what Ingresses ask for: watches them and their Secrets, and gives the proxy its routes.
+//! Serves Ingresses on this node: watches them and their Secrets, and updates the proxy's routes.
 
 mod secrets;
 

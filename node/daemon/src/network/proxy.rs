@@ -1,4 +1,4 @@
-//! The way in for a developer on the node's own machine: a proxy to the cluster's names and addresses.
+//! A local proxy that lets a developer on the node's machine reach the cluster's names and addresses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

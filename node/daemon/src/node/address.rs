@@ -1,4 +1,4 @@
-//! Follows the machine when it gets another address: a device that is carried from one network to the next.
+//! Handles changes of the machine's address, as when a device moves to another network.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Has pods made for services that have none while connections of this node wait for one.
+//! Requests a scale-up from zero while connections on this node wait for a Service that has no Pods.
 //!
-//! An event about the service says that connections wait; the autoscaler of its workload acts on it. It is repeated as
-//! long as they do, for a control node that has just begun to lead knows nothing of the past.
+//! An event on the Service reports the waiting connections, and the workload's autoscaler acts on it. The event is
+//! repeated while they wait, because a newly elected leader has not seen earlier events.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! The control nodes that this agent knows: a link to each of them, over which it reaches this node's kubelet API, and
-//! the list of them that the API client falls back on.
+//! Tracks the control nodes. The agent keeps a link to each, over which it reaches this node's kubelet API, and gives
+//! the API client their addresses for failover.
 //!
-//! The list comes from the EndpointSlices of the service `kubernetes`; before they are known, from where the node joined
-//! and from what the last start left on disk.
+//! The list comes from the EndpointSlices of the Service `kubernetes`. Until those are known, it consists of the server
+//! that the node joined through and the list saved by the last run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,5 +1,5 @@
-//! How much of the disk a pod takes: what its containers have for themselves, their logs, its `emptyDir` volumes; and what
-//! is in the volumes that it claims.
+//! Measures a Pod's disk usage: the private files and logs of its containers, its `emptyDir` volumes and its claimed
+//! volumes.
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;

@@ -1,5 +1,5 @@
-//! Tells users what happens to their pods: Event objects, paced and counted as a kubelet does it, so that a node that
-//! starts a thousand pods does not drown the API server in news.
+//! Records Events about Pods. They are rate-limited and aggregated as by a kubelet, so that starting a thousand Pods
+//! does not overload the API server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

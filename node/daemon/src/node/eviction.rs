@@ -1,4 +1,4 @@
-//! Looks at what the node and its pods use, and acts on what the deciding part makes of it.
+//! Measures the usage of the node and its Pods, and carries out the resulting eviction decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

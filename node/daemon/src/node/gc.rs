@@ -1,4 +1,4 @@
-//! Keeps the images' disk from filling, and tells the API which images the node has.
+//! Garbage-collects images, and lists the node's images for its status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

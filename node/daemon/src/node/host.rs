@@ -1,4 +1,4 @@
-//! What the host says of itself: processor time, memory, the file system of the data directory, and this process.
+//! Reads host statistics: CPU time, memory, the file system of the data directory, and this process.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! How a new node gets its identity: it fetches the cluster's CA, compares it with the hash in its join token, and only
-//! then sends the token's secret with a certificate request. The private key never leaves the node.
+//! Obtains the identity of a new node. The node fetches the cluster's CA, verifies it against the hash in its join
+//! token, and only then sends the token's secret with a certificate request. The private key never leaves the node.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,4 @@
-//! Tells by which path other nodes are linked, where that is not the usual one.
+//! Records an event when the link to another node becomes relayed, or direct again.
 
 use std::collections::BTreeMap;
 

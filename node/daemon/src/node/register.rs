@@ -1,4 +1,4 @@
-//! This node as the API knows it: the Node object, its status, and the lease that says "I am here".
+//! Registers the Node object, and keeps its status and its heartbeat Lease up to date.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

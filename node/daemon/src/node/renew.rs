@@ -1,8 +1,8 @@
-//! Keeps the node's certificate fresh: after two thirds of its life the cluster is asked for the next one, and
-//! everything that shows a certificate shows it from then on. Pods do not notice.
+//! Renews the node's certificate after two thirds of its lifetime. Everything that presents the certificate then
+//! switches to the new one, without affecting Pods.
 //!
-//! A certificate that is over is still good for that one question, so that a node that was off for months comes back by
-//! itself. The key stays: only the certificate is written, whole or not at all, and always fits.
+//! An expired certificate is still accepted for the renewal request, so a node that was off for months recovers by
+//! itself. The key does not change and the certificate is written atomically, so the two always match.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A pod's object as the agent keeps it, ten thousand times.
+//! Shrinks a decoded Pod, because the agent keeps up to ten thousand in memory.
 
 use std::sync::Arc;
 

@@ -1,10 +1,9 @@
-//! What a container sees of files: the directories of its volumes, single files of volumes, the small files that every
-//! container has, and below all of them those of its image.
+//! Builds a container's file system: volume directories, single files from volumes and the standard files of every
+//! container, layered over the files of its image.
 //!
-//! A guest can be given directories only. A single file is therefore put into a directory of its own, which is mounted
-//! where the file's parent is to be seen; as a second name of the same file, so that what is written to it reaches the
-//! volume. What the image has in that directory is put there as well. Links of the image that lead from there to another
-//! directory are not followed.
+//! Only directories can be mounted into a guest. A single file is therefore hard-linked into a directory of its own, so
+//! that writes reach the volume, and that directory is mounted at the file's parent path. The image's files at that
+//! path are added to it. Symbolic links of the image that point from there to another directory are not followed.
 
 use std::collections::BTreeMap;
 use std::fs;

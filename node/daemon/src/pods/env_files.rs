@@ -1,4 +1,4 @@
-//! Files with variables that containers of a pod have written for those after them.
+//! Reads the environment files that earlier containers of a Pod wrote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -1,10 +1,10 @@
-//! Commands inside of a pod: a program, entered in the pod's sandbox with the same files, network and environment as the
-//! container itself, and on its account: what it uses is the container's, whose limits hold for both together. Nothing
-//! is asked of the API server for it: a container that runs is probed also while that is away.
+//! Runs commands inside a Pod. A command has the files, network and environment of its container, and counts toward
+//! that container's usage and limits. It needs no request to the API server, so exec probes keep working while that is
+//! unreachable.
 //!
-//! A Wasm image holds one program, so which one a command means is told from its first word: a path to a `.wasm` file
-//! that the container sees; else an applet of the toolbox, which every node has; else the container's own program, which
-//! gets all the words.
+//! A Wasm image holds one program, so the command's first word selects the program to run: a `.wasm` file visible to
+//! the container; otherwise an applet of the toolbox, which every node has; otherwise the container's own program,
+//! which receives all the words.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Opens the ports of the host that a pod's containers ask for (`hostPort`).
+//! Opens the host ports of a Pod's containers (`hostPort`).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

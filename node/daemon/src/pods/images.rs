@@ -1,4 +1,4 @@
-//! Images and the programs made of them.
+//! Pulls images and loads their programs.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

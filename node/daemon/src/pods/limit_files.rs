@@ -1,4 +1,4 @@
-//! The files by which a program learns what it may use, when that changes while it runs.
+//! Updates the files that expose a container's resource limits when it is resized.
 
 use std::fs;
 

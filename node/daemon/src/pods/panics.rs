@@ -1,4 +1,4 @@
-//! Turns a panic in a task of a pod into a failure that the agent is told of.
+//! Converts a panic in a Pod's task into a failure that is reported to the agent.
 
 use std::panic::AssertUnwindSafe;
 

@@ -1,4 +1,4 @@
-//! What has to be there before a container starts: its program, its environment, its files.
+//! Prepares the program, environment and files of a container before it starts.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,13 +1,13 @@
-//! The loop that runs pods: it feeds the [`Agent`], which decides, and fulfils its wishes.
+//! The loop that runs Pods: it feeds inputs to the [`Agent`], which makes all decisions, and executes its actions.
 //!
-//! Each wish becomes a task of this loop's own set; what comes of it is fed back. Nothing here decides.
+//! Each action becomes a task in this loop's task set, and its result is fed back to the agent.
 //!
-//! | task | its failure | its cancellation (at stop) |
+//! | task | on failure | on cancellation (at shutdown) |
 //! |---|---|---|
-//! | set up, tear down | told to the agent, which tries again | files stay; the next start goes on or cleans up |
-//! | pull, start | told to the agent | the container is ended by the engine; its object is left as it is |
-//! | probe, hook | told to the agent | its command ends |
-//! | status, delete | told to the agent, which tries again | the next start writes again |
+//! | set up, tear down | reported to the agent, which retries | files remain; the next start continues or cleans up |
+//! | pull, start | reported to the agent | the engine terminates the container; its object is unchanged |
+//! | probe, hook | reported to the agent | its command is terminated |
+//! | status, delete | reported to the agent, which retries | the next start writes again |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What this node holds of each pod: its place in the network, its volumes, its running containers.
+//! The node's state for each Pod: its network attachment, volumes and running containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Sets a pod up before its first container starts (volumes, network), and removes it after the last has ended.
+//! Sets up a Pod's volumes and network before its first container starts, and tears them down after the last one exits.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Fetches the image of a container, starts the container, and waits for its end.
+//! Pulls the image of a container, starts the container, and waits for it to exit.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a container leaves to be read after its end: `terminationMessagePath` and `terminationMessagePolicy`.
+//! Reads a container's termination message: `terminationMessagePath` and `terminationMessagePolicy`.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! The toolbox on this node: the image that no registry has, and what its `ps`, `top` and `df` show.
+//! The toolbox on this node: its built-in image, and the data for its `ps`, `top` and `df`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

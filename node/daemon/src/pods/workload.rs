@@ -1,4 +1,4 @@
-//! What a pod's object says that network policies, and pods on other nodes, care for.
+//! Extracts the parts of a Pod that network policies and Pods on other nodes need.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Makes the files by which a pod's programs call the API server, when one of them first looks for them.
+//! Creates a Pod's API credential files when one of its programs first accesses them.
 
 use std::fmt;
 use std::io;

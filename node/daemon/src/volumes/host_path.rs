@@ -1,4 +1,4 @@
-//! Paths of the host that pods may mount: none, unless whoever runs the node allows them.
+//! Host paths that Pods may mount: none, unless the node's operator allows them.
 
 use std::fs;
 use std::io;

@@ -1,8 +1,8 @@
-//! Directories in memory, for `emptyDir` volumes of medium `Memory`, and for secrets and tokens.
+//! In-memory directories for `emptyDir` volumes of medium `Memory`, Secrets and tokens.
 //!
-//! An agent has no right to mount a file system of its own, so they lie in the host's `/dev/shm`, in a directory that is
-//! the agent's alone. Their size is watched like that of other volumes, not bounded by the kernel: a pod that fills one
-//! beyond its limit is evicted. Secrets are small, the agent's own writing, and as with a kubelet no memory of their pod.
+//! The agent has no permission to mount a file system, so they are in a private directory in the host's `/dev/shm`. The
+//! kernel does not limit their size. It is monitored like that of other volumes, and a Pod that exceeds the limit is
+//! evicted. Secrets are small and written by the agent; as with a kubelet, they do not count toward the Pod's memory.
 
 use std::fs;
 use std::io;

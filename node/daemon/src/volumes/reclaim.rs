@@ -1,5 +1,5 @@
-//! Watches the volumes on this node's disk: notes how large they may be, removes the content of those whose objects were
-//! deleted, then lets the objects go.
+//! Watches the PersistentVolumes on this node's disk: tracks their capacity, removes the content of deleted ones, and
+//! then removes their finalizers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
-//! Keeps the content of running pods' volumes as fresh as its sources: ConfigMaps, Secrets, the pod's own labels, tokens.
+//! Keeps the volumes of running Pods up to date with their sources: ConfigMaps, Secrets, the Pod's labels and tokens.
 //!
-//! Each ConfigMap and Secret that a volume takes files from is watched once for all pods; one that is immutable is not.
-//! What goes wrong is tried again a while later: what a volume had before stays until then, which is better for a
-//! running program than nothing.
+//! Each ConfigMap and Secret that a volume uses is watched once for all Pods, unless it is immutable. A failed update
+//! is retried later. Until then the volume keeps its content, because stale files are better for a running program than
+//! none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

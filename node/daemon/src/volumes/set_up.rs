@@ -1,4 +1,4 @@
-//! Makes a pod's volumes hold what they should.
+//! Creates and populates a Pod's volumes.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Tokens of service accounts, fetched for the pods whose volumes show them, and kept until they are to be exchanged.
+//! Fetches ServiceAccount tokens for projected volumes, and caches them until they are due for a refresh.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};

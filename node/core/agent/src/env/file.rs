@@ -1,7 +1,7 @@
-//! Variables from a file that a container of the pod has written for those after it: `valueFrom.fileKeyRef`.
+//! Variables from a file that an earlier container of the Pod wrote: `valueFrom.fileKeyRef`.
 //!
-//! The file has lines of the form `NAME='value'`, a part of what a shell reads: a value is taken as it stands between its
-//! quotes, also over several lines. Blank lines and comments are skipped.
+//! The file has lines of the form `NAME='value'`, a subset of shell syntax. A value is the literal text between its
+//! quotes and may span lines. Blank lines and comments are skipped.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,3 +1,5 @@
+//! Tests of container environments.
+
 use super::*;
 use serde_json::json;
 use std::net::IpAddr;

@@ -1,3 +1,5 @@
+//! Tests of eviction decisions and node pressure.
+
 use super::*;
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Whether the node takes a pod that nobody has placed: one that names its node itself, so that no scheduler has looked.
+//! Admission of Pods that set `nodeName` themselves and were therefore not checked by a scheduler.
 
 use std::borrow::Cow;
 

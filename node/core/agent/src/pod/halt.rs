@@ -1,8 +1,8 @@
-//! How a container comes to its end: its `preStop` hook, its turn, the word that it is to end.
+//! Container shutdown: the `preStop` hook, the shutdown order and the stop request.
 //!
-//! All of it happens within one grace period. `No → PreStop → Turn → Told`: what a container does not have is passed
-//! over, such as the hook of one that is still being started. A sidecar's turn is when the containers after it have
-//! ended; every other container's is at once. A pull has nothing to bring to an end: it is given up.
+//! All steps share one grace period: `No → PreStop → Turn → Told`. A step that does not apply is skipped, such as the
+//! hook of a container that is still starting. A sidecar stops after the containers that follow it have exited; all
+//! others stop immediately. An image pull in progress is canceled.
 
 use dhow_types::Time;
 

@@ -1,7 +1,7 @@
-//! When a pod that runs does badly: its CPU limit holds a container back, or a container does not answer requests.
+//! Detects degraded running Pods: a container is throttled by its CPU limit, or fails to respond to requests.
 //!
-//! What a container suffers is added up minute by minute. As soon as that is worth telling there is an event, and a condition
-//! that holds until some minutes in a row were good: a trouble that comes and goes is one.
+//! Problems are summed per minute. Once they pass a threshold, the agent records an event and sets a condition. The
+//! condition stays true until several consecutive minutes were healthy, so an intermittent problem is reported once.
 
 use dhow_types::Time;
 

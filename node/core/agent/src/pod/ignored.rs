@@ -1,4 +1,4 @@
-//! What a pod asks for and does not get: who asked is told, once a pod.
+//! Warns, once per Pod, about fields of its spec that are ignored.
 
 use dhow_types::Time;
 

@@ -1,4 +1,4 @@
-//! How a container gets its image: asked for, waited for, tried again.
+//! Image pulls of a container, and their retries.
 
 use dhow_types::Time;
 

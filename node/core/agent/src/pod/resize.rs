@@ -1,8 +1,8 @@
-//! How a pod gets other resources while it runs.
+//! In-place resizing of a running Pod.
 //!
-//! What its object asks for is granted when the node has room for it; until then the pod goes on as it was, and
-//! [`PodRun::pod`] has the resources that were granted last. A container that runs gets them where it is, or is restarted
-//! if its policy says so.
+//! The requested resources are granted when the node has room for them. Until then the Pod runs unchanged, and
+//! [`PodRun::pod`] has the resources that were last granted. A running container is resized in place, or restarted if
+//! its resize policy requires it.
 
 use std::cmp::Reverse;
 use std::ops::{AddAssign, SubAssign};

@@ -1,8 +1,8 @@
-//! A pod that begins anew in its place, because a rule of one of its containers says so (`RestartAllContainers`).
+//! Restarts a whole Pod in place when a container's restart rule requires it (`RestartAllContainers`).
 //!
-//! All containers are killed, without hooks and without an order. When none is left, they are started as if none had run: init
-//! containers first, and also those that had done their work. Address and volumes stay, and so does what was added to look into
-//! the pod, which has ended for good.
+//! All containers are killed, without hooks and in no particular order. Once all have exited, they start as in a new
+//! Pod: init containers first, including those that had completed. The address and volumes are kept. Ephemeral
+//! containers stay in the Pod but are not restarted.
 
 use dhow_types::Time;
 

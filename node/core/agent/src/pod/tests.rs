@@ -1,4 +1,4 @@
-//! Pods on a simulated node: each line of a script is something that happens, each line of the result a wish.
+//! Tests of Pods on a simulated node: each line of a script is an input, and each line of the result is an action.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! A pod's status as it is written: the fields that this agent owns, by their names in the API. A strategic merge patch
-//! keeps what is left out, and takes away what is null.
+//! The serialized form of a Pod's status: the fields that this agent owns, under their API names. A strategic merge
+//! patch keeps omitted fields and removes null ones.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

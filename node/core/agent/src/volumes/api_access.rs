@@ -1,7 +1,7 @@
-//! The volume by which programs find the API server. Nearly every pod has it, and hardly a program looks at it.
+//! The volume with credentials for the API server. Nearly every Pod has it, but few programs read it.
 //!
-//! So the agent keeps pods without it ([`set_aside`]), and its files are made when a program looks for them ([`alone`]). A
-//! volume that is mounted in another way than admission does it is one like any other.
+//! The agent therefore stores Pods without it ([`set_aside`]) and creates its files on first access ([`alone`]). If the
+//! volume is mounted differently from how admission mounts it, it is treated as an ordinary volume.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! Volumes that pods claim: what they are on this node, and when the node lets go of them.
+//! Resolves PersistentVolumeClaims to volumes on this node, and decides when the node releases them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Volumes of pods in data, and what they hold.
+//! Table tests of volumes and their content.
 
 use super::*;
 use crate::env::ClaimedVolume;

@@ -1,4 +1,4 @@
-//! Tokens of service accounts that volumes show: which ones a pod wants, and when each is exchanged for a fresh one.
+//! Projected ServiceAccount tokens: the ones that a Pod needs, and the time to refresh each.
 
 use dhow_types::Time;
 

@@ -1,4 +1,4 @@
-//! How fast pods may change keys: each has a token bucket.
+//! Rate-limits bucket writes with one token bucket per Pod.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Puts the calls of guests into requests of the API.
+//! Converts guest calls into API requests.
 
 use bytes::Bytes;
 use dhow_client::{escape, resource_path};

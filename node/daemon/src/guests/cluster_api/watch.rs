@@ -1,4 +1,4 @@
-//! Watches objects for a guest, over as many connections as it takes.
+//! Watches objects for a guest, reconnecting as needed.
 
 use std::borrow::Cow;
 use std::time::Duration;

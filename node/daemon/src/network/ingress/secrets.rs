@@ -1,4 +1,4 @@
-//! The Secrets with keys and passwords that routes ask for, as they are now.
+//! Watches the Secrets with TLS keys and passwords that routes refer to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! When a certificate is renewed, and that it is.
+//! Tests of certificate renewal and its schedule.
 
 use super::*;
 use std::sync::Arc;

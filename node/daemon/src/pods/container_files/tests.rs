@@ -1,3 +1,5 @@
+//! Tests of container file systems.
+
 use super::*;
 
 fn own() -> Vec<(String, String)> {

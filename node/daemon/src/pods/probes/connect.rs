@@ -1,4 +1,4 @@
-//! Connects the node with what a probe or hook names: its pod, or another host.
+//! Connects to the target of a probe or hook: its Pod, or another host.
 
 use std::time::Duration;
 

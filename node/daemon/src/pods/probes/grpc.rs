@@ -1,7 +1,7 @@
-//! Asks by gRPC whether a server is well (`grpc.health.v1.Health/Check`).
+//! The gRPC health check (`grpc.health.v1.Health/Check`).
 //!
-//! The two messages have one field each: the name of a service in the question, a status in the answer. That is all of
-//! protobuf that is needed here.
+//! The request has one field, the service name, and the response has one, the status. Both are encoded here without a
+//! protobuf library.
 
 use std::net::SocketAddr;
 

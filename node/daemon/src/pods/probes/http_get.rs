@@ -1,4 +1,4 @@
-//! Makes the HTTP requests of probes and hooks. Redirects on the same host are followed, as a kubelet does it.
+//! Sends the HTTP requests of probes and hooks. Like a kubelet, it follows redirects to the same host.
 
 use std::io;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Pods that name their node themselves.
+//! Tests of Pods that set `nodeName` themselves.
 
 use super::resize::sized;
 use super::*;

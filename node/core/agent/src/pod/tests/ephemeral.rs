@@ -1,4 +1,4 @@
-//! Containers that are added while the pod runs, and a sidecar that others wait for.
+//! Tests of ephemeral containers, and of a sidecar that other containers wait for.
 
 use super::*;
 use crate::ephemeral::join;

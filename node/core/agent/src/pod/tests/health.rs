@@ -1,4 +1,4 @@
-//! Pods that run and do badly.
+//! Tests of degraded running Pods.
 
 use dhow_runtime_contract::{FaultReason, RequestFault};
 

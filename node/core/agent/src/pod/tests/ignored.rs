@@ -1,4 +1,4 @@
-//! What is passed over is told.
+//! Tests of the warnings about ignored fields.
 
 use super::*;
 

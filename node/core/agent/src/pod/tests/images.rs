@@ -1,4 +1,4 @@
-//! Images that are pulled, compiled, and changed.
+//! Tests of pulling, compiling and changing images.
 
 use super::*;
 

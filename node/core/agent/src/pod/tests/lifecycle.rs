@@ -1,4 +1,4 @@
-//! Hooks, and the order in which containers end.
+//! Tests of hooks and of the shutdown order of containers.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Pods that get other resources while they run.
+//! Tests of in-place resizing.
 
 use std::iter;
 

@@ -1,4 +1,4 @@
-//! Pods that begin anew in their place.
+//! Tests of restarting all containers of a Pod.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What of a pod is written to the API server, and how often.
+//! Tests of the content and frequency of status updates.
 
 use super::*;
 
