@@ -10,15 +10,15 @@ pub(crate) fn now() -> Time {
     Time::from_ms(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// The wall clock, except that it never goes back: the agent's promise to its deciding part. When the system's clock
-/// is set back, this one goes on from where it was.
+/// The wall clock, adjusted so that it never goes backward, as the agent requires. When the system clock is set back,
+/// this one continues from its last reading.
 #[derive(Debug, Default)]
-pub(crate) struct Forward {
+pub(crate) struct MonotonicClock {
     last: Time,
     ahead_ms: u64,
 }
 
-impl Forward {
+impl MonotonicClock {
     /// The time now.
     pub(crate) fn now(&mut self) -> Time {
         self.read(now())
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_set_back_goes_on() {
-        let mut clock = Forward::default();
+        let mut clock = MonotonicClock::default();
         let read: Vec<_> = [1000, 1005, 400, 410, 2000].map(|ms| clock.read(Time::from_ms(ms)).as_ms()).into();
         assert_eq!(read, [1000, 1005, 1005, 1015, 2605]);
     }

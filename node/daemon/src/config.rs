@@ -169,7 +169,7 @@ pub async fn address_towards(server: &str) -> IpAddr {
 /// The same for a node that was started before: without a route for a while, the address that it had the last time. A device
 /// that starts without its network runs its pods all the same, and is reached again when the network is back.
 pub async fn address_of_node(server: &str, data_dir: &Path) -> IpAddr {
-    let before = kept_address(data_dir);
+    let before = saved_address(data_dir);
     let found = match before {
         Some(before) => tokio::time::timeout(ROUTE_MAX, address_towards(server)).await.unwrap_or(before),
         None => address_towards(server).await,
@@ -183,8 +183,8 @@ pub async fn address_of_node(server: &str, data_dir: &Path) -> IpAddr {
     found
 }
 
-/// The address that the node had when it was started the last time.
-pub(crate) fn kept_address(data_dir: &Path) -> Option<IpAddr> {
+/// Returns the node's address at its last start.
+pub(crate) fn saved_address(data_dir: &Path) -> Option<IpAddr> {
     std::fs::read_to_string(data_dir.join(ADDRESS_FILE)).ok()?.trim().parse().ok()
 }
 

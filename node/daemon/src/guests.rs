@@ -2,4 +2,4 @@
 
 pub(crate) mod buckets;
 pub(crate) mod cluster_api;
-mod turns;
+mod request_limit;

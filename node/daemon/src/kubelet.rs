@@ -101,8 +101,8 @@ pub(crate) async fn serve(shared: Arc<Shared>, tasks: Tasks, mut streams: mpsc::
     }
 }
 
-/// Serves the node's figures to whoever connects, a request for each connection, until told to stop.
-pub(crate) async fn serve_figures(shared: Arc<Shared>, tasks: Tasks, listener: TcpListener, stop: Stop) {
+/// Serves the node's metrics without authentication, one request per connection, until stopped.
+pub(crate) async fn serve_metrics(shared: Arc<Shared>, tasks: Tasks, listener: TcpListener, stop: Stop) {
     let slots = Arc::new(Semaphore::new(READERS_MAX));
     while let Some(Ok(slot)) = stop.or(slots.clone().acquire_owned()).await {
         let stream = match stop.or(listener.accept()).await {
@@ -183,7 +183,7 @@ fn full(text: &str) -> Body {
 }
 
 fn stats_summary(shared: &Shared, query: &str) -> Result<Response<Body>, Refusal> {
-    let summary = stats::summary(&shared.node, &usage::read(shared), stats::Extent::of(query));
+    let summary = stats::summary(&shared.node, &usage::read(shared), stats::SummaryScope::of(query));
     Ok(typed("application/json", &summary.to_string()))
 }
 
@@ -340,7 +340,7 @@ fn session(
                 Session::Exec => sessions::exec(&shared, &at, &pod, wanted, TokioIo::new(stream)).await,
                 Session::Attach => {
                     let is_toolbox = toolbox::runs_in(&shared, &at);
-                    let joined = sessions::Joined { container: &running.container, is_toolbox, stdin_once };
+                    let joined = sessions::AttachTarget { container: &running.container, is_toolbox, stdin_once };
                     let ended = sessions::attach(joined, wanted, TokioIo::new(stream)).await;
                     if stdin_once {
                         running.container.close_stdin().await;

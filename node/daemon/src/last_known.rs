@@ -33,8 +33,8 @@ const RANGE: &str = "range";
 const PODS: &str = "pod/";
 const OBJECTS: &str = "object/";
 
-/// An object that was heard of.
-enum Heard {
+/// An object to be saved.
+enum Record {
     Pod(Arc<Pod>),
     Json(String),
 }
@@ -43,7 +43,7 @@ enum Heard {
 #[derive(Default)]
 struct Changes {
     /// By key; nothing for what is gone.
-    changes: BTreeMap<String, Option<Heard>>,
+    changes: BTreeMap<String, Option<Record>>,
     /// What the file has, with a hash of its content, and will have after these changes.
     known: BTreeMap<String, u64>,
     /// Whether a control node has answered: before, the file is what an earlier agent left.
@@ -70,7 +70,7 @@ impl LastKnown {
 
     /// Goes on without a control node, if an earlier agent has left enough for that; gives the range of the pods' addresses.
     /// Blocks.
-    pub(crate) fn go_alone(&self) -> Option<String> {
+    pub(crate) fn start_offline(&self) -> Option<String> {
         let left = read(&self.path).unwrap_or_default();
         let range = serde_json::from_str(left.get(RANGE)?).ok()?;
         *self.left.write() = Some(left);
@@ -78,7 +78,7 @@ impl LastKnown {
     }
 
     /// Whether the node runs without a control node since it was started.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn is_offline(&self) -> bool {
         self.left.read().is_some()
     }
 
@@ -111,15 +111,15 @@ impl LastKnown {
         let left = self.left.write().take();
         // Running pods do not ask for these again.
         for (key, json) in left.into_iter().flatten().filter(|(key, _)| key.starts_with(OBJECTS)) {
-            self.put(key, Heard::Json(json));
+            self.put(key, Record::Json(json));
         }
         self.changes.lock().answered = true;
     }
 
-    fn put(&self, key: String, heard: Heard) {
+    fn put(&self, key: String, heard: Record) {
         let hash = match &heard {
-            Heard::Pod(_) => 0,
-            Heard::Json(json) => self.hasher.hash_one(json) | 1,
+            Record::Pod(_) => 0,
+            Record::Json(json) => self.hasher.hash_one(json) | 1,
         };
         let mut changes = self.changes.lock();
         let before = changes.known.insert(key.clone(), hash);
@@ -137,11 +137,11 @@ impl LastKnown {
     }
 
     pub(crate) fn put_range(&self, cidr: &str) {
-        self.put(RANGE.to_owned(), Heard::Json(serde_json::Value::from(cidr).to_string()));
+        self.put(RANGE.to_owned(), Record::Json(serde_json::Value::from(cidr).to_string()));
     }
 
     pub(crate) fn put_pod(&self, uid: &str, pod: &Arc<Pod>) {
-        self.put(format!("{PODS}{uid}"), Heard::Pod(pod.clone()));
+        self.put(format!("{PODS}{uid}"), Record::Pod(pod.clone()));
     }
 
     pub(crate) fn remove_pod(&self, uid: &Uid) {
@@ -149,12 +149,12 @@ impl LastKnown {
     }
 
     pub(crate) fn put_object(&self, namespace: &str, path: &str, json: String) {
-        self.put(format!("{OBJECTS}{namespace}{path}"), Heard::Json(json));
+        self.put(format!("{OBJECTS}{namespace}{path}"), Record::Json(json));
     }
 
     /// Any other object, by a name that begins with its kind.
     pub(crate) fn put_json(&self, key: String, json: String) {
-        self.put(key, Heard::Json(json));
+        self.put(key, Record::Json(json));
     }
 
     // ---- the file ----
@@ -172,8 +172,8 @@ impl LastKnown {
         for (key, heard) in &changes {
             write!(lines, "{key}\t")?;
             match heard {
-                Some(Heard::Pod(pod)) => serde_json::to_writer(&mut lines, pod)?,
-                Some(Heard::Json(json)) => lines.extend(json.as_bytes()),
+                Some(Record::Pod(pod)) => serde_json::to_writer(&mut lines, pod)?,
+                Some(Record::Json(json)) => lines.extend(json.as_bytes()),
                 None => {}
             }
             lines.push(b'\n');
@@ -188,15 +188,15 @@ impl LastKnown {
                 file.write_all(&lines)?;
                 file.sync_data()?;
                 let now = now + lines.len() as u64;
-                if now > 2 * at_first + GROWTH_BYTES { self.write_anew(namespaces)? } else { (at_first, now) }
+                if now > 2 * at_first + GROWTH_BYTES { self.compact(namespaces)? } else { (at_first, now) }
             }
         };
         self.changes.lock().bytes = Some(sizes);
         Ok(())
     }
 
-    /// Leaves out what does not count any more. The file may have tens of megabytes, so it is copied line by line.
-    fn write_anew(&self, namespaces: &BTreeSet<String>) -> io::Result<(u64, u64)> {
+    /// Drops obsolete lines. The file can be tens of megabytes, so it is copied line by line.
+    fn compact(&self, namespaces: &BTreeSet<String>) -> io::Result<(u64, u64)> {
         let is_needed = |key: &str| match key.strip_prefix(OBJECTS).and_then(|rest| rest.split_once('/')) {
             Some((namespace, _)) => namespace.is_empty() || namespaces.contains(namespace),
             None => true,
@@ -300,7 +300,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("last-known");
         let (first, namespaces) = (known(&path), BTreeSet::from(["ns".to_owned()]));
-        assert!(first.go_alone().is_none() && !first.is_alone());
+        assert!(first.start_offline().is_none() && !first.is_offline());
         first.put_range("10.64.1.0/24");
         ["a", "b"].iter().for_each(|name| first.put_pod(name, &pod(name)));
         first.write(&namespaces).unwrap();
@@ -316,15 +316,15 @@ mod tests {
 
         let second = known(&path);
         assert_eq!(second.pods(), None, "it waits for a control node");
-        assert_eq!(second.go_alone().as_deref(), Some("10.64.1.0/24"));
+        assert_eq!(second.start_offline().as_deref(), Some("10.64.1.0/24"));
         assert_eq!(names(&second), ["b2"]);
         assert_eq!(second.object::<Value>("ns", "/api/v1/x"), Some(json!({"data": 1})));
         second.put_range("10.64.1.0/24");
         second.answered();
-        assert!(!second.is_alone() && second.object::<Value>("ns", "/api/v1/x").is_none());
+        assert!(!second.is_offline() && second.object::<Value>("ns", "/api/v1/x").is_none());
         second.write(&namespaces).unwrap();
         let third = known(&path);
-        third.go_alone().unwrap();
+        third.start_offline().unwrap();
         assert_eq!(names(&third), [""; 0], "the control node told of none");
         assert!(third.object::<Value>("ns", "/api/v1/x").is_some());
     }

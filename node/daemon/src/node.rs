@@ -1,7 +1,6 @@
 //! Starts the parts of the agent in order, and stops them in reverse order.
 
 mod address;
-mod calls;
 pub(crate) mod control_nodes;
 pub(crate) mod disk_use;
 pub(crate) mod events;
@@ -12,6 +11,7 @@ pub(crate) mod join;
 pub(crate) mod paths;
 pub(crate) mod register;
 mod renew;
+mod scale_from_zero;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -39,7 +39,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::Config;
 use crate::compiled::by_control_node;
-use crate::config::{Compile, addresses_of, both_addresses, kept_address, own_address};
+use crate::config::{Compile, addresses_of, both_addresses, own_address, saved_address};
 use crate::guests::buckets::Buckets;
 use crate::guests::cluster_api::ApiCalls;
 use crate::kubelet;
@@ -49,9 +49,9 @@ use crate::layout::Layout;
 use crate::network::{self, feeds, health_checks, proxy};
 use crate::node::address::follow_address;
 use crate::node::control_nodes::{ControlNodes, JoinedServer, LinkParts};
-use crate::node::events::{Recorder, tell_of_node};
-use crate::node::paths::tell_paths;
-use crate::node::register::{Capacity, NodeStanding, Registration};
+use crate::node::events::{Recorder, record_node_event};
+use crate::node::paths::report_paths;
+use crate::node::register::{Capacity, Registration, StoredNodeState};
 use crate::node::renew::Renewal;
 use crate::objects::ObjectReader;
 use crate::pods::images::Images;
@@ -180,7 +180,7 @@ impl Node {
         let (any_port, tls) = (SocketAddr::new(node_ip, 0), tls(&config.ca_pem, &config.identity));
         let endpoint = match Endpoint::bind(any_port, &tls) {
             // The network is not up yet.
-            Err(_) if kept_address(&data_dir) == Some(node_ip) => Endpoint::bind_ahead(any_port, &tls)?,
+            Err(_) if saved_address(&data_dir) == Some(node_ip) => Endpoint::bind_ahead(any_port, &tls)?,
             bound => bound?,
         };
         let switch = Switch::new(switch_config(&name, node_ip, addresses_of(client.server()).await));
@@ -189,7 +189,7 @@ impl Node {
 
         let (pods, serving, background) = (Tasks::new("pods"), Tasks::new("serving"), Tasks::new("background"));
         let capacity = Capacity::of_host(&data_dir);
-        let (standing, stands) = watch::channel(NodeStanding::default());
+        let (standing, stands) = watch::channel(StoredNodeState::default());
         let (refresh, changed) = Refresh::new();
         let (pressure, presses) = watch::channel(Pressure::default());
         let lets_in = config.node_port_ip.is_some();
@@ -235,7 +235,7 @@ impl Node {
             let checks = health_checks::serve(switch.clone(), both_addresses(ip), background.stop_token());
             background.spawn("health checks", checks);
         }
-        let path_news = tell_paths(fabric.paths(), client.clone(), name.clone(), background.stop_token());
+        let path_news = report_paths(fabric.paths(), client.clone(), name.clone(), background.stop_token());
         background.spawn("path events", path_news);
         let link_parts = LinkParts { endpoint: endpoint.clone(), fabric: fabric.clone(), switch };
         serving.spawn("control links", control.clone().keep_links(link_parts, serving.stop_token()));
@@ -397,7 +397,7 @@ fn serve(
     serving.spawn("kubelet", kubelet);
     let listener = metrics?;
     let address = listener.local_addr().ok();
-    let metrics = kubelet::serve_figures(shared.clone(), serving.clone(), listener, serving.stop_token());
+    let metrics = kubelet::serve_metrics(shared.clone(), serving.clone(), listener, serving.stop_token());
     serving.spawn("metrics", metrics);
     address
 }
@@ -442,7 +442,7 @@ async fn run(
     let registered = async {
         tokio::select! {
             cidr = registration.register(None) => cidr,
-            cidr = go_alone(&shared, &registration) => cidr,
+            cidr = start_offline(&shared, &registration) => cidr,
         }
     };
     let Some(cidr) = stop.or(registered).await else { return };
@@ -467,16 +467,16 @@ async fn run(
         }
     }
     let (switch, client, node) = (shared.switch.clone(), shared.client.clone(), shared.node.clone());
-    background.spawn("scale from zero", calls::run(switch, client, node, background.stop_token()));
+    background.spawn("scale from zero", scale_from_zero::run(switch, client, node, background.stop_token()));
     pods.spawn("images", gc::run(shared.clone(), stop.clone()));
     pods.spawn("volumes", refresh_volumes(shared.clone(), changed, stop.clone()));
     pods.spawn("deleted volumes", reclaim_volumes(shared.clone(), stop.clone()));
     background.spawn("last known", last_known::keep(shared.clone(), background.stop_token()));
-    let is_alone = shared.last_known.is_alone();
+    let is_offline = shared.last_known.is_offline();
     pods.spawn("runner", keep_running(shared, ipam, stop));
     let stop = background.stop_token();
     background.spawn("heartbeat", async move {
-        if is_alone {
+        if is_offline {
             let Some(given) = stop.or(registration.register(Some(&cidr))).await else { return };
             if given != cidr {
                 tracing::error!(given, cidr, "this node's Pod CIDR has changed: restart its agent");
@@ -488,13 +488,13 @@ async fn run(
 
 /// Waits a while for a control node, and then goes on with what an earlier agent knew; gives the range of its pods' addresses.
 /// Never ends if it knew nothing, or if the cluster refuses this node.
-async fn go_alone(shared: &Arc<Shared>, registration: &Registration) -> String {
+async fn start_offline(shared: &Arc<Shared>, registration: &Registration) -> String {
     tokio::time::sleep(ALONE_AFTER).await;
     while *registration.refused.borrow() {
         tokio::time::sleep(ALONE_AFTER).await;
     }
     let known = shared.last_known.clone();
-    match tokio::task::spawn_blocking(move || known.go_alone()).await {
+    match tokio::task::spawn_blocking(move || known.start_offline()).await {
         Ok(Some(cidr)) => {
             tracing::warn!("no control node is reachable: starting the last known Pods offline");
             cidr
@@ -530,7 +530,7 @@ async fn report_node_ports(mut events: mpsc::Receiver<NodePortEvent>, client: Cl
                     let message = format!(
                         "cannot open node port {port} on this node: {error}; free it or give the Service a different one"
                     );
-                    tell_of_node(&client, &node, EventKind::Warning, "NodePortUnavailable", &message).await;
+                    record_node_event(&client, &node, EventKind::Warning, "NodePortUnavailable", &message).await;
                 }
             }
         }

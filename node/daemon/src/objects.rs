@@ -42,8 +42,8 @@ impl ObjectReader {
     }
 
     /// Whether no control node has answered since the node was started, and nothing but what it knew can be had.
-    pub(crate) fn is_alone(&self) -> bool {
-        self.last_known.is_alone()
+    pub(crate) fn is_offline(&self) -> bool {
+        self.last_known.is_offline()
     }
 
     /// Those of the objects that exist; an error if the API server cannot be asked.
@@ -116,7 +116,7 @@ impl ObjectReader {
         {
             return Ok(Some(Arc::new(entries(source, &tree))));
         }
-        if source == Source::Secret && self.last_known.is_alone() {
+        if source == Source::Secret && self.last_known.is_offline() {
             return Err(format!(
                 "secret \"{name}\" is unavailable: no control node has responded since the node started, and nodes \
                  do not store Secrets on disk"

@@ -21,7 +21,7 @@ use crate::layout::Layout;
 use crate::node::control_nodes::ControlNodes;
 use crate::node::events::Recorder;
 use crate::node::paths::Paths;
-use crate::node::register::NodeStanding;
+use crate::node::register::StoredNodeState;
 use crate::objects::ObjectReader;
 use crate::pods::images::Images;
 use crate::pods::sandbox::Sandboxes;
@@ -51,7 +51,7 @@ pub(crate) struct Shared {
     pub(crate) paths: watch::Receiver<Paths>,
     pub(crate) sandboxes: Sandboxes,
     /// What the watch of nodes shows of this one.
-    pub(crate) standing: watch::Sender<NodeStanding>,
+    pub(crate) standing: watch::Sender<StoredNodeState>,
     /// The annotations of the node that say by which ports the world comes in; none if by none.
     pub(crate) host_ports: watch::Sender<BTreeMap<&'static str, String>>,
     pub(crate) events: Recorder,

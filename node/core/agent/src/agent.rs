@@ -6,7 +6,7 @@ use dhow_types::{IpPair, Machine, Time, Uid};
 
 use crate::message::{In, Out};
 use crate::pod::PodRun;
-use crate::pod::admission::Neighbours;
+use crate::pod::admission::OtherPods;
 use crate::pod::resize::PodRequests;
 
 /// What the agent must know about its node.
@@ -123,7 +123,7 @@ impl Machine for Agent {
             && !self.pods.contains_key(&uid)
         {
             let mut pod = PodRun::adopt(now, uid.clone(), pod.clone());
-            let others = Neighbours { requests: self.totals.requests, pods: self.pods.values() };
+            let others = OtherPods { requests: self.totals.requests, pods: self.pods.values() };
             pod.admit(now, &self.config, others, out);
             self.totals.add(&pod);
             self.pods.insert(uid.clone(), pod);
@@ -162,7 +162,7 @@ fn uid_of(input: &In) -> Option<Uid> {
         | In::StartFailed { at, .. }
         | In::Exited { at, .. }
         | In::Resized { at, .. }
-        | In::Strained { at, .. }
+        | In::Degraded { at, .. }
         | In::Probed { at, .. }
         | In::Hooked { at, .. } => Some(at.uid.clone()),
     }

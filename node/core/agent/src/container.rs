@@ -10,8 +10,8 @@ use crate::backoff::Backoff;
 use crate::ephemeral::is_ephemeral;
 use crate::k8s::{Container, ContainerRestartRule, ContainerStateTerminated, ContainerStatus, Pod};
 use crate::message::ProbeKind;
-use crate::pod::health::ContainerTrouble;
-use crate::pod::resize::ResizeMisfit;
+use crate::pod::health::ContainerProblem;
+use crate::pod::resize::UnappliedResize;
 use crate::probe::ProbeRun;
 use crate::status::RESTARTING;
 use crate::status::form::whole_seconds;
@@ -109,11 +109,11 @@ pub(crate) struct ContainerRun {
     pub(crate) pull: Backoff,
     pub(crate) probes: Vec<ProbeRun>,
     /// How it does badly; also from one attempt to the next.
-    pub(crate) troubles: Vec<ContainerTrouble>,
+    pub(crate) troubles: Vec<ContainerProblem>,
     /// Start again whatever the restart policy says: its image was changed, or its resources.
     pub(crate) renewed: bool,
     /// It runs with other resources than its pod has by now.
-    pub(crate) misfit: Option<Box<ResizeMisfit>>,
+    pub(crate) misfit: Option<Box<UnappliedResize>>,
     /// It has let those after it begin. A sidecar that starts again later holds nobody back.
     pub(crate) passed: bool,
 }
@@ -234,8 +234,8 @@ impl ContainerRun {
         }
     }
 
-    /// Whether those after it must wait for it: a container with a `postStart` hook is started before they are.
-    pub(crate) fn holds_back(&self, pod: &Pod) -> bool {
+    /// Whether later containers must wait for it: a container with a `postStart` hook starts before they do.
+    pub(crate) fn blocks_later_containers(&self, pod: &Pod) -> bool {
         let hook = self.spec(pod).and_then(|spec| spec.lifecycle.as_ref()?.post_start.as_ref()).is_some();
         let before = matches!(
             self.step,

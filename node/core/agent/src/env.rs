@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::k8s::{self, Container, EnvVarSource, PersistentVolumeClaim, Pod, ResourceFieldSelector};
 use crate::spec;
-use crate::volumes::{PersistentVolume, TokenWish};
+use crate::volumes::{PersistentVolume, TokenRequest};
 
 mod file;
 
@@ -37,7 +37,7 @@ pub struct References {
     /// PersistentVolumeClaims.
     pub claims: BTreeSet<String>,
     /// Tokens of its service account.
-    pub tokens: BTreeSet<TokenWish>,
+    pub tokens: BTreeSet<TokenRequest>,
     /// Files with variables.
     pub files: BTreeSet<EnvFile>,
 }
@@ -52,7 +52,7 @@ pub struct Objects {
     /// PersistentVolumeClaims by name, with their volumes.
     pub claims: BTreeMap<String, ClaimedVolume>,
     /// Tokens of the pod's service account, or why there is none.
-    pub tokens: BTreeMap<TokenWish, Result<String, String>>,
+    pub tokens: BTreeMap<TokenRequest, Result<String, String>>,
     /// What the files with variables hold.
     pub files: BTreeMap<EnvFile, EnvFileContent>,
 }

@@ -118,16 +118,16 @@ fn least(text: &str) -> Option<Least> {
     u64::try_from(Quantity::parse(text).ok()?.value()).ok().map(Least::Amount)
 }
 
-/// How much there is of something, and how much is left.
+/// The capacity of a resource and the amount still available.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stock {
+pub struct Availability {
     /// Bytes or inodes in all.
     pub capacity: u64,
     /// Those that nobody uses.
     pub available: u64,
 }
 
-impl Stock {
+impl Availability {
     /// How much of it is in use.
     pub fn used(self) -> u64 {
         self.capacity.saturating_sub(self.available)
@@ -175,10 +175,10 @@ pub struct ClaimUse {
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
     /// The node's memory, if it is known.
-    pub memory: Option<Stock>,
+    pub memory: Option<Availability>,
     /// The file system of the node's data directory, if it is known.
-    pub disk: Option<Stock>,
-    pub inodes: Option<Stock>,
+    pub disk: Option<Availability>,
+    pub inodes: Option<Availability>,
     /// The pods that run.
     pub pods: Vec<PodUse>,
 }
@@ -262,7 +262,7 @@ impl Evictor {
 }
 
 impl Observation {
-    fn stock(&self, signal: Signal) -> Option<Stock> {
+    fn stock(&self, signal: Signal) -> Option<Availability> {
         match signal {
             Signal::Memory => self.memory,
             Signal::Disk => self.disk,
@@ -312,8 +312,8 @@ struct EmptyDir {
     in_memory: bool,
 }
 
-/// The volumes that a pod keeps in memory, and how many bytes each may hold, if that is bounded.
-pub fn rooms_in_memory(pod: &Pod) -> impl Iterator<Item = (&str, u64)> {
+/// Returns the Pod's in-memory volumes that have a size limit, with the limit in bytes.
+pub fn memory_volume_limits(pod: &Pod) -> impl Iterator<Item = (&str, u64)> {
     let bounded = |(name, dir): (_, EmptyDir)| Some((name, dir.size_limit.filter(|_| dir.in_memory)?.0));
     empty_dirs(pod).filter_map(bounded)
 }

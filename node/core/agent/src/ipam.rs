@@ -22,18 +22,18 @@ pub struct Ipam {
 /// A text that is not an IPv4 range with room for pods.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not an IPv4 range large enough for Pods, such as `10.64.0.0/18`")]
-pub struct BadRange(pub String);
+pub struct InvalidRange(pub String);
 
 /// No address is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node has no free Pod addresses")]
-pub struct UsedUp;
+pub struct RangeExhausted;
 
 impl Ipam {
     /// From `node.spec.podCIDRs`, joined by commas: a range of IPv4, and maybe one of IPv6 of at least its size. The first two
     /// addresses (network and gateway) and the last stay free.
-    pub fn new(cidrs: &str) -> Result<Self, BadRange> {
-        let bad = || BadRange(cidrs.to_owned());
+    pub fn new(cidrs: &str) -> Result<Self, InvalidRange> {
+        let bad = || InvalidRange(cidrs.to_owned());
         let (cidr, second) = cidrs.split_once(',').map_or((cidrs, None), |(first, second)| (first, Some(second)));
         let range: Ipv4Net = cidr.parse().map_err(|_| bad())?;
         let second = second.and_then(|second| second.parse::<Ipv6Net>().ok());
@@ -60,12 +60,14 @@ impl Ipam {
     }
 
     /// The pod's addresses; new ones if it has none.
-    pub fn assign(&mut self, uid: &Uid) -> Result<IpPair, UsedUp> {
+    pub fn assign(&mut self, uid: &Uid) -> Result<IpPair, RangeExhausted> {
         if let Some(ip) = self.by_pod.get(uid) {
             return Ok(self.pair(*ip));
         }
-        let ip =
-            (self.next..self.end).chain(self.first..self.next).find(|ip| !self.taken.contains_key(ip)).ok_or(UsedUp)?;
+        let ip = (self.next..self.end)
+            .chain(self.first..self.next)
+            .find(|ip| !self.taken.contains_key(ip))
+            .ok_or(RangeExhausted)?;
         self.next = if ip + 1 < self.end { ip + 1 } else { self.first };
         self.taken.insert(ip, uid.clone());
         self.by_pod.insert(uid.clone(), ip);
@@ -98,7 +100,7 @@ mod tests {
         let mut ipam = Ipam::new("10.64.0.0/29").unwrap();
         let got: Vec<_> = (0..5).map(|n| ipam.assign(&uid(n)).unwrap().to_string()).collect();
         assert_eq!(got, ["10.64.0.2", "10.64.0.3", "10.64.0.4", "10.64.0.5", "10.64.0.6"]);
-        assert_eq!(ipam.assign(&uid(9)), Err(UsedUp));
+        assert_eq!(ipam.assign(&uid(9)), Err(RangeExhausted));
         ipam.free(&uid(1));
         ipam.free(&uid(3));
         assert_eq!(ipam.assign(&uid(10)).unwrap().to_string(), "10.64.0.3");

@@ -37,7 +37,7 @@ pub mod volumes;
 
 pub use agent::{Agent, Config};
 pub use message::{
-    ContainerRef, EventKind, HookKind, In, Keep, Out, PodEvent, PodRef, ProbeKind, ProbeOutcome, PullFault,
-    PulledImage, StartFault, Strain, Written,
+    ContainerRef, Degradation, EventKind, HookKind, In, Keep, Out, PodEvent, PodRef, ProbeKind, ProbeOutcome,
+    PullFault, PulledImage, StartFault, Written,
 };
 pub use pod::resize::granted;

@@ -106,9 +106,9 @@ pub enum StartFault {
     Run(String),
 }
 
-/// What makes a container do badly that runs.
+/// A problem of a running container.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Strain {
+pub enum Degradation {
     /// Its CPU limit held it back.
     Throttled {
         /// For so many milliseconds.
@@ -188,10 +188,10 @@ pub enum In {
         result: Result<(), MemoryInUse>,
     },
     /// A container did badly since it was looked at last.
-    Strained {
+    Degraded {
         at: ContainerRef,
         /// In which way, and how much.
-        strain: Strain,
+        strain: Degradation,
     },
     /// A probe ended.
     Probed {

@@ -34,7 +34,7 @@ mod images;
 pub(crate) mod resize;
 mod restart_all;
 
-use resize::{AskedResources, PodRequests};
+use resize::{PendingResize, PodRequests};
 
 /// How long `ContainerCreating` may stay unwritten: most pods are ready before, and need one write instead of two.
 const CREATING_WRITE_MS: u64 = 1_500;
@@ -67,7 +67,7 @@ enum Sandbox {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Deletion {
     Open { until: Option<Time> },
-    AskedResources,
+    PendingResize,
     Done,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct PodRun {
     pub(crate) pod: Arc<Pod>,
     requests: PodRequests,
     /// Other resources that its object asks for.
-    asked: Option<Box<AskedResources>>,
+    asked: Option<Box<PendingResize>>,
     pub(crate) uid: Uid,
     pub(crate) containers: Vec<ContainerRun>,
     /// All its init containers have done their work once.
@@ -288,7 +288,7 @@ impl PodRun {
             In::StartFailed { at, attempt, fault } => self.start_failed(now, &at, attempt, fault, out),
             In::Exited { at, attempt, exit } => self.exited(now, &at, attempt, exit, out),
             In::Resized { at, attempt, result } => self.resized(now, &at, attempt, result, out),
-            In::Strained { at, strain } => self.strained(now, &at, strain, out),
+            In::Degraded { at, strain } => self.degraded(now, &at, strain, out),
             In::Probed { at, attempt, kind, outcome } => self.probed(now, &at, attempt, kind, outcome, out),
             In::Hooked { at, attempt, hook, result } => self.hooked(now, (&at, attempt), hook, result, out),
             In::StatusWritten { outcome, .. } => self.report.written(now, outcome),
@@ -362,7 +362,7 @@ impl PodRun {
                 if self.due(until, now) {
                     // Once a pod: not at further attempts, not after a restart of the agent.
                     if until.is_none() && self.pod.status.as_ref().is_none_or(|s| s.start_time.is_none()) {
-                        self.say_what_is_ignored(now, out);
+                        self.warn_of_ignored_fields(now, out);
                     }
                     self.sandbox = Sandbox::SettingUp;
                     out.push(Out::SetUp(self.pod.clone()));
@@ -375,8 +375,8 @@ impl PodRun {
         if !self.restart_when_stopped(now, out) {
             return;
         }
-        self.go_on_halting(now, out);
-        self.judge_troubles(now);
+        self.continue_halting(now, out);
+        self.evaluate_problems(now);
         let (pod, mut may_start) = (self.pod.clone(), true);
         for at in 0..self.containers.len() {
             // An init container waits for those before it, a main one for all of them. What ended well stays. Who was
@@ -386,7 +386,7 @@ impl PodRun {
                 self.drive(at, now, out);
             }
             let container = &mut self.containers[at];
-            let lets_go = container.initialized() && !container.holds_back(&pod);
+            let lets_go = container.initialized() && !container.blocks_later_containers(&pod);
             container.passed |= may_start && lets_go && container.part == ContainerRole::Sidecar;
             may_start &= container.passed || lets_go;
         }
@@ -463,7 +463,7 @@ impl PodRun {
             }
             Ending::Gone => self.tear_down(Keep::Nothing, out),
             // The last status goes first: who waits for the exit code must be able to see it.
-            Ending::Deleted if !self.report.settled() => self.report.hasten(now),
+            Ending::Deleted if !self.report.settled() => self.report.expedite(now),
             Ending::Deleted if self.sandbox == Sandbox::Removed(Keep::Nothing) => self.delete(now, out),
             Ending::Deleted => self.tear_down(Keep::Nothing, out),
         }
@@ -498,7 +498,7 @@ impl PodRun {
         if let Deletion::Open { until } = self.deletion
             && self.due(until, now)
         {
-            self.deletion = Deletion::AskedResources;
+            self.deletion = Deletion::PendingResize;
             out.push(Out::DeletePod(self.reference()));
         }
     }
@@ -591,7 +591,7 @@ impl PodRun {
         if halt != Halt::No {
             // It came to run on its way to its end.
             self.containers[at].step = ContainerStep::Running { since: now, halt };
-        } else if self.wish_hook(at, HookKind::PostStart, None, out) {
+        } else if self.request_hook(at, HookKind::PostStart, None, out) {
             self.containers[at].step = ContainerStep::PostStart { since: now, halt };
             self.report.touch_later(now + CREATING_WRITE_MS);
         } else {
@@ -630,7 +630,7 @@ impl PodRun {
 
     fn start_failed(&mut self, now: Time, at: &ContainerRef, attempt: u32, fault: StartFault, out: &mut Vec<Out>) {
         let Some(at) = self.find_starting(at, attempt) else { return };
-        self.fits_at_last(at, now, out);
+        self.finish_resize(at, now, out);
         let container = &mut self.containers[at];
         if container.halt_mut().is_some_and(|halt| *halt != Halt::No) {
             // It was given up, and not started again: only a pod that ends or begins anew gives up a start.
@@ -693,7 +693,7 @@ impl PodRun {
             container_id: container_id(&self.uid, &self.containers[at].name, attempt),
         };
         self.containers[at].probes.clear();
-        self.fits_at_last(at, now, out);
+        self.finish_resize(at, now, out);
         let code = end.exit_code;
         if self.ending().is_none() && !self.restarts_all_containers(at, code, now, out) && self.restarts(at, code) {
             self.start_again(at, end, now, out);
@@ -789,7 +789,7 @@ impl PodRun {
             Some(due) if self.due(Some(due), now) => {
                 if std::mem::take(&mut self.overruled) {
                     self.amend_backoff.attempt(now);
-                    self.conditions.concede(self.pod.status.as_ref());
+                    self.conditions.adopt_stored(self.pod.status.as_ref());
                 }
                 let status = self.status(now, config);
                 if self.report.begin(&status) {

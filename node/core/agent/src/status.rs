@@ -62,8 +62,8 @@ impl StatusReport {
         self.due_later = Some(self.due_later.map_or(at, |due| due.min(at)));
     }
 
-    /// What is to be written at some time is to be written at `at`.
-    pub(crate) fn hasten(&mut self, at: Time) {
+    /// Moves a pending write forward to `at`.
+    pub(crate) fn expedite(&mut self, at: Time) {
         if self.due.is_some() || self.due_later.is_some() {
             self.touch(at);
         }
@@ -161,8 +161,8 @@ impl Conditions {
         self.0.iter().filter(|own| OWNED.contains(&&*own.name)).any(|own| !stored.iter().any(|c| same(own, c)))
     }
 
-    /// Takes over what `stored` says, so that the next status counts what it changes from now on.
-    pub(crate) fn concede(&mut self, stored: Option<&PodStatus>) {
+    /// Adopts the conditions of `stored`, so that later transitions are relative to them.
+    pub(crate) fn adopt_stored(&mut self, stored: Option<&PodStatus>) {
         *self = Self::of(stored);
     }
 

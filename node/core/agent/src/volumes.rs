@@ -14,8 +14,8 @@ mod claims;
 mod tokens;
 
 use claims::claimed;
-pub use claims::{DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, claim_name, let_go, size};
-pub use tokens::TokenWish;
+pub use claims::{DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, claim_name, size, to_release};
+pub use tokens::TokenRequest;
 
 /// One volume of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -170,7 +170,7 @@ pub fn references(pod: &Pod) -> References {
         for source in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()) {
             refs.config_maps.extend(source.config_map.as_ref().map(|s| s.name.clone()));
             refs.secrets.extend(source.secret.as_ref().map(|s| s.name.clone()));
-            refs.tokens.extend(source.service_account_token.as_ref().map(|s| TokenWish::of(pod, s)));
+            refs.tokens.extend(source.service_account_token.as_ref().map(|s| TokenRequest::of(pod, s)));
         }
     }
     refs
@@ -299,7 +299,7 @@ fn projected(
         } else if let Some(s) = &source.downward_api {
             files.downward(pod, place, s.items.as_deref(), mode)?;
         } else if let Some(s) = &source.service_account_token {
-            let wish = TokenWish::of(pod, s);
+            let wish = TokenRequest::of(pod, s);
             let none = || Err(format!("no token for service account \"{}\"", wish.account));
             let token = objects.tokens.get(&wish).cloned().unwrap_or_else(none);
             let token = token.map_err(|why| VolumeFault::NoToken { volume: files.volume.to_owned(), why })?;

@@ -1,6 +1,6 @@
 //! Buckets shared by the Pods of a namespace, stored in the API server as one ConfigMap per key.
 
-mod pace;
+mod write_limit;
 
 use std::fmt;
 use std::io;
@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use serde_json::{Map, json};
 use sha2::{Digest, Sha256};
 
-use crate::guests::turns::Turns;
-use pace::Paces;
+use crate::guests::request_limit::RequestLimit;
+use write_limit::WriteLimits;
 
 /// Requests that are under way for all guests of the node; others wait. The agent's own share the connection.
 const REQUESTS_MAX: usize = 32;
@@ -36,8 +36,8 @@ const METADATA: &str = "application/json;as=PartialObjectMetadataList;v=v1;g=met
 /// The API server's buckets.
 pub(crate) struct Buckets {
     client: Client,
-    turns: Turns,
-    paces: Mutex<Paces>,
+    turns: RequestLimit,
+    paces: Mutex<WriteLimits>,
 }
 
 impl fmt::Debug for Buckets {
@@ -49,7 +49,7 @@ impl fmt::Debug for Buckets {
 impl Buckets {
     /// Asks from the runtime that it is made in.
     pub(crate) fn new(client: Client) -> Self {
-        Self { client, turns: Turns::new(REQUESTS_MAX), paces: Mutex::default() }
+        Self { client, turns: RequestLimit::new(REQUESTS_MAX), paces: Mutex::default() }
     }
 
     fn ask<T: Send + 'static>(&self, work: impl Future<Output = io::Result<T>> + Send + 'static) -> Answer<T> {

@@ -16,11 +16,11 @@ use dhow_types::{Chain, Uid};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-use crate::guests::turns::Turns;
+use crate::guests::request_limit::RequestLimit;
 use crate::shared::LateShared;
 use crate::volumes::tokens::TokenError;
 use request::Request;
-use watch::Follower;
+use watch::WatchRelay;
 
 /// Calls that are under way for all guests of the node; others wait.
 const CALLS_MAX: usize = 32;
@@ -36,7 +36,7 @@ const EVENTS_MAX: usize = 1;
 /// The way to the API server.
 pub(crate) struct ApiCalls {
     shared: LateShared,
-    turns: Turns,
+    turns: RequestLimit,
     watches: Arc<Semaphore>,
 }
 
@@ -49,7 +49,7 @@ impl fmt::Debug for ApiCalls {
 impl ApiCalls {
     /// Calls from the runtime that it is made in.
     pub(crate) fn new(shared: LateShared) -> Self {
-        Self { shared, turns: Turns::new(CALLS_MAX), watches: Arc::new(Semaphore::new(WATCHES_MAX)) }
+        Self { shared, turns: RequestLimit::new(CALLS_MAX), watches: Arc::new(Semaphore::new(WATCHES_MAX)) }
     }
 }
 
@@ -67,7 +67,7 @@ impl ClusterApi for ApiCalls {
         let watches = self.watches.clone();
         let follow = async move {
             match watches.try_acquire() {
-                Ok(_place) => Follower::new(caller, path, sender).run().await,
+                Ok(_place) => WatchRelay::new(caller, path, sender).run().await,
                 // The guest may have closed it meanwhile.
                 Err(_) => drop(sender.send(Err(too_many())).await),
             }

@@ -521,7 +521,7 @@ mod tests {
 
     use crate::node::disk_use::{ClaimUse, ContainerDisk, DiskUse};
     use crate::small_map::SmallMap;
-    use dhow_agent::eviction::Stock;
+    use dhow_agent::eviction::Availability;
     use dhow_switch::Traffic;
     use dhow_types::{Time, Uid};
     use serde_json::json;
@@ -552,8 +552,8 @@ mod tests {
             rate: None,
             load: None,
         };
-        let bytes = Stock { capacity: 1000, available: 600 };
-        let file_system = Some(FileSystem { bytes, inodes: Stock { capacity: 50, available: 20 } });
+        let bytes = Availability { capacity: 1000, available: 600 };
+        let file_system = Some(FileSystem { bytes, inodes: Availability { capacity: 50, available: 20 } });
         let node = NodeReading { cpu_ns: Some(2_000_000_000), rate: None, memory: None, file_system };
         let traffic = Traffic { rx_bytes: 11, tx_bytes: 22 };
         let claim = ClaimUse { claim: "db-0".to_owned(), taken: FileTotals { bytes: 300, files: 1 } };

@@ -104,7 +104,7 @@ pub(crate) async fn exec(
     };
     let telling = async {
         if is_toolbox {
-            toolbox::keep_telling(shared, at).await;
+            toolbox::keep_publishing(shared, at).await;
         }
         std::future::pending::<Infallible>().await
     };
@@ -143,8 +143,8 @@ async fn terminal(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Vec<(S
     Ok(env)
 }
 
-/// A container that a client joins.
-pub(crate) struct Joined<'a> {
+/// The container that a client attaches to.
+pub(crate) struct AttachTarget<'a> {
     pub(crate) container: &'a Container,
     /// Whether it is the toolbox, which hears a terminal's keys as bytes.
     pub(crate) is_toolbox: bool,
@@ -154,7 +154,7 @@ pub(crate) struct Joined<'a> {
 
 /// Joins a client to the program that runs, to the end of either.
 pub(crate) async fn attach(
-    Joined { container, is_toolbox, stdin_once }: Joined<'_>,
+    AttachTarget { container, is_toolbox, stdin_once }: AttachTarget<'_>,
     wanted: SessionRequest,
     stream: impl AsyncRead + AsyncWrite + Send,
 ) -> io::Result<()> {

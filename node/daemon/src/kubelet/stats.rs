@@ -8,14 +8,14 @@ use crate::kubelet::usage::{ContainerReading, NodeReading, PodReading, Reading};
 use crate::node::disk_use::{ClaimUse, ContainerDisk, FileTotals};
 use crate::node::host::{self, FileSystem};
 
-/// Whether only processor and memory are asked for, as the metrics server does.
+/// Whether the request is for CPU and memory only, as the metrics server's is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
+pub(crate) enum SummaryScope {
     CpuAndMemory,
     All,
 }
 
-impl Extent {
+impl SummaryScope {
     /// Of the request's query.
     pub(crate) fn of(query: &str) -> Self {
         let only = query.split('&').any(|pair| matches!(pair, "only_cpu_and_memory=true" | "only_cpu_and_memory=1"));
@@ -24,12 +24,12 @@ impl Extent {
 }
 
 /// The document.
-pub(crate) fn summary(node: &NodeName, reading: &Reading, extent: Extent) -> Value {
+pub(crate) fn summary(node: &NodeName, reading: &Reading, extent: SummaryScope) -> Value {
     let pods: Vec<Value> = reading.pods.iter().map(|pod| pod_stats(pod, reading, extent)).collect();
     json!({"node": node_stats(node, &reading.node, reading.at, extent), "pods": pods})
 }
 
-fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: Extent) -> Value {
+fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: SummaryScope) -> Value {
     let mut stats = Map::new();
     stats.insert("nodeName".to_owned(), json!(name.as_str()));
     if let Some(boot) = host::boot_time_s() {
@@ -45,7 +45,7 @@ fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: Extent) -> 
             json!({"time": at.to_rfc3339(), "availableBytes": available, "usageBytes": used, "workingSetBytes": used}),
         );
     }
-    if let (Some(fs), Extent::All) = (node.file_system, extent) {
+    if let (Some(fs), SummaryScope::All) = (node.file_system, extent) {
         let used = FileTotals { bytes: fs.bytes.used(), files: fs.inodes.used() };
         stats.insert("fs".to_owned(), disk(at, Some(fs), used));
         stats.insert("runtime".to_owned(), json!({"imageFs": disk(at, Some(fs), used)}));
@@ -53,7 +53,7 @@ fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: Extent) -> 
     Value::Object(stats)
 }
 
-fn pod_stats(pod: &PodReading, reading: &Reading, extent: Extent) -> Value {
+fn pod_stats(pod: &PodReading, reading: &Reading, extent: SummaryScope) -> Value {
     let at = reading.at;
     let meta = &pod.pod.metadata;
     let fs = reading.node.file_system;
@@ -68,7 +68,7 @@ fn pod_stats(pod: &PodReading, reading: &Reading, extent: Extent) -> Value {
     stats.insert("containers".to_owned(), Value::Array(containers));
     stats.insert("cpu".to_owned(), cpu(at, pod.rate(), pod.sum(|container| container.usage.cpu_ns)));
     stats.insert("memory".to_owned(), memory(at, pod.memory_bytes(), None));
-    if extent == Extent::All {
+    if extent == SummaryScope::All {
         let (rx, tx) = (pod.traffic.rx_bytes, pod.traffic.tx_bytes);
         let interface = json!({"name": "eth0", "rxBytes": rx, "rxErrors": 0, "txBytes": tx, "txErrors": 0});
         let mut network = json!({"time": at.to_rfc3339(), "interfaces": [interface]});
@@ -95,7 +95,7 @@ fn container_stats(
     pod: &PodReading,
     container: &ContainerReading,
     (at, fs): (Time, Option<FileSystem>),
-    extent: Extent,
+    extent: SummaryScope,
 ) -> Value {
     let usage = &container.usage;
     let mut stats = json!({
@@ -109,7 +109,7 @@ fn container_stats(
         stats["http"] = json!({"milliRequestsPerSecond": load.per_s_milli, "milliErrorsPerSecond": load.failed_per_s_milli,
             "milliRequestsInFlight": load.at_a_time_milli, "windowMilliseconds": load.window_ms});
     }
-    if extent == Extent::All {
+    if extent == SummaryScope::All {
         let ContainerDisk { own, logs } = pod.disk.containers.get(&*container.name).copied().unwrap_or_default();
         stats["rootfs"] = disk(at, fs, own);
         stats["logs"] = disk(at, fs, logs);
@@ -157,7 +157,7 @@ mod tests {
     use crate::kubelet::usage::ClientLoad;
     use crate::node::disk_use::{DiskUse, Medium};
     use crate::small_map::SmallMap;
-    use dhow_agent::eviction::Stock;
+    use dhow_agent::eviction::Availability;
     use dhow_runtime_contract::Usage;
     use dhow_switch::Traffic;
     use dhow_types::Uid;
@@ -199,11 +199,11 @@ mod tests {
         let node = NodeReading {
             cpu_ns: Some(99),
             rate: None,
-            memory: Some(Stock { capacity: 10, available: 4 }),
+            memory: Some(Availability { capacity: 10, available: 4 }),
             file_system: None,
         };
         let reading = Reading { at: Time::from_ms(2_000), node, pods: vec![pod] };
-        let all = summary(&NodeName::new("n1"), &reading, Extent::All);
+        let all = summary(&NodeName::new("n1"), &reading, SummaryScope::All);
         for (path, value) in [
             ("/node/nodeName", json!("n1")),
             ("/node/cpu/usageCoreNanoSeconds", json!(99)),
@@ -225,7 +225,7 @@ mod tests {
         ] {
             assert_eq!(all.pointer(path), Some(&value), "{path}");
         }
-        let some = summary(&NodeName::new("n1"), &reading, Extent::of("only_cpu_and_memory=true"));
+        let some = summary(&NodeName::new("n1"), &reading, SummaryScope::of("only_cpu_and_memory=true"));
         assert!(some.pointer("/pods/0/network").is_none() && some.pointer("/pods/0/containers/0/logs").is_none());
         assert_eq!(some.pointer("/pods/0/containers/0/memory/workingSetBytes"), Some(&json!(100)));
     }

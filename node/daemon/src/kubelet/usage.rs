@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dhow_agent::k8s::Pod;
 use dhow_agent::rate::{Rate, SAMPLE_EVERY_MS, Sample, Samples};
-use dhow_agent::{ContainerRef, In, Strain};
+use dhow_agent::{ContainerRef, Degradation, In};
 use dhow_engine::Container;
 use dhow_runtime_contract::{ClientRequests, Usage};
 use dhow_switch::Traffic;
@@ -61,7 +61,7 @@ impl Meter {
     }
 
     /// Takes a sample. Gives what the container has suffered since the last one, which was taken at `before`.
-    fn sample(&mut self, at: Time, before: Time, container: &Container) -> [Option<Strain>; 2] {
+    fn sample(&mut self, at: Time, before: Time, container: &Container) -> [Option<Degradation>; 2] {
         let usage = container.usage();
         self.samples.push(Sample { at, count: usage.cpu_ns });
         if let Some(clients) = usage.clients.filter(|clients| clients.asked > 0) {
@@ -76,7 +76,10 @@ impl Meter {
         if fault.is_some() {
             self.failures = usage.http_failures;
         }
-        [(ms > 0).then_some(Strain::Throttled { ms }), fault.map(|fault| Strain::Unanswered { requests, fault })]
+        [
+            (ms > 0).then_some(Degradation::Throttled { ms }),
+            fault.map(|fault| Degradation::Unanswered { requests, fault }),
+        ]
     }
 }
 
@@ -164,7 +167,7 @@ pub(crate) struct Reading {
 pub(crate) struct NodeReading {
     pub(crate) cpu_ns: Option<u64>,
     pub(crate) rate: Option<Rate>,
-    pub(crate) memory: Option<dhow_agent::eviction::Stock>,
+    pub(crate) memory: Option<dhow_agent::eviction::Availability>,
     pub(crate) file_system: Option<host::FileSystem>,
 }
 
@@ -244,9 +247,9 @@ fn pod_reading(inner: &Inner, live: LivePod, at: Time) -> PodReading {
 /// Takes samples until told to stop, and tells the agent of containers that do badly.
 pub(crate) async fn sample(shared: Arc<Shared>, answers: mpsc::Sender<In>, stop: Stop) {
     loop {
-        for strained in take_samples(&shared) {
+        for degraded in take_samples(&shared) {
             // Only a loop that ends does not hear it.
-            if stop.or(answers.send(strained)).await.is_none() {
+            if stop.or(answers.send(degraded)).await.is_none() {
                 return;
             }
         }
@@ -269,18 +272,18 @@ fn take_samples(shared: &Shared) -> Vec<In> {
     let last = std::mem::replace(&mut inner.sampled, at);
     // Made anew: what has ended is forgotten with it.
     let mut before = std::mem::take(&mut inner.containers);
-    let mut strained = Vec::new();
+    let mut degraded = Vec::new();
     for LivePod { uid, running, .. } in live {
         for (name, running) in running {
             let run = (uid.clone(), name, running.attempt);
             let mut meter = before.remove(&run).unwrap_or_else(|| Meter::new(&running.container));
             let strains = meter.sample(at, last, &running.container);
-            strained.extend(strains.into_iter().flatten().map(|strain| In::Strained {
+            degraded.extend(strains.into_iter().flatten().map(|strain| In::Degraded {
                 at: ContainerRef { uid: run.0.clone(), container: run.1.clone() },
                 strain,
             }));
             inner.containers.insert(run, meter);
         }
     }
-    strained
+    degraded
 }

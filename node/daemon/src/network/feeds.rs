@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
-use crate::node::register::NodeStanding;
+use crate::node::register::StoredNodeState;
 use crate::shared::Shared;
 
 /// One kind of object that the tables are made of.
@@ -112,7 +112,7 @@ async fn follow(shared: Arc<Shared>, feed: Feed, listed: oneshot::Sender<()>, st
         known = list.iter().map(name_of).collect();
         list.into_iter().for_each(|text| apply(&shared, &feed, &text));
     }
-    if shared.last_known.is_alone()
+    if shared.last_known.is_offline()
         && let Some(listed) = listed.take()
     {
         let _unheard = listed.send(());
@@ -210,7 +210,7 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
                 None => links.remove(&key),
             });
         }
-        Kind::Node if name == shared.node.as_str() => stand(shared, NodeStanding::of(&tree)),
+        Kind::Node if name == shared.node.as_str() => stand(shared, StoredNodeState::of(&tree)),
         Kind::Slice => shared.control.slice(&tree),
         Kind::Node | Kind::Namespace | Kind::Policy => {}
     }
@@ -225,7 +225,7 @@ fn remove(shared: &Shared, feed: &Feed, (namespace, name): &(String, String)) {
         Kind::Service => {
             edit_links(shared, |links| links.remove(&format!("{namespace}/{name}")));
         }
-        Kind::Node if *name == shared.node.as_str() => stand(shared, NodeStanding::Unknown),
+        Kind::Node if *name == shared.node.as_str() => stand(shared, StoredNodeState::Unknown),
         Kind::Slice => shared.control.slice_gone(namespace, name),
         Kind::Node | Kind::Namespace | Kind::Policy => {}
     }
@@ -236,7 +236,7 @@ fn has_endpoint_on(node: &str, slice: &Tree) -> bool {
     endpoints.into_iter().flatten().any(|endpoint| endpoint["nodeName"] == node)
 }
 
-fn stand(shared: &Shared, standing: NodeStanding) {
+fn stand(shared: &Shared, standing: StoredNodeState) {
     shared.standing.send_replace(standing);
 }
 

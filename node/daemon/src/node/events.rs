@@ -190,8 +190,8 @@ fn word(kind: EventKind) -> &'static str {
     }
 }
 
-/// Writes an event about this node itself. One that cannot be written is let go: what it tells goes on without it.
-pub(crate) async fn tell_of_node(client: &Client, node: &NodeName, kind: EventKind, reason: &str, message: &str) {
+/// Writes an event about this node. A failed write is not retried.
+pub(crate) async fn record_node_event(client: &Client, node: &NodeName, kind: EventKind, reason: &str, message: &str) {
     let path = resource_path("", "v1", "events", Some("default"), None);
     if let Err(err) = client.create(&path, &node_event(node, kind, reason, message, now())).await {
         tracing::debug!(err = %Chain(&err), "writing an event failed");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::In;
-use dhow_agent::eviction::{ClaimUse, ContainerUse, Evictor, FileUse, Observation, PodUse, Pressure, Stock};
+use dhow_agent::eviction::{Availability, ClaimUse, ContainerUse, Evictor, FileUse, Observation, PodUse, Pressure};
 use dhow_agent::k8s::{Container, Pod, Volume};
 use dhow_agent::volume_health::VolumeHealth;
 use dhow_agent::volumes::{claim_name, in_memory};
@@ -67,8 +67,8 @@ pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc
 /// Lets the guests hold together what other programs leave of the memory, so that a growth that is faster than these rounds
 /// ends its container and not the agent. `own` is what the agent had got before there were guests: of what these hold, they
 /// may have touched little yet.
-fn bound_guests(shared: &Shared, own: u64, memory: Option<Stock>) {
-    let Some(Stock { available, .. }) = memory else { return };
+fn bound_guests(shared: &Shared, own: u64, memory: Option<Availability>) {
+    let Some(Availability { available, .. }) = memory else { return };
     let guests = shared.engine.memory();
     let theirs = host::resident_bytes().saturating_sub(own).min(guests.held());
     guests.set_max((available + theirs).saturating_sub(RESERVED_MEMORY));

@@ -13,7 +13,7 @@ use dhow_types::{Chain, Time};
 use serde_json::{Value, json};
 
 use crate::clock::now;
-use crate::node::events::tell_of_node;
+use crate::node::events::record_node_event;
 use crate::shared::Shared;
 
 /// As a kubelet: each five minutes.
@@ -39,7 +39,7 @@ async fn collect(shared: &Shared) {
             "Failed to garbage collect required amount of images. Attempted to free {wanted} bytes, but only found \
              {freed} bytes eligible to free; the disk is {percent}% full."
         );
-        tell_of_node(&shared.client, &shared.node, EventKind::Warning, "FreeDiskSpaceFailed", &message).await;
+        record_node_event(&shared.client, &shared.node, EventKind::Warning, "FreeDiskSpaceFailed", &message).await;
     }
 }
 

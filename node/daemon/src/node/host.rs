@@ -2,23 +2,23 @@
 
 use std::path::Path;
 
-use dhow_agent::eviction::Stock;
+use dhow_agent::eviction::Availability;
 
 /// A file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileSystem {
     /// Bytes in all, and bytes that are left to who is not root.
-    pub(crate) bytes: Stock,
+    pub(crate) bytes: Availability,
     /// Files that there may be, and that there may yet be.
-    pub(crate) inodes: Stock,
+    pub(crate) inodes: Availability,
 }
 
 /// The file system that a directory lies on.
 pub(crate) fn file_system(dir: &Path) -> Option<FileSystem> {
     let stat = rustix::fs::statvfs(dir).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-    let bytes = Stock { capacity: bytes(stat.f_blocks), available: bytes(stat.f_bavail) };
-    Some(FileSystem { bytes, inodes: Stock { capacity: stat.f_files, available: stat.f_favail } })
+    let bytes = Availability { capacity: bytes(stat.f_blocks), available: bytes(stat.f_bavail) };
+    Some(FileSystem { bytes, inodes: Availability { capacity: stat.f_files, available: stat.f_favail } })
 }
 
 /// The device that a directory's file system lies on, as it was mounted: `/dev/sda1`.
@@ -36,14 +36,14 @@ fn device_of(mounts: &str, dir: &Path) -> Option<String> {
 
 /// The memory that this process can have, and how much of it is left: the host's, or that of a control group (a service, a
 /// container) which this process runs in, if there is less.
-pub(crate) fn memory() -> Option<Stock> {
+pub(crate) fn memory() -> Option<Availability> {
     let host = memory_of(&std::fs::read_to_string("/proc/meminfo").ok()?)?;
     let group = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     Some(memory_in_groups(host, Path::new("/sys/fs/cgroup"), &group))
 }
 
 /// Of cgroup v2 only.
-fn memory_in_groups(host: Stock, root: &Path, group: &str) -> Stock {
+fn memory_in_groups(host: Availability, root: &Path, group: &str) -> Availability {
     let Some(group) = group.lines().find_map(|line| line.strip_prefix("0::/")) else { return host };
     let dir = root.join(group);
     let groups = dir.ancestors().take_while(|dir| dir.starts_with(root)).filter_map(|dir| {
@@ -54,16 +54,16 @@ fn memory_in_groups(host: Stock, root: &Path, group: &str) -> Stock {
         let stat = read("memory.stat")?;
         // The kernel takes these back before it refuses anything.
         let files: u64 = stat.lines().find_map(|line| line.strip_prefix("inactive_file "))?.parse().ok()?;
-        Some(Stock { capacity, available: capacity.saturating_sub(used.saturating_sub(files)) })
+        Some(Availability { capacity, available: capacity.saturating_sub(used.saturating_sub(files)) })
     });
-    groups.fold(host, |least, group| Stock {
+    groups.fold(host, |least, group| Availability {
         capacity: least.capacity.min(group.capacity),
         available: least.available.min(group.available),
     })
 }
 
-fn memory_of(meminfo: &str) -> Option<Stock> {
-    Some(Stock { capacity: kib_line(meminfo, "MemTotal:")?, available: kib_line(meminfo, "MemAvailable:")? })
+fn memory_of(meminfo: &str) -> Option<Availability> {
+    Some(Availability { capacity: kib_line(meminfo, "MemTotal:")?, available: kib_line(meminfo, "MemAvailable:")? })
 }
 
 /// The bytes of a line such as `MemTotal:  24 kB`.
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn the_hosts_words_are_understood() {
         let meminfo = "MemTotal:       24 kB\nMemFree: 1 kB\nMemAvailable:   12 kB\n";
-        assert_eq!(memory_of(meminfo), Some(Stock { capacity: 24 << 10, available: 12 << 10 }));
+        assert_eq!(memory_of(meminfo), Some(Availability { capacity: 24 << 10, available: 12 << 10 }));
         assert_eq!(memory_of("nonsense"), None);
         let stat = "cpu  10 20 30 1000 5 1 2 99 7 0\ncpu0 1 2 3 4\nbtime 17\n";
         assert_eq!(cpu_of(stat, 100), Some(630_000_000));
@@ -144,7 +144,7 @@ mod tests {
         };
         group("system", "60\n", "30\n");
         group("system/dhow", "max\n", "20\n");
-        let host = Stock { capacity: 100, available: 50 };
+        let host = Availability { capacity: 100, available: 50 };
         for (groups, capacity, available) in [
             ("0::/system/dhow\n", 60, 40),
             ("4:memory:/elsewhere\n0::/system\n", 60, 40),
@@ -152,7 +152,7 @@ mod tests {
             ("4:memory:/system\n", 100, 50),
             ("", 100, 50),
         ] {
-            assert_eq!(memory_in_groups(host, root.path(), groups), Stock { capacity, available }, "{groups}");
+            assert_eq!(memory_in_groups(host, root.path(), groups), Availability { capacity, available }, "{groups}");
         }
     }
 

@@ -9,19 +9,20 @@ use dhow_tasks::Stop;
 use dhow_types::NodeName;
 use tokio::sync::watch;
 
-use crate::node::events::tell_of_node;
+use crate::node::events::record_node_event;
 
 /// How the linked nodes are linked.
 pub(crate) type Paths = BTreeMap<NodeName, Path>;
 
-/// Writes an event about this node when a link takes the way through a control node, and when it leaves it.
-pub(crate) async fn tell_paths(mut paths: watch::Receiver<Paths>, client: Client, node: NodeName, stop: Stop) {
+/// Writes an event about this node when a link becomes relayed through a control node, and when it becomes direct
+/// again.
+pub(crate) async fn report_paths(mut paths: watch::Receiver<Paths>, client: Client, node: NodeName, stop: Stop) {
     let mut told = Paths::new();
     while let Some(Ok(())) = stop.or(paths.changed()).await {
         let now = paths.borrow_and_update().clone();
         for (reason, message) in news(&mut told, &now) {
             tracing::info!(reason, "{message}");
-            tell_of_node(&client, &node, EventKind::Normal, reason, &message).await;
+            record_node_event(&client, &node, EventKind::Normal, reason, &message).await;
         }
     }
 }

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::clock::now;
 use crate::config::both_addresses;
-use crate::node::events::tell_of_node;
+use crate::node::events::record_node_event;
 use crate::node::gc::node_images;
 use crate::node::host;
 
@@ -105,24 +105,24 @@ fn mappings_for(pods: u64) -> u64 {
     (pods * 100).div_ceil(MAPPINGS_SHARE_PERCENT) * MAPPINGS_PER_POD
 }
 
-/// How the API server knows this node, as the watch of nodes shows it.
+/// This node's state in the API server, as seen by the Node watch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum NodeStanding {
+pub(crate) enum StoredNodeState {
     /// As it describes itself, or not seen yet.
     #[default]
-    Well,
+    Ready,
     /// Not as ready: it was not heard for a while.
-    Doubted,
+    NotReady,
     /// Not at all: its object was deleted.
     Unknown,
 }
 
-impl NodeStanding {
+impl StoredNodeState {
     /// What a Node object says.
     pub(crate) fn of(node: &Tree) -> Self {
         let conditions = node.pointer("/status/conditions").and_then(Tree::as_array).into_iter().flatten();
         let ready = conditions.filter(|c| c["type"] == "Ready").any(|c| c["status"] == "True");
-        if ready { NodeStanding::Well } else { NodeStanding::Doubted }
+        if ready { StoredNodeState::Ready } else { StoredNodeState::NotReady }
     }
 }
 
@@ -137,7 +137,7 @@ pub(crate) struct Registration {
     pub(crate) quic: watch::Receiver<SocketAddr>,
     pub(crate) capacity: Capacity,
     pub(crate) images: Store,
-    pub(crate) standing: watch::Receiver<NodeStanding>,
+    pub(crate) standing: watch::Receiver<StoredNodeState>,
     /// What the node is short of.
     pub(crate) pressure: watch::Receiver<Pressure>,
     /// How many control nodes have a link to this node.
@@ -241,7 +241,7 @@ impl Registration {
                 || images != changes
                 || status_at.is_none_or(|at| at.elapsed() >= STATUS_EVERY);
             let work = async {
-                if standing == NodeStanding::Unknown || address != published {
+                if standing == StoredNodeState::Unknown || address != published {
                     self.put_object(Some(&cidrs)).await?;
                 }
                 if status_due {
@@ -290,7 +290,7 @@ impl Registration {
         let (kind, reason) =
             if ready { (EventKind::Normal, "NodeReady") } else { (EventKind::Warning, "NodeNotReady") };
         let message = format!("Node {} status is now: {reason}", self.node);
-        tell_of_node(&self.client, &self.node, kind, reason, &message).await;
+        record_node_event(&self.client, &self.node, kind, reason, &message).await;
     }
 
     async fn write_status(&self, since: Since) -> Result<(), ClientError> {
@@ -396,8 +396,8 @@ impl Since {
     }
 
     /// How the API server knows a node with these conditions.
-    fn standing(&self) -> NodeStanding {
-        if self.reachable { NodeStanding::Well } else { NodeStanding::Doubted }
+    fn standing(&self) -> StoredNodeState {
+        if self.reachable { StoredNodeState::Ready } else { StoredNodeState::NotReady }
     }
 
     /// Takes in how the node is now. Returns whether it was otherwise before.
@@ -469,7 +469,7 @@ fn disk_words(pressed: bool) -> (&'static str, &'static str) {
 /// Waits for that long, or until the standing is another than the node's own word, the pressure changes, or a link comes or
 /// goes, but not less than [`AMEND_MIN`].
 async fn linger(
-    (standing, own): (&mut watch::Receiver<NodeStanding>, NodeStanding),
+    (standing, own): (&mut watch::Receiver<StoredNodeState>, StoredNodeState),
     pressure: &mut watch::Receiver<Pressure>,
     links: &mut watch::Receiver<usize>,
     wait: Duration,
@@ -525,28 +525,28 @@ mod tests {
             {"type": "MemoryPressure", "status": "False"}, {"type": "Ready", "status": status}]}})
         };
         for (node, standing) in [
-            (node("True"), NodeStanding::Well),
-            (node("Unknown"), NodeStanding::Doubted),
-            (node("False"), NodeStanding::Doubted),
-            (json!({}), NodeStanding::Doubted),
+            (node("True"), StoredNodeState::Ready),
+            (node("Unknown"), StoredNodeState::NotReady),
+            (node("False"), StoredNodeState::NotReady),
+            (json!({}), StoredNodeState::NotReady),
         ] {
-            assert_eq!(NodeStanding::of(&node), standing, "{node}");
+            assert_eq!(StoredNodeState::of(&node), standing, "{node}");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_doubt_ends_the_pause_but_not_at_once() {
-        let (doubt, mut standing) = watch::channel(NodeStanding::Well);
+        let (doubt, mut standing) = watch::channel(StoredNodeState::Ready);
         let (press, mut pressure) = watch::channel(Pressure::default());
         let (_up, mut links) = watch::channel(1);
-        let well = NodeStanding::Well;
+        let well = StoredNodeState::Ready;
         let began = tokio::time::Instant::now();
         linger((&mut standing, well), &mut pressure, &mut links, LEASE_EVERY).await;
         assert_eq!(began.elapsed(), LEASE_EVERY);
         press.send(Pressure { memory: true, disk: false }).unwrap();
         linger((&mut standing, well), &mut pressure, &mut links, LEASE_EVERY).await;
         assert_eq!(began.elapsed(), LEASE_EVERY + AMEND_MIN);
-        doubt.send(NodeStanding::Unknown).unwrap();
+        doubt.send(StoredNodeState::Unknown).unwrap();
         linger((&mut standing, well), &mut pressure, &mut links, LEASE_EVERY).await;
         assert_eq!(began.elapsed(), LEASE_EVERY + AMEND_MIN * 2);
     }
@@ -558,9 +558,9 @@ mod tests {
         assert!(!since.turn(Pressure::default(), true, second));
         assert!(since.turn(Pressure { memory: true, disk: false }, true, second));
         assert_eq!((since.memory, since.disk, since.ready), (second, first, first));
-        assert_eq!(since.standing(), NodeStanding::Well);
+        assert_eq!(since.standing(), StoredNodeState::Ready);
         assert!(since.turn(since.pressure, false, second));
-        assert_eq!((since.ready, since.standing()), (second, NodeStanding::Doubted));
+        assert_eq!((since.ready, since.standing()), (second, StoredNodeState::NotReady));
     }
 
     #[tokio::test(start_paused = true)]

@@ -21,10 +21,10 @@ use crate::shared::Shared;
 /// What is kept of the output of a probe's or hook's command for its message.
 const OUTPUT_BYTES_MAX: usize = 10 * 1024;
 
-/// A container that ends with its owner.
-pub(crate) struct Owned(pub(crate) Container);
+/// A container that is terminated when its owner drops it.
+pub(crate) struct OwnedContainer(pub(crate) Container);
 
-impl Drop for Owned {
+impl Drop for OwnedContainer {
     fn drop(&mut self) {
         self.0.kill();
     }
@@ -53,7 +53,7 @@ pub(crate) async fn run(
 
 /// A command that runs.
 pub(crate) struct StartedCommand {
-    pub(crate) container: Owned,
+    pub(crate) container: OwnedContainer,
     /// Whether it is the toolbox, which hears a terminal's keys as bytes.
     pub(crate) is_toolbox: bool,
 }
@@ -129,7 +129,7 @@ pub(crate) async fn start(
         spec.env = given.iter().cloned().chain(missing).collect();
     }
     spec.args = if is_toolbox { toolbox::arguments(words) } else { words };
-    let container = Owned(shared.engine.exec(&within, &program, spec, io, net));
+    let container = OwnedContainer(shared.engine.exec(&within, &program, spec, io, net));
     Ok(StartedCommand { container, is_toolbox })
 }
 

@@ -95,13 +95,13 @@ impl Images {
         }
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
         // A node without its control nodes has no secrets to show, and pods go on with what they had.
-        let is_alone = objects.is_alone();
+        let is_offline = objects.is_offline();
         let (policy, had) = match policy {
-            PullPolicy::Always if is_alone => (PullPolicy::IfNotPresent, images_of(pod)),
-            _ if is_alone => (policy, images_of(pod)),
+            PullPolicy::Always if is_offline => (PullPolicy::IfNotPresent, images_of(pod)),
+            _ if is_offline => (policy, images_of(pod)),
             _ => (policy, BTreeSet::new()),
         };
-        let names = if is_alone { BTreeSet::new() } else { secret_names(pod) };
+        let names = if is_offline { BTreeSet::new() } else { secret_names(pod) };
         let (secrets, faults) = keyring(objects, &namespace, &names).await;
         if !faults.is_empty() {
             let message = format!(

@@ -4,8 +4,8 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
 
-/// Awaits `work`. A panic is a fault of ours and must not leave a pod without an answer: it is told as a failure.
-pub(crate) async fn or_fault<T, E>(
+/// Awaits `work` and reports a panic as a failure, so that a bug never leaves a Pod waiting for a result.
+pub(crate) async fn catch_panic<T, E>(
     work: impl Future<Output = Result<T, E>>,
     fault: impl FnOnce(String) -> E,
 ) -> Result<T, E> {
@@ -23,7 +23,7 @@ mod tests {
     #[tokio::test]
     async fn a_panic_is_a_failure_that_is_told() {
         let panics = async { panic!("on purpose") };
-        let fault = or_fault::<(), _>(panics, PullFault::Failed).await.unwrap_err();
+        let fault = catch_panic::<(), _>(panics, PullFault::Failed).await.unwrap_err();
         assert!(matches!(fault, PullFault::Failed(why) if why.contains("see its log")));
     }
 }

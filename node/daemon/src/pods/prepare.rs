@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dhow_agent::env;
 use dhow_agent::ephemeral::is_ephemeral;
-use dhow_agent::eviction::rooms_in_memory;
+use dhow_agent::eviction::memory_volume_limits;
 use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, StartFault, files, spec, volumes};
 use dhow_engine::{Io, Program};
@@ -69,7 +69,7 @@ pub(crate) async fn prepare<'a>(
     for (number, image) in (1..).zip(&image.others) {
         specs.push(spec_of(number, image).await?.0);
     }
-    if toolbox::looks_around(shared, &pod, at) {
+    if toolbox::is_debug_container(shared, &pod, at) {
         spec.mounts.extend(toolbox::window(shared, at, attempt, &view).await);
     }
     let permit = starts.acquire().await.expect("the semaphore is never closed");
@@ -159,7 +159,7 @@ pub(crate) async fn container_spec(
             spec.working_dir = Some(TMP.to_owned());
         }
     }
-    let in_memory = rooms_in_memory(pod).filter_map(|(name, max)| Some((volumes.places.get(name)?.path(), max)));
+    let in_memory = memory_volume_limits(pod).filter_map(|(name, max)| Some((volumes.places.get(name)?.path(), max)));
     Ok((ContainerSpec { foreign_files, in_memory: in_memory.collect(), stores: Some(stores), ..spec }, view))
 }
 

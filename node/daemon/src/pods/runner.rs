@@ -24,16 +24,16 @@ use futures_util::FutureExt;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use crate::clock::Forward;
+use crate::clock::MonotonicClock;
 use crate::kubelet::usage;
 use crate::node::eviction;
 use crate::pods::compact_pod::compact;
 use crate::pods::hooks::Hook;
-use crate::pods::panics::or_fault;
+use crate::pods::panics::catch_panic;
 use crate::pods::probes::ProbeRequest;
 use crate::pods::set_up::{set_up, tear_down};
 use crate::pods::start::{pull, run_container};
-use crate::pods::workload::tell_network;
+use crate::pods::workload::update_network;
 use crate::pods::{hooks, limit_files, probes};
 use crate::shared::Shared;
 use crate::{api, layout};
@@ -76,7 +76,7 @@ pub(crate) struct Runner {
     begun: BTreeMap<ContainerRef, oneshot::Sender<()>>,
     /// Statuses that wait to be told, one a pod at most.
     news: Vec<(PodRef, String)>,
-    clock: Forward,
+    clock: MonotonicClock,
     listed: bool,
 }
 
@@ -156,7 +156,7 @@ impl Runner {
             work: JoinSet::new(),
             begun: BTreeMap::new(),
             news: Vec::new(),
-            clock: Forward::default(),
+            clock: MonotonicClock::default(),
             listed: false,
         }
     }
@@ -259,8 +259,8 @@ impl Runner {
 
     fn pod(&mut self, pod: Arc<Pod>, out: &mut Vec<Out>) {
         if let Some(uid) = pod.metadata.uid.as_deref() {
-            self.shared.sandboxes.know(&Uid::new(uid), &pod);
-            tell_network(&self.shared, &Uid::new(uid));
+            self.shared.sandboxes.put_object(&Uid::new(uid), &pod);
+            update_network(&self.shared, &Uid::new(uid));
             self.shared.refresh.tell(&Uid::new(uid), &pod);
             self.shared.last_known.put_pod(uid, &pod);
             self.feed(In::Pod(pod), out);
@@ -416,7 +416,7 @@ impl Runner {
         };
         let shared = self.shared.clone();
         self.work_on(async move {
-            Some(match or_fault(set_up(&shared, &uid, pod, ips), |why| why).await {
+            Some(match catch_panic(set_up(&shared, &uid, pod, ips), |why| why).await {
                 Ok(()) => In::SandboxReady { uid, ips },
                 Err(message) => In::SandboxFailed { uid, message },
             })

@@ -77,7 +77,7 @@ impl Sandboxes {
     }
 
     /// A pod's object is new or changed.
-    pub(crate) fn know(&self, uid: &Uid, pod: &Arc<Pod>) {
+    pub(crate) fn put_object(&self, uid: &Uid, pod: &Arc<Pod>) {
         let mut inner = self.lock();
         if let Some(sandbox) = inner.set_up.get_mut(uid) {
             sandbox.pod = pod.clone();
@@ -231,7 +231,7 @@ mod tests {
         let [before, new, unknown] = ["before", "new", "unknown"].map(Uid::new);
         sandboxes.inherit([before.clone()].into());
         for uid in [&before, &new] {
-            sandboxes.know(uid, &Arc::default());
+            sandboxes.put_object(uid, &Arc::default());
         }
         let may_have_run = || [&before, &new, &unknown].map(|uid| sandboxes.may_have_run(uid, "c"));
         assert_eq!(may_have_run(), [true, false, true]);

@@ -10,7 +10,7 @@ use dhow_types::{IpPair, Uid};
 use crate::layout::Removal;
 use crate::pods::host_ports;
 use crate::pods::sandbox::Sandbox;
-use crate::pods::workload::{tell_network, workload};
+use crate::pods::workload::{update_network, workload};
 use crate::shared::Shared;
 use crate::small_map::SmallMap;
 use crate::volumes;
@@ -47,7 +47,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: Arc<Pod>, ips: IpPai
     let sandbox = Sandbox { pod: pod.clone(), ips, net, volumes: Arc::new(volumes), _host_ports, images, running };
     shared.sandboxes.insert(uid.clone(), sandbox);
     // It may have changed meanwhile.
-    tell_network(shared, uid);
+    update_network(shared, uid);
     shared.refresh.tell(uid, &pod);
     Ok(())
 }

@@ -11,7 +11,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::clock::now;
 use crate::pods::images::PullRequest;
-use crate::pods::panics::or_fault;
+use crate::pods::panics::catch_panic;
 use crate::pods::prepare::{Prepared, prepare};
 use crate::pods::sandbox::RunningContainer;
 use crate::pods::termination_message::TerminationMessage;
@@ -39,7 +39,7 @@ pub(crate) async fn pull(
     };
     let warn = |reason, message| shared.events.record(event(&pod, &at, reason, message));
     let pulled = shared.images.pull(&shared.objects, PullRequest { image, policy, pod: &pod, warn: &warn }, began);
-    let pulled = or_fault(pulled, PullFault::Failed).await;
+    let pulled = catch_panic(pulled, PullFault::Failed).await;
     let result = pulled.and_then(|(image, pulled)| {
         let kept = shared.sandboxes.with(&at.uid, |sandbox| sandbox.images.insert(at.container.clone(), image));
         kept.map(|_| pulled).ok_or_else(gone)
@@ -69,10 +69,10 @@ pub(crate) async fn run_container(
     pod: Arc<Pod>,
     given_up: oneshot::Receiver<()>,
 ) -> Option<In> {
-    let looks_around = toolbox::looks_around(&shared, &pod, &at);
+    let is_debug_container = toolbox::is_debug_container(&shared, &pod, &at);
     // In a box of its own, so that a task that only waits for the end stays small.
     let started = Box::pin(start_container(&shared, &starts, &answers, (&at, attempt), pod, given_up));
-    let started = or_fault(started, |why| StartFault::Run(why).into()).await;
+    let started = catch_panic(started, |why| StartFault::Run(why).into()).await;
     drop(starts);
     let (running, last_word) = match started {
         Ok(started) => started,
@@ -86,13 +86,13 @@ pub(crate) async fn run_container(
     };
     // By the channel that keeps the order: the end must not overtake the beginning.
     answers.send(In::Started { at: at.clone(), attempt }).await.ok()?;
-    let mut exit = match looks_around {
-        true => Box::pin(toolbox::tell_until_end(&shared, &at, &running.container)).await,
+    let mut exit = match is_debug_container {
+        true => Box::pin(toolbox::publish_until_exit(&shared, &at, &running.container)).await,
         false => running.container.wait().await,
     };
     shared.sandboxes.ended(&at.uid, &at.container, attempt);
     if let Some(last_word) = last_word {
-        exit.message = last_word.hear(&exit).await;
+        exit.message = last_word.read(&exit).await;
     }
     remove_private(&shared, &at, attempt).await;
     drop((shared, running));

@@ -23,7 +23,7 @@ impl TerminationMessage {
     }
 
     /// The message of the attempt, which has ended.
-    pub(crate) async fn hear(self, exit: &Exit) -> String {
+    pub(crate) async fn read(self, exit: &Exit) -> String {
         let Self { file, log } = self;
         // Most never looked at their files: nothing was made.
         let left = match file.filter(WritableFile::may_exist) {

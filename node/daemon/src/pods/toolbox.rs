@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use dhow_agent::ephemeral::is_ephemeral;
-use dhow_agent::eviction::{Stock, rooms_in_memory};
+use dhow_agent::eviction::{Availability, memory_volume_limits};
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, PulledImage};
 use dhow_engine::Container;
@@ -132,8 +132,8 @@ pub(crate) fn runs_in(shared: &Shared, at: &ContainerRef) -> bool {
     runs.unwrap_or_default()
 }
 
-/// Whether a container was added to look into its pod, by the toolbox.
-pub(crate) fn looks_around(shared: &Shared, pod: &Pod, at: &ContainerRef) -> bool {
+/// Whether a container runs the toolbox and was added to inspect its Pod.
+pub(crate) fn is_debug_container(shared: &Shared, pod: &Pod, at: &ContainerRef) -> bool {
     is_ephemeral(pod, &at.container) && runs_in(shared, at)
 }
 
@@ -206,17 +206,17 @@ fn state(sandbox: &Sandbox) -> String {
 
 /// What `df` shows: a line for each volume that a container mounts. `known` is what the last look at the pod's files found. Blocks.
 fn rooms(pod: &Pod, container: &str, volumes: &PodVolumes, layout: &Layout, known: &DiskUse) -> String {
-    let bounds: BTreeMap<&str, u64> = rooms_in_memory(pod).collect();
+    let bounds: BTreeMap<&str, u64> = memory_volume_limits(pod).collect();
     let spec = dhow_agent::spec::container(pod, container);
     let mounts = spec.iter().flat_map(|spec| spec.volume_mounts.iter().flatten());
     let lines = mounts.filter_map(|mount| {
         let name = mount.name.as_str();
         let path = volumes.places.get(name)?.path();
-        let Stock { capacity, available } = match bounds.get(name) {
+        let Availability { capacity, available } = match bounds.get(name) {
             Some(&capacity) => {
                 let many = known.volumes.get(name).map(|(_, taken)| *taken).filter(|taken| taken.files > FILES_MAX);
                 let taken = many.unwrap_or_else(|| disk_use::taken(walk(&path).flatten()));
-                Stock { capacity, available: capacity.saturating_sub(taken.bytes) }
+                Availability { capacity, available: capacity.saturating_sub(taken.bytes) }
             }
             None if layout.owns(&path) => host::file_system(&path)?.bytes,
             // Elsewhere on the machine there may be a disk that hangs.
@@ -227,16 +227,16 @@ fn rooms(pod: &Pod, container: &str, volumes: &PodVolumes, layout: &Layout, know
     lines.collect()
 }
 
-/// Waits for the end of a container that looks around, and keeps it told.
-pub(crate) async fn tell_until_end(shared: &Shared, at: &ContainerRef, container: &Container) -> Exit {
+/// Waits for a debug container to exit, and keeps its state files up to date meanwhile.
+pub(crate) async fn publish_until_exit(shared: &Shared, at: &ContainerRef, container: &Container) -> Exit {
     tokio::select! {
         exit = container.wait() => exit,
-        never = keep_telling(shared, at) => match never {},
+        never = keep_publishing(shared, at) => match never {},
     }
 }
 
-/// Writes it again and again, until dropped.
-pub(crate) async fn keep_telling(shared: &Shared, at: &ContainerRef) -> Infallible {
+/// Rewrites the state files periodically until dropped.
+pub(crate) async fn keep_publishing(shared: &Shared, at: &ContainerRef) -> Infallible {
     loop {
         tokio::time::sleep(TELL_EVERY).await;
         match shared.sandboxes.running(&at.uid, &at.container) {

@@ -13,8 +13,8 @@ const CRON_DIGITS: usize = 8;
 /// The label by which a ReplicaSet's name differs from that of its Deployment.
 const TEMPLATE_HASH: &str = "pod-template-hash";
 
-/// Tells the pod network what a pod is now, if the pod is on it.
-pub(crate) fn tell_network(shared: &Shared, uid: &Uid) {
+/// Updates the Pod's entry in the Pod network, if it is attached.
+pub(crate) fn update_network(shared: &Shared, uid: &Uid) {
     let mut told: Option<Arc<Pod>> = None;
     // The object may change before its word is given; then the old one must not be the last.
     while let Some(pod) = shared.sandboxes.object(uid)

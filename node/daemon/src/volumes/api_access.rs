@@ -62,7 +62,7 @@ async fn make(shared: &Shared, uid: &Uid) -> Result<ApiFiles, String> {
             .with(uid, |sandbox| (sandbox.pod.clone(), sandbox.ips, sandbox.volumes.clone()))
             .ok_or("the Pod no longer exists")?;
         let alone = api_access::alone(&pod);
-        let made = set_up::make_late(shared, uid, &alone, ips, &volumes).await;
+        let made = set_up::make_on_demand(shared, uid, &alone, ips, &volumes).await;
         let why = match made {
             Ok(dir) => {
                 let fresh_for = shared.tokens.fresh_for(uid, &alone).min(FRESH_MAX);

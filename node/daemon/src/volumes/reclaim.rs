@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dhow_agent::volumes::{DATA_FINALIZER, PersistentVolume, let_go, size};
+use dhow_agent::volumes::{DATA_FINALIZER, PersistentVolume, size, to_release};
 use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_tasks::Stop;
 use dhow_types::Chain;
@@ -52,7 +52,7 @@ pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
         }
         for (name, volume) in std::mem::take(&mut due) {
             // The handle of a volume that is to be let go, and whether its content is to be removed.
-            let Some((handle, remove)) = let_go(&volume, shared.node.as_str()) else { continue };
+            let Some((handle, remove)) = to_release(&volume, shared.node.as_str()) else { continue };
             match stop.or(reclaim(&shared, &name, &volume, &handle, remove)).await {
                 None => return,
                 Some(Ok(())) => tracing::info!(volume = name, remove, "released a deleted volume"),

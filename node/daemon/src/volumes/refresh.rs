@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dhow_agent::env::References;
 use dhow_agent::k8s::{Pod, ResourceRequirements};
-use dhow_agent::volumes::{self, TokenWish};
+use dhow_agent::volumes::{self, TokenRequest};
 use dhow_agent::{EventKind, PodEvent, PodRef, granted};
 use dhow_api::Tree;
 use dhow_client::Client;
@@ -78,7 +78,7 @@ struct Known {
     /// What its downward volumes may show.
     shown: Shown,
     /// The tokens that its volumes show.
-    tokens: BTreeSet<TokenWish>,
+    tokens: BTreeSet<TokenRequest>,
     /// It could not be refreshed.
     stale: bool,
 }
@@ -244,7 +244,7 @@ impl Refresher {
 }
 
 /// The ConfigMaps and Secrets that a pod's volumes take files from, and the tokens.
-fn sources(pod: &Pod) -> (BTreeSet<Source>, BTreeSet<TokenWish>) {
+fn sources(pod: &Pod) -> (BTreeSet<Source>, BTreeSet<TokenRequest>) {
     let References { config_maps, secrets, tokens, .. } = volumes::references(pod);
     let namespace = pod.metadata.namespace.clone().unwrap_or_default();
     let maps = config_maps.into_iter().map(|name| ("configmaps", name));

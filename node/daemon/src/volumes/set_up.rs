@@ -143,8 +143,8 @@ pub(crate) async fn refresh(
     on_disk(shared, move || volumes.replace_files(plans)).await
 }
 
-/// Makes the only volume of `alone` when a program looks for it, or makes its files fresh; gives its directory.
-pub(crate) async fn make_late(
+/// Creates or refreshes the only volume of `alone` when a program accesses it, and returns its directory.
+pub(crate) async fn make_on_demand(
     shared: &Shared,
     uid: &Uid,
     alone: &Pod,

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::volumes::{self, TokenWish};
+use dhow_agent::volumes::{self, TokenRequest};
 use dhow_api::meta;
 use dhow_client::{Client, ClientError, resource_path};
 use dhow_types::{Chain, Time, Uid};
@@ -36,7 +36,7 @@ struct Kept {
 /// The tokens of this node's pods.
 pub(crate) struct Tokens {
     client: Client,
-    kept: Mutex<BTreeMap<Uid, BTreeMap<TokenWish, Kept>>>,
+    kept: Mutex<BTreeMap<Uid, BTreeMap<TokenRequest, Kept>>>,
     requests: Semaphore,
     /// Makes chance of a pod's UID, another one on each node.
     chance: RandomState,
@@ -48,7 +48,7 @@ impl Tokens {
         Self { client, kept: Mutex::default(), requests, chance }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Uid, BTreeMap<TokenWish, Kept>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Uid, BTreeMap<TokenRequest, Kept>>> {
         self.kept.lock()
     }
 
@@ -58,8 +58,8 @@ impl Tokens {
         &self,
         uid: &Uid,
         pod: &Pod,
-        wishes: BTreeSet<TokenWish>,
-    ) -> BTreeMap<TokenWish, Result<String, String>> {
+        wishes: BTreeSet<TokenRequest>,
+    ) -> BTreeMap<TokenRequest, Result<String, String>> {
         let mut tokens = BTreeMap::new();
         for wish in wishes {
             let token = self.one(uid, pod, &wish).await.map_err(|err| Chain(&err).to_string());
@@ -69,7 +69,7 @@ impl Tokens {
     }
 
     /// One of them.
-    pub(crate) async fn one(&self, uid: &Uid, pod: &Pod, wish: &TokenWish) -> Result<String, TokenError> {
+    pub(crate) async fn one(&self, uid: &Uid, pod: &Pod, wish: &TokenRequest) -> Result<String, TokenError> {
         let now = now();
         let known =
             self.lock().get(uid).and_then(|of_pod| of_pod.get(wish)).map(|k| (k.token.clone(), k.refresh_at, k.ends));
@@ -90,7 +90,7 @@ impl Tokens {
         }
     }
 
-    async fn request(&self, uid: &Uid, pod: &Pod, wish: &TokenWish) -> Result<Kept, TokenError> {
+    async fn request(&self, uid: &Uid, pod: &Pod, wish: &TokenRequest) -> Result<Kept, TokenError> {
         let (namespace, name) = (pod.metadata.namespace.as_deref(), pod.metadata.name.as_deref());
         let audiences: Vec<&str> =
             Some(wish.audience.as_str()).filter(|audience| !audience.is_empty()).into_iter().collect();
@@ -117,7 +117,7 @@ impl Tokens {
     }
 
     /// Whether a pod lacks one of these tokens, or has one that is to be exchanged.
-    pub(crate) fn is_due(&self, uid: &Uid, wishes: &BTreeSet<TokenWish>) -> bool {
+    pub(crate) fn is_due(&self, uid: &Uid, wishes: &BTreeSet<TokenRequest>) -> bool {
         let (kept, now) = (self.lock(), now());
         let of_pod = kept.get(uid);
         wishes.iter().any(|wish| of_pod.and_then(|of_pod| of_pod.get(wish)).is_none_or(|kept| kept.refresh_at <= now))
@@ -165,8 +165,8 @@ mod tests {
         Tokens::new(Client::new(config).unwrap())
     }
 
-    fn wish(audience: &str) -> TokenWish {
-        TokenWish { account: "web".to_owned(), audience: audience.to_owned(), seconds: 3600 }
+    fn wish(audience: &str) -> TokenRequest {
+        TokenRequest { account: "web".to_owned(), audience: audience.to_owned(), seconds: 3600 }
     }
 
     #[tokio::test]

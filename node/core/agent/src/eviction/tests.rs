@@ -24,8 +24,8 @@ fn pod(name: &str, spec: Value, (memory, disk): (u64, u64), volumes: &[(&str, u6
     }
 }
 
-fn stock(capacity_mib: u64, available_mib: u64) -> Option<Stock> {
-    Some(Stock { capacity: capacity_mib << 20, available: available_mib << 20 })
+fn stock(capacity_mib: u64, available_mib: u64) -> Option<Availability> {
+    Some(Availability { capacity: capacity_mib << 20, available: available_mib << 20 })
 }
 
 fn plenty(pods: Vec<PodUse>) -> Observation {
@@ -122,7 +122,7 @@ fn what_is_kept_in_memory_has_the_least_of_the_bounds() {
     ] {
         let spec = json!({"resources": resources, "volumes": [{"name": "v", "emptyDir": source}]});
         let pod = pod("p", spec, (0, 0), &[]).pod;
-        let found: Vec<_> = rooms_in_memory(&pod).collect();
+        let found: Vec<_> = memory_volume_limits(&pod).collect();
         assert_eq!(found, Vec::from_iter(room.map(|room| ("v", room))), "{source}");
     }
 }
@@ -165,7 +165,8 @@ fn under_pressure_pods_leave_in_kubernetes_order() {
     let disk = Observation { memory: None, disk: stock(10_000, 499), inodes: None, pods: pods.clone() };
     assert_eq!(order(disk), expected);
     // Nobody can request inodes.
-    let inodes = Observation { inodes: Some(Stock { capacity: 1000, available: 49 }), pods, ..Observation::default() };
+    let inodes =
+        Observation { inodes: Some(Availability { capacity: 1000, available: 49 }), pods, ..Observation::default() };
     let expected = ["within", "beyond", "best-effort", "far-within", "important-beyond", "important-within"];
     assert_eq!(order(inodes), expected);
 }
@@ -218,7 +219,8 @@ fn the_message_names_threshold_and_consumption() {
     );
     assert!(decision.evictions[0].disrupted);
     let pods = vec![pod("p", json!({"resources": {}}), (0, 64), &[])];
-    let seen = Observation { inodes: Some(Stock { capacity: 1000, available: 49 }), pods, ..Observation::default() };
+    let seen =
+        Observation { inodes: Some(Availability { capacity: 1000, available: 49 }), pods, ..Observation::default() };
     assert_eq!(
         evicted(&seen)[0].1,
         "The node was low on resource: inodes. Threshold quantity: 50, available: 49. \

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 
 use dhow_types::Time;
 
-use super::resize::{PodRequests, scarce};
+use super::resize::{PodRequests, shortage_message};
 use super::{Failure, PodRun};
 use crate::agent::Config;
 use crate::k8s::{Container, Pod};
 use crate::message::{EventKind, Out};
 use crate::status::SCHEDULED;
 
-/// What the node has given to its other pods.
-pub(crate) struct Neighbours<'a, I: Iterator<Item = &'a PodRun>> {
+/// The node's other Pods and the resources allocated to them.
+pub(crate) struct OtherPods<'a, I: Iterator<Item = &'a PodRun>> {
     pub(crate) requests: PodRequests,
     pub(crate) pods: I,
 }
@@ -60,7 +60,7 @@ impl PodRun {
         &mut self,
         now: Time,
         config: &Config,
-        others: Neighbours<'a, impl Iterator<Item = &'a PodRun>>,
+        others: OtherPods<'a, impl Iterator<Item = &'a PodRun>>,
         out: &mut Vec<Out>,
     ) {
         if !self.is_unplaced() || self.is_made_without_end() || self.ending().is_some() {
@@ -94,7 +94,7 @@ impl PodRun {
             return None;
         }
         let taken = |other: &PodRun| {
-            let held: Vec<HostPort<'_>> = host_ports(&other.pod).filter(|_| other.holds_place()).collect();
+            let held: Vec<HostPort<'_>> = host_ports(&other.pod).filter(|_| other.holds_resources()).collect();
             let port = asked.iter().find(|port| held.iter().any(|held| held.conflicts(port)))?;
             let holder = other.reference();
             Some(format!(
@@ -113,6 +113,6 @@ impl PodRun {
         ];
         let lacks = |row: &&(_, _, i128, i128, i128)| row.2 > 0 && row.2 + row.3 > row.4;
         let (name, reason, wanted, used, capacity) = rows.iter().find(lacks)?;
-        Some(Refusal { reason, message: scarce(name, *wanted, *used, *capacity) })
+        Some(Refusal { reason, message: shortage_message(name, *wanted, *used, *capacity) })
     }
 }

@@ -21,13 +21,13 @@ impl PodRun {
             let message = format!("Stopping container {}", self.containers[at].name);
             self.halt(at, grace_ms, &message, now, out);
         }
-        self.go_on_halting(now, out);
+        self.continue_halting(now, out);
     }
 
     /// Ends a container that is to be started again.
     pub(super) fn restart(&mut self, at: usize, grace_ms: u64, message: &str, now: Time, out: &mut Vec<Out>) {
         self.halt(at, grace_ms, message, now, out);
-        self.go_on_halting(now, out);
+        self.continue_halting(now, out);
     }
 
     fn halt(&mut self, at: usize, grace_ms: u64, message: &str, now: Time, out: &mut Vec<Out>) {
@@ -43,7 +43,7 @@ impl PodRun {
             Some(halt @ Halt::No) => {
                 *halt = Halt::Turn { ends: until };
                 self.event(now, Some(at), EventKind::Normal, "Killing", message.to_owned(), out);
-                if grace_ms > 0 && exists && self.wish_hook(at, HookKind::PreStop, Some(grace_ms), out) {
+                if grace_ms > 0 && exists && self.request_hook(at, HookKind::PreStop, Some(grace_ms), out) {
                     self.set_halt(at, Halt::PreStop { ends: until });
                 } else if grace_ms == 0 || self.has_turn(at) {
                     self.tell(at, grace_ms, out);
@@ -60,8 +60,8 @@ impl PodRun {
         }
     }
 
-    /// Tells those to end whose turn or last moment has come.
-    pub(super) fn go_on_halting(&mut self, now: Time, out: &mut Vec<Out>) {
+    /// Stops the containers whose turn or deadline has come.
+    pub(super) fn continue_halting(&mut self, now: Time, out: &mut Vec<Out>) {
         for at in 0..self.containers.len() {
             let (ends, turn) = match self.containers[at].halt_mut() {
                 Some(Halt::PreStop { ends }) => (*ends, false),
@@ -113,8 +113,8 @@ impl PodRun {
         }
     }
 
-    /// Wishes a hook to be run, if the container has it.
-    pub(super) fn wish_hook(&self, at: usize, hook: HookKind, timeout_ms: Option<u64>, out: &mut Vec<Out>) -> bool {
+    /// Emits the action that runs a hook, if the container has one.
+    pub(super) fn request_hook(&self, at: usize, hook: HookKind, timeout_ms: Option<u64>, out: &mut Vec<Out>) -> bool {
         let container = &self.containers[at];
         let lifecycle = container.spec(&self.pod).and_then(|spec| spec.lifecycle.as_ref());
         let handler = lifecycle.and_then(|lifecycle| match hook {

@@ -6,7 +6,7 @@
 use dhow_types::Time;
 
 use super::PodRun;
-use crate::message::{ContainerRef, EventKind, Out, Strain};
+use crate::message::{ContainerRef, Degradation, EventKind, Out};
 use crate::status::ConditionReason;
 
 /// Stands before the names of our conditions.
@@ -22,12 +22,12 @@ const THROTTLED_PERCENT_MIN: u64 = 25;
 /// How many good minutes in a row end a trouble.
 const GOOD_MINUTES: u32 = 5;
 
-/// One way in which a container does badly.
+/// One kind of problem of a container.
 #[derive(Clone, Debug)]
-pub(crate) struct ContainerTrouble {
+pub(crate) struct ContainerProblem {
     condition: &'static str,
     /// What it suffered last.
-    strain: Strain,
+    strain: Degradation,
     /// What it suffered in this minute: milliseconds or requests.
     count: u64,
     good_minutes: u32,
@@ -35,19 +35,19 @@ pub(crate) struct ContainerTrouble {
     told: Option<ConditionReason>,
 }
 
-impl ContainerTrouble {
+impl ContainerProblem {
     /// What is to be said of this minute; `None` if it is a good one.
     fn why(&self, container: &str) -> Option<ConditionReason> {
         let count = self.count;
         match &self.strain {
-            Strain::Throttled { .. } => {
+            Degradation::Throttled { .. } => {
                 let percent = (count * 100 / MINUTE_MS).min(100);
                 // In tens: a difference that tells nothing is worth no write.
                 let about = (percent + 5) / 10 * 10;
                 let message = format!("Container {container} was throttled by its CPU limit for {about}% of a minute");
                 (percent >= THROTTLED_PERCENT_MIN).then_some(ConditionReason { reason: "CPULimit", message })
             }
-            Strain::Unanswered { fault, .. } => {
+            Degradation::Unanswered { fault, .. } => {
                 let requests = if count == 1 { "request" } else { "requests" };
                 let last = &fault.message;
                 let message = format!(
@@ -70,18 +70,18 @@ impl ContainerTrouble {
 }
 
 impl PodRun {
-    /// A container did badly for the last few seconds.
-    pub(super) fn strained(&mut self, now: Time, at: &ContainerRef, strain: Strain, out: &mut Vec<Out>) {
+    /// Records a problem that a container had in the last few seconds.
+    pub(super) fn degraded(&mut self, now: Time, at: &ContainerRef, strain: Degradation, out: &mut Vec<Out>) {
         let Some(at) = self.find(at, |_| true).filter(|_| self.ending().is_none()) else { return };
         let (condition, amount) = match &strain {
-            Strain::Throttled { ms } => (THROTTLED, *ms),
-            Strain::Unanswered { requests, .. } => (FAILING, *requests),
+            Degradation::Throttled { ms } => (THROTTLED, *ms),
+            Degradation::Unanswered { requests, .. } => (FAILING, *requests),
         };
         self.judged_at.get_or_insert(now + MINUTE_MS);
         let container = &mut self.containers[at];
         let known = container.troubles.iter().position(|trouble| trouble.condition == condition);
         let known = known.unwrap_or_else(|| {
-            let new = ContainerTrouble { condition, strain: strain.clone(), count: 0, good_minutes: 0, told: None };
+            let new = ContainerProblem { condition, strain: strain.clone(), count: 0, good_minutes: 0, told: None };
             container.troubles.push(new);
             container.troubles.len() - 1
         });
@@ -99,8 +99,8 @@ impl PodRun {
         }
     }
 
-    /// Judges the minute that is over.
-    pub(super) fn judge_troubles(&mut self, now: Time) {
+    /// Evaluates the minute that just ended.
+    pub(super) fn evaluate_problems(&mut self, now: Time) {
         if self.judged_at.is_none() || !self.due(self.judged_at, now) {
             return;
         }

@@ -10,8 +10,8 @@ use crate::message::{EventKind, Out};
 type Word = (&'static str, String);
 
 impl PodRun {
-    /// Tells what of the spec is passed over.
-    pub(super) fn say_what_is_ignored(&self, now: Time, out: &mut Vec<Out>) {
+    /// Records a warning for each ignored field of the spec.
+    pub(super) fn warn_of_ignored_fields(&self, now: Time, out: &mut Vec<Out>) {
         let Some(spec) = self.spec() else { return };
         let words = network(spec).into_iter().chain(processes(spec)).chain(devices(spec));
         for (reason, message) in words {

@@ -33,9 +33,9 @@ const DEFERRED: &str = "Deferred";
 /// How often it is looked whether there is room by now, or whether a container has given back enough memory.
 const RETRY_MS: u64 = 10_000;
 
-/// Other resources that a pod's object asks for.
+/// Resources that the Pod's spec requests and that are not granted yet.
 #[derive(Clone, Debug)]
-pub(crate) struct AskedResources {
+pub(crate) struct PendingResize {
     pod: Arc<Pod>,
     /// When it is looked (again) whether there is room; `None` while it is the pod's turn.
     until: Option<Time>,
@@ -43,9 +43,9 @@ pub(crate) struct AskedResources {
     why: Option<ConditionReason>,
 }
 
-/// A container that runs with other resources than its pod has been granted.
+/// The resources of a running container that differ from those granted to its Pod.
 #[derive(Clone, Debug)]
-pub(crate) struct ResizeMisfit {
+pub(crate) struct UnappliedResize {
     /// What it runs with.
     pub(crate) resources: Option<ResourceRequirements>,
     /// When it is (again) given what its pod has.
@@ -111,10 +111,10 @@ pub fn granted(pod: &Arc<Pod>) -> Arc<Pod> {
 
 /// The pod as it was [`granted`], and its object, if that asks for other resources. Whether there is room for those is
 /// seen a moment later: an agent that starts takes up its pods one by one, and has to know them all.
-pub(super) fn adopt(now: Time, pod: Arc<Pod>) -> (Arc<Pod>, Option<Box<AskedResources>>) {
+pub(super) fn adopt(now: Time, pod: Arc<Pod>) -> (Arc<Pod>, Option<Box<PendingResize>>) {
     let granted = granted(&pod);
     let same = Arc::ptr_eq(&granted, &pod);
-    (granted, (!same).then(|| Box::new(AskedResources { pod, until: Some(now + 1), why: None })))
+    (granted, (!same).then(|| Box::new(PendingResize { pod, until: Some(now + 1), why: None })))
 }
 
 fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
@@ -153,11 +153,11 @@ fn shortage(wanted: PodRequests, has: PodRequests, others: PodRequests, config: 
     never.or_else(|| {
         let (name, wanted, _, used, capacity) =
             grows().find(|(_, wanted, _, used, capacity)| wanted + used > *capacity)?;
-        Some(ConditionReason { reason: DEFERRED, message: scarce(name, *wanted, *used, *capacity) })
+        Some(ConditionReason { reason: DEFERRED, message: shortage_message(name, *wanted, *used, *capacity) })
     })
 }
 
-pub(super) fn scarce(name: &str, wanted: i128, used: i128, capacity: i128) -> String {
+pub(super) fn shortage_message(name: &str, wanted: i128, used: i128, capacity: i128) -> String {
     format!("Node didn't have enough resource: {name}, requested: {wanted}, used: {used}, capacity: {capacity}")
 }
 
@@ -190,11 +190,11 @@ fn summary(what: &str, pod: &Pod, error: &str) -> String {
 impl PodRun {
     /// What it takes of the node.
     pub(crate) fn requests(&self) -> PodRequests {
-        if self.holds_place() { self.requests } else { PodRequests::default() }
+        if self.holds_resources() { self.requests } else { PodRequests::default() }
     }
 
-    /// Whether it takes anything of the node.
-    pub(super) fn holds_place(&self) -> bool {
+    /// Whether the Pod occupies any of the node's resources.
+    pub(super) fn holds_resources(&self) -> bool {
         let has_ended = self.archived || self.gone || (self.over() || self.deleting()) && !self.busy();
         !has_ended && !matches!(self.sandbox, Sandbox::Removed(_))
     }
@@ -214,7 +214,7 @@ impl PodRun {
         self.pod = Arc::new(with_resources(&pod, granted));
         let before = before.filter(|asked| have_same(&asked.pod, &pod));
         let (until, why) = before.map_or((Some(now), None), |asked| (asked.until, asked.why));
-        self.asked = Some(Box::new(AskedResources { pod, until, why }));
+        self.asked = Some(Box::new(PendingResize { pod, until, why }));
     }
 
     /// Whether it is time to look for room for what the pod's object asks for.
@@ -272,7 +272,7 @@ impl PodRun {
             let (had, has) = (of(&before), of(&self.pod));
             let resources = container.misfit.take().map_or(had, |misfit| misfit.resources);
             container.misfit =
-                (resources != has).then(|| Box::new(ResizeMisfit { resources, until: None, fault: None }));
+                (resources != has).then(|| Box::new(UnappliedResize { resources, until: None, fault: None }));
         }
         let message = summary("started", &self.pod, "");
         self.event(now, None, EventKind::Normal, "ResizeStarted", message, out);
@@ -313,7 +313,7 @@ impl PodRun {
         if container.attempt != Some(attempt) {
             return;
         }
-        let Err(MemoryInUse { limit, used }) = result else { return self.fits_at_last(at, now, out) };
+        let Err(MemoryInUse { limit, used }) = result else { return self.finish_resize(at, now, out) };
         let Some(misfit) = container.misfit.as_mut().filter(|misfit| misfit.fault.is_none()) else { return };
         let fault = format!(
             "cannot decrease memory limits: attempting to set container \"{}\" memory limit ({limit}) below current usage \
@@ -326,8 +326,8 @@ impl PodRun {
         self.report.touch(now);
     }
 
-    /// A container has what its pod has been granted, or will have it when it starts again.
-    pub(super) fn fits_at_last(&mut self, at: usize, now: Time, out: &mut Vec<Out>) {
+    /// Records that a container has the granted resources, or will have them after its restart.
+    pub(super) fn finish_resize(&mut self, at: usize, now: Time, out: &mut Vec<Out>) {
         if self.containers[at].misfit.take().is_some() {
             self.say_if_complete(now, out);
         }

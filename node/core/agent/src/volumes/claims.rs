@@ -123,9 +123,9 @@ pub fn size(volume: &PersistentVolume, node: &str) -> Option<(String, u64)> {
     Some((source.volume_handle.clone(), u64::try_from(size.value()).ok()?))
 }
 
-/// The handle of a deleted volume whose content this node has to let go, and whether it is to be removed: not before
-/// its claim is gone, and only if the volume says so.
-pub fn let_go(volume: &PersistentVolume, node: &str) -> Option<(String, bool)> {
+/// Returns the handle of a deleted volume that this node must release, and whether to remove its content. A volume is
+/// released only after its claim is gone, and its content is removed only if its reclaim policy requires it.
+pub fn to_release(volume: &PersistentVolume, node: &str) -> Option<(String, bool)> {
     let (meta, spec) = (&volume.metadata, &volume.spec);
     let finalizers = meta.finalizers.as_deref().unwrap_or_default();
     let has = |name: &str| finalizers.iter().any(|one| one == name);

@@ -43,8 +43,8 @@ fn objects() -> Objects {
     }
 }
 
-fn wish(audience: &str, seconds: i64) -> TokenWish {
-    TokenWish { account: "default".to_owned(), audience: audience.to_owned(), seconds }
+fn wish(audience: &str, seconds: i64) -> TokenRequest {
+    TokenRequest { account: "default".to_owned(), audience: audience.to_owned(), seconds }
 }
 
 /// Each file as `path=content:mode`, behind `secret` if no disk should have them.
@@ -283,7 +283,7 @@ fn a_node_lets_go_of_what_is_deleted_and_unused_and_its_own() {
                     {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}]}},
             },
         }));
-        let found = let_go(&volume.unwrap(), "n1");
+        let found = to_release(&volume.unwrap(), "n1");
         assert_eq!(found, wanted.map(|removed| ("pvc-1".to_owned(), removed)), "{node} {deleted} {policy}");
     }
 }

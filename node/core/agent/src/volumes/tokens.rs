@@ -13,9 +13,9 @@ const AGE_MAX_MS: u64 = 24 * 3600 * 1000;
 /// Pods that came together do not ask together: each does so up to this part of a token's life earlier.
 const JITTER_PARTS: u64 = 20;
 
-/// A token that a pod wants.
+/// A token that a Pod needs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TokenWish {
+pub struct TokenRequest {
     /// For which service account it speaks.
     pub account: String,
     /// To whom; empty for the API server.
@@ -24,7 +24,7 @@ pub struct TokenWish {
     pub seconds: i64,
 }
 
-impl TokenWish {
+impl TokenRequest {
     pub(super) fn of(pod: &Pod, source: &ServiceAccountTokenProjection) -> Self {
         let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
         Self {
@@ -60,7 +60,7 @@ mod tests {
             (1 << 32, 0, 24 * HOUR),
             (1 << 32, 4_320_000, 24 * HOUR - 4320),
         ] {
-            let wish = TokenWish { account: String::new(), audience: String::new(), seconds };
+            let wish = TokenRequest { account: String::new(), audience: String::new(), seconds };
             let found = wish.refresh_at(Time::from_secs(ISSUED + seconds), chance);
             assert_eq!(found, Time::from_secs(ISSUED + want_s), "{seconds} {chance}");
         }

@@ -37,8 +37,8 @@ impl End {
     }
 }
 
-/// The way from the API to one watch of a guest.
-pub(super) struct Follower {
+/// Relays events from the API server to one watch of a guest.
+pub(super) struct WatchRelay {
     caller: Caller,
     /// Which objects are watched.
     path: String,
@@ -47,7 +47,7 @@ pub(super) struct Follower {
     pause: Duration,
 }
 
-impl Follower {
+impl WatchRelay {
     pub(super) fn new(caller: Caller, path: String, events: mpsc::Sender<Result<ApiEvent, ApiFailure>>) -> Self {
         Self { caller, path, events, place: Place::default(), pause: PAUSE_MIN }
     }

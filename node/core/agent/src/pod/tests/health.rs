@@ -3,7 +3,7 @@
 use dhow_runtime_contract::{FaultReason, RequestFault};
 
 use super::*;
-use crate::Strain;
+use crate::Degradation;
 use crate::pod::health::{FAILING, THROTTLED};
 
 /// How often a node looks at its containers.
@@ -16,19 +16,19 @@ fn running() -> Sim {
     sim
 }
 
-fn unanswered(requests: u64, reason: FaultReason) -> Strain {
-    Strain::Unanswered { requests, fault: RequestFault { reason, message: "it broke".into() } }
+fn unanswered(requests: u64, reason: FaultReason) -> Degradation {
+    Degradation::Unanswered { requests, fault: RequestFault { reason, message: "it broke".into() } }
 }
 
 impl Sim {
-    fn strain(&mut self, strain: Strain) {
-        self.feed(In::Strained { at: self.at("c"), strain });
+    fn strain(&mut self, strain: Degradation) {
+        self.feed(In::Degraded { at: self.at("c"), strain });
     }
 
     /// Is held back for so long of each five seconds, for so many minutes.
     fn throttle(&mut self, ms: u64, minutes: u64) {
         for _ in 0..minutes * 60_000 / LOOK_MS {
-            self.strain(Strain::Throttled { ms });
+            self.strain(Degradation::Throttled { ms });
             self.pass(LOOK_MS);
         }
     }

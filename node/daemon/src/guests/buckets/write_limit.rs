@@ -12,11 +12,11 @@ const TOKEN_BYTES: usize = 16 << 10;
 /// What a pod may have saved: a thousand tokens, for programs that write much at a time and seldom.
 const SAVED_MAX: Duration = Duration::from_secs(5);
 
-/// When each pod that has written lately will have saved all that it may.
+/// For each Pod that wrote recently, the time at which its token bucket is full again.
 #[derive(Debug, Default)]
-pub(super) struct Paces(BTreeMap<Uid, Instant>);
+pub(super) struct WriteLimits(BTreeMap<Uid, Instant>);
 
-impl Paces {
+impl WriteLimits {
     /// Takes the tokens for a change; or takes none and says how long it has to wait, until those before it are paid for.
     /// Who gives up meanwhile owes nothing, or clients that leave early would keep a pod from writing long after.
     pub(super) fn charge(&mut self, pod: &Uid, keys: usize, bytes: usize, now: Instant) -> Duration {
@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn a_pod_that_writes_too_fast_waits_and_no_other_does() {
-        let (begin, mut paces) = (Instant::now(), Paces::default());
+        let (begin, mut paces) = (Instant::now(), WriteLimits::default());
         for (at_ms, pod, keys, bytes, wait_ms) in [
             (0, "a", 999, 0, 0),
             (0, "a", 1, TOKEN_BYTES - 1, 0),

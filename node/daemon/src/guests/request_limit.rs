@@ -6,14 +6,14 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
 
-/// Lets a number of requests be under way; others wait.
-pub(crate) struct Turns {
+/// Limits the number of concurrent requests; further ones wait.
+pub(crate) struct RequestLimit {
     places: Arc<Semaphore>,
     /// The agent's threads. Those of guests may be busy, and the connection is not theirs.
     agent: Handle,
 }
 
-impl Turns {
+impl RequestLimit {
     /// Works in the runtime that it is made in.
     pub(crate) fn new(requests_max: usize) -> Self {
         Self { places: Arc::new(Semaphore::new(requests_max)), agent: Handle::current() }
