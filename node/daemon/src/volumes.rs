@@ -300,7 +300,9 @@ mod tests {
                 done.store(true, std::sync::atomic::Ordering::Relaxed);
             });
             let mut whole = 0;
+            let deadline = dhow_testing::Deadline::new("the writer to finish");
             while !done.load(std::sync::atomic::Ordering::Relaxed) || whole == 0 {
+                deadline.check();
                 let now = dir.join(fs::read_link(dir.join(DATA)).expect("there is always a content"));
                 if let (Ok(a), Ok(b)) = (fs::read(now.join("a")), fs::read(now.join("sub/b"))) {
                     assert_eq!(a, b);

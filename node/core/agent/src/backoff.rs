@@ -5,9 +5,7 @@ use dhow_types::Time;
 /// A wait that doubles from attempt to attempt and starts over after a quiet time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    first_ms: u64,
-    max_ms: u64,
-    current_ms: u64,
+    delays: dhow_types::Backoff,
     attempted: Time,
 }
 
@@ -28,34 +26,35 @@ impl Backoff {
     }
 
     const fn new(first_ms: u64, max_ms: u64) -> Self {
-        Self { first_ms, max_ms, current_ms: 0, attempted: Time::from_ms(0) }
+        Self { delays: dhow_types::Backoff::from_ms(first_ms, max_ms), attempted: Time::from_ms(0) }
     }
 
     /// How long to wait after something that was attempted before ended at `now`: nothing at first, and nothing again
     /// after twice the longest wait without an attempt.
     pub fn wait_after_end(&mut self, now: Time) -> u64 {
-        if now.ms_since(self.attempted) > 2 * self.max_ms {
-            self.current_ms = 0;
+        let max_ms = self.delays.delay_ms(u32::MAX);
+        if now.ms_since(self.attempted) > 2 * max_ms {
+            self.delays.reset();
         }
-        self.current_ms
+        self.delays.last_delay_ms()
     }
 
     /// Notes an attempt at `now`: the next wait is longer.
     pub fn attempt(&mut self, now: Time) {
         self.attempted = now;
-        self.current_ms = if self.current_ms == 0 { self.first_ms } else { (self.current_ms * 2).min(self.max_ms) };
+        self.delays.next_delay_ms();
     }
 
     /// Notes a failure at `now` and says how long to wait for the next attempt.
     pub fn fail(&mut self, now: Time) -> u64 {
         self.wait_after_end(now);
         self.attempt(now);
-        self.current_ms
+        self.delays.last_delay_ms()
     }
 
     /// Starts over: it worked.
     pub fn reset(&mut self) {
-        self.current_ms = 0;
+        self.delays.reset();
     }
 }
 

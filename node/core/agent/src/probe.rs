@@ -185,6 +185,7 @@ mod tests {
             let (mut p, start, mut counted) = (run(ProbeKind::Startup, probe()), Time::from_secs(100), Vec::new());
             while !p.failed() {
                 let asked = p.due().unwrap();
+                assert!(asked.ms_since(start) < 60_000, "the probe never fails");
                 p.ask(asked);
                 let now = asked + answer_ms;
                 if p.answer(now, ProbeOutcome::Failure("no".into())) != ProbeFinding::Early {
@@ -205,6 +206,7 @@ mod tests {
             let finding = p.answer(now, ProbeOutcome::Failure("refused".into()));
             let next = p.due().unwrap();
             waits.push(next.ms_since(now));
+            assert!(waits.len() < 100, "no failure is ever counted");
             now = next;
             if finding != ProbeFinding::Early {
                 assert_eq!(finding, ProbeFinding::Failed("refused".into()));

@@ -16,11 +16,11 @@ use dhow_files::Access;
 use dhow_quic::{Connection, Endpoint, Fabric};
 use dhow_switch::Switch;
 use dhow_tasks::Stop;
-use dhow_types::Chain;
+use dhow_types::{Backoff, Chain};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
-const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), RETRY_MAX);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// The name in a control node's certificate.
 const CONTROL_NAME: &str = "dhow-control";
@@ -214,7 +214,7 @@ pub(crate) struct LinkParts {
 impl LinkParts {
     /// Keeps a connection to one control node, for ever.
     async fn stay_connected(self, control: String, up: watch::Sender<usize>) {
-        let mut pause = RETRY_MIN;
+        let mut backoff = RETRY;
         loop {
             match self.dial(&control).await {
                 Ok(connection) => {
@@ -226,13 +226,12 @@ impl LinkParts {
                     let why = self.fabric.serve(connection).await;
                     tracing::info!(control, why = %Chain(&why), "the connection to the control node ended");
                     if began.elapsed() > RETRY_MAX {
-                        pause = RETRY_MIN;
+                        backoff.reset();
                     }
                 }
                 Err(why) => tracing::debug!(control, why, "connecting to the control node failed"),
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

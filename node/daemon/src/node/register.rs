@@ -11,7 +11,7 @@ use dhow_api::Tree;
 use dhow_client::{Client, ClientError, Event, PatchType, resource_path};
 use dhow_image::Store;
 use dhow_tasks::Stop;
-use dhow_types::{Chain, NodeName, Time};
+use dhow_types::{Backoff, Chain, NodeName, Time};
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -33,8 +33,8 @@ const UNLINKED_MAX: Duration = Duration::from_secs(20);
 /// Between two writes because the stored status is another, so that a watch that lags, or someone who disagrees, does
 /// not cost more.
 const AMEND_MIN: Duration = Duration::from_secs(1);
-const RETRY_MIN: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+const REGISTER_RETRY: Backoff = Backoff::from_ms(100, 5_000);
+const HEARTBEAT_RETRY: Backoff = Backoff::from_ms(200, 5_000);
 /// More pods than this were never measured on one node.
 const PODS_MAX: u64 = 10_000;
 /// Memory mappings that one container needs at most (measured: 5.9), and the share of the system's limit that pods
@@ -164,12 +164,11 @@ impl Registration {
     /// Makes the Node object and waits until it has ranges of pod addresses, which are given joined by commas; `cidrs` are those
     /// that it has, if it has any. Tries for as long as it takes.
     pub(crate) async fn register(&self, cidrs: Option<&str>) -> String {
-        let mut pause = RETRY_MIN;
+        let mut backoff = REGISTER_RETRY;
         while let Err(err) = self.put_object(cidrs).await {
             self.note(Err(&err));
             tracing::warn!(err = %Chain(&err), "registering the node failed, retrying");
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         self.note(Ok(()));
         let path = format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", self.node);
@@ -223,7 +222,7 @@ impl Registration {
         let mut since = Since::all(now());
         let mut status_at: Option<tokio::time::Instant> = None;
         let mut images = None;
-        let mut pause = RETRY_MIN;
+        let mut backoff = HEARTBEAT_RETRY;
         let mut published = *self.quic.borrow();
         loop {
             let address = *self.quic.borrow();
@@ -262,7 +261,7 @@ impl Registration {
                         status_at = Some(tokio::time::Instant::now());
                         images = changes;
                     }
-                    pause = RETRY_MIN;
+                    backoff.reset();
                     LEASE_EVERY
                 }
                 Some(Err(err)) => {
@@ -275,8 +274,7 @@ impl Registration {
                     }
                     tracing::warn!(err = %Chain(&err), "heartbeat failed, retrying");
                     status_at = None;
-                    pause = (pause * 2).min(RETRY_MAX);
-                    pause
+                    backoff.next_delay()
                 }
             };
             let news = linger((&mut self.standing, since.standing()), &mut self.pressure, &mut reach.links, wait);

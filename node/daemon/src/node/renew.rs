@@ -13,7 +13,7 @@ use dhow_files::Access;
 use dhow_pki::{Facts, Identity, PkiError, csr_for, facts_of_pem};
 use dhow_quic::{Endpoint, QuicError};
 use dhow_tasks::Stop;
-use dhow_types::{Chain, Time};
+use dhow_types::{Backoff, Chain, Time};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -27,8 +27,7 @@ const PATH: &str = "/dhow/v1/renew";
 const LOOK_EVERY_MS: u64 = 3_600_000;
 /// The pauses after failures: there is a third of a certificate's life for attempts, and everybody's come together after
 /// an outage.
-const RETRY_MIN_MS: u64 = 5_000;
-const RETRY_MAX_MS: u64 = 3_600_000;
+const RETRY: Backoff = Backoff::from_ms(5_000, 3_600_000);
 /// Between two renewals, however old the new certificate seems: our clock may be wrong. A third of its life, if that is
 /// shorter: then it was made for a test.
 const RENEWED_REST_MS: u64 = 6 * 3_600_000;
@@ -72,7 +71,7 @@ impl Plan {
     }
 
     fn failed(&mut self, now: Time) {
-        let pause_ms = RETRY_MIN_MS.saturating_mul(1 << self.failures.min(20)).min(RETRY_MAX_MS);
+        let pause_ms = RETRY.delay_ms(self.failures);
         *self = Self { failures: self.failures + 1, rest_until: Some(now + pause_ms) };
     }
 

@@ -243,6 +243,7 @@ mod tests {
     use crate::pods::container_files::ContainerFiles;
     use dhow_agent::volumes::FilePlan;
     use dhow_agent::{Keep, PodRef};
+    use dhow_testing::{Capability, skip_unsupported};
     use serde_json::json;
     use std::os::unix::fs::PermissionsExt;
     use std::path::Path;
@@ -302,8 +303,7 @@ mod tests {
             json!([{"name": "s", "secret": {"secretName": "s"}}, {"name": "e", "emptyDir": {"medium": "Memory"}}]);
         let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": volumes}})).unwrap();
         let Ok(kept) = disk.prepare(&uid, "e", &VolumeContent::Empty { in_memory: true }) else {
-            eprintln!("skipped: this machine has no memory that looks like files");
-            return;
+            return skip_unsupported(Capability::Tmpfs);
         };
         let secret = disk.prepare(&uid, "s", &files("word", true)).unwrap();
         layout.forget_secrets(&uid, &pod);
@@ -326,7 +326,7 @@ mod tests {
         layout.free_memory(&uid);
         let Some((memory, _)) = layout.memory_volume(&uid, "v") else {
             assert!(on_disk(true));
-            return;
+            return skip_unsupported(Capability::Tmpfs);
         };
         assert!(!on_disk(true));
         assert!(!layout.volume(&uid, "v").unwrap().exists(), "nothing of it stays on the disk");

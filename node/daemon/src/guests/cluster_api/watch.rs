@@ -1,20 +1,18 @@
 //! Watches objects for a guest, reconnecting as needed.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use dhow_client::{ClientError, refusal};
 use dhow_engine::{ApiEvent, ApiFailure};
-use dhow_types::Chain;
+use dhow_types::{Backoff, Chain};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
 use super::{Caller, failure, may_pass};
 
-/// The first pause before the watch is opened again; it doubles up to [`PAUSE_MAX`] until there is an event.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Delays before the watch is reopened. An event resets them.
+const RETRY: Backoff = Backoff::from_ms(100, 10_000);
 
 /// Why a connection ended.
 #[derive(Debug)]
@@ -44,19 +42,19 @@ pub(super) struct WatchRelay {
     path: String,
     events: mpsc::Sender<Result<ApiEvent, ApiFailure>>,
     place: Place,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl WatchRelay {
     pub(super) fn new(caller: Caller, path: String, events: mpsc::Sender<Result<ApiEvent, ApiFailure>>) -> Self {
-        Self { caller, path, events, place: Place::default(), pause: PAUSE_MIN }
+        Self { caller, path, events, place: Place::default(), backoff: RETRY }
     }
 
     /// Tells what happens until the API refuses that; then tells why.
     pub(super) async fn run(mut self) {
         loop {
             match self.follow().await {
-                Ok(()) | Err(End::Lost) => tokio::time::sleep(self.pause).await,
+                Ok(()) | Err(End::Lost) => tokio::time::sleep(self.backoff.next_delay()).await,
                 Err(End::Refused(failure)) => {
                     // The guest may have closed it meanwhile.
                     let _heard = self.events.send(Err(failure)).await;
@@ -64,7 +62,6 @@ impl WatchRelay {
                 }
                 Err(End::Unheard) => return,
             }
-            self.pause = (self.pause * 2).min(PAUSE_MAX);
         }
     }
 
@@ -80,7 +77,7 @@ impl WatchRelay {
         while let Some(line) = lines.next().await.map_err(|err| self.place.lose(err))? {
             if let Some(event) = self.place.take(&line).map_err(|err| self.place.lose(err))? {
                 self.tell(event).await?;
-                self.pause = PAUSE_MIN;
+                self.backoff.reset();
             }
         }
         Ok(())

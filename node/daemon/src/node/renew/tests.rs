@@ -61,6 +61,7 @@ fn attempts_grow_apart_and_a_wrong_clock_does_not_make_a_loop() {
     while plan.wait_ms(now, &facts(), true) > 0 {
         now = now + plan.wait_ms(now, &facts(), true);
         looks += 1;
+        assert!(looks <= 6, "the renewal is overdue");
     }
     assert_eq!(looks, 6, "six hours");
     // One of a test's, which is made for six seconds and valid from an hour before.
@@ -156,7 +157,9 @@ async fn a_certificate_that_is_over_is_renewed_and_shown_everywhere_at_once() {
     let tasks = dhow_tasks::Tasks::new("test");
     tasks.spawn("renewal", renewal.run(tasks.stop_token()));
     let kept = dir.path().join("node.crt");
+    let deadline = dhow_testing::Deadline::new("the renewed certificate");
     let fresh = loop {
+        deadline.check();
         match std::fs::read_to_string(&kept) {
             Ok(text) => break text,
             Err(_) => tokio::task::yield_now().await,

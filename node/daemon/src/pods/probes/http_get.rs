@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dhow_agent::k8s::{Container, HTTPGetAction};
+use dhow_http::exchange_with;
 use dhow_switch::{Stream, Switch};
 use dhow_types::Chain;
 use http::{StatusCode, header};
 use http_body_util::{BodyExt, Empty};
-use hyper_util::rt::TokioIo;
+use hyper::body::Incoming;
 use rustls_pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use url::Url;
@@ -110,8 +110,8 @@ async fn once(
     let request = request(action, url, keeps_host)?;
     let stream = connect(switch, host, port, timeout).await?;
     let answer = match url.scheme() {
-        "https" => exchange(secured(stream, host).await.map_err(|err| err.to_string())?, request).await,
-        _ => exchange(stream, request).await,
+        "https" => exchange_with(secured(stream, host).await.map_err(|err| err.to_string())?, request, read).await,
+        _ => exchange_with(stream, request, read).await,
     };
     answer.map_err(|err| Chain(&err).to_string())
 }
@@ -123,31 +123,19 @@ async fn secured(stream: Stream, host: &str) -> io::Result<TlsStream<Stream>> {
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }
 
-/// Sends a request and reads the answer, as far as its content matters.
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: http::Request<Empty<Bytes>>,
-) -> Result<HttpAnswer, hyper::Error> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async {
-        let (head, mut content) = sender.send_request(request).await?.into_parts();
-        let mut body = Vec::new();
-        while let Some(Ok(frame)) = content.frame().await {
-            body.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
-            if body.len() > BODY_BYTES_MAX {
-                body.truncate(BODY_BYTES_MAX);
-                break;
-            }
+/// Reads the status, the redirect target and the start of the body.
+async fn read(response: http::Response<Incoming>) -> HttpAnswer {
+    let (head, mut content) = response.into_parts();
+    let mut body = Vec::new();
+    while let Some(Ok(frame)) = content.frame().await {
+        body.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
+        if body.len() > BODY_BYTES_MAX {
+            body.truncate(BODY_BYTES_MAX);
+            break;
         }
-        let location = head.headers.get(header::LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
-        Ok(HttpAnswer { status: head.status, body, location })
-    };
-    tokio::pin!(answer);
-    tokio::pin!(connection);
-    tokio::select! {
-        answer = &mut answer => answer,
-        _ended = &mut connection => answer.await,
     }
+    let location = head.headers.get(header::LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
+    HttpAnswer { status: head.status, body, location }
 }
 
 fn request(action: &HTTPGetAction, url: &Url, keeps_host: bool) -> Result<http::Request<Empty<Bytes>>, String> {
