@@ -1,10 +1,9 @@
 //! The endpoints behind one port of a service, and the choice among them.
 
 use crate::affinity::Affinity;
-use crate::cidr::Cidr;
+use crate::calls::Calls;
 use crate::health::Health;
-use crate::traffic::{Calls, TrafficPolicy};
-use crate::update::ServiceId;
+use dhow_net_types::{Cidr, ServiceId, TrafficPolicy};
 use dhow_types::{Rng, Time};
 use parking_lot::Mutex;
 use std::net::{IpAddr, SocketAddr};

@@ -3,8 +3,8 @@
 //! What a rule means for a peer is worked out once for each workload: after that a connection costs one look-up.
 
 use crate::policy::{Block, NamePattern, PeerRule, PortNumber, PortRule, Rule};
-use crate::update::Proto;
 use crate::workload::{NamedPort, Workload};
+use dhow_net_types::Proto;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,24 +1,7 @@
 //! Leaves an endpoint out that keeps failing, and lets it back in by one call at a time.
 
+use dhow_net_types::EjectionRule;
 use dhow_types::Time;
-
-/// When an endpoint is left out, and for how long.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EjectionRule {
-    /// So many failures in a row.
-    pub failures_max: u32,
-    /// How long the first time.
-    pub penalty_min_ms: u64,
-    /// It doubles up to this, as long as the endpoint goes on failing.
-    pub penalty_max_ms: u64,
-}
-
-impl Default for EjectionRule {
-    /// As Linkerd has them.
-    fn default() -> Self {
-        Self { failures_max: 7, penalty_min_ms: 1_000, penalty_max_ms: 60_000 }
-    }
-}
 
 /// What a node has seen of an endpoint's calls.
 ///

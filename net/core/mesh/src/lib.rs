@@ -14,7 +14,7 @@
 
 mod affinity;
 mod backends;
-mod cidr;
+mod calls;
 mod conversations;
 mod flows;
 mod guard;
@@ -28,25 +28,22 @@ mod retries;
 mod selector;
 mod tables;
 mod topology;
-mod traffic;
 mod update;
 mod workload;
 
 pub use backends::{Backends, Call, Endpoint, Exchange, Load, LoadGuard, Origin, Pick, Reach};
-pub use cidr::{Cidr, CidrError};
+pub use calls::{CallGuard, Calls, CallsReading};
 pub use conversations::{Conversations, Pair, Standing};
+pub use dhow_net_types::{Cidr, CidrError, EjectionRule, Proto, RetryRule, ServiceId, TrafficPolicy};
 pub use flows::{Caller, Flow, Flows, Mask};
 pub use guard::{Direction, Guard, Peer};
-pub use health::EjectionRule;
 pub use names::Answer;
 pub use path::{PathFinder, PathIn, PathOut};
 pub use policy::PolicySpec;
 pub use records::{Record, RecordKind, Records};
-pub use retries::{Attempts, BACKOFF_MS, KEPT_BODY_MAX, Outcome, RETRIES_MAX, RetryBudget, RetryRule};
+pub use retries::{Attempts, KEPT_BODY_MAX, Outcome, RetryBudget};
 pub use tables::{Config, HealthCheck, Route, Tables};
-pub use traffic::{CallGuard, Calls, CallsReading, TrafficPolicy, duration_ms};
 pub use update::{
-    Addresses, Hints, LOAD_BALANCER_CLASS, LoadBalancer, MeshError, NodeSpec, Proto, ServiceId, ServicePort,
-    ServiceSpec, SliceEndpoint, SliceSpec, Update,
+    Addresses, Hints, LoadBalancer, MeshError, NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update,
 };
 pub use workload::{NamedPort, Workload};

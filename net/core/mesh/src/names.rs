@@ -4,7 +4,7 @@
 //! name as it stands.
 
 use crate::tables::Tables;
-use crate::update::ServiceId;
+use dhow_net_types::ServiceId;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// The answer to a name.

@@ -1,8 +1,8 @@
 //! A NetworkPolicy as the network reads it.
 
-use crate::cidr::Cidr;
 use crate::selector::Selector;
-use crate::update::{MeshError, Object, Proto, array, number, proto, text, texts};
+use crate::update::{MeshError, Object, array, number, proto, text, texts};
+use dhow_net_types::{Cidr, Proto};
 use serde_json::Value;
 use std::net::IpAddr;
 use std::sync::Arc;

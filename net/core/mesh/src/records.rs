@@ -2,7 +2,8 @@
 
 use crate::names::Answer;
 use crate::tables::Tables;
-use crate::update::{Proto, ServiceId, SliceEndpoint};
+use crate::update::SliceEndpoint;
+use dhow_net_types::{Proto, ServiceId};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

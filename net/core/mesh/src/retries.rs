@@ -1,14 +1,10 @@
 //! Whether a request is sent once more: by what became of it, how often it was tried, and what others have cost.
 
+use dhow_net_types::{RETRIES_MAX, RetryRule};
 use dhow_types::Time;
-use std::ops::RangeInclusive;
 
-/// The wait before the first retry, unless its rule says otherwise; it doubles with each further one.
-pub const BACKOFF_MS: u64 = 25;
-/// The longest of these waits, unless the first one is longer.
+/// Maximum delay before a retry, unless the rule's first delay is longer.
 const BACKOFF_MAX_MS: u64 = 1_000;
-/// The largest number of retries of one request that a rule may ask for.
-pub const RETRIES_MAX: u32 = 10;
 /// The longest body that is kept for a retry. A request with a longer one is sent once.
 pub const KEPT_BODY_MAX: u64 = 64 << 10;
 
@@ -28,47 +24,12 @@ impl Outcome {
     pub fn is_failure(self) -> bool {
         !matches!(self, Self::Status(status) if status < 500)
     }
-}
 
-/// Which requests are sent again, and how often.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RetryRule {
-    /// After answers with these statuses.
-    pub statuses: Vec<RangeInclusive<u16>>,
-    /// After a broken connection.
-    pub after_break: bool,
-    /// When there was no answer in time.
-    pub after_silence: bool,
-    /// So often.
-    pub retries_max: u32,
-    /// The wait before the first retry.
-    pub backoff_ms: u64,
-    /// How long an attempt may take to be answered.
-    pub attempt_ms: Option<u64>,
-    /// After so long no retry is begun.
-    pub total_ms: Option<u64>,
-}
-
-impl Default for RetryRule {
-    fn default() -> Self {
-        Self {
-            statuses: Vec::new(),
-            after_break: false,
-            after_silence: false,
-            retries_max: 1,
-            backoff_ms: BACKOFF_MS,
-            attempt_ms: None,
-            total_ms: None,
-        }
-    }
-}
-
-impl RetryRule {
-    fn covers(&self, outcome: Outcome) -> bool {
-        match outcome {
-            Outcome::Broken => self.after_break,
-            Outcome::Late => self.after_silence,
-            Outcome::Status(status) => self.statuses.iter().any(|range| range.contains(&status)),
+    fn is_retried_by(self, rule: &RetryRule) -> bool {
+        match self {
+            Self::Broken => rule.after_break,
+            Self::Late => rule.after_silence,
+            Self::Status(status) => rule.statuses.iter().any(|range| range.contains(&status)),
         }
     }
 }
@@ -90,7 +51,7 @@ impl Attempts {
     pub fn next(&mut self, rule: &RetryRule, outcome: Outcome, budget: &mut RetryBudget, now: Time) -> Option<u64> {
         let wait_ms = (rule.backoff_ms << self.retries.min(RETRIES_MAX)).min(BACKOFF_MAX_MS.max(rule.backoff_ms));
         let in_time = rule.total_ms.is_none_or(|total| now.ms_since(self.begun) + wait_ms < total);
-        if self.retries >= rule.retries_max || !rule.covers(outcome) || !in_time || !budget.take(now) {
+        if self.retries >= rule.retries_max || !outcome.is_retried_by(rule) || !in_time || !budget.take(now) {
             return None;
         }
         self.retries += 1;

@@ -2,16 +2,14 @@
 
 use crate::affinity::Affinity;
 use crate::backends::{Backends, Endpoint, Load};
-use crate::cidr::Cidr;
+use crate::calls::{Calls, CallsReading};
 use crate::guard::{Direction, Guard};
 use crate::policies::Policies;
 use crate::records::label;
 use crate::topology::Place;
-use crate::traffic::{Calls, CallsReading};
-use crate::update::{
-    LoadBalancer, NodeSpec, Proto, ServiceId, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update,
-};
+use crate::update::{LoadBalancer, NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update};
 use crate::workload::Workload;
+use dhow_net_types::{Cidr, Proto, ServiceId};
 use dhow_types::{CLUSTER_DOMAIN, NodeName};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,57 +1,13 @@
 //! Updates of the tables, read from Services, EndpointSlices, Nodes, Namespaces and NetworkPolicies.
 
-use crate::cidr::Cidr;
 use crate::policy::PolicySpec;
-use crate::traffic::TrafficPolicy;
+use dhow_net_types::{Cidr, LOAD_BALANCER_CLASS, Proto, ServiceId, TrafficPolicy};
 use dhow_types::NodeName;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Deref;
 use std::slice;
 use std::sync::Arc;
-
-/// A transport protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "UPPERCASE")]
-pub enum Proto {
-    /// Streams.
-    Tcp,
-    /// Datagrams.
-    Udp,
-}
-
-impl fmt::Display for Proto {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Proto::Tcp => "TCP",
-            Proto::Udp => "UDP",
-        })
-    }
-}
-
-/// The namespace and the name of a service.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ServiceId {
-    /// `metadata.namespace`.
-    pub namespace: Arc<str>,
-    /// `metadata.name`.
-    pub name: Arc<str>,
-}
-
-impl ServiceId {
-    /// From the two names.
-    pub fn new(namespace: &str, name: &str) -> Self {
-        Self { namespace: namespace.into(), name: name.into() }
-    }
-}
-
-impl fmt::Display for ServiceId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.namespace, self.name)
-    }
-}
 
 /// One entry of a service's `spec.ports`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -229,8 +185,6 @@ const WAKES: &str = "dhow.dev/wakes";
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// The API's default for `timeoutSeconds` of `sessionAffinity: ClientIP`: three hours.
 const AFFINITY_SECS: u32 = 10_800;
-/// What a service names as its `loadBalancerClass` to have this kind in any case.
-pub const LOAD_BALANCER_CLASS: &str = "dhow.dev/node";
 
 impl Update {
     /// From the tree of a Service.

@@ -1,6 +1,6 @@
 //! What the network knows of a pod beside its address: by what policies select it, and on whose behalf it runs.
 
-use crate::update::Proto;
+use dhow_net_types::Proto;
 use serde::{Deserialize, Serialize};
 
 /// What the pods of one workload have in common. Equal pods share one value.

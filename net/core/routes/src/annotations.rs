@@ -5,7 +5,7 @@ use crate::{
     Affinity, Backend, BasicAuth, Canary, Cors, ObjectName, Path, PathRewrite, Policy, Problem, Protocol, Redirect,
 };
 use dhow_api::{Tree, meta};
-use dhow_mesh::{Cidr, RETRIES_MAX, RetryRule};
+use dhow_net_types::{Cidr, RETRIES_MAX, RetryRule};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use std::net::IpAddr;
 

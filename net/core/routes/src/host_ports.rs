@@ -1,6 +1,6 @@
 //! The ports of a node that are open to the world, as annotations of the node have them.
 
-use dhow_mesh::Proto;
+use dhow_net_types::Proto;
 use std::collections::BTreeMap;
 use std::fmt;
 

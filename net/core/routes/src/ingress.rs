@@ -6,7 +6,7 @@ use crate::{
     challenge,
 };
 use dhow_api::{Tree, meta};
-use dhow_mesh::ServiceId;
+use dhow_net_types::ServiceId;
 use dhow_types::Time;
 use http::StatusCode;
 

@@ -1,7 +1,7 @@
 //! What is done to a request and its response, and who may send it.
 
 use crate::{ObjectName, Path};
-use dhow_mesh::{Cidr, RetryRule};
+use dhow_net_types::{Cidr, RetryRule};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use std::net::IpAddr;
 

@@ -1,7 +1,7 @@
 //! One route: for which requests, and which services answer them.
 
 use crate::{Conditions, HeaderEdits, Host, ObjectName, Policy};
-use dhow_mesh::ServiceId;
+use dhow_net_types::ServiceId;
 use dhow_types::Time;
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use regex_lite::Regex;

@@ -1,6 +1,6 @@
 //! The pool that Services of type LoadBalancer get addresses from, instead of those of the nodes.
 
-use dhow_mesh::Cidr;
+use dhow_net_types::Cidr;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 

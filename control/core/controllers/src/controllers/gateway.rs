@@ -9,7 +9,7 @@ use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Node, Service, resource};
 use dhow_api::kinds::DEFINITIONS;
 use dhow_api::{Tree, meta};
-use dhow_mesh::Proto;
+use dhow_net_types::Proto;
 use dhow_routes::gateway::{Facts, GATEWAY_CONTROLLER, GROUP, Gateways, RouteKind, class_status, route_status};
 use dhow_routes::{Kind, ObjectName};
 use dhow_state::{Key, Object};

@@ -7,7 +7,7 @@ use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Ingress, Node, Service, resource};
 use dhow_api::{Tree, meta};
-use dhow_mesh::Proto;
+use dhow_net_types::Proto;
 use dhow_routes::{IngressClasses, PortRef, Upstream};
 use dhow_state::Key;
 use serde_json::json;

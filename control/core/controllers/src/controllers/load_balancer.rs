@@ -9,7 +9,7 @@ use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Node, Service, resource};
 use dhow_api::{Tree, meta};
-use dhow_mesh::{LOAD_BALANCER_CLASS, Proto};
+use dhow_net_types::{LOAD_BALANCER_CLASS, Proto};
 use dhow_state::{Key, Object};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

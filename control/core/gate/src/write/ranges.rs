@@ -2,7 +2,7 @@
 
 use super::View;
 use dhow_api::{Tree, meta};
-use dhow_mesh::Cidr;
+use dhow_net_types::Cidr;
 use dhow_state::Key;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

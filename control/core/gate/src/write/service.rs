@@ -12,7 +12,7 @@ use dhow_api::field::{Fault, Faults};
 use dhow_api::kinds::Kind;
 use dhow_api::meta;
 use dhow_api::status::ApiError;
-use dhow_mesh::TrafficPolicy;
+use dhow_net_types::TrafficPolicy;
 use dhow_state::Op;
 use dhow_types::Rng;
 use std::collections::BTreeSet;

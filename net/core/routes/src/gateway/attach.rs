@@ -7,7 +7,7 @@ use super::{Gateways, RouteKind};
 use crate::objects::{HTTP, HTTPS};
 use crate::{Backend, Draft, Host, ObjectName, PortRef, Protocol, Rule, Upstream};
 use dhow_api::Tree;
-use dhow_mesh::ServiceId;
+use dhow_net_types::ServiceId;
 use http::StatusCode;
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@ use crate::views::resource;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::{Tree, meta};
-use dhow_mesh::Proto;
+use dhow_net_types::Proto;
 use dhow_routes::{HostPorts, INGRESS_PORTS, challenge_backend};
 use dhow_state::Key;
 use dhow_types::Time;

@@ -1,0 +1,14 @@
+//! Network types that the control plane and the nodes share: address ranges, Service identifiers and traffic policies.
+//!
+//! Invariants: no I/O and no state. Routing tables, endpoint selection and retry accounting are in `dhow-mesh`, so that a change
+//! to them does not rebuild the control plane.
+
+mod cidr;
+mod rules;
+mod service;
+mod traffic;
+
+pub use cidr::{Cidr, CidrError};
+pub use rules::{BACKOFF_MS, EjectionRule, RETRIES_MAX, RetryRule};
+pub use service::{LOAD_BALANCER_CLASS, Proto, ServiceId};
+pub use traffic::{TrafficPolicy, duration_ms};
