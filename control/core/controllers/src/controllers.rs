@@ -43,7 +43,6 @@ mod vertical;
 mod volume_protection;
 
 pub use acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
-pub(crate) use acme::{Wish, secret_of_attempts};
 pub use address_pool::is_pool;
 pub(crate) use autoscaler::{Memories, Memory, called_service};
 pub(crate) use node_groups::NodeGroupMemory;

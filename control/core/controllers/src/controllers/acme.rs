@@ -10,17 +10,16 @@
 //! | likewise | any other, or none | an order |
 
 mod order;
-mod wish;
+mod wanted;
 
-pub(crate) use order::secret_of_attempts;
 pub use order::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
-pub(crate) use wish::{Wish, incomplete};
+pub(crate) use wanted::{incomplete, is_built_in};
 
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Controller, Ctx, Plan, Planned, delete};
-use crate::views::{Ingress, controller_ref, resource};
+use crate::views::{Ingress, Issuer, controller_ref, resource, secret_of_attempts};
 use dhow_api::kinds::DEFINITIONS;
 use dhow_api::meta;
 use dhow_routes::CONTROLLER as INGRESS_CONTROLLER;
@@ -29,7 +28,7 @@ use dhow_types::Time;
 use order::{Attempt, Certified, attempts_key};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use wish::{CERT_MANAGER, Wanted, listeners};
+use wanted::{CERT_MANAGER, Wanted, listeners};
 
 /// Orders at a time. Each takes some seconds, or minutes if a host is not reached; authorities ask for few at a time.
 const ORDERS_MAX: usize = 8;
@@ -65,7 +64,7 @@ fn wake_all(cache: &Cache, wake: &mut dyn FnMut(Key)) {
 
 fn wake_for(ingress: &Arc<Ingress>, wake: &mut dyn FnMut(Key)) {
     let mut wake = |secret: &str| wake(Key::new(resource::SECRETS, Arc::clone(&ingress.object.key.namespace), secret));
-    if ingress.wish != Wish::Nobody {
+    if ingress.issuer != Issuer::None {
         ingress.routes.certificates.iter().for_each(|certificate| wake(&certificate.secret.name));
     }
     ingress.attempts_for.iter().for_each(|secret| wake(secret));
@@ -73,7 +72,7 @@ fn wake_for(ingress: &Arc<Ingress>, wake: &mut dyn FnMut(Key)) {
 
 fn wake_for_gateway(gateway: &Arc<Object>, wake: &mut dyn FnMut(Key)) {
     let tree = gateway.tree();
-    if Wish::read(&tree) != Wish::Nobody {
+    if Issuer::read(&tree) != Issuer::None {
         let secrets = listeners(&tree).into_iter().map(|(secret, _)| secret);
         secrets.for_each(|secret| wake(Key::new(resource::SECRETS, Arc::clone(&gateway.key.namespace), secret)));
     }

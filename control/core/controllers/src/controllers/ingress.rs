@@ -1,11 +1,11 @@
 //! Ingresses: says in their status where they can be reached, and in events what is wrong with them. The nodes serve them.
 
-use super::acme::{self, Wish};
+use super::acme;
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
-use crate::views::{Ingress, Node, Service, resource};
+use crate::views::{Ingress, Issuer, Node, Service, resource};
 use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
 use dhow_routes::{IngressClasses, PortRef, Upstream};
@@ -68,7 +68,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     for problem in &ingress.routes.problems {
         plan.notes.push(Note::warning(&ingress.object, problem.reason, problem.message.clone()));
     }
-    if ingress.wish.is_ours(ctx.cache) {
+    if acme::is_built_in(ingress.issuer, ctx.cache) {
         let incomplete = acme::incomplete(&tree).into_iter();
         plan.notes.extend(incomplete.map(|message| Note::warning(&ingress.object, "IncompleteTls", message)));
     }
@@ -117,7 +117,7 @@ fn missing_certificates<'a>(cache: &Cache, ingress: &'a Ingress) -> BTreeSet<&'a
         cache.object(&key).is_none() && !acme::is_asked_for(cache, &key)
     };
     let names = ingress.routes.certificates.iter().map(|certificate| &*certificate.secret.name);
-    names.filter(|_| ingress.wish == Wish::Nobody).filter(is_missing).collect()
+    names.filter(|_| ingress.issuer == Issuer::None).filter(is_missing).collect()
 }
 
 fn missing(cache: &Cache, upstream: &Upstream) -> Option<String> {

@@ -2,7 +2,7 @@
 //! authority, and the certificate in its Secret.
 
 use crate::conditions::condition;
-use crate::views::resource;
+use crate::views::{ACME_SECRET, resource};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::{Tree, meta};
@@ -16,9 +16,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// On the Ingress of an attempt: the Secret that the certificate is for.
-const SECRET: &str = "dhow.dev/acme-secret";
-/// How many attempts there were in a row, this one included.
+/// On the Ingress of an attempt: the number of consecutive attempts, including this one.
 const ATTEMPT: &str = "dhow.dev/acme-attempt";
 /// When the next one may begin.
 const NEXT: &str = "dhow.dev/acme-next-attempt";
@@ -58,7 +56,7 @@ pub struct CertificateOrder {
     pub hosts: BTreeSet<String>,
     /// The directory of the authority.
     pub directory: String,
-    /// How many attempts there were in a row, this one included.
+    /// On the Ingress of an attempt: the number of consecutive attempts, including this one.
     pub(super) attempt: u32,
     /// When it was decided.
     pub(super) at: Time,
@@ -135,7 +133,7 @@ impl CertificateOrder {
                 "name": &*self.key().name,
                 "namespace": &*self.namespace,
                 "annotations": {
-                    SECRET: &*self.secret,
+                    ACME_SECRET: &*self.secret,
                     ATTEMPT: self.attempt.to_string(),
                     NEXT: next.to_rfc3339(),
                     ERROR: error,
@@ -217,7 +215,7 @@ impl Attempt {
     /// `None` if the Ingress is somebody else's.
     pub(super) fn read(ingress: &Tree) -> Option<Self> {
         let said = |name| meta::annotation(ingress, name);
-        said(SECRET)?;
+        said(ACME_SECRET)?;
         Some(Self {
             number: said(ATTEMPT).and_then(|number| number.parse().ok()).unwrap_or(1),
             next: said(NEXT).and_then(|at| Time::parse(at).ok()).unwrap_or_default(),
@@ -230,11 +228,6 @@ impl Attempt {
     pub(super) fn is_for(&self, hosts: &BTreeSet<String>) -> bool {
         self.hosts == *hosts
     }
-}
-
-/// The Secret whose attempts an Ingress stands for.
-pub(crate) fn secret_of_attempts(ingress: &Tree) -> Option<&str> {
-    meta::annotation(ingress, SECRET)
 }
 
 /// Where a node answers authorities: at the port that stands for 80. `None` if it does not now.
@@ -250,6 +243,7 @@ pub fn challenge_address(node: &Tree) -> Option<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::views::secret_of_attempts;
 
     fn order(attempt: u32) -> CertificateOrder {
         CertificateOrder {

@@ -1,7 +1,7 @@
 //! Which certificates Ingresses and Gateways ask for.
 
 use crate::cache::Cache;
-use crate::views::{Ingress, resource};
+use crate::views::{Ingress, Issuer, resource};
 use dhow_api::kinds::DEFINITIONS;
 use dhow_api::{Tree, meta};
 use dhow_routes::IngressClasses;
@@ -11,43 +11,15 @@ use dhow_types::Time;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The annotation that asks for the certificates of an object.
-const OWN: &str = "dhow.dev/acme";
-/// Those that ask cert-manager. They count while it is not installed.
-const OF_CERT_MANAGER: [&str; 3] =
-    ["cert-manager.io/cluster-issuer", "cert-manager.io/issuer", "kubernetes.io/tls-acme"];
 /// There is a definition of this name where cert-manager is installed.
 pub(super) const CERT_MANAGER: &str = "certificates.cert-manager.io";
 
-/// How an object asks for its certificates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wish {
-    /// Not at all.
-    Nobody,
-    /// By our own annotation.
-    Us,
-    /// By one of cert-manager's.
-    CertManager,
-}
-
-impl Wish {
-    pub(crate) fn read(tree: &Tree) -> Self {
-        let is_set = |name: &&str| meta::annotation(tree, name).is_some_and(|value| !matches!(value, "" | "false"));
-        match (meta::annotation(tree, OWN), OF_CERT_MANAGER.iter().any(is_set)) {
-            (Some("false"), _) => Self::Nobody,
-            (_, true) => Self::CertManager,
-            (Some("true"), false) => Self::Us,
-            _ => Self::Nobody,
-        }
-    }
-
-    /// Whether it is ours to fulfil.
-    pub(crate) fn is_ours(self, cache: &Cache) -> bool {
-        match self {
-            Self::Nobody => false,
-            Self::Us => true,
-            Self::CertManager => cache.object(&Key::new(DEFINITIONS, "", CERT_MANAGER)).is_none(),
-        }
+/// Whether the built-in ACME client is responsible for the certificates of an object with this issuer.
+pub(crate) fn is_built_in(issuer: Issuer, cache: &Cache) -> bool {
+    match issuer {
+        Issuer::None => false,
+        Issuer::BuiltIn => true,
+        Issuer::CertManager => cache.object(&Key::new(DEFINITIONS, "", CERT_MANAGER)).is_none(),
     }
 }
 
@@ -77,7 +49,7 @@ struct Asked<'a> {
 }
 
 fn of_ingresses<'a>(cache: &'a Cache, secret: &Key) -> Vec<Asked<'a>> {
-    let asking = |ingress: &&Arc<Ingress>| !ingress.object.index.deleting && ingress.wish.is_ours(cache);
+    let asking = |ingress: &&Arc<Ingress>| !ingress.object.index.deleting && is_built_in(ingress.issuer, cache);
     let hosts = |ingress: &Ingress| -> Vec<String> {
         let certificates = ingress.routes.certificates.iter().filter(|one| *one.secret.name == *secret.name);
         certificates.flat_map(|one| &one.hosts).map(ToString::to_string).collect()
@@ -103,7 +75,7 @@ fn of_gateways<'a>(cache: &'a Cache, secret: &Key) -> Vec<Asked<'a>> {
         let tree = asker.tree();
         let named = listeners(&tree).into_iter().filter(|(name, _)| *name == *secret.name);
         let hosts: Vec<String> = named.map(|(_, host)| host).collect();
-        let is_ours = !asker.index.deleting && Wish::read(&tree).is_ours(cache);
+        let is_ours = !asker.index.deleting && is_built_in(Issuer::read(&tree), cache);
         let created = meta::creation_timestamp(&tree).unwrap_or_default();
         (is_ours && !hosts.is_empty() && is_served(&tree)).then_some(Asked { created, asker, hosts })
     });
@@ -149,22 +121,6 @@ pub(crate) fn incomplete(ingress: &Tree) -> Vec<String> {
 mod tests {
     use super::*;
     use serde_json::json;
-
-    #[test]
-    fn annotations_say_who_is_asked() {
-        for (annotations, expected) in [
-            (json!({}), Wish::Nobody),
-            (json!({"dhow.dev/acme": "true"}), Wish::Us),
-            (json!({"dhow.dev/acme": "perhaps"}), Wish::Nobody),
-            (json!({"cert-manager.io/cluster-issuer": "letsencrypt"}), Wish::CertManager),
-            (json!({"cert-manager.io/issuer": "own", "dhow.dev/acme": "true"}), Wish::CertManager),
-            (json!({"cert-manager.io/issuer": "own", "dhow.dev/acme": "false"}), Wish::Nobody),
-            (json!({"kubernetes.io/tls-acme": "true"}), Wish::CertManager),
-            (json!({"kubernetes.io/tls-acme": "false"}), Wish::Nobody),
-        ] {
-            assert_eq!(Wish::read(&json!({"metadata": {"annotations": annotations}})), expected, "{annotations}");
-        }
-    }
 
     #[test]
     fn gateways_ask_for_the_hosts_of_listeners_that_end_tls() {
