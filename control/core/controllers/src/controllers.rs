@@ -1,95 +1,65 @@
-//! The controllers, one file each, and the table that the machine loops over.
+//! The controllers, grouped by subject, and the table that the machine iterates over. Controllers that apply to objects of
+//! any kind are not in a group.
 
-mod absent;
-mod acme;
-mod address_pool;
-mod adoption;
-mod autoscaler;
-mod bootstrap_token;
-mod certificates;
-mod cronjob;
-mod daemonset;
+mod access;
 mod definition;
-mod deployment;
-mod disruption;
-mod endpoints;
-mod endpointslice;
-mod endpointslice_mirroring;
-mod ephemeral_volume;
-mod eviction_rate;
 mod garbage;
-mod gateway;
-mod history;
-mod ingress;
-mod job;
-mod load_balancer;
 mod namespace;
-mod node_groups;
-mod node_ipam;
-mod node_lifecycle;
-mod persistent_volume;
-mod pod_gc;
-mod pods;
-mod publisher;
-mod replicaset;
+mod network;
+mod nodes;
 mod resource_quota;
-mod role_aggregation;
-mod slices;
-mod statefulset;
-mod taint_eviction;
-mod token_secret;
-mod ttl_after_finished;
-mod vertical;
-mod volume_protection;
+mod scaling;
+mod storage;
+mod workloads;
 
-pub use acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
-pub use address_pool::is_pool;
-pub(crate) use autoscaler::{Memories, Memory, called_service};
-pub(crate) use node_groups::NodeGroupMemory;
-pub use node_ipam::is_cluster_cidr;
+pub use network::acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
+pub use network::address_pool::is_pool;
+pub use nodes::node_ipam::is_cluster_cidr;
+pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
+pub(crate) use scaling::node_groups::NodeGroupMemory;
 
 use crate::plan::Controller;
 
 /// All controllers.
 pub(crate) static CONTROLLERS: &[Controller] = &[
-    deployment::CONTROLLER,
-    replicaset::CONTROLLER,
-    replicaset::REPLICATION,
-    statefulset::CONTROLLER,
-    daemonset::CONTROLLER,
-    job::CONTROLLER,
-    job::ORPHANS,
-    cronjob::CONTROLLER,
-    ttl_after_finished::CONTROLLER,
-    disruption::CONTROLLER,
-    autoscaler::CONTROLLER,
-    vertical::CONTROLLER,
-    node_groups::CONTROLLER,
-    node_groups::DRAIN,
+    workloads::deployment::CONTROLLER,
+    workloads::replicaset::CONTROLLER,
+    workloads::replicaset::REPLICATION,
+    workloads::statefulset::CONTROLLER,
+    workloads::daemonset::CONTROLLER,
+    workloads::job::CONTROLLER,
+    workloads::job::ORPHANS,
+    workloads::cronjob::CONTROLLER,
+    workloads::ttl_after_finished::CONTROLLER,
+    workloads::disruption::CONTROLLER,
+    scaling::autoscaler::CONTROLLER,
+    scaling::vertical::CONTROLLER,
+    scaling::node_groups::CONTROLLER,
+    scaling::node_groups::DRAIN,
     resource_quota::CONTROLLER,
-    endpointslice::CONTROLLER,
-    endpointslice_mirroring::CONTROLLER,
-    endpoints::CONTROLLER,
+    network::endpointslice::CONTROLLER,
+    network::endpointslice_mirroring::CONTROLLER,
+    network::endpoints::CONTROLLER,
     namespace::CONTROLLER,
     definition::CONTROLLER,
-    publisher::SERVICE_ACCOUNTS,
-    publisher::ROOT_CA,
-    token_secret::CONTROLLER,
-    bootstrap_token::CONTROLLER,
-    certificates::CONTROLLER,
-    role_aggregation::CONTROLLER,
+    access::publisher::SERVICE_ACCOUNTS,
+    access::publisher::ROOT_CA,
+    access::token_secret::CONTROLLER,
+    access::bootstrap_token::CONTROLLER,
+    access::certificates::CONTROLLER,
+    access::role_aggregation::CONTROLLER,
     garbage::CONTROLLER,
-    node_lifecycle::CONTROLLER,
-    eviction_rate::CONTROLLER,
-    node_ipam::CONTROLLER,
-    pod_gc::CONTROLLER,
-    taint_eviction::CONTROLLER,
-    persistent_volume::CONTROLLER,
-    ingress::CONTROLLER,
-    load_balancer::CONTROLLER,
-    gateway::CONTROLLER,
-    acme::CONTROLLER,
-    volume_protection::CLAIMS,
-    volume_protection::VOLUMES,
-    ephemeral_volume::CONTROLLER,
+    nodes::node_lifecycle::CONTROLLER,
+    nodes::eviction_rate::CONTROLLER,
+    nodes::node_ipam::CONTROLLER,
+    workloads::pod_gc::CONTROLLER,
+    nodes::taint_eviction::CONTROLLER,
+    storage::persistent_volume::CONTROLLER,
+    network::ingress::CONTROLLER,
+    network::load_balancer::CONTROLLER,
+    network::gateway::CONTROLLER,
+    network::acme::CONTROLLER,
+    storage::volume_protection::CLAIMS,
+    storage::volume_protection::VOLUMES,
+    storage::ephemeral_volume::CONTROLLER,
 ];

@@ -1,8 +1,8 @@
 //! CustomResourceDefinitions: removes the objects of a deleted one before it goes, and gives one whose names were taken its
 //! names as soon as they are free.
 
-use super::pods::cost_us;
 use crate::cache::{Cache, Seen};
+use crate::controllers::workloads::pods::cost_us;
 use crate::io::{Propagation, Write};
 use crate::plan::{Controller, Ctx, Plan, delete, without_finalizer};
 use dhow_api::kinds::{DEFINITION_CLEANUP, DEFINITIONS, accept_names, set_terminating};

@@ -1,8 +1,8 @@
 //! Garbage collection by owner references: deletes objects that have lost all owners. An object deleted in the
 //! foreground waits for its dependents; what is being deleted as an orphan maker lets go of them.
 
-use super::adoption::released;
 use crate::cache::{Cache, Seen};
+use crate::controllers::workloads::adoption::released;
 use crate::io::{Propagation, Write};
 use crate::plan::{Controller, Ctx, Plan, delete, without_finalizer};
 use crate::views::{read, resource};

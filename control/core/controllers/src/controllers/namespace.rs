@@ -1,8 +1,8 @@
 //! Namespace deletion: deletes all objects in the namespace, pods first, then removes its finalizer.
 
-use super::pods::cost_us;
 use crate::cache::{Cache, Seen};
 use crate::conditions::{condition, set_condition};
+use crate::controllers::workloads::pods::cost_us;
 use crate::io::{Propagation, Write};
 use crate::plan::{Controller, Ctx, Plan, delete};
 use crate::views::resource;

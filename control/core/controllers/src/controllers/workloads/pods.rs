@@ -1,7 +1,7 @@
 //! Pods as workloads make and remove them: from a template, with names that follow from what was seen, and the least
 //! needed first.
 
-use super::vertical;
+use crate::controllers::scaling::vertical;
 use crate::events::Note;
 use crate::io::{Propagation, Series, Write};
 use crate::plan::{Ctx, Plan, Planned, delete, names_from};
@@ -23,12 +23,12 @@ pub(super) const FAILED_REST_MS: u64 = 10_000;
 
 /// About what a round costs that looks at so many pods or other objects, and changes none of them. A round that brings its
 /// owner forward is worth its cost, and the next one is waited for.
-pub(super) fn cost_us(objects: usize) -> u64 {
+pub(crate) fn cost_us(objects: usize) -> u64 {
     (objects as u64).saturating_mul(COST_PER_OBJECT_US)
 }
 
 /// A pod of `owner` from a template, without a name.
-pub(super) fn from_template(owner: &Object, template: &Tree) -> Tree {
+pub(crate) fn from_template(owner: &Object, template: &Tree) -> Tree {
     let mut metadata = json!({"name": "", "namespace": &*owner.key.namespace});
     metadata["generateName"] = format!("{}-", owner.key.name).into();
     for field in ["labels", "annotations", "finalizers"] {

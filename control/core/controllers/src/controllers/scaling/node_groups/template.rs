@@ -2,7 +2,7 @@
 
 use super::group::{Group, MEMBER, Standing};
 use crate::cache::Cache;
-use crate::controllers::pods;
+use crate::controllers::workloads::pods;
 use crate::scheduler::{Fit, Placement};
 use crate::views::{DaemonSet, Node, Pod, Resources, Viewed, is_condition_taint, resource, view};
 use dhow_api::kinds::pod_requests::Amounts as _;

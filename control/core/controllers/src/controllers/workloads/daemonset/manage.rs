@@ -1,7 +1,7 @@
 //! Starting pods on nodes that lack one, and stopping those that are too many, in the wrong place or over.
 
 use super::{Changes, Fit, Round, Spot};
-use crate::controllers::pods::FAILED_REST_MS;
+use crate::controllers::workloads::pods::FAILED_REST_MS;
 use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::{Phase, Pod};

@@ -4,7 +4,7 @@ use super::policy::Failure;
 use super::round::{FAILURES, IGNORED_FAILURES, Round, failures_before, ignored_before, length};
 use super::verdict::Verdict;
 use super::{BURST_MAX, INDEX, index_of};
-use crate::controllers::pods::{self, Names};
+use crate::controllers::workloads::pods::{self, Names};
 use crate::io::Write;
 use crate::plan::{Plan, without_finalizer};
 use crate::views::{Phase, Pod, TRACKING_FINALIZER};

@@ -1,7 +1,7 @@
 //! Starting missing pods from the first ordinal on, and stopping surplus ones from the last.
 
 use super::{Round, claims, pod as member};
-use crate::controllers::pods;
+use crate::controllers::workloads::pods;
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Plan, Planned, delete};

@@ -11,7 +11,7 @@ mod target;
 
 pub(crate) use pace::{Memories, Memory};
 pub(crate) use sleep::called_service;
-pub(super) use sleep::{WAKES, is_woken_by, may_sleep};
+pub(crate) use sleep::{WAKES, is_woken_by, may_sleep};
 
 use crate::cache::{Cache, Seen};
 use crate::conditions::{condition, set_condition};

@@ -2,9 +2,9 @@
 //!
 //! Also home of what this controller and `endpoints` share: which pods count and which ports they serve on.
 
-use super::autoscaler;
 use super::slices::{self, Author, Group, ports_text};
 use crate::cache::{Cache, Seen};
+use crate::controllers::scaling::autoscaler;
 use crate::io::Propagation;
 use crate::plan::{Controller, Ctx, Plan, delete};
 use crate::views::{FAMILIES, Node, Pod, Service, Target, Traffic, resource};

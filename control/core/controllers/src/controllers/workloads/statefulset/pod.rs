@@ -1,7 +1,7 @@
 //! A pod of a StatefulSet, by its ordinal.
 
 use super::claims;
-use crate::controllers::pods::from_template;
+use crate::controllers::workloads::pods::from_template;
 use crate::views::{REVISION_HASH, Revision, StatefulSet};
 use dhow_api::{Tree, meta};
 use serde_json::json;

@@ -83,7 +83,7 @@ pub(super) fn adopted(object: &Object, owner: &Object) -> Tree {
 }
 
 /// The object without any reference to the owner with this UID.
-pub(super) fn released(object: &Object, owner_uid: &str) -> Tree {
+pub(crate) fn released(object: &Object, owner_uid: &str) -> Tree {
     let mut tree = object.tree();
     let mut owners = meta::list(&tree, "metadata.ownerReferences").to_vec();
     owners.retain(|entry| meta::text(entry, "uid") != owner_uid);

@@ -2,7 +2,7 @@
 
 use super::steps::Stage;
 use super::{Rollout, SetChange, selects};
-use crate::controllers::adoption;
+use crate::controllers::workloads::adoption;
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Ctx, Plan, Planned, delete};

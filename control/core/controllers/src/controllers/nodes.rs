@@ -1,0 +1,6 @@
+//! Controllers for Nodes: Pod address ranges, health and eviction.
+
+pub(super) mod eviction_rate;
+pub(super) mod node_ipam;
+pub(super) mod node_lifecycle;
+pub(super) mod taint_eviction;

@@ -1,0 +1,5 @@
+//! Controllers for PersistentVolumes and their claims.
+
+pub(super) mod ephemeral_volume;
+pub(super) mod persistent_volume;
+pub(super) mod volume_protection;
