@@ -4,8 +4,10 @@
 
 mod connections;
 mod elsewhere;
+mod families;
 mod names;
 mod node_ports;
+mod policies;
 mod services;
 
 use bytes::Bytes;

@@ -1,19 +1,14 @@
 //! Pods and services with an address of each family.
 
-#![allow(clippy::unwrap_used)]
-
+use crate::at;
 use bytes::Bytes;
 use dhow_mesh::{Proto, Update};
 use dhow_switch::{Config, NetError, NodePort, NodePortEvent, NodePorts, PodIdentity, PodNet, Switch};
 use dhow_types::{IpPair, NodeName, Uid};
 use serde_json::{Value, json};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-fn at(text: &str) -> SocketAddr {
-    text.parse().unwrap()
-}
 
 fn switch() -> Switch {
     let switch = Switch::new(Config::new(NodeName::new("n1"), "192.0.2.1".parse().unwrap()));

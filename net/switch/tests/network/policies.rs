@@ -1,7 +1,6 @@
 //! Network policies on one node, over the sockets that guests have.
 
-#![allow(clippy::unwrap_used)]
-
+use crate::at;
 use bytes::Bytes;
 use dhow_mesh::{Proto, Update, Workload};
 use dhow_outbound::{Resolver, Settings};
@@ -13,10 +12,6 @@ use dhow_types::{NodeName, Uid};
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-fn at(text: &str) -> SocketAddr {
-    text.parse().unwrap()
-}
 
 fn switch() -> Switch {
     let mut config = Config::new(NodeName::new("n1"), "192.0.2.1".parse().unwrap());
