@@ -106,7 +106,7 @@ impl Door {
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut failing, true) {
-                        tracing::warn!(%error, port = self.real_port, "ingress cannot accept");
+                        tracing::warn!(%error, port = self.real_port, "accepting an ingress connection failed");
                     }
                     sleep(ACCEPT_REST).await;
                 }
@@ -137,7 +137,7 @@ impl Door {
 
 async fn welcome(arrival: Arrival, socket: TcpStream, tls: TlsAcceptor, leaves: watch::Receiver<bool>) {
     if let Err(error) = socket.set_nodelay(true) {
-        tracing::debug!(%error, "socket keeps its delay");
+        tracing::debug!(%error, "setting TCP_NODELAY failed");
     }
     // A client that has vanished must not hold its connection for ever.
     dhow_outbound::keep_alive(&socket);
@@ -169,7 +169,7 @@ async fn welcome(arrival: Arrival, socket: TcpStream, tls: TlsAcceptor, leaves: 
             let speaks = if is_http2 { Speech::Http2 } else { Speech::Http1 };
             converse(arrival, stream, Some(speaks), leaves).await;
         }
-        Ok(Err(error)) => tracing::debug!(%error, client = %arrival.addr, "client does not agree on keys"),
-        Err(_) => tracing::debug!(client = %arrival.addr, "client takes too long to agree on keys"),
+        Ok(Err(error)) => tracing::debug!(%error, client = %arrival.addr, "TLS handshake with a client failed"),
+        Err(_) => tracing::debug!(client = %arrival.addr, "TLS handshake with a client timed out"),
     }
 }

@@ -36,11 +36,11 @@ pub(crate) async fn answer(client: &Client, mut request: Request<Incoming>) -> R
 
 async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Option<Span>) -> Response<ResponseBody> {
     let Some(host) = take_host(&mut request) else {
-        return pages::error(StatusCode::BAD_REQUEST, "the request names no host\n");
+        return pages::error(StatusCode::BAD_REQUEST, "the request has no host\n");
     };
     let routing = client.routing();
     let Some(listener) = routing.routes.table.listeners.get(&client.port) else {
-        return pages::error(StatusCode::NOT_FOUND, "nothing is served here any more\n");
+        return pages::error(StatusCode::NOT_FOUND, "this port is no longer served\n");
     };
     let target = Target {
         host: host.to_str().unwrap_or(""),
@@ -50,7 +50,7 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
         headers: request.headers(),
     };
     let Some(rule) = listener.find(&target).cloned() else {
-        return pages::error(StatusCode::NOT_FOUND, "no route leads from this host and path to a service\n");
+        return pages::error(StatusCode::NOT_FOUND, "no route matches this host and path\n");
     };
     if let Some(span) = span {
         span.name(format!("{} {}", request.method(), rule.path.text()));
@@ -73,7 +73,7 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
     let chosen = rule.choose(request.headers(), client.draw());
     let chosen = chosen.map(|backend| (backend, &routing.upstreams[backend.upstream]));
     let Some((backend, upstream)) = chosen.filter(|(_, upstream)| !upstream.backends.service.name.is_empty()) else {
-        return pages::error(rule.missing, "the route leads to no service\n");
+        return pages::error(rule.missing, "the route has no service to forward to\n");
     };
     let mark = rule.affinity.as_ref().and_then(|affinity| affinity.of(request.headers())).map(str::to_owned);
     let upgrade = prepare(client, &rule, host, &mut request);
@@ -126,7 +126,7 @@ fn refuse(
         return Some(pages::challenge(answer));
     }
     if !policy.lets_in(client.addr.ip()) {
-        return Some(pages::error(StatusCode::FORBIDDEN, "your address is not let in here\n"));
+        return Some(pages::error(StatusCode::FORBIDDEN, "your address is not allowed\n"));
     }
     let place = || {
         let host = host.to_str().unwrap_or("");
@@ -212,7 +212,7 @@ fn switch_protocols(
     mut response: Response<ResponseBody>,
 ) -> Response<ResponseBody> {
     let Some(upgrade) = upgrade else {
-        return pages::error(StatusCode::BAD_GATEWAY, "the endpoint changed the protocol without being asked\n");
+        return pages::error(StatusCode::BAD_GATEWAY, "the endpoint switched protocols without an upgrade request\n");
     };
     let other = hyper::upgrade::on(&mut response);
     let (parts, mut body) = response.into_parts();
@@ -227,7 +227,7 @@ fn switch_protocols(
             Ok::<_, hyper::Error>(tokio::io::copy_bidirectional(&mut one, &mut other).await)
         };
         if let Err(error) = result.await {
-            tracing::debug!(%error, client = %addr, "protocol could not be changed");
+            tracing::debug!(%error, client = %addr, "upgraded connection failed");
         }
         drop(body);
     };

@@ -18,13 +18,13 @@ use tokio::time::{Instant, Sleep, sleep};
 /// Why a body ends before its end.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BodyError {
-    #[error("the connection broke")]
+    #[error("the connection was lost")]
     Http(#[from] hyper::Error),
-    #[error("the body is longer than allowed")]
+    #[error("the body exceeds the size limit")]
     TooLong,
-    #[error("the endpoint was silent for too long")]
+    #[error("reading from the endpoint timed out")]
     Silent,
-    #[error("the request that this is a copy of broke")]
+    #[error("the mirrored request failed")]
     Forsaken,
 }
 

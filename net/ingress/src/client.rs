@@ -255,7 +255,7 @@ pub(crate) async fn converse<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, client = %client.addr, "connection of a client broke");
+        tracing::debug!(%error, client = %client.addr, "client connection failed");
     }
     let tunnel = client.tunnel.lock().take();
     if let Some(tunnel) = tunnel {

@@ -16,9 +16,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-pub(crate) const TOO_LONG: &str = "the request is longer than this route allows\n";
+pub(crate) const TOO_LONG: &str = "the request body exceeds this route's size limit\n";
 /// What a client hears that has stopped within its request.
-const STALLED: Own = (StatusCode::REQUEST_TIMEOUT, "the request did not come to its end in time\n");
+const STALLED: Own = (StatusCode::REQUEST_TIMEOUT, "timed out reading the request\n");
 
 /// A request that has its service, and needs an endpoint.
 pub(crate) struct Errand<'a> {
@@ -69,7 +69,7 @@ impl Errand<'_> {
                     continue;
                 }
                 let none =
-                    if tried.unreached.is_empty() { "no endpoint is ready\n" } else { "no endpoint can be reached\n" };
+                    if tried.unreached.is_empty() { "no endpoint is ready\n" } else { "no endpoint is reachable\n" };
                 return Err((StatusCode::SERVICE_UNAVAILABLE, none));
             };
             let peer = chosen.peer.clone();
@@ -82,7 +82,7 @@ impl Errand<'_> {
                     (Outcome::Status(response.status().as_u16()), Ok(response))
                 }
                 Err(Trouble::Unreached(unsent, error)) => {
-                    tracing::debug!(%error, addr = %peer.addr(), route = %self.rule.origin, "endpoint cannot be reached");
+                    tracing::debug!(%error, addr = %peer.addr(), route = %self.rule.origin, "endpoint is unreachable");
                     switch.note_refusal(&upstream.backends, peer.addr());
                     tried.unreached.push(peer.addr());
                     request = *unsent;
@@ -93,8 +93,8 @@ impl Errand<'_> {
                     if matches!(of_client, Some(BodyError::TooLong)) {
                         return Err((StatusCode::PAYLOAD_TOO_LARGE, TOO_LONG));
                     }
-                    tracing::debug!(%error, addr = %peer.addr(), route = %self.rule.origin, "endpoint gave no response");
-                    let answer = (StatusCode::BAD_GATEWAY, "the endpoint gave no response\n");
+                    tracing::debug!(%error, addr = %peer.addr(), route = %self.rule.origin, "endpoint did not respond");
+                    let answer = (StatusCode::BAD_GATEWAY, "the endpoint did not respond\n");
                     if of_client.is_some() {
                         return Err(answer);
                     }
@@ -103,7 +103,7 @@ impl Errand<'_> {
                 // The client's fault, which says nothing about the endpoint.
                 Err(Trouble::Stalled) => return Err(STALLED),
                 Err(Trouble::Late) => {
-                    (Outcome::Late, Err((StatusCode::GATEWAY_TIMEOUT, "the endpoint did not answer in time\n")))
+                    (Outcome::Late, Err((StatusCode::GATEWAY_TIMEOUT, "the endpoint did not respond in time\n")))
                 }
             };
             switch.note_outcome(&upstream.backends, peer.addr(), outcome);
@@ -115,7 +115,7 @@ impl Errand<'_> {
             let Some((wait, kept)) = again else {
                 return answer.map(|response| response.map(|body| body.holding(call)));
             };
-            tracing::debug!(?outcome, addr = %peer.addr(), route = %self.rule.origin, "a request is sent again");
+            tracing::debug!(?outcome, addr = %peer.addr(), route = %self.rule.origin, "retrying a request");
             drop(answer);
             tried.failed.push(peer.addr());
             sleep(wait).await;
@@ -126,7 +126,7 @@ impl Errand<'_> {
     /// Counts the request, if the service takes only so many at a time.
     fn enter(&self, upstream: &Upstream) -> Result<Option<CallGuard>, Own> {
         let Some(most) = upstream.backends.policy.requests_max else { return Ok(None) };
-        let words = "the service works on as many requests as it takes\n";
+        let words = "the service has reached its limit of concurrent requests\n";
         let call = upstream.backends.calls.enter(most);
         call.map(Some).ok_or((StatusCode::SERVICE_UNAVAILABLE, words))
     }
@@ -168,7 +168,7 @@ impl Kept {
         let body = timeout(times.head, body).await.map_err(|_| STALLED)?;
         let body = body.map_err(|error| match error {
             BodyError::TooLong => (StatusCode::PAYLOAD_TOO_LARGE, TOO_LONG),
-            _ => (StatusCode::BAD_REQUEST, "the request has ended too early\n"),
+            _ => (StatusCode::BAD_REQUEST, "the request ended prematurely\n"),
         });
         let body = body?.to_bytes();
         *request.body_mut() = RequestBody::kept(body.clone());

@@ -46,7 +46,7 @@ impl Http1 {
             Poll::Pending => Poll::Pending,
             Poll::Ready(ended) => {
                 if let Err(error) = ended {
-                    tracing::debug!(%error, "connection to an endpoint broke");
+                    tracing::debug!(%error, "connection to an endpoint failed");
                 }
                 // Whoever waits for something of it hears of the end by this.
                 self.driver = None;

@@ -43,7 +43,7 @@ impl Http2 {
             .await?;
         tokio::spawn(async move {
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "connection to an endpoint broke");
+                tracing::debug!(%error, "connection to an endpoint failed");
             }
         });
         Ok(Self { sender, open: Arc::default() })

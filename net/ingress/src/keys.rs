@@ -25,13 +25,13 @@ impl fmt::Debug for Key {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// Nothing that could be a certificate.
-    #[error("`tls.crt` has no certificate in PEM")]
+    #[error("`tls.crt` contains no PEM certificate")]
     NoCertificate,
     /// Nothing that could be a key.
-    #[error("`tls.key` has no private key in PEM")]
+    #[error("`tls.key` contains no PEM private key")]
     NoKey,
     /// They are for different keys, or of a kind that nobody knows.
-    #[error("`tls.crt` and `tls.key` do not go together: {0}")]
+    #[error("`tls.crt` and `tls.key` do not match: {0}")]
     Mismatch(String),
 }
 

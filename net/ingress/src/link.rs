@@ -22,9 +22,9 @@ impl Link {
     /// address, and no certificate of a pod names that.
     pub(crate) async fn secure(stream: Stream, host: &str) -> io::Result<Self> {
         static CONNECTOR: LazyLock<Option<TlsConnector>> = LazyLock::new(connector);
-        let connector = CONNECTOR.as_ref().ok_or_else(|| io::Error::other("TLS cannot be set up"))?;
+        let connector = CONNECTOR.as_ref().ok_or_else(|| io::Error::other("initializing TLS failed"))?;
         let name = ServerName::try_from(host.to_owned())
-            .unwrap_or_else(|_| ServerName::try_from("localhost").expect("it is a name"));
+            .unwrap_or_else(|_| ServerName::try_from("localhost").expect("`localhost` is a valid server name"));
         Ok(Self::Tls(Box::new(connector.connect(name, stream).await?)))
     }
 

@@ -22,7 +22,7 @@ pub(crate) fn challenge(answer: &str) -> Response<ResponseBody> {
 
 /// Asks for a password.
 pub(crate) fn who_are_you(realm: &str) -> Response<ResponseBody> {
-    let mut response = error(StatusCode::UNAUTHORIZED, "a password is needed\n");
+    let mut response = error(StatusCode::UNAUTHORIZED, "authentication required\n");
     if let Ok(value) = HeaderValue::from_str(&format!("Basic realm=\"{realm}\"")) {
         response.headers_mut().insert(header::WWW_AUTHENTICATE, value);
     }

@@ -167,7 +167,7 @@ impl Proxy {
         if let Some(keeper) = self.keeper.take()
             && let Err(error) = keeper.await
         {
-            tracing::error!(%error, "keeper of the ingress did not end in order");
+            tracing::error!(%error, "ingress task did not shut down cleanly");
         }
     }
 }
@@ -249,7 +249,7 @@ impl Keeper {
                 }
                 Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     if let Err(error) = ended && error.is_panic() {
-                        tracing::error!(%error, "task of an ingress port ended");
+                        tracing::error!(%error, "ingress listener task ended");
                         self.doors.retain(|_, door| !door.tasks.iter().any(AbortHandle::is_finished));
                     }
                 }
@@ -334,7 +334,7 @@ impl Keeper {
                 self.serve(port, opened, listener, closes);
             }
             Err(error) if !opened.is_told => {
-                tracing::warn!(%ip, %error, "ingress listens by one family of addresses only, and tries again");
+                tracing::warn!(%ip, %error, "ingress is listening on only one address family, retrying");
                 opened.is_told = true;
             }
             Err(_) => {}

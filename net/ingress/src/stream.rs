@@ -66,7 +66,7 @@ pub(crate) async fn pass_on(arrival: &Arrival, mut socket: TcpStream, host: &str
                 drop(vigil);
                 match splice(stream, &mut socket).await {
                     Ok(()) => close_on_drop(&socket),
-                    Err(error) => tracing::trace!(%error, client = %arrival.addr, "connection broke"),
+                    Err(error) => tracing::trace!(%error, client = %arrival.addr, "connection failed"),
                 }
                 return Ok(());
             }
@@ -76,6 +76,6 @@ pub(crate) async fn pass_on(arrival: &Arrival, mut socket: TcpStream, host: &str
             }
         }
     }
-    tracing::debug!(route = %rule.origin, "no endpoint takes a connection");
+    tracing::debug!(route = %rule.origin, "no endpoint accepted the connection");
     Ok(())
 }

@@ -216,7 +216,7 @@ impl Peer {
         let stream = switch.dial_for_client(self.addr).await?;
         match self.protocol {
             Protocol::Https => Link::secure(stream, host).await.map_err(|error| {
-                tracing::debug!(%error, addr = %self.addr, "endpoint does not speak TLS");
+                tracing::debug!(%error, addr = %self.addr, "TLS handshake with an endpoint failed");
                 NetError::Reset
             }),
             _ => Ok(Link::Plain(stream)),

@@ -103,7 +103,7 @@ impl Connection {
         loop {
             match self.opened().await?.header().await {
                 Ok(accepted) => return Ok(accepted),
-                Err(error) => tracing::debug!(peer = self.peer(), %error, "stream is refused"),
+                Err(error) => tracing::debug!(peer = self.peer(), %error, "rejected a stream"),
             }
         }
     }
@@ -142,7 +142,7 @@ impl Connection {
     /// [`Connection::received`] grows. Nothing else comes of it.
     pub fn ping(&self) {
         if let Err(error) = self.send_datagram(PING) {
-            tracing::trace!(peer = self.peer(), %error, "peer is not pinged");
+            tracing::trace!(peer = self.peer(), %error, "sending a ping failed");
         }
     }
 
@@ -167,7 +167,7 @@ impl Connection {
         let before = heard();
         // An empty datagram is confirmed like any other.
         if let Err(error) = self.send_datagram(Bytes::new()) {
-            tracing::trace!(%error, "peer is not asked for a sign of life");
+            tracing::trace!(%error, "sending a liveness probe failed");
         }
         tokio::time::sleep(within).await;
         heard() != before
@@ -252,7 +252,7 @@ impl Drop for BiStream {
     fn drop(&mut self) {
         // The other direction is stopped by quinn. An error means that the stream has ended before.
         if !self.ended && self.send.reset(RESET).is_err() {
-            tracing::trace!("stream had ended");
+            tracing::trace!("stream was already closed");
         }
     }
 }
@@ -277,7 +277,7 @@ impl AsyncWrite for BiStream {
             self.ended = true;
             // An error means that the peer wants no more: then it has all that it wants.
             if self.send.finish().is_err() {
-                tracing::trace!("peer had stopped the stream");
+                tracing::trace!("peer had already stopped the stream");
             }
         }
         Poll::Ready(Ok(()))

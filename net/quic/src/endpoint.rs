@@ -169,7 +169,7 @@ impl Endpoint {
     /// Connects to a node by way of the control nodes that both have a link to.
     pub async fn connect_relayed(&self, node: &str) -> Result<Connection, QuicError> {
         if !self.socket().detours().any() {
-            return Err(QuicError::Lost("no control node is linked that could relay".to_owned()));
+            return Err(QuicError::Lost("no control node is connected to act as a relay".to_owned()));
         }
         let addr = NodeAddr::of(node);
         // A link that is there already has a path that fails.
@@ -226,7 +226,7 @@ impl Endpoint {
     /// After [`Endpoint::close`]: waits until the peers have been told; not at all if there are none.
     pub async fn drained(&self) {
         if tokio::time::timeout(FAREWELL, self.0.endpoint.wait_idle()).await.is_err() {
-            tracing::trace!("the last words are on their way");
+            tracing::trace!("timed out waiting for connections to close");
         }
     }
 }
@@ -259,7 +259,7 @@ fn endpoint_config(tls: &Tls) -> EndpointConfig {
     let secret = hmac::Key::new(hmac::HMAC_SHA256, tls.key_pem.as_bytes());
     let reset_key = hmac::sign(&secret, b"dhow quic stateless reset");
     let mut config = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, reset_key.as_ref())));
-    config.max_udp_payload_size(PACKET_BYTES_MAX).expect("more than the least that QUIC asks for");
+    config.max_udp_payload_size(PACKET_BYTES_MAX).expect("the value exceeds QUIC's minimum");
     config.cid_generator(|| Box::new(RandomIds(SystemRandom::new())));
     config
 }
@@ -274,7 +274,7 @@ const ID_BYTES: usize = 8;
 impl ConnectionIdGenerator for RandomIds {
     fn generate_cid(&mut self) -> ConnectionId {
         let mut id = [0; ID_BYTES];
-        self.0.fill(&mut id).expect("the system has randomness to give");
+        self.0.fill(&mut id).expect("the system's random source is available");
         ConnectionId::new(&id)
     }
 
@@ -301,7 +301,7 @@ fn transport(idle: Duration, keep_alive: Duration) -> TransportConfig {
     let mut confirmations = AckFrequencyConfig::default();
     confirmations.ack_eliciting_threshold(UNCONFIRMED_MAX.into()).max_ack_delay(Some(CONFIRMED_WITHIN));
     transport
-        .max_idle_timeout(Some(IdleTimeout::try_from(idle).expect("half a minute is a timeout")))
+        .max_idle_timeout(Some(IdleTimeout::try_from(idle).expect("30 seconds is a valid timeout")))
         .keep_alive_interval(Some(keep_alive))
         .max_concurrent_bidi_streams(STREAMS_START.into())
         .max_concurrent_uni_streams(0u32.into())
@@ -336,7 +336,7 @@ async fn accept(endpoint: quinn::Endpoint, place: impl Fn(SocketAddr) -> Handle,
                     incoming.refuse();
                 } else if many >= HANDSHAKES_MAX / 2 && incoming.may_retry() {
                     if let Err(error) = incoming.retry() {
-                        tracing::debug!(%error, "caller is not asked to prove its address");
+                        tracing::debug!(%error, "sending a Retry packet for address validation failed");
                     }
                 } else {
                     let runtime = place(incoming.remote_address());
@@ -355,7 +355,7 @@ async fn handshake(incoming: quinn::Incoming, callers: Callers) {
         Ok(Err(error)) if is_strange(&error) => {
             strangers.send_modify(|count| *count += 1);
             // They call again and again; the owner of the endpoint says it once, in words.
-            return tracing::debug!(%from, %error, "link of another cluster is refused");
+            return tracing::debug!(%from, %error, "rejected a connection from another cluster");
         }
         Ok(made) => {
             made.map_err(|error| QuicError::Lost(error.to_string())).and_then(|made| Connection::new(made, readers))
@@ -366,10 +366,10 @@ async fn handshake(incoming: quinn::Incoming, callers: Callers) {
         Ok(connection) => {
             // Nobody to take it: the endpoint is going.
             if accepted.send(connection).await.is_err() {
-                tracing::debug!(%from, "link comes too late");
+                tracing::debug!(%from, "connection arrived during shutdown");
             }
         }
-        Err(error) => tracing::warn!(%from, %error, "link is refused"),
+        Err(error) => tracing::warn!(%from, %error, "rejected a connection"),
     }
 }
 

@@ -8,7 +8,7 @@ pub enum QuicError {
     #[error("TLS identity is unusable: {0}")]
     Identity(String),
     /// The UDP port cannot be opened.
-    #[error("UDP address `{addr}` cannot be opened: {reason}")]
+    #[error("binding UDP address `{addr}` failed: {reason}")]
     Bind {
         /// The address.
         addr: std::net::SocketAddr,

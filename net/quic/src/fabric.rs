@@ -219,7 +219,7 @@ impl Inner {
             let mut changes = peer.subscribe();
             // The node may call meanwhile, as one does that cannot be called.
             let is_settled = |link: &Link| link.usable(addr).is_some() || !matches!(link.dial, Dial::UnderWay);
-            let link = changes.wait_for(is_settled).await.expect("the peer is kept above");
+            let link = changes.wait_for(is_settled).await.expect("the peer's sender is held above");
             match (link.usable(addr), &link.dial) {
                 (Some(connection), _) => return Ok(connection),
                 (None, Dial::Failed(_, error)) => return Err(error.clone()),
@@ -245,7 +245,7 @@ impl Inner {
             }
             Err(error) => {
                 if !has_called {
-                    tracing::warn!(%node, %addr, %error, "node cannot be reached");
+                    tracing::warn!(%node, %addr, %error, "node is unreachable");
                 }
                 peer.send_modify(|link| link.dial = Dial::Failed(Instant::now(), error));
             }
@@ -280,7 +280,7 @@ impl Inner {
     fn give_up(&self, node: &NodeName, connection: &Connection) {
         let is_it = |kept: &mut Kept| kept.connection.is(connection);
         if self.peer(node).send_if_modified(|link| link.kept.take_if(is_it).is_some()) {
-            tracing::debug!(%node, "link to a node is silent");
+            tracing::debug!(%node, "link to a node is unresponsive");
         }
     }
 
@@ -345,7 +345,7 @@ impl Inner {
             self.give_up(node, &first);
             let again = async {
                 question(link().await?).await.map_err(|error| {
-                    tracing::debug!(%node, %error, "peer does not answer for a stream");
+                    tracing::debug!(%node, %error, "peer did not respond to a stream request");
                     NetError::TimedOut
                 })
             };
@@ -370,7 +370,7 @@ impl Inner {
             stream.shutdown().await.map_err(lost)
         };
         if let Err(error) = sent.await {
-            tracing::debug!(%node, %error, "datagram is lost");
+            tracing::debug!(%node, %error, "dropped a datagram");
         }
     }
 }
@@ -428,7 +428,7 @@ impl Remote for Way {
                 let told =
                     async { connection.open(&StreamHeader::Changed { ip }).await?.shutdown().await.map_err(lost) };
                 if let Err(error) = told.await {
-                    tracing::debug!(%ip, %error, "peer does not hear what a pod is now");
+                    tracing::debug!(%ip, %error, "notifying a peer of a Pod change failed");
                 }
             });
         }
@@ -446,7 +446,7 @@ async fn accept(inner: Weak<Inner>, endpoint: Endpoint) {
     while let Some(connection) = endpoint.accept().await {
         let Some(inner) = inner.upgrade() else { return };
         let Some(node) = connection.peer().strip_prefix(NODE_PREFIX).map(NodeName::new) else {
-            tracing::warn!(peer = connection.peer(), "link of somebody who is no node is refused");
+            tracing::warn!(peer = connection.peer(), "rejected a connection from a peer that is not a node");
             connection.close();
             continue;
         };
@@ -467,7 +467,7 @@ enum Event {
 async fn serve_node(inner: Arc<Inner>, node: NodeName, connection: Connection) {
     inner.peer(&node).send_modify(|link| link.served.push(connection.clone()));
     let taken = |addr: Option<SocketAddr>| {
-        tracing::debug!(%node, ?addr, "another path to a node is taken");
+        tracing::debug!(%node, ?addr, "path to a node changed");
         inner.note(&node, if addr.is_some() { Path::Direct } else { Path::Relayed });
     };
     let why = tokio::select! {
@@ -476,7 +476,7 @@ async fn serve_node(inner: Arc<Inner>, node: NodeName, connection: Connection) {
         why = search(&inner.endpoint, &connection, taken) => why,
         why = serve(inner.clone(), connection.clone(), Trust::Node) => why,
     };
-    tracing::debug!(%node, %why, "link to a node ended");
+    tracing::debug!(%node, %why, "link to a node closed");
     inner.tidy(&node);
 }
 
@@ -516,7 +516,7 @@ fn deliver(inner: &Inner, node: &NodeName, datagram: Bytes) {
     }
     match decode_datagram(datagram) {
         Ok((from, to, payload)) => inner.switch.accept_remote_udp(node, from, to, payload),
-        Err(error) => tracing::debug!(%node, %error, "datagram is refused"),
+        Err(error) => tracing::debug!(%node, %error, "rejected a datagram"),
     }
 }
 
@@ -524,7 +524,7 @@ fn deliver(inner: &Inner, node: &NodeName, datagram: Bytes) {
 async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Opened) {
     let (header, mut stream) = match opened.header().await {
         Ok(accepted) => accepted,
-        Err(error) => return tracing::debug!(peer, %error, "stream is refused"),
+        Err(error) => return tracing::debug!(peer, %error, "rejected a stream"),
     };
     match header {
         StreamHeader::Tcp { from, to } => {
@@ -546,7 +546,7 @@ async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Ope
                 },
             };
             if let Err(error) = carried {
-                tracing::trace!(peer, %error, "stream broke");
+                tracing::trace!(peer, %error, "stream failed");
             }
         }
         StreamHeader::Udp { from, to } => {
@@ -564,7 +564,7 @@ async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Ope
                 stream.shutdown().await
             };
             if let Err(error) = told.await {
-                tracing::trace!(peer, %error, "stream broke");
+                tracing::trace!(peer, %error, "stream failed");
             }
         }
         StreamHeader::Changed { ip } => inner.switch.far_workload_changed(&node_of(&peer), ip),
@@ -574,14 +574,14 @@ async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Ope
         }
         StreamHeader::Kubelet if trust == Trust::Control => {
             if inner.kubelet.send(KubeletStream { peer, stream }).await.is_err() {
-                tracing::debug!("kubelet stream comes too late");
+                tracing::debug!("kubelet stream arrived during shutdown");
             }
         }
         StreamHeader::Raft { .. } | StreamHeader::Snapshot { .. } => {
-            tracing::warn!(peer, "stream between control nodes is refused: this is an agent")
+            tracing::warn!(peer, "rejected a control node stream: this node is an agent")
         }
         StreamHeader::Kubelet => {
-            tracing::warn!(peer, "kubelet stream of somebody else than the control node is refused")
+            tracing::warn!(peer, "rejected a kubelet stream from a peer that is not the control node")
         }
     }
 }

@@ -113,7 +113,7 @@ impl StreamHeader {
             }
         }
         let mut whole = BytesMut::with_capacity(2 + body.len());
-        whole.put_u16(u16::try_from(body.len()).expect("a header is short"));
+        whole.put_u16(u16::try_from(body.len()).expect("a header fits its length field"));
         whole.put(body);
         whole.freeze()
     }

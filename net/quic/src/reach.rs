@@ -54,7 +54,7 @@ async fn checked(
     let connection = connecting.await?;
     if connection.peer().strip_prefix(NODE_PREFIX) != Some(node.as_str()) {
         connection.close();
-        return Err(QuicError::Identity(format!("`{}` answers for node `{node}`", connection.peer())));
+        return Err(QuicError::Identity(format!("`{}` responded at the address of node `{node}`", connection.peer())));
     }
     Ok(connection)
 }

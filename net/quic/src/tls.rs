@@ -64,7 +64,7 @@ impl Tls {
             roots.add(root.map_err(identity)?).map_err(identity)?;
         }
         if roots.is_empty() {
-            return Err(QuicError::Identity("no certificate of a CA".to_owned()));
+            return Err(QuicError::Identity("no CA certificate".to_owned()));
         }
         Ok(roots)
     }

@@ -101,7 +101,7 @@ impl Readers {
         let excess = stalled.len().saturating_sub(allowed);
         stalled.sort_by_key(|(still, _)| Reverse(*still));
         for (still, half) in stalled.into_iter().take(excess).filter(|(still, _)| *still >= STILL_MIN) {
-            tracing::warn!(seconds = still, "stream is reset: nobody reads it, and too many are like that");
+            tracing::warn!(seconds = still, "reset a stalled stream: too many streams have unread data");
             half.lock().reset();
         }
     }
@@ -133,7 +133,7 @@ impl Half {
     fn reset(&mut self) {
         self.broken = true;
         if self.recv.stop(RESET).is_err() {
-            tracing::trace!("stream had ended");
+            tracing::trace!("stream was already closed");
         }
         if let Some(waker) = self.waker.take() {
             waker.wake();

@@ -355,7 +355,7 @@ impl Waiting {
         if let Some((inner, duplex)) = carried
             && let Err(error) = splice(inner, duplex).await
         {
-            tracing::trace!(%error, "stream to another node broke");
+            tracing::trace!(%error, "stream to another node failed");
         }
     }
 
@@ -404,7 +404,7 @@ impl Dial {
             }
             Reached::Socket(socket) => {
                 if let Err(error) = socket.set_nodelay(true) {
-                    tracing::debug!(%error, "socket keeps its delay");
+                    tracing::debug!(%error, "setting TCP_NODELAY failed");
                 }
                 dhow_outbound::keep_alive(&socket);
                 (Stream::host(HostStream::new(socket, self.switch.runtime()), from, self.to), None)

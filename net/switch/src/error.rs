@@ -31,7 +31,7 @@ pub enum NetError {
     #[error("name not found")]
     NameNotFound,
     /// The resolver could not answer now.
-    #[error("temporary failure of the resolver")]
+    #[error("temporary resolver failure")]
     ResolverFailure,
     /// Policy forbids it.
     #[error("denied by policy")]

@@ -160,7 +160,7 @@ impl HostStream {
         let options = options.with_retries(count.clamp(1, KEEP_ALIVE_COUNT_MAX));
         let set = if enabled { socket.set_tcp_keepalive(&options) } else { socket.set_keepalive(false) };
         if let Err(error) = set {
-            tracing::debug!(%error, "socket keeps its keep-alive");
+            tracing::debug!(%error, "setting TCP keepalive failed");
         }
     }
 
@@ -273,7 +273,7 @@ impl Socket {
         self.reset.store(true, Ordering::Release);
         // Disconnecting sends a reset and wakes whoever waits. Shutting down would first tell the other end of an orderly end.
         if let Err(error) = rustix::net::connect_unspec(self.write.as_ref()) {
-            tracing::debug!(%error, "socket is not disconnected");
+            tracing::debug!(%error, "resetting a socket failed");
         }
         let waker = {
             let mut rest = self.rest.lock();
@@ -288,7 +288,7 @@ impl Socket {
     /// A socket whose other end is gone already cannot be shut down; that is as good.
     fn shutdown(&self, how: Shutdown) {
         if let Err(error) = SockRef::from(self.write.as_ref()).shutdown(how) {
-            tracing::trace!(%error, "socket was closed before");
+            tracing::trace!(%error, "socket was already closed");
         }
     }
 }

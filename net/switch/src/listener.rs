@@ -206,7 +206,7 @@ fn adopt(host: HostIncoming, net: &PodNet) -> Option<Stream> {
         return None;
     }
     let socket = tokio::net::TcpStream::from_std(host.socket)
-        .inspect_err(|error| tracing::debug!(%error, "accepted socket cannot be served"))
+        .inspect_err(|error| tracing::debug!(%error, "setting up an accepted socket failed"))
         .ok()?;
     let stream = Stream::host(HostStream::new(socket, runtime), host.local, host.peer);
     let registered = net.pod.register(stream.breaker(), contact).ok();

@@ -114,7 +114,7 @@ impl NodePorts {
         if let Some(keeper) = self.keeper.take()
             && let Err(error) = keeper.await
         {
-            tracing::error!(%error, "keeper of the node ports did not end in order");
+            tracing::error!(%error, "node port task did not shut down cleanly");
         }
     }
 }
@@ -162,7 +162,7 @@ impl Keeper {
                 () = tokio::time::sleep(RETRY), if !has_both || !has_fronts || !self.failed.is_empty() => {}
                 Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     if let Err(error) = ended && error.is_panic() {
-                        tracing::error!(%error, "task of a node port ended");
+                        tracing::error!(%error, "node port listener task ended");
                         self.open.retain(|_, (_, tasks)| {
                             let is_whole = !tasks.iter().any(AbortHandle::is_finished);
                             if !is_whole {
@@ -225,7 +225,7 @@ impl Keeper {
                 (Ok(task), Some((_, tasks))) => tasks.push(task),
                 (Ok(task), None) => task.abort(),
                 (Err(error), _) => {
-                    tracing::debug!(%error, %port, "a node port is open to one family only");
+                    tracing::debug!(%error, %port, "node port is listening on only one address family");
                     is_whole = false;
                 }
             }
@@ -248,7 +248,7 @@ impl Keeper {
             if !self.fronts.contains_key(at)
                 && let Ok(listener) = tcp::listen(*at)
             {
-                tracing::info!(%at, "opened an address of a service");
+                tracing::info!(%at, "opened a Service address");
                 let task = tcp::accept(self.switch.clone(), listener, tcp::OF_SERVICE, self.limit.clone());
                 self.fronts.insert(*at, self.tasks.spawn(task));
             }
@@ -298,7 +298,7 @@ impl Keeper {
 
     fn tell(&self, event: NodePortEvent) {
         if let Err(error) = self.events.try_send(event) {
-            tracing::debug!(%error, "event of a node port is dropped");
+            tracing::debug!(%error, "dropped a node port event");
         }
     }
 }

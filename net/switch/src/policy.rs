@@ -344,7 +344,7 @@ impl Switch {
                     mailbox.deliver(payload, from);
                 }
             }
-            Verdict::Denied => tracing::debug!(%from, %to, "datagram is denied by a network policy"),
+            Verdict::Denied => tracing::debug!(%from, %to, "datagram denied by a network policy"),
             Verdict::Unknown(node) => {
                 let pod = pod.clone();
                 self.after_asking(node, from.ip(), move |switch| switch.deliver(&pod, from, to, payload));
@@ -493,7 +493,7 @@ impl Switch {
 
 /// Breaks a connection that is not allowed any more.
 fn end(pod: &Pod, connection: u64, contact: &Contact) {
-    tracing::debug!(pod = pod.identity.name, ?contact, "connection is ended by a network policy");
+    tracing::debug!(pod = pod.identity.name, ?contact, "connection closed by a network policy");
     pod.break_connection(connection);
 }
 

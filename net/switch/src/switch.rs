@@ -723,7 +723,7 @@ async fn lookup(
         }
         Err(LookupError::NotFound(_)) => Err(NetError::NameNotFound),
         Err(error @ LookupError::Unanswered(_)) => {
-            tracing::debug!(%error, "look-up for a pod fails");
+            tracing::debug!(%error, "DNS lookup for a Pod failed");
             Err(NetError::ResolverFailure)
         }
     };

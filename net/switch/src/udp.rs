@@ -215,7 +215,7 @@ impl Socket {
                 switch.when_awake(service, from.ip(), move |_| {
                     let sent = socket.upgrade().map(|socket| socket.send(payload, from, to));
                     if let Some(Err(error)) = sent {
-                        tracing::debug!(%error, %to, "a datagram that waited for a pod is lost");
+                        tracing::debug!(%error, %to, "dropped a datagram that was waiting for a Pod");
                     }
                 });
                 return Ok(true);

@@ -54,13 +54,13 @@ pub enum In {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteFault {
     /// The object changed since the write was decided.
-    #[error("the object changed since the write was decided")]
+    #[error("the object changed after the write was planned")]
     Conflict,
     /// The object, or the namespace it would live in, does not exist.
     #[error("the object does not exist")]
     NotFound,
     /// An object of that name exists.
-    #[error("an object of that name exists")]
+    #[error("an object with that name already exists")]
     AlreadyExists,
     /// The API refuses the content; the text is the Status message.
     #[error("{0}")]

@@ -91,7 +91,7 @@ impl Controllers {
     pub fn remembered(&self) -> BTreeMap<&'static str, usize> {
         let own = [
             ("writes in flight", self.in_flight.len()),
-            ("events that wait", self.events_waiting.len() + self.warnings_waiting.len()),
+            ("pending events", self.events_waiting.len() + self.warnings_waiting.len()),
             ("events remembered", self.events.len()),
             ("questions", self.metrics.len()),
             ("autoscalers remembered", self.memories.len()),
@@ -107,7 +107,7 @@ impl Controllers {
         let mut cache = Cache::default();
         let mut scheduler = Scheduler::new(&self.config);
         for Seen { key, new, .. } in self.cache.all_as_new() {
-            let object = new.expect("all of them exist").object;
+            let object = new.expect("every listed object exists").object;
             let (revision, new) = (object.revision, Some(Arc::clone(&object)));
             cache.apply(self.now, &Change { revision, key, old: None, new, last: object });
         }

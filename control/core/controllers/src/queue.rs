@@ -242,7 +242,7 @@ impl Queue {
             ("keys", self.entries.len()),
             ("keys in order", self.order.len()),
             ("keys with unseen writes", self.unseen.len()),
-            ("keys that fade", self.fading.len()),
+            ("expiring keys", self.fading.len()),
         ]
     }
 

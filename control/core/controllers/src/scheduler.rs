@@ -221,8 +221,8 @@ impl Scheduler {
         [
             ("scheduler's nodes", self.account.len()),
             ("waiting pods", self.waiting.len()),
-            ("pods in line", self.line.len()),
-            ("pods put off", self.due.len()),
+            ("queued pods", self.line.len()),
+            ("pods in backoff", self.due.len()),
             ("stuck pods", self.stuck.len()),
             ("assumed pods", self.assumed.len()),
             ("nominated pods", self.nominated.len()),

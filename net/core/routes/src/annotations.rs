@@ -83,12 +83,12 @@ impl Annotations {
             match understood {
                 Some(true) => {}
                 Some(false) => {
-                    let words = format!("annotation `{PREFIX}{name}`: `{value}` is not understood; it is left out");
+                    let words = format!("annotation `{PREFIX}{name}`: invalid value `{value}` is ignored");
                     problems.push(Problem::new("InvalidAnnotation", words));
                 }
                 None if NEEDLESS.contains(&name) => {}
                 None => {
-                    let words = format!("annotation `{PREFIX}{name}` means nothing here; it is left out");
+                    let words = format!("annotation `{PREFIX}{name}` is not supported and is ignored");
                     problems.push(Problem::new("UnsupportedAnnotation", words));
                 }
             }
@@ -175,7 +175,8 @@ impl Annotations {
                     None => &parts.auth_secret,
                 };
                 if secret.is_empty() {
-                    let words = format!("Secret `{}` is of another namespace: nobody is let in", parts.auth_secret);
+                    let words =
+                        format!("Secret `{}` is in another namespace: all requests are denied", parts.auth_secret);
                     problems.push(Problem::new("InvalidAnnotation", words));
                 }
                 self.policy.auth = Some(BasicAuth {
@@ -187,8 +188,8 @@ impl Annotations {
             other => {
                 // Rather nobody than everybody.
                 let words = match other {
-                    "basic" => format!("annotation `{PREFIX}auth-secret` is missing: nobody is let in"),
-                    _ => format!("annotation `{PREFIX}auth-type`: only `basic` is known: nobody is let in"),
+                    "basic" => format!("annotation `{PREFIX}auth-secret` is missing: all requests are denied"),
+                    _ => format!("annotation `{PREFIX}auth-type`: only `basic` is supported: all requests are denied"),
                 };
                 problems.push(Problem::new("InvalidAnnotation", words));
                 let secret = ObjectName::new(meta::namespace(tree), "");

@@ -116,7 +116,7 @@ impl Ingress {
             for path in meta::list(rule, "http.paths") {
                 let (kind, text) = (meta::text(path, "pathType"), meta::text(path, "path"));
                 let Some(asked) = annotations.path(kind, text) else {
-                    let words = format!("path `{text}` is no regular expression that is understood; it is left out");
+                    let words = format!("path `{text}` is not a supported regular expression and is ignored");
                     ingress.problems.push(Problem::new("InvalidPath", words));
                     continue;
                 };
@@ -143,7 +143,8 @@ impl Ingress {
             return;
         }
         let Some(service) = backend.and_then(|backend| meta::at(backend, "service")) else {
-            let words = format!("the backend of `{host}{}` is no Service; it answers with an error", path.text());
+            let words =
+                format!("the backend of `{host}{}` is not a Service; its requests get an error response", path.text());
             self.problems.push(Problem::new("InvalidBackend", words));
             return;
         };

@@ -51,22 +51,21 @@ impl TrafficPolicy {
                     ejects = value == "consecutive";
                     (!ejects).then_some("`consecutive`")
                 }
-                ACCRUAL_FAILURES => number(value, u32::MAX, &mut ejection.failures_max).then_some("a number from 1 on"),
+                ACCRUAL_FAILURES => number(value, u32::MAX, &mut ejection.failures_max).then_some("a positive integer"),
                 ACCRUAL_MIN => time(value, |ms| ejection.penalty_min_ms = ms),
                 ACCRUAL_MAX => time(value, |ms| ejection.penalty_max_ms = ms),
                 REQUESTS => {
                     let mut most = 0;
-                    let fault = number(value, u32::MAX, &mut most).then_some("a number from 1 on");
+                    let fault = number(value, u32::MAX, &mut most).then_some("a positive integer");
                     policy.requests_max = Some(most).filter(|most| *most > 0);
                     fault
                 }
                 _ => None,
             };
-            faults.extend(
-                expected.map(|expected| {
-                    format!("metadata.annotations[{name}]: `{value}` is left out; expected {expected}")
-                }),
-            );
+            faults
+                .extend(expected.map(|expected| {
+                    format!("metadata.annotations[{name}]: `{value}` is ignored; expected {expected}")
+                }));
         }
         // What the client of a proxy would see of these.
         let covers = |status| retry.statuses.iter().any(|range| range.contains(&status));
@@ -107,7 +106,7 @@ fn number(text: &str, most: u32, into: &mut u32) -> bool {
 fn time(text: &str, set: impl FnOnce(u64)) -> Option<&'static str> {
     match duration_ms(text).filter(|ms| *ms > 0) {
         Some(ms) => set(ms),
-        None => return Some("a time such as `250ms` or `10s`"),
+        None => return Some("a duration such as `250ms` or `10s`"),
     }
     None
 }
@@ -196,7 +195,7 @@ mod tests {
         ] {
             let (policy, faults) = TrafficPolicy::read(&json!({"metadata": {"annotations": {name: value}}}));
             assert_eq!(policy, TrafficPolicy::default(), "{name}");
-            let begin = format!("metadata.annotations[{name}]: `{value}` is left out; expected ");
+            let begin = format!("metadata.annotations[{name}]: `{value}` is ignored; expected ");
             assert!(faults.len() == 1 && faults[0].starts_with(&begin), "{faults:?}");
         }
     }

@@ -32,7 +32,7 @@ async fn requests_reach_the_pod_of_their_host_and_path() {
         ("GET / HTTP/1.0\r\n", 400, "no host"),
         ("HEAD / HTTP/1.1\r\nHost: shop.test\r\n", 200, "\r\n\r\n"),
         ("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 3\r\n\r\nabc", 200, "body=abc"),
-        ("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 11\r\n\r\nabcdefghijk", 413, "longer"),
+        ("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 11\r\n\r\nabcdefghijk", 413, "size limit"),
         (
             "POST / HTTP/1.1\r\nHost: shop.test\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\n\r\n",
             200,
@@ -41,7 +41,7 @@ async fn requests_reach_the_pod_of_their_host_and_path() {
         (
             "POST / HTTP/1.1\r\nHost: shop.test\r\nTransfer-Encoding: chunked\r\n\r\nb\r\nabcdefghijk\r\n0\r\n\r\n",
             413,
-            "longer",
+            "size limit",
         ),
     ] {
         let response = world::ask(port, request).await;
@@ -174,7 +174,7 @@ async fn a_service_says_how_long_requests_take_and_how_many_there_are() {
     };
     let (late, refused) = tokio::join!(slow, other);
     assert!(late.contains("504 Gate"), "{late}");
-    assert!(refused.contains("503 Serv") && refused.contains("as many requests as it takes"), "{refused}");
+    assert!(refused.contains("503 Serv") && refused.contains("limit of concurrent requests"), "{refused}");
     assert!(world::ask(port, "GET / HTTP/1.1\r\nHost: a\r\n").await.contains("200 OK"));
 }
 

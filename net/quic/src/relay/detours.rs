@@ -78,7 +78,7 @@ impl Detours {
         let links = self.0.lock().links();
         for link in links {
             if let Err(error) = link.send_datagram(Whereabouts::QUESTION) {
-                tracing::debug!(%error, "a control node is not asked where this node is");
+                tracing::debug!(%error, "requesting this node's observed address from a control node failed");
             }
         }
     }
@@ -157,7 +157,7 @@ fn send_by(link: &Connection, piece: &Piece) {
         sent => sent,
     };
     if let Err(error) = sent {
-        tracing::trace!(%error, "a packet for another node is lost");
+        tracing::trace!(%error, "dropped a packet for another node");
     }
 }
 

@@ -65,15 +65,15 @@ pub(crate) enum Marked {
 
 impl DirectPaths {
     pub(crate) fn new() -> DirectPaths {
-        let secret =
-            hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).expect("the system has randomness to give");
+        let secret = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new())
+            .expect("the system's random source is available");
         DirectPaths { nodes: Mutex::default(), any: AtomicBool::new(false), secret }
     }
 
     /// Begins a search for paths to a node, which lasts as long as the answer lives.
     pub(crate) fn search(self: &Arc<Self>, node: NodeAddr) -> Search {
         let mut ours = Mark::default();
-        SystemRandom::new().fill(&mut ours).expect("the system has randomness to give");
+        SystemRandom::new().fill(&mut ours).expect("the system's random source is available");
         let (sender, news) = mpsc::channel(NEWS_MAX);
         let mut nodes = self.nodes.lock();
         let peer = Peer { ours, theirs: None, taken: None, news: sender };
@@ -158,7 +158,7 @@ impl DirectPaths {
 impl Peer {
     fn tell(&self, news: PathIn) {
         if self.news.try_send(news).is_err() {
-            tracing::trace!("a search hears too much at a time");
+            tracing::trace!("path search queue is full");
         }
     }
 }

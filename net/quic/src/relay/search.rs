@@ -71,6 +71,6 @@ async fn share(endpoint: &Endpoint, connection: &Connection, mark: [u8; 8]) {
         stream.shutdown().await.map_err(|error| QuicError::Lost(error.to_string()))
     };
     if let Err(error) = tokio::time::timeout(SHARE, told).await.unwrap_or(Err(QuicError::TimedOut)) {
-        tracing::debug!(%error, "a node is not told where this one is");
+        tracing::debug!(%error, "sending this node's addresses to a peer failed");
     }
 }

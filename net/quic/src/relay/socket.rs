@@ -45,7 +45,7 @@ impl Socket {
         let destination = self.in_family(to);
         let transmit = Transmit { destination, ecn: None, contents: packet, segment_size: None, src_ip: None };
         if let Err(error) = self.host.try_send(&transmit) {
-            tracing::trace!(%to, %error, "a probe does not leave");
+            tracing::trace!(%to, %error, "sending a path probe failed");
         }
     }
 

@@ -155,11 +155,11 @@ async fn serve(net: &PodNet, at: SocketAddr, port: HostPort) -> io::Error {
 async fn accept(net: &PodNet, listener: TcpListener, target: u16) -> Infallible {
     let limit = &net.switch.open_ports().limit;
     loop {
-        let permit = limit.clone().acquire_owned().await.expect("the limit is never closed");
+        let permit = limit.clone().acquire_owned().await.expect("the semaphore is never closed");
         match listener.accept().await {
             Ok((socket, client)) => hand_over(net, Caller { socket, client, permit }, target),
             Err(error) => {
-                tracing::debug!(%error, "host port cannot accept");
+                tracing::debug!(%error, "accepting on a host port failed");
                 tokio::time::sleep(tcp::ACCEPT_REST).await;
             }
         }
@@ -176,7 +176,7 @@ struct Caller {
 fn hand_over(net: &PodNet, caller: Caller, target: u16) {
     let Caller { socket, client, permit } = caller;
     if let Err(error) = socket.set_nodelay(true) {
-        tracing::debug!(%error, "socket keeps its delay");
+        tracing::debug!(%error, "setting TCP_NODELAY failed");
     }
     dhow_outbound::keep_alive(&socket);
     let contact = Contact::from_outside(client.ip(), target, Proto::Tcp);

@@ -53,7 +53,7 @@ pub(super) async fn accept(switch: Switch, listener: TcpListener, port: u16, lim
             }
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {
-                    tracing::warn!(%error, port, "node port cannot accept");
+                    tracing::warn!(%error, port, "accepting on a node port failed");
                 }
                 tokio::time::sleep(ACCEPT_REST).await;
             }
@@ -81,7 +81,7 @@ fn route(switch: &Switch, port: u16, outside: Outside) -> Option<Onward> {
         return None;
     };
     if let Err(error) = socket.set_nodelay(true) {
-        tracing::debug!(%error, "socket keeps its delay");
+        tracing::debug!(%error, "setting TCP_NODELAY failed");
     }
     // A client that has vanished must not hold its share of the connections for ever.
     dhow_outbound::keep_alive(&socket);
@@ -187,7 +187,7 @@ pub fn close_on_drop<'a>(socket: impl Into<SockRef<'a>>) {
 
 fn set_linger(socket: &SockRef<'_>, time: Option<Duration>) {
     if let Err(error) = socket.set_linger(time) {
-        tracing::debug!(%error, "socket takes no linger time");
+        tracing::debug!(%error, "setting SO_LINGER failed");
     }
 }
 
@@ -225,7 +225,7 @@ impl Relay {
         };
         match relayed {
             Ok(()) => close_on_drop(&socket),
-            Err(error) => tracing::trace!(%error, "relayed connection broke"),
+            Err(error) => tracing::trace!(%error, "relayed connection failed"),
         }
         None
     }

@@ -73,7 +73,7 @@ impl UdpGate {
         let Some(caller) = self.flows.lock().answered(self.now(), endpoint, to) else { return false };
         let socket = self.sockets.read().get(&door(caller)).cloned();
         if let Some(Err(error)) = socket.map(|socket| socket.try_send_to(payload, caller.addr)) {
-            tracing::trace!(%error, "answer through a node port is lost");
+            tracing::trace!(%error, "dropped a reply through a node port");
         }
         true
     }
@@ -160,7 +160,7 @@ pub(super) async fn receive(switch: Switch, open: Open, port: u16) {
             }
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {
-                    tracing::warn!(%error, port, "node port cannot receive");
+                    tracing::warn!(%error, port, "receiving on a node port failed");
                 }
                 tokio::time::sleep(RECEIVE_REST).await;
             }
@@ -237,7 +237,7 @@ fn flow(switch: &Switch, backends: &Backends, caller: Caller) -> Option<(Flow, T
         let own = matches!(target, Target::Pod(_)) && is_shown(switch, caller.addr.ip(), pick.addr.ip());
         let opened = gate.with(|flows, now| flows.open(now, caller, &pick, Mask { address, own }));
         if opened.is_none() {
-            tracing::debug!(port = caller.port, "too many clients talk through node ports, one is turned away");
+            tracing::debug!(port = caller.port, "rejected a client: too many UDP flows through node ports");
         }
         return opened.map(|flow| (flow, target));
     }

@@ -402,7 +402,7 @@ impl Account {
         BTreeMap::from([
             ("account of the nodes", self.places.values().map(node).collect()),
             ("siblings", format!("{:?}", self.siblings)),
-            ("choosy pods", format!("{:?}", (&self.choosy, &self.choosy_about, &self.choosy_about_all))),
+            ("pods with affinity rules", format!("{:?}", (&self.choosy, &self.choosy_about, &self.choosy_about_all))),
             ("priorities", format!("{:?}", self.priorities)),
         ])
     }

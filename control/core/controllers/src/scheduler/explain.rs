@@ -86,7 +86,7 @@ fn detail(case: &Case<'_>, node: &NodeInfo<'_>, reason: &str) -> String {
         "memory" | "ephemeral-storage" => format!("{}Mi", amount >> 20),
         _ => amount.to_string(),
     };
-    format!(" (asks {}, {} are free)", amount(asked), amount(free.max(0)))
+    format!(" (requested {}, available {})", amount(asked), amount(free.max(0)))
 }
 
 impl Scheduler {

@@ -79,7 +79,7 @@ impl Scheduler {
         let waiting: Vec<Arc<Pod>> = members.into_iter().filter(waits).cloned().collect();
         let all = placed + waiting.len();
         if all < min {
-            let why = format!("pod group {name:?} needs {min} pods at a time, there are {all}");
+            let why = format!("pod group {name:?} needs {min} pods at a time, but has {all}");
             self.leave_room(cache, &waiting);
             self.put_group_off(&waiting, &why, decided);
             return;

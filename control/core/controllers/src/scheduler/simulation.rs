@@ -171,7 +171,7 @@ impl Simulation<'_> {
     fn reasons(&self, case: &Case<'_>, node: &str) -> Vec<Reason> {
         match self.account.info(node) {
             Some(info) => filter::reasons(case, &info),
-            None => vec!["node(s) were gone".into()],
+            None => vec!["node(s) no longer exist".into()],
         }
     }
 }

@@ -49,7 +49,7 @@ fn a_certificate_is_ordered_once_and_again_after_two_thirds_of_its_life() {
     assert_eq!(orders.borrow().last().unwrap(), "a.test b.test");
     assert!(world.get(INGRESSES, "default", "web-acme").is_none(), "what answered the authority is gone");
     assert_eq!(world.events("CertificateIssued").len(), 1);
-    assert!(world.events("CertificateOrdered")[0].contains("is on its way to Secret `web`"));
+    assert!(world.events("CertificateOrdered")[0].contains("has been ordered for Secret `web`"));
     let count = orders.borrow().len();
     // A jump of the clock, for a day in small steps takes long.
     world.now = world.now + 59 * DAY_MS;

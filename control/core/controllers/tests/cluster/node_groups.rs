@@ -186,7 +186,7 @@ fn another_group_grows_if_nodes_do_not_come() {
     assert_eq!(sizes(&world).into_values().collect::<Vec<_>>(), [2, 0]);
     world.pass(40_000);
     assert_eq!(sizes(&world).into_values().collect::<Vec<_>>(), [0, 2]);
-    assert_eq!(world.events("ScaleUpTimedOut"), ["2 nodes of NodePool/default/broken did not come within 60 s"]);
+    assert_eq!(world.events("ScaleUpTimedOut"), ["2 nodes of NodePool/default/broken did not register within 60 s"]);
 }
 
 #[test]
@@ -242,6 +242,6 @@ fn a_group_that_says_nonsense_is_told_so() {
     meta::set_annotation(&mut wrong, &format!("{LIMIT}-max-size"), "many");
     let mut world = with_pools(1, vec![wrong]);
     world.pass(60_000);
-    let why = format!("the annotation {LIMIT}-max-size is \"many\", not a whole number");
+    let why = format!("the annotation {LIMIT}-max-size is \"many\", not an integer");
     assert_eq!(world.events("InvalidNodeGroup"), [why]);
 }

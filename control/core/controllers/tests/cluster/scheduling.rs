@@ -516,7 +516,7 @@ fn the_pods_of_a_group_start_together_or_not_at_all() {
         world.create(member("two"));
         world.settle();
         assert_eq!(placed(&world), 0);
-        assert_eq!(refusal(&world, "two"), "pod group \"train\" needs 3 pods at a time, there are 2");
+        assert_eq!(refusal(&world, "two"), "pod group \"train\" needs 3 pods at a time, but has 2");
         world.create(member("three"));
         world.settle();
         assert_eq!(placed(&world), 0, "two would fit");
@@ -553,7 +553,7 @@ fn a_pod_is_explained_by_the_rules_that_place_it() {
     assert_eq!(big.refusal, Some(refusal(&world, "big")));
     assert_eq!(
         big.nodes[0].refusals,
-        [("NodeResourcesFit", "Insufficient cpu (asks 5000m, 3000m are free)".to_owned())]
+        [("NodeResourcesFit", "Insufficient cpu (requested 5000m, available 3000m)".to_owned())]
     );
     let rules: Vec<&str> = big.nodes[1].refusals.iter().map(|(rule, _)| *rule).collect();
     assert_eq!(rules, ["TaintToleration", "NodeResourcesFit"], "all rules, not only the first that objects");

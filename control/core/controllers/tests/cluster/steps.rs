@@ -92,5 +92,5 @@ fn pods_whose_answers_are_errors_go_again() {
     }));
     set_image(&mut world, "web:2");
     world.pass(60_000);
-    rolled_back(&world, "20 % of the new pods' requests failed, and 1 % of the old ones'");
+    rolled_back(&world, "20 % of requests to the new pods failed, and 1 % of those to the old ones");
 }

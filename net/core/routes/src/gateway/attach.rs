@@ -116,20 +116,20 @@ impl Gateways {
         let mut accepted = Condition::good("Accepted");
         let mut conflicted = Condition::bad("Conflicted", "NoConflicts", "");
         match listener.protocol {
-            None => accepted = Condition::bad("Accepted", "UnsupportedProtocol", "the protocol is not served here"),
+            None => accepted = Condition::bad("Accepted", "UnsupportedProtocol", "the protocol is not supported"),
             Some(protocol) => {
                 let known = *families.entry(listener.port).or_insert(family(protocol));
                 let others =
                     gateway.listeners.iter().filter(|other| other.port == listener.port && other.name != listener.name);
                 let mut others = others.filter(|other| other.protocol.is_some());
                 if let Some(other) = others.clone().find(|o| o.protocol.map(family) != Some(family(protocol))) {
-                    let words = format!("listener `{}` speaks another protocol on this port", other.name);
+                    let words = format!("listener `{}` uses another protocol on this port", other.name);
                     conflicted = Condition { holds: true, ..Condition::bad("Conflicted", "ProtocolConflict", words) };
                 } else if let Some(other) = others.find(|other| other.host == listener.host) {
                     let words = format!("listener `{}` has the same host and port", other.name);
                     conflicted = Condition { holds: true, ..Condition::bad("Conflicted", "HostnameConflict", words) };
                 } else if known != family(protocol) {
-                    let words = format!("port {} speaks another protocol already", listener.port);
+                    let words = format!("port {} already uses another protocol", listener.port);
                     accepted = Condition::bad("Accepted", "PortUnavailable", words);
                 }
             }
@@ -139,7 +139,7 @@ impl Gateways {
         let is_served = accepted.holds && !conflicted.holds && has_keys;
         let programmed = match (is_served, facts.is_open(listener.port)) {
             (true, true) => Condition::good("Programmed"),
-            (true, false) => Condition::bad("Programmed", "Pending", "no node listens on the port yet"),
+            (true, false) => Condition::bad("Programmed", "Pending", "no node is listening on the port yet"),
             (false, _) => Condition::bad("Programmed", "Invalid", "see the other conditions"),
         };
         let conditions = vec![accepted, programmed, resolved, conflicted];
@@ -150,25 +150,25 @@ impl Gateways {
         if listener.protocol == Some(ListenerProtocol::Https) {
             let invalid = |words: String| Condition::bad("ResolvedRefs", "InvalidCertificateRef", words);
             if listener.certificates.is_empty() {
-                return invalid("the listener names no certificate".to_owned());
+                return invalid("the listener has no certificate reference".to_owned());
             }
             for key in &listener.certificates {
                 let from = ("Gateway", &*gateway.name.namespace);
                 if key.name.namespace != gateway.name.namespace && !self.permits(from, ("Secret", &key.name)) {
-                    let words = format!("no ReferenceGrant lets Gateways use Secret `{}`", key.name);
+                    let words = format!("no ReferenceGrant allows Gateways to use Secret `{}`", key.name);
                     return Condition::bad("ResolvedRefs", "RefNotPermitted", words);
                 }
                 if !key.is_secret {
-                    return invalid("a certificate has to be a Secret".to_owned());
+                    return invalid("a certificate reference must be to a Secret".to_owned());
                 }
                 if !facts.has_key(&key.name) {
-                    return invalid(format!("there is no Secret `{}` with a certificate and its key", key.name));
+                    return invalid(format!("Secret `{}` does not exist or lacks a certificate and key", key.name));
                 }
             }
         }
         match listener.has_invalid_kinds {
             true => {
-                Condition::bad("ResolvedRefs", "InvalidRouteKinds", "a kind of routes is not served by this protocol")
+                Condition::bad("ResolvedRefs", "InvalidRouteKinds", "a route kind is not supported for this protocol")
             }
             false => Condition::good("ResolvedRefs"),
         }
@@ -219,15 +219,14 @@ impl Gateways {
             }
             if !one.listener.kinds.contains(&route.kind) || !self.lets_in(one, route) {
                 if refusal.as_ref().is_some_and(|refusal| refusal.reason == "NoMatchingParent") {
-                    refusal =
-                        refuse("NotAllowedByListeners", "no listener takes this kind of route from this namespace");
+                    refusal = refuse("NotAllowedByListeners", "no listener allows this route kind from this namespace");
                 }
                 continue;
             }
             let hosts = common_hosts(route, one.listener);
             if hosts.is_empty() {
                 if refusal.is_some() {
-                    refusal = refuse("NoMatchingListenerHostname", "no listener has one of the route's hosts");
+                    refusal = refuse("NoMatchingListenerHostname", "no listener matches the route's hostnames");
                 }
                 continue;
             }
@@ -265,13 +264,16 @@ impl Gateways {
             let name = &backend.service;
             let bad = |reason, words: String| Condition::bad("ResolvedRefs", reason, words);
             if !backend.is_service {
-                return bad("InvalidKind", format!("backend `{}` is no Service", name.name));
+                return bad("InvalidKind", format!("backend `{}` is not a Service", name.name));
             }
             if !self.may_use(route, backend) {
-                return bad("RefNotPermitted", format!("no ReferenceGrant lets the route use Service `{name}`"));
+                return bad("RefNotPermitted", format!("no ReferenceGrant allows the route to use Service `{name}`"));
             }
             if !facts.has_port(name, backend.port) {
-                return bad("BackendNotFound", format!("there is no Service `{name}` with port {}", backend.port));
+                return bad(
+                    "BackendNotFound",
+                    format!("Service `{name}` does not exist or has no port {}", backend.port),
+                );
             }
         }
         Condition::good("ResolvedRefs")
@@ -337,7 +339,7 @@ fn gateway_statuses(all: Vec<Attachable<'_>>, facts: &dyn Facts) -> Vec<(ObjectN
             _ => {
                 let status = GatewayStatus { conditions: Vec::new(), listeners: Vec::new(), ports: Vec::new() };
                 statuses.push((gateway.name.clone(), status));
-                &mut statuses.last_mut().expect("one was pushed").1
+                &mut statuses.last_mut().expect("a status was just pushed").1
             }
         };
         if is_served {
@@ -348,11 +350,11 @@ fn gateway_statuses(all: Vec<Attachable<'_>>, facts: &dyn Facts) -> Vec<(ObjectN
         let is_open = status.ports.iter().any(|port| facts.is_open(*port));
         let is_whole = status.ports.len() == status.listeners.len();
         let accepted = match (status.ports.is_empty(), is_whole) {
-            (true, _) => Condition::bad("Accepted", "ListenersNotValid", "no listener can be served"),
+            (true, _) => Condition::bad("Accepted", "ListenersNotValid", "no listener is valid"),
             (false, true) => Condition::good("Accepted"),
             (false, false) => Condition {
                 reason: "ListenersNotValid",
-                message: "not all listeners can be served".to_owned(),
+                message: "some listeners are not valid".to_owned(),
                 ..Condition::good("Accepted")
             },
         };
@@ -360,11 +362,11 @@ fn gateway_statuses(all: Vec<Attachable<'_>>, facts: &dyn Facts) -> Vec<(ObjectN
             (true, ..) => Condition::bad(
                 "Programmed",
                 "AddressNotUsable",
-                "Gateways have the addresses of the nodes, and no others",
+                "Gateways use the nodes' addresses; other addresses are not supported",
             ),
             (_, true, _) => Condition::good("Programmed"),
-            (_, false, false) => Condition::bad("Programmed", "Pending", "no node listens yet"),
-            (_, false, true) => Condition::bad("Programmed", "Invalid", "no listener can be served"),
+            (_, false, false) => Condition::bad("Programmed", "Pending", "no node is listening yet"),
+            (_, false, true) => Condition::bad("Programmed", "Invalid", "no listener is valid"),
         };
         status.conditions = vec![accepted, programmed];
     }

@@ -132,7 +132,7 @@ fn condition(kind: RouteKind, tree: &Tree, fault: &mut Option<String>) -> Option
         let value = meta::text(one, "value");
         match meta::text(one, "type") {
             "RegularExpression" => Text::pattern(value).or_else(|| {
-                refuse(format!("`{value}` is no regular expression that is understood"));
+                refuse(format!("`{value}` is not a supported regular expression"));
                 None
             }),
             _ => Some(Text::Exact(value.to_owned())),
@@ -150,7 +150,7 @@ fn condition(kind: RouteKind, tree: &Tree, fault: &mut Option<String>) -> Option
         }
     };
     let Some(path) = path else {
-        refuse("a path is no regular expression that is understood".to_owned());
+        refuse("a path is not a supported regular expression".to_owned());
         return None;
     };
     let mut conditions = Conditions::default();
@@ -231,7 +231,7 @@ fn take_filter(
             mirrors.push(BackendRef { weight, ..backend(route, &to, &mut None) });
         }
         "CORS" => policy.cors = Some(cors(&part("cors"))),
-        other => return Err(format!("filters of type {other} are not served here")),
+        other => return Err(format!("filters of type {other} are not supported")),
     }
     Ok(())
 }

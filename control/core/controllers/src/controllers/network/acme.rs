@@ -87,8 +87,9 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         return plan;
     };
     let (asker, secret) = (wanted.asker, &key.name);
-    let failed =
-        |reason, why: &str| Note::warning(asker, reason, format!("Secret `{secret}` gets no certificate: {why}"));
+    let failed = |reason, why: &str| {
+        Note::warning(asker, reason, format!("cannot issue a certificate for Secret `{secret}`: {why}"))
+    };
     match standing(ctx, key, &wanted.hosts, record) {
         Standing::Good(until) => {
             plan.again_in(until.ms_since(ctx.now));
@@ -106,7 +107,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         }
         Standing::Due { .. } if ctx.busy_keys() >= ORDERS_MAX => plan.again_in(BUSY_MS),
         Standing::Due { attempt, directory, class } => {
-            let words = format!("a certificate for {} is on its way to Secret `{secret}`", listed(&wanted.hosts));
+            let words = format!("a certificate for {} has been ordered for Secret `{secret}`", listed(&wanted.hosts));
             plan.notes.push(Note::normal(asker, "CertificateOrdered", words));
             let refused = Some(failed("CertificateFailed", ""));
             let order = CertificateOrder {
@@ -150,17 +151,17 @@ enum Standing {
 fn standing(ctx: &Ctx<'_>, key: &Key, hosts: &BTreeSet<String>, record: Option<&Arc<Object>>) -> Standing {
     let blocked = |reason, why: &str| Standing::Blocked(reason, why.to_owned());
     let Some(directory) = &ctx.config.acme_directory else {
-        let why =
-            "there is nobody to ask: start the control nodes with `--acme-email ADDRESS`, or install cert-manager";
+        let why = "no certificate authority is configured: start the control nodes with `--acme-email \
+             ADDRESS`, or install cert-manager";
         return blocked("NoCertificateAuthority", why);
     };
     if let Some(host) = hosts.iter().find(|host| host.contains('*')) {
-        let why = "authorities ask the name server about it, which cannot be answered here: name its hosts one by one";
+        let why = "wildcards require a DNS challenge, which is not supported: list each host instead";
         return Standing::Blocked("UnsupportedHost", format!("`{host}`: {why}"));
     }
     match ctx.cache.object(key).map(|secret| Certified::read(&secret.tree())) {
         Some(None) => {
-            let why = "it was made by hand and is left as it is; delete it to get one from the authority";
+            let why = "the Secret was created manually and is left unchanged; delete it to get a certificate from the authority";
             return blocked("ForeignSecret", why);
         }
         Some(Some(certified)) if certified.is_for(hosts, directory) && ctx.now < certified.renew => {
@@ -170,7 +171,7 @@ fn standing(ctx: &Ctx<'_>, key: &Key, hosts: &BTreeSet<String>, record: Option<&
     }
     let attempt = match record.map(|record| (record, Attempt::read(&record.tree()))) {
         Some((record, None)) => {
-            let why = "an Ingress of this name is needed to answer the authority: give yours another name";
+            let why = "this Ingress name is reserved for the ACME challenge: rename your Ingress";
             return Standing::Blocked("NameTaken", format!("`{}`: {why}", record.key.name));
         }
         Some((_, attempt)) => attempt.filter(|attempt| attempt.is_for(hosts)),

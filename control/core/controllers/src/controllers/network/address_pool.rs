@@ -100,7 +100,9 @@ impl Pool {
         }
         let mut given = Given::default();
         if let Some(ip) = wish.address.filter(|ip| !families.contains(&ip.is_ipv6())) {
-            given.faults.push(format!("`loadBalancerIP: {ip}` is of another family than the Service or the pool"));
+            given
+                .faults
+                .push(format!("`loadBalancerIP: {ip}` does not match the IP family of the Service or the pool"));
         }
         for is_ipv6 in families {
             let current = wish.current.iter().copied().find(|ip| ip.is_ipv6() == is_ipv6 && self.has(*ip));
@@ -108,16 +110,16 @@ impl Pool {
             let free = match asked {
                 Some(ip) if self.has(ip) && !self.used.contains(&ip) => Some(ip),
                 Some(ip) => {
-                    given
-                        .faults
-                        .push(format!("`loadBalancerIP: {ip}` is not in the load balancer's pool, or not free"));
+                    given.faults.push(format!(
+                        "`loadBalancerIP: {ip}` is not in the load balancer's pool, or is already in use"
+                    ));
                     current
                 }
                 None => current.or_else(|| self.first_free(is_ipv6)),
             };
             if free.is_none() && asked.is_none() {
                 let family = if is_ipv6 { "IPv6" } else { "IPv4" };
-                given.faults.push(format!("the load balancer's pool has no free address of {family}"));
+                given.faults.push(format!("the load balancer's pool has no free {family} address"));
             }
             self.used.extend(free);
             given.addresses.extend(free);

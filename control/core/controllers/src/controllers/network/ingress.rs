@@ -73,7 +73,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         plan.notes.extend(incomplete.map(|message| Note::warning(&ingress.object, "IncompleteTls", message)));
     }
     for secret in missing_certificates(ctx.cache, ingress) {
-        let words = format!("there is no Secret `{secret}`: its hosts show a certificate that nobody vouches for");
+        let words = format!("Secret `{secret}` not found: its hosts are served with a self-signed certificate");
         plan.notes.push(Note::warning(&ingress.object, "MissingCertificate", words));
     }
     for upstream in ingress.routes.upstreams() {
@@ -87,7 +87,8 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         let mut others = older().filter(|other| other.routes.claims.contains(claim) && classes.have(&other.routes));
         if let Some(other) = others.next() {
             let (host, path, winner) = (&claim.host, &claim.path.1, &other.routes.name);
-            let message = format!("`{host}{path}` belongs to the older Ingress `{winner}`: requests go there");
+            let message =
+                format!("`{host}{path}` belongs to the older Ingress `{winner}`, which receives its requests");
             plan.notes.push(Note::warning(&ingress.object, "PathTaken", message));
         }
     }
@@ -123,12 +124,12 @@ fn missing_certificates<'a>(cache: &Cache, ingress: &'a Ingress) -> BTreeSet<&'a
 fn missing(cache: &Cache, upstream: &Upstream) -> Option<String> {
     let Upstream { service, port, .. } = upstream;
     let Some(found) = cache.get::<Service>(&Key::new(resource::SERVICES, &*service.namespace, &*service.name)) else {
-        return Some(format!("there is no Service `{}`: its requests are answered with 503", service.name));
+        return Some(format!("Service `{}` not found: its requests get status 503", service.name));
     };
     let has_port = found.ports.iter().any(|known| match port {
         PortRef::Name(name) => known.name == *name,
         PortRef::Number(number) => known.number == *number,
     });
-    let words = format!("Service `{}` has no port `{port}`: its requests are answered with 503", service.name);
+    let words = format!("Service `{}` has no port `{port}`: its requests get status 503", service.name);
     (!has_port).then_some(words)
 }

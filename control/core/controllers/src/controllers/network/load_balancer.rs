@@ -92,7 +92,8 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
         }
         if addresses.is_none() && !lost.is_empty() {
             let words = format!(
-                "port {} of the nodes belongs to an older Service of type LoadBalancer: use the node port, or another port",
+                "port {} on the nodes is in use by an older Service of type LoadBalancer: use the node \
+                 port, or another port",
                 lost.join(", ")
             );
             plan.notes.push(Note::warning(service.object, "PortTaken", words));

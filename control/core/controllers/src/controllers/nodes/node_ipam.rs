@@ -44,8 +44,8 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
         let mut tree = node.object.tree();
         if let Some(address) = address_among_pods(&tree, cluster) {
             let message = format!(
-                "the node's address {address} lies in {cluster}, the range of the Pods, so that Pods cannot reach it: start \
-                 its agent with another --node-ip"
+                "the node's address {address} is inside the Pod range {cluster}, so Pods cannot reach it: \
+                 start its agent with another --node-ip"
             );
             plan.notes.push(Note::warning(&node.object, "AddressInPodRange", message));
         }

@@ -129,8 +129,13 @@ impl Round<'_> {
         let (wish, shown) = if current == 0 && sleep::is_called(self.ctx, self.scaler) {
             // A pod for those who wait; how many more it takes, the metrics tell afterwards.
             self.memory.wishes.push((now, 1));
-            self.say("ScalingActive", Truth::True, "Called", "a connection to the target's Service waits for a pod");
-            (Some(Wish { replicas: 1, reason: "a connection waits for a pod".to_owned() }), None)
+            self.say(
+                "ScalingActive",
+                Truth::True,
+                "Called",
+                "a connection to the target's Service is waiting for a pod",
+            );
+            (Some(Wish { replicas: 1, reason: "a connection is waiting for a pod".to_owned() }), None)
         } else if current == 0 && !self.sleeps() {
             let message = "scaling is disabled since the replica count of the target is zero";
             self.say("ScalingActive", Truth::False, "ScalingDisabled", message);
@@ -222,7 +227,12 @@ impl Round<'_> {
         let of_pods = |metric: &Metric| matches!(metric.source, Source::Resource { .. } | Source::Pods(_));
         let metrics: Vec<&Metric> = scaler.metrics.iter().filter(|metric| current > 0 || !of_pods(metric)).collect();
         if metrics.is_empty() {
-            self.say("ScalingActive", Truth::True, "Sleeping", "the next connection to the target's Service wakes it");
+            self.say(
+                "ScalingActive",
+                Truth::True,
+                "Sleeping",
+                "the next connection to the target's Service scales it up",
+            );
             return Ok(Followed { wish: None, shown: Vec::new() });
         }
         let (since, mut answers) = (ctx.now - FRESH_MS, Vec::new());

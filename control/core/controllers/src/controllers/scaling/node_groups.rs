@@ -102,7 +102,7 @@ impl Round<'_> {
             if self.memory.groups.entry(group.object.key.clone()).or_default().follow(now, group) {
                 group.wanted = (group.wanted - missing).max(group.min);
                 let seconds = group.options.provision_ms / 1000;
-                let message = format!("{missing} nodes of {} did not come within {seconds} s", group.words());
+                let message = format!("{missing} nodes of {} did not register within {seconds} s", group.words());
                 self.plan.notes.push(Note::warning(group.object, "ScaleUpTimedOut", message));
             }
         }

@@ -224,7 +224,7 @@ fn resize(
     for pod in pods.into_iter().filter(|pod| pod.active() && pod.node.is_some()) {
         let mut tree = pod.object.tree();
         if plan.writes.len() < RESIZED_MAX && apply(&mut tree, needs, Of::RunningPod) {
-            let message = format!("Resized pod {} to what its containers use", pod.object.key.name);
+            let message = format!("Resized pod {} to match the usage of its containers", pod.object.key.name);
             plan.write_noted(Write::Resize { tree }, Note::normal(workload, "ResizedPod", message));
         }
     }

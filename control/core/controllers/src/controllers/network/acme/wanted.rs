@@ -112,7 +112,7 @@ pub(crate) fn incomplete(ingress: &Tree) -> Vec<String> {
             (_, []) => "hosts",
             _ => return None,
         };
-        Some(format!("no certificate is asked for by `spec.tls[{at}]`: it needs `{missing}`"))
+        Some(format!("no certificate is requested for `spec.tls[{at}]`: it needs `{missing}`"))
     });
     lacking.collect()
 }

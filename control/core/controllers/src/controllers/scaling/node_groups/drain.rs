@@ -35,7 +35,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     if groups.iter().any(|group| group.leaving.contains(&*key.name)) {
         if node.ready != Some(Truth::True) {
             let note =
-                Note::normal(&node.object, "RemovingNode", "its machine has been given back and does not answer");
+                Note::normal(&node.object, "RemovingNode", "its machine has been released and is not responding");
             plan.write_noted(delete(&node.object, Propagation::Background), note);
         }
         return plan;

@@ -98,7 +98,7 @@ pub(super) fn all<'a>(cache: &'a Cache, now: Time, faults: &mut Vec<Note>) -> Ve
             let Some(name) = object.index.label(MEMBER) else { continue };
             match Group::read(kind, &scale.spec_replicas, object) {
                 Ok(_) if groups.contains_key(name) => {
-                    let why = format!("another object has the label {MEMBER}={name} too");
+                    let why = format!("another object also has the label {MEMBER}={name}");
                     faults.push(Note::warning(object, "InvalidNodeGroup", why));
                 }
                 Ok(group) => drop(groups.insert(name, group)),
@@ -233,12 +233,13 @@ impl Options {
         let time = |name: &str, default: u64| {
             let key = format!("{OPTION}{name}");
             let Some(text) = annotations.get(&key) else { return Ok(default) };
-            duration_ms(text).ok_or_else(|| format!("the annotation {key} is {text:?}, not a time like 10m or 1h30m"))
+            duration_ms(text)
+                .ok_or_else(|| format!("the annotation {key} is {text:?}, not a duration like 10m or 1h30m"))
         };
         let key = format!("{OPTION}scaledownutilizationthreshold");
         let load = annotations.get(&key).map(|text| {
             let share = text.parse::<f64>().ok().filter(|share| (0.0..=1.0).contains(share));
-            share.ok_or_else(|| format!("the annotation {key} is {text:?}, not a share between 0 and 1"))
+            share.ok_or_else(|| format!("the annotation {key} is {text:?}, not a fraction between 0 and 1"))
         });
         Ok(Self {
             unneeded_ms: time("scaledownunneededtime", default.unneeded_ms)?,
@@ -251,7 +252,7 @@ impl Options {
 
 fn number(annotations: &BTreeMap<String, String>, key: &str) -> Result<Option<i64>, String> {
     let parse = |text: &String| {
-        text.parse::<i32>().map(i64::from).map_err(|_| format!("the annotation {key} is {text:?}, not a whole number"))
+        text.parse::<i32>().map(i64::from).map_err(|_| format!("the annotation {key} is {text:?}, not an integer"))
     };
     annotations.get(key).map(parse).transpose()
 }

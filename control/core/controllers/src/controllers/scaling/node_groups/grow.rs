@@ -135,8 +135,8 @@ impl Round<'_> {
             samples.push(match template {
                 _ if self.rests(at) => Err("in backoff after failed scale-up"),
                 _ if self.room(at) == 0 => Err("max node group size reached"),
-                Some(template) => template.node(made[at]).ok_or("node group without a description of its nodes"),
-                None => Err("node group without a description of its nodes"),
+                Some(template) => template.node(made[at]).ok_or("node group has no node template"),
+                None => Err("node group has no node template"),
             });
         }
         samples.iter().flatten().for_each(|node| simulation.add_node(node));

@@ -61,7 +61,7 @@ pub(super) fn grow(ctx: &Ctx<'_>, claim: &Arc<Claim>, volume: &Volume, plan: &mu
         let done = Note::normal(&claim.object, "VolumeResizeSuccessful", "Resize volume succeeded");
         plan.write_noted(Write::Update { tree }, done);
     } else {
-        let words = format!("resize volume \"{}\" failed: its node has not enough free storage", volume.name());
+        let words = format!("resize volume \"{}\" failed: its node does not have enough free storage", volume.name());
         plan.notes.push(Note::warning(&claim.object, "VolumeResizeFailed", words));
         plan.again_in(AGAIN_MS);
     }
@@ -70,7 +70,7 @@ pub(super) fn grow(ctx: &Ctx<'_>, claim: &Arc<Claim>, volume: &Volume, plan: &mu
 fn waits_for_others(claim: &Arc<Claim>, provisioner: &str) -> Note {
     if provisioner.starts_with("kubernetes.io/") {
         // Names of what is made by hand, or by code that was once a part of Kubernetes.
-        let words = "no persistent volumes available for this claim, and its class makes none: create one";
+        let words = "no persistent volumes available for this claim, and its class has no provisioner: create one";
         return Note::normal(&claim.object, "FailedBinding", words);
     }
     let words = format!(
@@ -91,17 +91,17 @@ fn place<'a>(ctx: &Ctx<'a>, claim: &Claim) -> Result<&'a Arc<Node>, String> {
         return Err("claim.spec.selector is not supported".into());
     }
     if claim.has_source {
-        return Err("a volume cannot begin as a copy of another one; leave out dataSource and dataSourceRef".into());
+        return Err("cloning a volume is not supported; remove dataSource and dataSourceRef".into());
     }
     if let Some(mode) = wanted.modes.iter().find(|mode| !matches!(mode.as_str(), "ReadWriteOnce" | "ReadWriteOncePod"))
     {
-        return Err(format!("a volume on one node's disk cannot be {mode}; use ReadWriteOnce"));
+        return Err(format!("a node-local volume cannot be {mode}; use ReadWriteOnce"));
     }
     let room = |node: &Node| free_bytes(ctx.cache, node) >= wanted.bytes;
     match &claim.selected_node {
         Some(name) => match ctx.cache.named::<Node>(name) {
             None => Err(format!("node \"{name}\" not found")),
-            Some(node) if !room(node) => Err(format!("node \"{name}\" has not enough free storage")),
+            Some(node) if !room(node) => Err(format!("node \"{name}\" does not have enough free storage")),
             Some(node) => Ok(node),
         },
         // Of the nodes that could run a pod, the one with the most room.
@@ -111,7 +111,7 @@ fn place<'a>(ctx: &Ctx<'a>, claim: &Claim) -> Result<&'a Arc<Node>, String> {
             };
             let nodes = ctx.cache.all::<Node>("").filter(usable);
             let best = nodes.max_by_key(|node| (free_bytes(ctx.cache, node), std::cmp::Reverse(&node.object.key.name)));
-            best.ok_or_else(|| "no node is ready and has enough free storage".into())
+            best.ok_or_else(|| "no ready node has enough free storage".into())
         }
     }
 }

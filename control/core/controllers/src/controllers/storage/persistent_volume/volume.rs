@@ -50,8 +50,8 @@ fn released(ctx: &Ctx<'_>, volume: &Arc<Volume>, plan: &mut Plan) {
         "Delete" if volume.ours => plan.write(delete(&volume.object, Propagation::Background)),
         "Delete" | "Recycle" if volume.phase != "Failed" => {
             let why = format!(
-                "nobody here can {} volumes of this type; set the policy Retain, and delete the object when its \
-                 content is taken care of",
+                "cannot {} volumes of this type; set the reclaim policy to Retain, and delete the object \
+                 after cleaning up its data",
                 volume.reclaim.to_lowercase()
             );
             say(ctx, volume, "Failed", Some(("VolumeFailedDelete", why)), plan);

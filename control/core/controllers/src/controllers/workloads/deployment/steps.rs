@@ -45,7 +45,7 @@ fn parse(text: &str) -> Result<Vec<Step>, String> {
     match steps.is_sorted_by(|a, b| a.percent < b.percent) {
         true if steps.len() <= STEPS_MAX => Ok(steps),
         true => Err(format!("{} steps, at most {STEPS_MAX}", steps.len())),
-        false => Err("each step needs a greater share than the one before".to_owned()),
+        false => Err("each step must have a greater percentage than the previous one".to_owned()),
     }
 }
 
@@ -124,7 +124,7 @@ impl Rollout<'_> {
             }
             Some(_) => {
                 self.mark(&new, annotation::STEP, (number + 1).to_string());
-                let message = format!("{max} new pods did no worse than the old ones, more follow");
+                let message = format!("{max} new pods performed no worse than the old ones; continuing the rollout");
                 self.mark(&new, annotation::STEP_SINCE, String::new()).note =
                     Some(Note::normal(&self.deployment.object, "RolloutStep", message));
             }
@@ -177,7 +177,11 @@ impl Rollout<'_> {
         };
         let (new, old) = (share(&new), share(&old));
         let words = || {
-            format!("{:.0} % of the new pods' requests failed, and {:.0} % of the old ones'", new * 100.0, old * 100.0)
+            format!(
+                "{:.0} % of requests to the new pods failed, and {:.0} % of those to the old ones",
+                new * 100.0,
+                old * 100.0
+            )
         };
         (new > old + ERRORS_MORE).then(words)
     }
