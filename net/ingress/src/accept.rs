@@ -1,6 +1,6 @@
 //! One listening socket of the host.
 
-use crate::client::{Arrival, Speech, converse};
+use crate::client::{ClientOrigin, ClientProtocol, serve_connection};
 use crate::keys::{Key, KeyFinder};
 use crate::mirror::Copies;
 use crate::proxy::Routing;
@@ -30,7 +30,7 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const TICKETS: usize = 2;
 
 /// A socket, and what its connections need.
-pub(crate) struct Door {
+pub(crate) struct Acceptor {
     pub(crate) listener: TcpListener,
     pub(crate) switch: Switch,
     pub(crate) routing: watch::Receiver<Arc<Routing>>,
@@ -80,7 +80,7 @@ pub(crate) fn tls(routing: watch::Receiver<Arc<Routing>>, port: u16) -> io::Resu
     Ok(TlsAcceptor::from(Arc::new(config)))
 }
 
-impl Door {
+impl Acceptor {
     /// Accepts until clients are to go, and waits until they have gone.
     pub(crate) async fn keep(mut self) {
         let mut clients = JoinSet::new();
@@ -117,12 +117,12 @@ impl Door {
         while clients.join_next().await.is_some() {}
     }
 
-    fn arrival(&self, addr: SocketAddr) -> Arrival {
+    fn arrival(&self, addr: SocketAddr) -> ClientOrigin {
         let is_tls = {
             let routing = self.routing.borrow();
             routing.routes.table.listeners.get(&self.port).is_some_and(|listener| listener.is_tls)
         };
-        Arrival {
+        ClientOrigin {
             switch: self.switch.clone(),
             routing: self.routing.clone(),
             addr,
@@ -135,7 +135,7 @@ impl Door {
     }
 }
 
-async fn welcome(arrival: Arrival, socket: TcpStream, tls: TlsAcceptor, leaves: watch::Receiver<bool>) {
+async fn welcome(arrival: ClientOrigin, socket: TcpStream, tls: TlsAcceptor, leaves: watch::Receiver<bool>) {
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "setting TCP_NODELAY failed");
     }
@@ -152,7 +152,7 @@ async fn welcome(arrival: Arrival, socket: TcpStream, tls: TlsAcceptor, leaves: 
         return;
     }
     if !arrival.is_tls {
-        return converse(arrival, socket, None, leaves).await;
+        return serve_connection(arrival, socket, None, leaves).await;
     }
     let socket = if is_passthrough || has_streams {
         let Ok(Ok(host)) = timeout(HANDSHAKE_MAX, stream::server_name(&socket)).await else { return };
@@ -166,8 +166,8 @@ async fn welcome(arrival: Arrival, socket: TcpStream, tls: TlsAcceptor, leaves: 
     match timeout(HANDSHAKE_MAX, tls.accept(socket)).await {
         Ok(Ok(stream)) => {
             let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-            let speaks = if is_http2 { Speech::Http2 } else { Speech::Http1 };
-            converse(arrival, stream, Some(speaks), leaves).await;
+            let speaks = if is_http2 { ClientProtocol::Http2 } else { ClientProtocol::Http1 };
+            serve_connection(arrival, stream, Some(speaks), leaves).await;
         }
         Ok(Err(error)) => tracing::debug!(%error, client = %arrival.addr, "TLS handshake with a client failed"),
         Err(_) => tracing::debug!(client = %arrival.addr, "TLS handshake with a client timed out"),

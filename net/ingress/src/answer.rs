@@ -2,11 +2,11 @@
 
 use crate::body::{RequestBody, ResponseBody};
 use crate::client::Client;
-use crate::errand::{Errand, TOO_LONG};
 use crate::headers;
 use crate::mirror::send_copies;
-use crate::pages::{self, Place};
-use crate::upstream::Times;
+use crate::pages::{self, RequestTarget};
+use crate::proxied::{ProxiedRequest, TOO_LONG};
+use crate::upstream::AttemptTimeouts;
 use dhow_mesh::TrafficPolicy;
 use dhow_routes::{Https, Policy, Rule, Target};
 use dhow_spans::{Owner, Span};
@@ -84,8 +84,8 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
         let mirrors = rule.mirrors.iter().map(|backend| (backend.weight, &routing.upstreams[backend.upstream]));
         send_copies(client, &mut request, mirrors, times);
     }
-    let errand = Errand { client, routing: &routing, rule: &rule, backend, mark, times };
-    let mut response = match errand.run(request).await {
+    let proxied = ProxiedRequest { client, routing: &routing, rule: &rule, backend, mark, times };
+    let mut response = match proxied.run(request).await {
         Ok(response) => response,
         Err((status, words)) => return pages::error(status, words),
     };
@@ -98,7 +98,7 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
     backend.response.apply(headers);
     policy.response.apply(headers);
     if let Some((cors, origin)) = origin {
-        pages::allow_site(cors, origin, headers);
+        pages::add_cors_headers(cors, origin, headers);
     }
     response
 }
@@ -125,7 +125,7 @@ fn refuse(
     if let Some(answer) = &policy.challenge {
         return Some(pages::challenge(answer));
     }
-    if !policy.lets_in(client.addr.ip()) {
+    if !policy.allows_client(client.addr.ip()) {
         return Some(pages::error(StatusCode::FORBIDDEN, "your address is not allowed\n"));
     }
     let place = || {
@@ -133,10 +133,10 @@ fn refuse(
         let end = host.rfind(':').filter(|colon| !host[*colon..].contains(']')).unwrap_or(host.len());
         let port = host.get(end + 1..).and_then(|port| port.parse().ok());
         let scheme = if client.is_tls { "https" } else { "http" };
-        Place { scheme, host: &host[..end], port, uri: request.uri() }
+        RequestTarget { scheme, host: &host[..end], port, uri: request.uri() }
     };
     if policy.https == Https::Required && !client.is_tls {
-        let Place { host, port, uri, .. } = place();
+        let RequestTarget { host, port, uri, .. } = place();
         // Who came to another port than it named was forwarded, and will be there too.
         let is_forwarded = port.unwrap_or(80) != client.real_port;
         let port = if is_forwarded { String::new() } else { pages::shown_port("https", routing.https_port) };
@@ -149,7 +149,7 @@ fn refuse(
         // A browser asks without a password whether it may ask.
         let is_preflight = request.method() == Method::OPTIONS && policy.cors.is_some();
         if !is_preflight && !passwords.is_some_and(|passwords| passwords.accept(given)) {
-            return Some(pages::who_are_you(&auth.realm));
+            return Some(pages::unauthorized(&auth.realm));
         }
     }
     if let Some(redirect) = &policy.redirect {
@@ -192,11 +192,11 @@ fn prepare(client: &Client, rule: &Rule, host: HeaderValue, request: &mut Reques
 }
 
 /// What the route says counts more than what the service does.
-fn times(policy: &Policy, of_service: &TrafficPolicy) -> Times {
+fn times(policy: &Policy, of_service: &TrafficPolicy) -> AttemptTimeouts {
     let millis = |given: Option<u64>| given.map(Duration::from_millis);
     let total = millis(policy.total_ms.or(of_service.request_ms));
     let head = millis(policy.read_ms).unwrap_or(HEAD_MAX);
-    Times {
+    AttemptTimeouts {
         connect: millis(policy.connect_ms).unwrap_or(CONNECT_MAX),
         head: total.map_or(head, |total| if policy.read_ms.is_some() { total.min(head) } else { total }),
         // Without a word about it a stream may be silent for as long as both sides like.

@@ -1,8 +1,8 @@
 //! The bodies of requests and responses, passed on as they come.
 
 use crate::http1::Http1;
-use crate::http2::Place;
-use crate::mirror::Part;
+use crate::http2::StreamPermit;
+use crate::mirror::BodyChunk;
 use crate::upstream::Peer;
 use bytes::Bytes;
 use dhow_mesh::{CallGuard, LoadGuard};
@@ -34,7 +34,7 @@ pub(crate) struct RequestBody {
     /// How much of it may come yet.
     left: u64,
     /// Who gets a copy of it.
-    copies: Vec<mpsc::Sender<Part>>,
+    copies: Vec<mpsc::Sender<BodyChunk>>,
     /// `None` if it has come as a whole before.
     progress: Option<Arc<Progress>>,
 }
@@ -77,7 +77,7 @@ impl Progress {
 enum Origin {
     Client(Incoming),
     /// From another request.
-    Copy(mpsc::Receiver<Part>),
+    Copy(mpsc::Receiver<BodyChunk>),
     /// It has come as a whole before.
     Kept(Option<Bytes>),
     Nowhere,
@@ -100,11 +100,11 @@ impl RequestBody {
     }
 
     /// The parts of another body; without its end it is broken.
-    pub(crate) fn copied(parts: mpsc::Receiver<Part>) -> Self {
+    pub(crate) fn copied(parts: mpsc::Receiver<BodyChunk>) -> Self {
         Self { from: Origin::Copy(parts), left: u64::MAX, copies: Vec::new(), progress: Some(Progress::begin()) }
     }
 
-    pub(crate) fn copy_to(&mut self, copy: mpsc::Sender<Part>) {
+    pub(crate) fn copy_to(&mut self, copy: mpsc::Sender<BodyChunk>) {
         self.copies.push(copy);
     }
 
@@ -186,7 +186,7 @@ pub(crate) enum ResponseBody {
 pub(crate) struct UpstreamBody {
     body: Incoming,
     from: Source,
-    patience: Option<Patience>,
+    timeouts: Option<BodyTimeouts>,
     _load: LoadGuard,
     /// Its place among the requests that the service takes at a time.
     call: Option<CallGuard>,
@@ -197,17 +197,17 @@ pub(crate) enum Source {
     /// A connection that this body drives, and gives back.
     Http1 { connection: Option<Box<Http1>>, peer: Arc<Peer> },
     /// A stream of a connection that drives itself.
-    Http2 { _place: Place },
+    Http2 { _place: StreamPermit },
 }
 
 /// How long an endpoint may be silent within a response, and when it must have ended.
-pub(crate) struct Patience {
+pub(crate) struct BodyTimeouts {
     silence: Option<Duration>,
     end: Option<Instant>,
     sleep: Option<Pin<Box<Sleep>>>,
 }
 
-impl Patience {
+impl BodyTimeouts {
     pub(crate) fn new(silence: Option<Duration>, end: Option<Instant>) -> Option<Self> {
         (silence.is_some() || end.is_some()).then_some(Self { silence, end, sleep: None })
     }
@@ -224,8 +224,8 @@ impl Patience {
 }
 
 impl ResponseBody {
-    pub(crate) fn upstream(body: Incoming, from: Source, patience: Option<Patience>, load: LoadGuard) -> Self {
-        Self::Upstream(Box::new(UpstreamBody { body, from, patience, _load: load, call: None }))
+    pub(crate) fn upstream(body: Incoming, from: Source, timeouts: Option<BodyTimeouts>, load: LoadGuard) -> Self {
+        Self::Upstream(Box::new(UpstreamBody { body, from, timeouts, _load: load, call: None }))
     }
 }
 
@@ -294,10 +294,10 @@ impl Body for ResponseBody {
             Self::Upstream(upstream) => upstream,
         };
         let next = upstream.poll_next(cx);
-        if let Some(patience) = &mut upstream.patience {
+        if let Some(timeouts) = &mut upstream.timeouts {
             match next.is_ready() {
-                true => patience.sleep = None,
-                false if patience.poll_over(cx).is_ready() => return Poll::Ready(Some(Err(BodyError::Silent))),
+                true => timeouts.sleep = None,
+                false if timeouts.poll_over(cx).is_ready() => return Poll::Ready(Some(Err(BodyError::Silent))),
                 false => {}
             }
         }

@@ -8,7 +8,7 @@ use crate::proxy::Routing;
 use crate::upstream::Upstream;
 use bytes::Bytes;
 use dhow_spans::Tracer;
-use dhow_switch::{Switch, Vigil};
+use dhow_switch::{ServiceWatch, Switch};
 use dhow_types::Rng;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response};
@@ -54,7 +54,7 @@ pub(crate) struct Client {
     pub(crate) real_port: u16,
     pub(crate) is_tls: bool,
     pub(crate) forwarded: Forwarded,
-    routing: Mutex<Known>,
+    routing: Mutex<CachedRouting>,
     chance: AtomicU64,
     pub(crate) copies: Arc<Copies>,
     pub(crate) spans: Tracer,
@@ -66,13 +66,13 @@ pub(crate) struct Client {
 }
 
 /// The routes as the connection knows them. Only its own requests look here, so nobody waits.
-struct Known {
+struct CachedRouting {
     latest: watch::Receiver<Arc<Routing>>,
     routing: Arc<Routing>,
 }
 
 /// How a client came.
-pub(crate) struct Arrival {
+pub(crate) struct ClientOrigin {
     pub(crate) switch: Switch,
     pub(crate) routing: watch::Receiver<Arc<Routing>>,
     pub(crate) addr: SocketAddr,
@@ -89,14 +89,14 @@ impl Client {
         &self,
         routing: &Routing,
         old: (usize, &Arc<Upstream>),
-        vigil: &mut Vigil,
+        vigil: &mut ServiceWatch,
     ) -> Option<Arc<Upstream>> {
         let latest = self.routing.lock().latest.clone();
         routing.wake(&self.switch, latest, old, vigil).await
     }
 
-    pub(crate) fn new(arrival: Arrival) -> Self {
-        let Arrival { switch, routing: mut latest, addr, port, real_port, is_tls, copies, spans } = arrival;
+    pub(crate) fn new(arrival: ClientOrigin) -> Self {
+        let ClientOrigin { switch, routing: mut latest, addr, port, real_port, is_tls, copies, spans } = arrival;
         let text = |text: String| HeaderValue::try_from(text).expect("addresses and numbers are ASCII");
         let forwarded = Forwarded {
             address: text(addr.ip().to_canonical().to_string()),
@@ -112,7 +112,7 @@ impl Client {
             real_port,
             is_tls,
             forwarded,
-            routing: Mutex::new(Known { latest, routing }),
+            routing: Mutex::new(CachedRouting { latest, routing }),
             chance,
             copies,
             spans,
@@ -197,10 +197,10 @@ impl Body for Counted {
 }
 
 /// Answers a client until it goes, is silent for too long, or is told to go.
-pub(crate) async fn converse<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
-    arrival: Arrival,
+pub(crate) async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+    arrival: ClientOrigin,
     stream: S,
-    speaks: Option<Speech>,
+    speaks: Option<ClientProtocol>,
     mut leaves: watch::Receiver<bool>,
 ) {
     let (stream, speaks) = match speaks {
@@ -222,7 +222,7 @@ pub(crate) async fn converse<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>
         }
     };
     // Both protocols end in the same way, but have no type in common.
-    macro_rules! converse {
+    macro_rules! drive {
         ($connection:expr) => {{
             let mut connection = pin!($connection);
             tokio::select! {
@@ -236,12 +236,12 @@ pub(crate) async fn converse<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>
         }};
     }
     let ended = match speaks {
-        Speech::Http1 => {
+        ClientProtocol::Http1 => {
             let mut builder = http1::Builder::new();
             builder.max_buf_size(KEPT_BYTES_MAX).half_close(true);
-            converse!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades())
+            drive!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades())
         }
-        Speech::Http2 => {
+        ClientProtocol::Http2 => {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder
                 .timer(TokioTimer::new())
@@ -251,7 +251,7 @@ pub(crate) async fn converse<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>
                 .initial_connection_window_size(4 * STREAM_BYTES)
                 .max_send_buf_size(KEPT_BYTES_MAX)
                 .max_header_list_size(HEAD_BYTES_MAX);
-            converse!(builder.serve_connection(TokioIo::new(stream), service))
+            drive!(builder.serve_connection(TokioIo::new(stream), service))
         }
     };
     if let Err(error) = ended {
@@ -265,7 +265,7 @@ pub(crate) async fn converse<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>
 
 /// What a client speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Speech {
+pub(crate) enum ClientProtocol {
     Http1,
     Http2,
 }
@@ -280,7 +280,7 @@ struct Opened<S> {
 
 impl<S: AsyncRead + Unpin> Opened<S> {
     /// Waits until a client has said what it speaks, which takes one byte of most.
-    async fn listen(mut stream: S) -> io::Result<(Self, Speech)> {
+    async fn listen(mut stream: S) -> io::Result<(Self, ClientProtocol)> {
         let mut head = [0; PREFACE.len()];
         let mut to = 0;
         while to < head.len() && PREFACE.starts_with(&head[..to]) {
@@ -290,7 +290,7 @@ impl<S: AsyncRead + Unpin> Opened<S> {
                 more => to += more,
             }
         }
-        let speaks = if head == *PREFACE { Speech::Http2 } else { Speech::Http1 };
+        let speaks = if head == *PREFACE { ClientProtocol::Http2 } else { ClientProtocol::Http1 };
         Ok((Self { stream, head, from: 0, to }, speaks))
     }
 }
@@ -346,7 +346,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_response_that_is_on_its_way_keeps_its_connection() {
         let (_routes, routing) = watch::channel(Arc::default());
-        let client = Arc::new(Client::new(Arrival {
+        let client = Arc::new(Client::new(ClientOrigin {
             switch: Switch::new(Config::new(NodeName::new("n"), [127, 0, 0, 1].into())),
             routing,
             addr: "192.0.2.1:1".parse().unwrap(),

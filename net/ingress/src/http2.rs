@@ -23,9 +23,9 @@ pub(crate) struct Http2 {
 }
 
 /// The place of one request.
-pub(crate) struct Place(Arc<AtomicU32>);
+pub(crate) struct StreamPermit(Arc<AtomicU32>);
 
-impl Drop for Place {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -50,8 +50,8 @@ impl Http2 {
     }
 
     /// A place for a request; `None` if the connection has ended or has no room.
-    pub(crate) fn take_place(&self) -> Option<Place> {
-        let place = (self.open.fetch_add(1, Ordering::Relaxed), Place(self.open.clone()));
+    pub(crate) fn reserve_stream(&self) -> Option<StreamPermit> {
+        let place = (self.open.fetch_add(1, Ordering::Relaxed), StreamPermit(self.open.clone()));
         (place.0 < STREAMS_MAX && !self.sender.is_closed()).then_some(place.1)
     }
 

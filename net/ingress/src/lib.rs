@@ -8,7 +8,7 @@
 //! | `proxy` | keeps listeners and routes in line with what is wanted |
 //! | `accept`, `client` | one listener; one connection of a client |
 //! | `answer` | one request, from its head to that of the response |
-//! | `errand` | its way to an endpoint, and to another one if that fails |
+//! | `proxied` | its way to an endpoint, and to another one if that fails |
 //! | `stream` | connections that are passed on as they are |
 //! | `upstream` | the endpoints of a service, and their connections that are free |
 //! | `link`, `http1`, `http2` | one connection to an endpoint |
@@ -23,7 +23,6 @@ mod accept;
 mod answer;
 mod body;
 mod client;
-mod errand;
 mod headers;
 mod http1;
 mod http2;
@@ -32,6 +31,7 @@ mod link;
 mod mirror;
 mod pages;
 mod passwords;
+mod proxied;
 mod proxy;
 mod stream;
 mod upstream;

@@ -2,7 +2,7 @@
 
 use crate::body::RequestBody;
 use crate::client::Client;
-use crate::upstream::{Times, Upstream};
+use crate::upstream::{AttemptTimeouts, Upstream};
 use bytes::Bytes;
 use http::Request;
 use hyper::body::Body;
@@ -27,14 +27,14 @@ const MILLION: u64 = 1_000_000;
 pub(crate) struct Copies(Mutex<JoinSet<()>>);
 
 /// A part of a body, or its end.
-pub(crate) type Part = Option<Bytes>;
+pub(crate) type BodyChunk = Option<Bytes>;
 
 /// Sends a copy of a request to each service that is to have one; the body follows while the request itself is sent.
 pub(crate) fn send_copies<'a>(
     client: &Client,
     request: &mut Request<RequestBody>,
     mirrors: impl Iterator<Item = (u32, &'a Arc<Upstream>)>,
-    times: Times,
+    times: AttemptTimeouts,
 ) {
     for (share, upstream) in mirrors {
         let mut tasks = client.copies.0.lock();
@@ -69,7 +69,7 @@ pub(crate) fn send_copies<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Arrival;
+    use crate::client::ClientOrigin;
     use crate::upstream::Peer;
     use dhow_mesh::Backends;
     use dhow_routes::Protocol;
@@ -93,7 +93,7 @@ mod tests {
                 sleep(Duration::from_secs(1)).await;
             }
         });
-        let client = Client::new(Arrival {
+        let client = Client::new(ClientOrigin {
             switch,
             routing: tokio::sync::watch::channel(Arc::default()).1,
             addr: "192.0.2.1:1".parse().unwrap(),
@@ -106,7 +106,7 @@ mod tests {
         let backends = Arc::new(Backends::of_pod("10.64.0.2:80".parse().unwrap()));
         let upstream = Arc::new(Upstream::new(backends, |addr| Arc::new(Peer::new(addr, Protocol::Http))));
         let minute = Duration::from_secs(60);
-        let times = Times { connect: minute, head: minute, silence: None, end: None };
+        let times = AttemptTimeouts { connect: minute, head: minute, silence: None, end: None };
         let mut request = Request::new(RequestBody::empty());
         request.headers_mut().insert(http::header::HOST, http::HeaderValue::from_static("a"));
         send_copies(&client, &mut request, [(MILLION as u32, &upstream)].into_iter(), times);

@@ -21,7 +21,7 @@ pub(crate) fn challenge(answer: &str) -> Response<ResponseBody> {
 }
 
 /// Asks for a password.
-pub(crate) fn who_are_you(realm: &str) -> Response<ResponseBody> {
+pub(crate) fn unauthorized(realm: &str) -> Response<ResponseBody> {
     let mut response = error(StatusCode::UNAUTHORIZED, "authentication required\n");
     if let Ok(value) = HeaderValue::from_str(&format!("Basic realm=\"{realm}\"")) {
         response.headers_mut().insert(header::WWW_AUTHENTICATE, value);
@@ -42,7 +42,7 @@ pub(crate) fn moved(status: StatusCode, location: &str) -> Response<ResponseBody
 
 /// Where a request came to.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct RequestTarget<'a> {
     pub(crate) scheme: &'a str,
     /// Without a port.
     pub(crate) host: &'a str,
@@ -52,7 +52,7 @@ pub(crate) struct Place<'a> {
 }
 
 /// The address that a redirect leads to.
-pub(crate) fn location(redirect: &Redirect, rule: &Path, place: Place<'_>) -> String {
+pub(crate) fn location(redirect: &Redirect, rule: &Path, place: RequestTarget<'_>) -> String {
     if let Some(location) = &redirect.location {
         return location.replace("$request_uri", place.uri.path_and_query().map_or("/", |path| path.as_str()));
     }
@@ -75,7 +75,7 @@ pub(crate) fn shown_port(scheme: &str, port: u16) -> String {
 }
 
 /// Tells a browser what a script of another site may do.
-pub(crate) fn allow_site(cors: &Cors, origin: HeaderValue, headers: &mut HeaderMap) {
+pub(crate) fn add_cors_headers(cors: &Cors, origin: HeaderValue, headers: &mut HeaderMap) {
     let mut set = |name: header::HeaderName, text: &str| {
         if let (false, Ok(value)) = (text.is_empty(), HeaderValue::from_str(text)) {
             headers.insert(name, value);
@@ -94,7 +94,7 @@ pub(crate) fn preflight(cors: &Cors, origin: HeaderValue) -> Response<ResponseBo
     let mut response = Response::new(ResponseBody::Own(None));
     *response.status_mut() = StatusCode::NO_CONTENT;
     let headers = response.headers_mut();
-    allow_site(cors, origin, headers);
+    add_cors_headers(cors, origin, headers);
     for (name, text) in [
         (header::ACCESS_CONTROL_ALLOW_METHODS, &cors.methods),
         (header::ACCESS_CONTROL_ALLOW_HEADERS, &cors.headers),
@@ -133,7 +133,7 @@ mod tests {
             (redirect(&none, &host, Some(80), &prefix), "http://b.test/new/x?q=1"),
         ] {
             let uri = Uri::from_static("/old/x?q=1");
-            let place = Place { scheme: "http", host: "a.test", port: Some(8080), uri: &uri };
+            let place = RequestTarget { scheme: "http", host: "a.test", port: Some(8080), uri: &uri };
             assert_eq!(location(&redirect, &Path::prefix("/old"), place), expected);
         }
     }

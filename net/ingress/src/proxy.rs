@@ -1,6 +1,6 @@
 //! Keeps the proxy's sockets and routes in line with what is wanted.
 
-use crate::accept::{self, Door};
+use crate::accept::{self, Acceptor};
 use crate::keys::Key;
 use crate::mirror::Copies;
 use crate::passwords::Passwords;
@@ -8,7 +8,7 @@ use crate::upstream::{Peer, Upstream};
 use dhow_mesh::Backends;
 use dhow_routes::{ObjectName, PortRef, Protocol, Table};
 use dhow_spans::Tracer;
-use dhow_switch::{Switch, Vigil};
+use dhow_switch::{ServiceWatch, Switch};
 use dhow_types::IpPair;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -90,7 +90,7 @@ impl Routing {
         switch: &Switch,
         mut latest: watch::Receiver<Arc<Routing>>,
         (at, old): (usize, &Arc<Upstream>),
-        vigil: &mut Vigil,
+        vigil: &mut ServiceWatch,
     ) -> Option<Arc<Upstream>> {
         if !old.backends.wakes {
             return None;
@@ -250,13 +250,13 @@ impl Keeper {
                 Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     if let Err(error) = ended && error.is_panic() {
                         tracing::error!(%error, "ingress listener task ended");
-                        self.doors.retain(|_, door| !door.tasks.iter().any(AbortHandle::is_finished));
+                        self.doors.retain(|_, acceptor| !acceptor.tasks.iter().any(AbortHandle::is_finished));
                     }
                 }
             }
         }
-        self.doors.values().for_each(|door| {
-            door.leave.send_replace(true);
+        self.doors.values().for_each(|acceptor| {
+            acceptor.leave.send_replace(true);
         });
         let all = async { while self.tasks.join_next().await.is_some() {} };
         if timeout(STOP_MAX, all).await.is_err() {
@@ -269,9 +269,9 @@ impl Keeper {
         let unwanted: Vec<u16> =
             self.doors.keys().filter(|port| !routes.table.listeners.contains_key(port)).copied().collect();
         for port in unwanted {
-            if let Some(mut door) = self.doors.remove(&port) {
-                door.leave.send_replace(true);
-                let None = door.closed.recv().await;
+            if let Some(mut acceptor) = self.doors.remove(&port) {
+                acceptor.leave.send_replace(true);
+                let None = acceptor.closed.recv().await;
             }
         }
     }
@@ -342,7 +342,7 @@ impl Keeper {
     }
 
     fn serve(&mut self, port: u16, opened: &mut Opened, listener: TcpListener, closed: mpsc::Sender<Infallible>) {
-        let door = Door {
+        let acceptor = Acceptor {
             listener,
             switch: self.switch.clone(),
             routing: self.routing.subscribe(),
@@ -355,14 +355,14 @@ impl Keeper {
             leaves: opened.leave.subscribe(),
             closed,
         };
-        opened.tasks.push(self.tasks.spawn(door.keep()));
+        opened.tasks.push(self.tasks.spawn(acceptor.keep()));
     }
 
     /// Finds the endpoints of all routes.
     fn route(&mut self, routes: Arc<Routes>) {
         let old = self.routing.borrow().clone();
         let is_same = Arc::ptr_eq(&old.routes, &routes);
-        let https_port = self.doors.get(&443).map_or(443, |door| door.real);
+        let https_port = self.doors.get(&443).map_or(443, |acceptor| acceptor.real);
         let mut changed = !is_same || https_port != old.https_port;
         let upstreams: Vec<Arc<Upstream>> = routes
             .table

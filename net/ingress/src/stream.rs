@@ -1,7 +1,7 @@
 //! Connections that are passed on as they are: any stream, or TLS that ends at the service.
 
-use crate::client::Arrival;
-use dhow_switch::{Vigil, close_on_drop, reset_on_drop, splice};
+use crate::client::ClientOrigin;
+use dhow_switch::{ServiceWatch, close_on_drop, reset_on_drop, splice};
 use rustls::server::Acceptor;
 use std::io;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ pub(crate) async fn server_name(socket: &TcpStream) -> io::Result<String> {
 }
 
 /// Carries a connection to an endpoint of the route for its host. `Err` gives it back: there is no such route.
-pub(crate) async fn pass_on(arrival: &Arrival, mut socket: TcpStream, host: &str) -> Result<(), TcpStream> {
+pub(crate) async fn pass_on(arrival: &ClientOrigin, mut socket: TcpStream, host: &str) -> Result<(), TcpStream> {
     let routing = arrival.routing.borrow().clone();
     let rule = routing.routes.table.listeners.get(&arrival.port).and_then(|listener| listener.find_stream(host));
     let Some(rule) = rule else { return Err(socket) };
@@ -50,7 +50,7 @@ pub(crate) async fn pass_on(arrival: &Arrival, mut socket: TcpStream, host: &str
     let draw = (arrival.switch.rng().next_u64() >> 32) as u32;
     let Some(at) = rule.choose(&http::HeaderMap::new(), draw).map(|one| one.upstream) else { return Ok(()) };
     let (mut upstream, mut tried) = (routing.upstreams[at].clone(), Vec::<SocketAddr>::new());
-    let mut vigil = Vigil::default();
+    let mut vigil = ServiceWatch::default();
     loop {
         let Some(chosen) = upstream.choose(&arrival.switch, arrival.addr.ip(), None, &tried) else {
             match routing.wake(&arrival.switch, arrival.routing.clone(), (at, &upstream), &mut vigil).await {

@@ -1,6 +1,6 @@
 //! The endpoints of one service port, and the connections to them that are free.
 
-use crate::body::{Patience, Progress, RequestBody, ResponseBody, Source};
+use crate::body::{BodyTimeouts, Progress, RequestBody, ResponseBody, Source};
 use crate::http1::{Failure, Http1};
 use crate::http2::Http2;
 use crate::link::Link;
@@ -42,14 +42,14 @@ pub(crate) struct Peer {
 }
 
 /// The endpoint that was chosen for a request.
-pub(crate) struct Chosen<'a> {
+pub(crate) struct SelectedEndpoint<'a> {
     pub(crate) peer: &'a Arc<Peer>,
     load: LoadGuard,
 }
 
 /// How long an endpoint may take.
 #[derive(Clone, Copy)]
-pub(crate) struct Times {
+pub(crate) struct AttemptTimeouts {
     /// To accept a connection.
     pub(crate) connect: Duration,
     /// To begin its response, after it was given the last of the request.
@@ -60,7 +60,7 @@ pub(crate) struct Times {
     pub(crate) end: Option<Instant>,
 }
 
-impl Times {
+impl AttemptTimeouts {
     /// For an attempt that begins now.
     pub(crate) fn of_attempt(&self, retry: Option<&RetryRule>) -> Self {
         let attempt = retry.and_then(|rule| rule.attempt_ms).map(Duration::from_millis);
@@ -75,7 +75,7 @@ impl Times {
 }
 
 /// Why an endpoint gives no response.
-pub(crate) enum Trouble {
+pub(crate) enum UpstreamError {
     /// It was not reached. The request has not left: another endpoint may have it.
     Unreached(Box<Request<RequestBody>>, NetError),
     /// It may have seen the request.
@@ -100,17 +100,17 @@ impl Upstream {
         client: IpAddr,
         mark: Option<&str>,
         tried: &[SocketAddr],
-    ) -> Option<Chosen<'_>> {
+    ) -> Option<SelectedEndpoint<'_>> {
         let marked = mark.and_then(|mark| self.peers.iter().position(|peer| peer.mark == mark));
         if let Some(at) = marked
             && !tried.contains(&self.peers[at].addr)
             && !self.backends.is_out(&self.backends.endpoints[at], switch.now())
         {
-            return Some(Chosen { peer: &self.peers[at], load: self.backends.endpoints[at].load.begin() });
+            return Some(SelectedEndpoint { peer: &self.peers[at], load: self.backends.endpoints[at].load.begin() });
         }
         let pick = switch.pick(&self.backends, client, tried)?;
         let at = self.backends.endpoints.binary_search_by_key(&pick.addr, |endpoint| endpoint.addr).ok()?;
-        Some(Chosen { peer: &self.peers[at], load: pick.load.begin() })
+        Some(SelectedEndpoint { peer: &self.peers[at], load: pick.load.begin() })
     }
 }
 
@@ -163,21 +163,21 @@ impl Peer {
     }
 }
 
-impl Chosen<'_> {
+impl SelectedEndpoint<'_> {
     /// Sends a request, by a free connection if there is one.
     pub(crate) async fn send(
         self,
         switch: &Switch,
         mut request: Request<RequestBody>,
-        times: Times,
-    ) -> Result<Response<ResponseBody>, Trouble> {
-        let Chosen { peer, load } = self;
+        times: AttemptTimeouts,
+    ) -> Result<Response<ResponseBody>, UpstreamError> {
+        let SelectedEndpoint { peer, load } = self;
         if peer.protocol != Protocol::Http2 && peer.shared.is_empty() {
             while let Some(connection) = peer.free() {
                 match over_http1((connection, peer), request, times).await {
                     Ok((response, source)) => return Ok(with_body(response, source, times, load)),
                     // It was closed meanwhile.
-                    Err(Trouble::Unreached(unsent, _)) => request = *unsent,
+                    Err(UpstreamError::Unreached(unsent, _)) => request = *unsent,
                     Err(trouble) => return Err(trouble),
                 }
             }
@@ -185,7 +185,7 @@ impl Chosen<'_> {
         while let Some(connection) = peer.shared.pop() {
             match over_http2((connection, peer), request, times).await {
                 Ok((response, source)) => return Ok(with_body(response, source, times, load)),
-                Err(Trouble::Unreached(unsent, _)) => request = *unsent,
+                Err(UpstreamError::Unreached(unsent, _)) => request = *unsent,
                 Err(trouble) => return Err(trouble),
             }
         }
@@ -193,18 +193,18 @@ impl Chosen<'_> {
         let host = host.split(':').next().unwrap_or(host).to_owned();
         let link = match timeout(times.connect, peer.connect(switch, &host)).await {
             Ok(Ok(link)) => link,
-            Ok(Err(error)) => return Err(Trouble::Unreached(Box::new(request), error)),
-            Err(_) => return Err(Trouble::Unreached(Box::new(request), NetError::TimedOut)),
+            Ok(Err(error)) => return Err(UpstreamError::Unreached(Box::new(request), error)),
+            Err(_) => return Err(UpstreamError::Unreached(Box::new(request), NetError::TimedOut)),
         };
         let sent = if peer.protocol == Protocol::Http2 || link.is_http2() {
             match Http2::open(link).await {
                 Ok(connection) => over_http2((connection, peer), request, times).await,
-                Err(_) => return Err(Trouble::Unreached(Box::new(request), NetError::Reset)),
+                Err(_) => return Err(UpstreamError::Unreached(Box::new(request), NetError::Reset)),
             }
         } else {
             match Http1::open(link).await {
                 Ok(connection) => over_http1((connection, peer), request, times).await,
-                Err(_) => return Err(Trouble::Unreached(Box::new(request), NetError::Reset)),
+                Err(_) => return Err(UpstreamError::Unreached(Box::new(request), NetError::Reset)),
             }
         };
         sent.map(|(response, source)| with_body(response, source, times, load))
@@ -229,28 +229,28 @@ type Received = (Response<hyper::body::Incoming>, Source);
 fn with_body(
     response: Response<hyper::body::Incoming>,
     source: Source,
-    times: Times,
+    times: AttemptTimeouts,
     load: LoadGuard,
 ) -> Response<ResponseBody> {
-    response.map(|body| ResponseBody::upstream(body, source, Patience::new(times.silence, times.end), load))
+    response.map(|body| ResponseBody::upstream(body, source, BodyTimeouts::new(times.silence, times.end), load))
 }
 
 /// Waits for the head of a response. An upload may take as long as it likes, as long as it goes on.
 async fn in_time<T>(
     sent: impl Future<Output = T>,
     progress: Option<Arc<Progress>>,
-    times: Times,
-) -> Result<T, Trouble> {
+    times: AttemptTimeouts,
+) -> Result<T, UpstreamError> {
     let (mut sent, mut until) = (pin!(sent), Instant::now() + times.head);
     loop {
         if let Ok(answer) = timeout_at(until, &mut sent).await {
             return Ok(answer);
         }
-        let Some(progress) = &progress else { return Err(Trouble::Late) };
+        let Some(progress) = &progress else { return Err(UpstreamError::Late) };
         let later = progress.given() + times.head;
         let later = times.end.map_or(later, |end| later.min(end));
         if later <= until {
-            return Err(if progress.is_awaited() { Trouble::Stalled } else { Trouble::Late });
+            return Err(if progress.is_awaited() { UpstreamError::Stalled } else { UpstreamError::Late });
         }
         until = later;
     }
@@ -259,25 +259,25 @@ async fn in_time<T>(
 async fn over_http1(
     (connection, peer): (Box<Http1>, &Arc<Peer>),
     request: Request<RequestBody>,
-    times: Times,
-) -> Result<Received, Trouble> {
+    times: AttemptTimeouts,
+) -> Result<Received, UpstreamError> {
     let progress = request.body().progress();
     match in_time(connection.send(request), progress, times).await? {
         Ok((response, connection)) => {
             Ok((response, Source::Http1 { connection: Some(connection), peer: peer.clone() }))
         }
-        Err(Failure { unsent: Some(request), .. }) => Err(Trouble::Unreached(Box::new(request), NetError::Reset)),
-        Err(Failure { error, unsent: None }) => Err(Trouble::Broken(error)),
+        Err(Failure { unsent: Some(request), .. }) => Err(UpstreamError::Unreached(Box::new(request), NetError::Reset)),
+        Err(Failure { error, unsent: None }) => Err(UpstreamError::Broken(error)),
     }
 }
 
 async fn over_http2(
     (mut connection, peer): (Http2, &Arc<Peer>),
     mut request: Request<RequestBody>,
-    times: Times,
-) -> Result<Received, Trouble> {
-    let Some(place) = connection.take_place() else {
-        return Err(Trouble::Unreached(Box::new(request), NetError::Refused));
+    times: AttemptTimeouts,
+) -> Result<Received, UpstreamError> {
+    let Some(place) = connection.reserve_stream() else {
+        return Err(UpstreamError::Unreached(Box::new(request), NetError::Refused));
     };
     // HTTP/2 has the host in the address.
     let host = request.headers_mut().remove(header::HOST);
@@ -298,9 +298,9 @@ async fn over_http2(
                 if let Some(host) = host {
                     request.headers_mut().insert(header::HOST, host);
                 }
-                Err(Trouble::Unreached(Box::new(request), NetError::Reset))
+                Err(UpstreamError::Unreached(Box::new(request), NetError::Reset))
             }
-            None => Err(Trouble::Broken(failure.into_error())),
+            None => Err(UpstreamError::Broken(failure.into_error())),
         },
     }
 }

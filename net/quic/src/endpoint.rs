@@ -5,7 +5,7 @@ use crate::error::QuicError;
 use crate::relay::detours::Detour;
 use crate::relay::packet::NodeAddr;
 use crate::relay::socket::Socket;
-use crate::runtime::Gathering;
+use crate::runtime::BatchingRuntime;
 use crate::tls::Tls;
 use crate::unread::{Readers, STREAM_WINDOW};
 use parking_lot::RwLock;
@@ -49,7 +49,7 @@ const CONFIRMED_WITHIN: Duration = Duration::from_millis(1);
 const CONTROL_IDLE: Duration = Duration::from_secs(4);
 /// How long the last words to the peers may take. They leave with the next turn of each connection's task, and nobody
 /// answers them: to wait longer would be to wait for nothing.
-const FAREWELL: Duration = Duration::from_millis(50);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(50);
 /// Handshakes under way. From half of it on a caller must first show that its address is real; beyond it, it is
 /// refused.
 const HANDSHAKES_MAX: usize = 256;
@@ -113,7 +113,7 @@ impl Endpoint {
         let addr = socket.local_addr().unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
         let open = || -> io::Result<(quinn::Endpoint, Arc<Socket>)> {
             let socket = Arc::new(Socket::new(host_socket(socket)?)?);
-            let (server, runtime) = (Some(server), Arc::new(Gathering));
+            let (server, runtime) = (Some(server), Arc::new(BatchingRuntime));
             let endpoint = quinn::Endpoint::new_with_abstract_socket(config, server, socket.clone(), runtime)?;
             Ok((endpoint, socket))
         };
@@ -225,7 +225,7 @@ impl Endpoint {
 
     /// After [`Endpoint::close`]: waits until the peers have been told; not at all if there are none.
     pub async fn drained(&self) {
-        if tokio::time::timeout(FAREWELL, self.0.endpoint.wait_idle()).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, self.0.endpoint.wait_idle()).await.is_err() {
             tracing::trace!("timed out waiting for connections to close");
         }
     }

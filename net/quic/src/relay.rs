@@ -22,7 +22,7 @@ pub(crate) mod socket;
 use crate::NODE_PREFIX;
 use crate::connection::Connection;
 use crate::error::QuicError;
-use packet::{NodeAddr, Piece, Whereabouts};
+use packet::{AddressDiscovery, NodeAddr, Piece};
 use parking_lot::Mutex;
 use queue::FairQueue;
 use std::collections::BTreeMap;
@@ -97,8 +97,8 @@ impl Relay {
                     Ok(datagram) => {
                         if let Some(piece) = Piece::decode(&datagram) {
                             self.pass_on(from, piece);
-                        } else if Whereabouts::asked(&datagram) {
-                            let answer = Whereabouts::answer(connection.remote_addr());
+                        } else if AddressDiscovery::asked(&datagram) {
+                            let answer = AddressDiscovery::answer(connection.remote_addr());
                             if let Err(why) = connection.send_datagram(answer) {
                                 return why;
                             }

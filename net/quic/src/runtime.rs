@@ -12,17 +12,17 @@ use std::time::Instant;
 use tokio::task::yield_now;
 
 #[derive(Debug)]
-pub(crate) struct Gathering;
+pub(crate) struct BatchingRuntime;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-impl Runtime for Gathering {
+impl Runtime for BatchingRuntime {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
         TokioRuntime.new_timer(at)
     }
 
     fn spawn(&self, task: Task) {
-        TokioRuntime.spawn(Box::pin(Courteous { task, has_waited: false }));
+        TokioRuntime.spawn(Box::pin(YieldFirst { task, has_waited: false }));
     }
 
     fn wrap_udp_socket(&self, socket: std::net::UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
@@ -35,12 +35,12 @@ impl Runtime for Gathering {
 }
 
 /// A task that goes to the end of the queue each time that it is woken.
-struct Courteous {
+struct YieldFirst {
     task: Task,
     has_waited: bool,
 }
 
-impl Future for Courteous {
+impl Future for YieldFirst {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
@@ -65,7 +65,7 @@ mod tests {
             let said = said.clone();
             async move { said.send(word).unwrap() }
         };
-        Gathering.spawn(Box::pin(say("connection")));
+        BatchingRuntime.spawn(Box::pin(say("connection")));
         tokio::spawn(say("stream"));
         let here = tokio::runtime::Handle::current();
         let pod = say("pod's stream");

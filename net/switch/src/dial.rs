@@ -4,7 +4,7 @@
 
 use crate::dns;
 use crate::error::NetError;
-use crate::held::Vigil;
+use crate::held::ServiceWatch;
 use crate::host_stream::HostStream;
 use crate::pod::{Pod, caller_of};
 use crate::policy::{Contact, Verdict};
@@ -44,7 +44,7 @@ pub(crate) struct Dial {
     cost: u32,
     failure: NetError,
     /// Its wait for a service's first pod.
-    vigil: Vigil,
+    vigil: ServiceWatch,
 }
 
 enum Way {
@@ -105,7 +105,7 @@ impl Dial {
     fn new(switch: &Switch, source: Option<&Arc<Pod>>, to: SocketAddr, caller: Caller, way: Way) -> Dial {
         let Caller { client, origin } = caller;
         let (switch, source, begun) = (switch.clone(), source.cloned(), switch.now());
-        let (tried, avoided, vigil) = (Vec::new(), Vec::new(), Vigil::default());
+        let (tried, avoided, vigil) = (Vec::new(), Vec::new(), ServiceWatch::default());
         let failure = NetError::Refused;
         Dial { switch, source, to, client, origin, way, begun, tried, avoided, cost: 0, failure, vigil }
     }
@@ -179,7 +179,7 @@ impl Dial {
 
     /// Notes that the connection does not wait any more, for a dial that lives as long as it.
     pub(crate) fn end_wait(&mut self) {
-        self.vigil = Vigil::default();
+        self.vigil = ServiceWatch::default();
     }
 
     /// Notes that an endpoint has taken the connection.

@@ -39,7 +39,7 @@ impl Held {
     }
 
     /// Counts a connection as long as the place is kept.
-    pub(crate) fn place(&self, service: &ServiceId) -> Result<Place, NetError> {
+    pub(crate) fn place(&self, service: &ServiceId) -> Result<HeldConnection, NetError> {
         let is_counted = self.waiting.send_if_modified(|waiting| {
             let has_room = waiting.values().sum::<usize>() < HELD_MAX;
             if has_room {
@@ -47,7 +47,11 @@ impl Held {
             }
             has_room
         });
-        if is_counted { Ok(Place { held: self.clone(), service: service.clone() }) } else { Err(NetError::Refused) }
+        if is_counted {
+            Ok(HeldConnection { held: self.clone(), service: service.clone() })
+        } else {
+            Err(NetError::Refused)
+        }
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<Waiting> {
@@ -93,7 +97,7 @@ impl Switch {
         let Ok(turn) = self.held().datagrams.clone().try_acquire_owned() else { return };
         let switch = self.clone();
         self.spawn(async move {
-            let mut vigil = Vigil::default();
+            let mut vigil = ServiceWatch::default();
             if let Ok(until) = vigil.until(&switch, &asleep)
                 && switch.awake(&asleep, client, until).await.is_ok_and(|now| !now.endpoints.is_empty())
             {
@@ -106,12 +110,12 @@ impl Switch {
 
 /// The wait of one connection for a service's first pod, through all that it tries meanwhile.
 #[derive(Default)]
-pub struct Vigil {
-    place: Option<Place>,
+pub struct ServiceWatch {
+    place: Option<HeldConnection>,
     end: Option<Instant>,
 }
 
-impl Vigil {
+impl ServiceWatch {
     /// Until when to wait for other endpoints than these, which do not answer. An error means that it has been long enough, or
     /// that too many wait.
     pub fn until(&mut self, switch: &Switch, tried: &Backends) -> Result<Instant, NetError> {
@@ -128,12 +132,12 @@ impl Vigil {
 }
 
 /// A connection that waits for a service's first pod, until it is dropped.
-pub(crate) struct Place {
+pub(crate) struct HeldConnection {
     held: Held,
     service: ServiceId,
 }
 
-impl Drop for Place {
+impl Drop for HeldConnection {
     fn drop(&mut self) {
         self.held.waiting.send_modify(|waiting| {
             if let Some(count) = waiting.get_mut(&self.service) {
@@ -188,7 +192,7 @@ mod tests {
         let (held, web, db) = (Held::new(), ServiceId::new("d", "web"), ServiceId::new("d", "db"));
         let waiting = held.watch();
         let first = held.place(&db).unwrap_or_else(|_| panic!("there is room"));
-        let others: Vec<Place> = (1..HELD_MAX).filter_map(|_| held.place(&web).ok()).collect();
+        let others: Vec<HeldConnection> = (1..HELD_MAX).filter_map(|_| held.place(&web).ok()).collect();
         assert_eq!(*waiting.borrow(), BTreeMap::from([(db, 1), (web.clone(), HELD_MAX - 1)]));
         assert_eq!(held.place(&web).err(), Some(NetError::Refused));
         drop(first);

@@ -33,7 +33,7 @@ mod udp;
 pub use edges::{Edge, EdgeReading, WorkloadName};
 pub use egress::Egress;
 pub use error::{NetError, ReadError, Reset};
-pub use held::{Vigil, Waiting};
+pub use held::{ServiceWatch, Waiting};
 pub use listener::Listener;
 pub use node_ports::{
     HostPort, HostPortEvent, HostPorts, NodePort, NodePortEvent, NodePorts, close_on_drop, listen, reset_on_drop,

@@ -10,7 +10,7 @@ use crate::pod_dns::DnsPolicy;
 use crate::stream::Stream;
 use crate::switch::Switch;
 use bytes::Bytes;
-use dhow_mesh::{Direction, Guard, Peer, Proto, Standing, Workload};
+use dhow_mesh::{ConversationState, Direction, Guard, Peer, Proto, Workload};
 use dhow_types::{NodeName, Time, Uid};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,7 +85,7 @@ enum Party {
 type Heard = (Option<Arc<Workload>>, Time);
 
 /// What a switch remembers for the policies.
-pub(crate) struct Known {
+pub(crate) struct PolicyCache {
     /// Grows with everything that may change a decision.
     version: AtomicU64,
     is_sweep_due: AtomicBool,
@@ -101,9 +101,9 @@ pub(crate) struct Known {
     edges: Edges,
 }
 
-impl Default for Known {
-    fn default() -> Known {
-        Known {
+impl Default for PolicyCache {
+    fn default() -> PolicyCache {
+        PolicyCache {
             version: AtomicU64::new(0),
             is_sweep_due: AtomicBool::new(false),
             workloads: Mutex::default(),
@@ -118,7 +118,7 @@ impl Default for Known {
     }
 }
 
-impl Known {
+impl PolicyCache {
     /// The one value that equal workloads share.
     fn share(&self, workload: Workload, pods: usize) -> Arc<Workload> {
         let mut all = self.workloads.lock();
@@ -274,9 +274,9 @@ impl Switch {
         let (pair, version, now) = ((own, peer), self.policy_version(), self.now());
         let standing = pod.conversations().heard(now, pair, version);
         let began = match standing {
-            Standing::Allowed => return Verdict::Allowed,
-            Standing::Began(began) => began,
-            Standing::New => direction,
+            ConversationState::Allowed => return Verdict::Allowed,
+            ConversationState::Began(began) => began,
+            ConversationState::New => direction,
         };
         // A conversation that may not go on may still begin anew from the other side.
         for began in [began, direction] {
@@ -347,13 +347,13 @@ impl Switch {
             Verdict::Denied => tracing::debug!(%from, %to, "datagram denied by a network policy"),
             Verdict::Unknown(node) => {
                 let pod = pod.clone();
-                self.after_asking(node, from.ip(), move |switch| switch.deliver(&pod, from, to, payload));
+                self.after_identifying(node, from.ip(), move |switch| switch.deliver(&pod, from, to, payload));
             }
         }
     }
 
     /// Does something with a datagram as soon as the node has said what its pod is.
-    pub(crate) fn after_asking(&self, node: NodeName, ip: IpAddr, then: impl FnOnce(&Switch) + Send + 'static) {
+    pub(crate) fn after_identifying(&self, node: NodeName, ip: IpAddr, then: impl FnOnce(&Switch) + Send + 'static) {
         let Ok(turn) = self.known().held.clone().try_acquire_owned() else { return };
         let switch = self.clone();
         self.spawn(async move {

@@ -8,7 +8,7 @@ use crate::held::{Held, Waiting};
 use crate::node_ports::{NodePort, OpenPorts, UdpGate};
 use crate::pod::{Pod, PodIdentity, PodNet};
 use crate::pod_dns::Question;
-use crate::policy::{Contact, Known};
+use crate::policy::{Contact, PolicyCache};
 use crate::stream::{Ends, Stream};
 use bytes::Bytes;
 use dhow_mesh::{
@@ -119,7 +119,7 @@ struct Inner {
     version: watch::Sender<u64>,
     /// Connections that wait for a service's first pod.
     held: Held,
-    known: Known,
+    known: PolicyCache,
 }
 
 #[derive(Default)]
@@ -154,7 +154,7 @@ impl Switch {
             tasks: Mutex::default(),
             version: watch::Sender::new(0),
             held: Held::new(),
-            known: Known::default(),
+            known: PolicyCache::default(),
         }))
     }
 
@@ -244,7 +244,7 @@ impl Switch {
     pub async fn dial_host(&self, host: &str, port: u16) -> Result<Stream, NetError> {
         let ips = match (host.parse(), self.resolve_inside(host, "default")) {
             (Ok(ip), _) => vec![ip],
-            (_, Resolved::Known(known)) => known?,
+            (_, Resolved::PolicyCache(known)) => known?,
             (_, Resolved::Outside(name)) => {
                 let question = Question { resolver: self.0.resolver.clone(), names: vec![name], is_machine: true };
                 let (done, result) = oneshot::channel();
@@ -411,8 +411,8 @@ impl Switch {
         let mut names = Vec::new();
         for name in dns.names(name) {
             match self.resolve_inside(&name, &pod.identity.namespace) {
-                Resolved::Known(Ok(ips)) => return Err(ips),
-                Resolved::Known(Err(_)) => {}
+                Resolved::PolicyCache(Ok(ips)) => return Err(ips),
+                Resolved::PolicyCache(Err(_)) => {}
                 Resolved::Outside(name) => names.push(name),
             }
         }
@@ -424,15 +424,15 @@ impl Switch {
         let mut name = name.to_owned();
         for _ in 0..ALIASES_MAX {
             match tables.resolve(&name, namespace) {
-                Answer::Addresses(ips) if ips.is_empty() => return Resolved::Known(Err(NetError::NameNotFound)),
-                Answer::Addresses(ips) => return Resolved::Known(Ok(ips)),
-                Answer::NotFound => return Resolved::Known(Err(NetError::NameNotFound)),
+                Answer::Addresses(ips) if ips.is_empty() => return Resolved::PolicyCache(Err(NetError::NameNotFound)),
+                Answer::Addresses(ips) => return Resolved::PolicyCache(Ok(ips)),
+                Answer::NotFound => return Resolved::PolicyCache(Err(NetError::NameNotFound)),
                 Answer::NotOurs => return Resolved::Outside(name),
                 // An alias is a full name: the search list is not for it.
                 Answer::Alias(alias) => name = format!("{}.", alias.trim_end_matches('.')),
             }
         }
-        Resolved::Known(Err(NetError::NameNotFound))
+        Resolved::PolicyCache(Err(NetError::NameNotFound))
     }
 
     /// Runs a task that ends with the switch at the latest.
@@ -456,7 +456,7 @@ impl Switch {
         }
     }
 
-    pub(crate) fn known(&self) -> &Known {
+    pub(crate) fn known(&self) -> &PolicyCache {
         &self.0.known
     }
 
@@ -676,7 +676,7 @@ pub(crate) fn canonical(to: SocketAddr) -> SocketAddr {
 }
 
 enum Resolved {
-    Known(Result<Vec<IpAddr>, NetError>),
+    PolicyCache(Result<Vec<IpAddr>, NetError>),
     Outside(String),
 }
 

@@ -229,7 +229,7 @@ impl Socket {
             Verdict::Denied => return Err(NetError::Denied),
             Verdict::Unknown(node) => {
                 let (pod, port) = (self.net.pod.clone(), self.addr.port());
-                switch.after_asking(node.clone(), to.ip(), move |switch| {
+                switch.after_identifying(node.clone(), to.ip(), move |switch| {
                     if switch.judge_datagram(&pod, Direction::Egress, port, to) == Verdict::Allowed
                         && let Some(remote) = switch.remote()
                     {

@@ -3,7 +3,8 @@
 
 use crate::controllers::called_service;
 use crate::views::{
-    Claim, Class, Label, Node, Pod, ReplicaSet, Truth, View, Viewed, Volume, has_lost_pods, resource, view_after,
+    Claim, Class, ConditionStatus, Label, Node, Pod, ReplicaSet, View, Viewed, Volume, has_lost_pods, resource,
+    view_after,
 };
 use dhow_api::kinds::{DEFINITIONS, Kinds};
 use dhow_api::selector::LabelSelector;
@@ -271,12 +272,12 @@ impl Cache {
                 // Only the node itself says that it is ready or not; we only ever write that we do not know.
                 let says = |side: &Option<Side>| side.as_ref().and_then(Side::get::<Node>).and_then(|node| node.ready);
                 let (before, after) = (says(&seen.old), says(&seen.new));
-                if before != after && matches!(after, Some(Truth::True | Truth::False)) {
+                if before != after && matches!(after, Some(ConditionStatus::True | ConditionStatus::False)) {
                     self.heartbeats.insert(name.to_owned(), now);
                 }
-                if before != after && after == Some(Truth::True) && self.is_only_ready(name) {
+                if before != after && after == Some(ConditionStatus::True) && self.is_only_ready(name) {
                     // Nobody was heard, so the fault was ours: the others get their whole grace period again.
-                    self.hear_all(now);
+                    self.reset_heartbeats(now);
                 }
                 self.heartbeats.entry(name.to_owned()).or_insert(now);
                 self.missing_nodes.remove(name);
@@ -302,7 +303,7 @@ impl Cache {
         if has_lost_pods(node) {
             self.absences.insert(name.to_owned(), Absence::Lost(node.ready_changed));
         } else if matches!(self.absences.get(name), Some(Absence::Lost(_))) {
-            if node.ready == Some(Truth::Unknown) {
+            if node.ready == Some(ConditionStatus::Unknown) {
                 self.absences.remove(name);
             } else {
                 self.absences.insert(name.to_owned(), Absence::Back(now));
@@ -331,7 +332,7 @@ impl Cache {
 
     fn is_only_ready(&self, name: &str) -> bool {
         let others = self.all::<Node>("").filter(|node| &*node.object.key.name != name);
-        !others.map(|node| node.ready).any(|ready| ready == Some(Truth::True))
+        !others.map(|node| node.ready).any(|ready| ready == Some(ConditionStatus::True))
     }
 
     /// Lets go of what was kept for the sake of an object that is no more.
@@ -547,7 +548,7 @@ impl Cache {
     }
 
     /// Counts every node as heard of at `now`: we were away and could not have heard it.
-    pub(crate) fn hear_all(&mut self, now: Time) {
+    pub(crate) fn reset_heartbeats(&mut self, now: Time) {
         for heard in self.heartbeats.values_mut() {
             *heard = now;
         }

@@ -79,7 +79,7 @@ struct Story {
 
 /// An event that is to be written. Small, since thousands may wait for their turn; the tree is made when it has come.
 #[derive(Debug)]
-pub(crate) struct Told {
+pub(crate) struct PendingEvent {
     source: &'static str,
     about: Key,
     /// The `apiVersion` and `kind` of a custom object.
@@ -134,7 +134,7 @@ impl Events {
     }
 
     /// The event that a note of `source` makes, unless too much was said already.
-    pub(crate) fn record(&mut self, now: Time, source: &'static str, note: &Note) -> Option<Told> {
+    pub(crate) fn record(&mut self, now: Time, source: &'static str, note: &Note) -> Option<PendingEvent> {
         self.make_room();
         let key = (note.about.index.uid.clone(), source);
         let story = self.stories.entry(key).or_insert_with(|| Story {
@@ -163,7 +163,7 @@ impl Events {
         });
         recorded.count += 1;
         recorded.last = now;
-        Some(Told {
+        Some(PendingEvent {
             source,
             about: note.about.key.clone(),
             custom_type: built_in_type(&note.about.key).is_none().then(|| Box::new(custom_type(&note.about))),
@@ -204,7 +204,7 @@ impl Events {
     }
 }
 
-impl Told {
+impl PendingEvent {
     /// Returns the event's source.
     pub(crate) fn source(&self) -> &'static str {
         self.source

@@ -3,7 +3,7 @@
 use crate::cache::{Cache, Seen};
 use crate::config::Config;
 use crate::controllers::{CONTROLLERS, Memories, NodeGroupMemory};
-use crate::events::{Events, Note, Pace, Severity, Told};
+use crate::events::{Events, Note, Pace, PendingEvent, Severity};
 use crate::io::{In, Out, Write, WriteFault, WriteId};
 use crate::metrics::{Answer, Metrics, Question};
 use crate::plan::{Ctx, Planned, target};
@@ -51,9 +51,9 @@ pub struct Controllers {
     queue: Queue,
     scheduler: Scheduler,
     events: Events,
-    events_waiting: VecDeque<Told>,
+    events_waiting: VecDeque<PendingEvent>,
     /// Warnings, which do not wait behind thousands of good news.
-    warnings_waiting: VecDeque<Told>,
+    warnings_waiting: VecDeque<PendingEvent>,
     events_in_flight: usize,
     events_pace: Pace,
     in_flight: BTreeMap<WriteId, By>,
@@ -120,7 +120,7 @@ impl Controllers {
     /// Takes note of the time, which never goes back.
     fn advance(&mut self, now: Time) -> Time {
         if self.synced && now.ms_since(self.now) > AWAY_MS {
-            self.cache.hear_all(now);
+            self.cache.reset_heartbeats(now);
         }
         self.now = self.now.max(now);
         self.now

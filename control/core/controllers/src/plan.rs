@@ -64,7 +64,7 @@ impl Ctx<'_> {
     }
 
     /// Whether a node has been heard of lately: one that is well is so several times within its grace period.
-    pub(crate) fn is_heard(&self, node: &Node) -> bool {
+    pub(crate) fn has_recent_heartbeat(&self, node: &Node) -> bool {
         self.lost_at(node).ms_since(self.now) > self.config.node_grace_s.saturating_mul(1000) / 2
     }
 
@@ -120,7 +120,7 @@ impl Plan {
 
     /// Whether a write would follow the last one of this key sooner than `interval_ms`. The key is then looked at again when
     /// it may go out.
-    pub(crate) fn puts_off(&mut self, ctx: &Ctx<'_>, interval_ms: u64) -> bool {
+    pub(crate) fn defers(&mut self, ctx: &Ctx<'_>, interval_ms: u64) -> bool {
         let wait_ms = ctx.hold_ms(interval_ms);
         wait_ms.into_iter().for_each(|ms| self.again_in(ms));
         wait_ms.is_some()
@@ -128,12 +128,12 @@ impl Plan {
 
     /// Whether a status waits, for the time between two or, if it is the first of a generation, until what this decision or the
     /// last one has set in motion shows. A first status told at once would go before the pods, and be out of date by then.
-    pub(crate) fn puts_off_status(&mut self, ctx: &Ctx<'_>, is_first: bool, interval_ms: u64) -> bool {
+    pub(crate) fn defers_status(&mut self, ctx: &Ctx<'_>, is_first: bool, interval_ms: u64) -> bool {
         if is_first && !self.writes.is_empty() {
             self.again_in(FIRST_STATUS_MS);
             return true;
         }
-        self.puts_off(ctx, if is_first { FIRST_STATUS_MS } else { interval_ms })
+        self.defers(ctx, if is_first { FIRST_STATUS_MS } else { interval_ms })
     }
 
     /// Asks to be run again after `ms`, or earlier if that was asked already.

@@ -4,7 +4,7 @@
 //! grows with the pods that run. A decision is assumed at once and the next one counts with it; the binding follows.
 //!
 //! Pods wait in the `line`. `choose` finds the best node of each: `filter` says where it can go and `score` where it goes best,
-//! one file a rule. `bind` carries it out, `preemption` makes room, `tell` says why there is none.
+//! one file a rule. `bind` carries it out, `preemption` makes room, `report` says why there is none.
 
 mod account;
 mod bind;
@@ -12,15 +12,15 @@ mod choose;
 mod explain;
 mod filter;
 mod groups;
-mod line;
 mod needs;
+mod pending;
 mod placement;
+mod pod_topology;
 mod preemption;
 mod regions;
+mod report;
 mod score;
 mod simulation;
-mod surroundings;
-mod tell;
 mod volumes;
 
 pub use explain::{EXPLAINED_BY, Explanation, NodeVerdict, explain};
@@ -33,14 +33,14 @@ use crate::events::Note;
 use crate::io::Write;
 use crate::views::{Node, Pod, Volume, resource};
 use account::Account;
-use choose::Misfit;
+use choose::FitError;
 use dhow_state::Key;
 use dhow_types::{Rng, Time};
-use line::{RETRY_MS, Rank, Waiting};
 use needs::Needs;
+use pending::{RETRY_MS, Rank, Waiting};
+use pod_topology::{Assumed, ClusterView, TopologyCache};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use surroundings::{Assumed, Known, World};
 use volumes::Binding;
 
 /// As Kubernetes names it.
@@ -96,7 +96,7 @@ pub(crate) struct Scheduler {
     /// Pods that do not choose themselves fill few nodes.
     packs: bool,
     /// What pods see near the nodes, by template.
-    known: Known,
+    known: TopologyCache,
     /// The place of the node that is looked at next, where not all are.
     next: usize,
     rng: Rng,
@@ -105,7 +105,7 @@ pub(crate) struct Scheduler {
 
 /// What a round has found out about pods with the same needs.
 struct Hopeless {
-    why: Misfit,
+    why: FitError,
     /// Up to this priority it does not help to evict others.
     helpless: Option<i64>,
 }
@@ -125,7 +125,7 @@ impl Scheduler {
             volumes_changed: false,
             eased: false,
             packs: config.packs,
-            known: Known::default(),
+            known: TopologyCache::default(),
             next: 0,
             rng: Rng::new(config.seed),
             now: Time::default(),
@@ -133,8 +133,8 @@ impl Scheduler {
     }
 
     /// What surrounds a new pod.
-    fn world<'a>(&'a self, cache: &'a Cache) -> World<'a> {
-        World { cache, account: &self.account, assumed: &self.assumed, nominated: &self.nominated }
+    fn world<'a>(&'a self, cache: &'a Cache) -> ClusterView<'a> {
+        ClusterView { cache, account: &self.account, assumed: &self.assumed, nominated: &self.nominated }
     }
 
     /// Takes a change into the account.
@@ -206,7 +206,7 @@ impl Scheduler {
     fn observe_storage(&mut self, seen: &Seen) {
         (self.eased, self.volumes_changed) = (true, true);
         if seen.is(resource::VOLUMES) && seen.new.is_some() {
-            self.binding.has_come(&mut self.account, &seen.key.name);
+            self.binding.volume_created(&mut self.account, &seen.key.name);
         }
         for (side, sign) in [(&seen.old, -1), (&seen.new, 1)] {
             let volume = side.as_ref().and_then(Side::get::<Volume>);
@@ -256,13 +256,13 @@ impl Scheduler {
     /// Whether a node is to this pod what it is to any other with the same needs. What is near a node differs from pod to
     /// pod.
     fn is_plain(&self, pod: &Pod) -> bool {
-        pod.neighbours.is_none() && !self.account.minds(pod)
+        pod.neighbours.is_none() && !self.account.has_rules_about(pod)
     }
 
     /// Places pods of the line, as many as may be written.
     pub(crate) fn schedule(&mut self, now: Time, cache: &Cache, room: usize) -> Decided {
         self.now = now;
-        self.return_to_line(now);
+        self.requeue(now);
         let mut decided = Decided::default();
         self.bind_ready(now, cache, &mut decided);
         // Pods of one template that fitted nowhere a moment ago fit nowhere now: the nodes only got fuller since.
@@ -296,15 +296,15 @@ impl Scheduler {
             match placed {
                 Ok(place) => self.assume(cache, &pod, place, &mut decided),
                 Err(why) => {
-                    let attempts = self.put_off(now, &key, RETRY_MS);
+                    let attempts = self.back_off(now, &key, RETRY_MS);
                     self.waits_for_pods |= pod.neighbours.is_some();
                     let may_help = has_volumes && !is_helpless;
                     let room = may_help.then(|| self.make_room(cache, &needs, &pod, &mut decided)).flatten();
                     if room.is_none() {
                         self.leave_room(cache, std::slice::from_ref(&pod));
                     }
-                    let words = self.tell_misfit(cache, &pod, &why, room.as_deref());
-                    self.tell(&pod, &words, attempts, &mut decided);
+                    let words = self.describe_fit_error(cache, &pod, &why, room.as_deref());
+                    self.report(&pod, &words, attempts, &mut decided);
                     // If its claims or its neighbours are in the way, that says nothing of other pods.
                     if is_plain && has_volumes {
                         let before = hopeless.get(&needs).and_then(|known| known.helpless);

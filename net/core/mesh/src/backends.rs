@@ -205,7 +205,7 @@ impl Backends {
     }
 
     /// Whether a client outside may come (`loadBalancerSourceRanges`).
-    pub fn lets_in(&self, client: IpAddr) -> bool {
+    pub fn allows_client(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
         self.sources.is_empty() || self.sources.iter().any(|range| range.contains(client))
     }

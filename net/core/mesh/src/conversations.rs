@@ -32,7 +32,7 @@ struct Entry {
 
 /// What is known of a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ConversationState {
     /// It goes on.
     Allowed,
     /// It began in this direction, and has to be judged again.
@@ -43,17 +43,17 @@ pub enum Standing {
 
 impl Conversations {
     /// Notes a datagram and says how its conversation stands under this version of the policies.
-    pub fn heard(&mut self, now: Time, pair: Pair, version: u64) -> Standing {
+    pub fn heard(&mut self, now: Time, pair: Pair, version: u64) -> ConversationState {
         let Some(entry) = self.entries.get_mut(&pair).filter(|entry| now.ms_since(entry.last) < IDLE_MS) else {
-            return Standing::New;
+            return ConversationState::New;
         };
         if entry.allowed.0 != version || now.ms_since(entry.allowed.1) >= FRESH_MS {
-            return Standing::Began(entry.began);
+            return ConversationState::Began(entry.began);
         }
         self.ages.remove(&(entry.last, pair));
         entry.last = now;
         self.ages.insert((now, pair));
-        Standing::Allowed
+        ConversationState::Allowed
     }
 
     /// Notes that a conversation is allowed.
@@ -85,14 +85,14 @@ mod tests {
         let at = Time::from_secs;
         let pair = |port: u16| (port, "10.64.0.2:53".parse().unwrap());
         let mut all = Conversations::default();
-        assert_eq!(all.heard(at(0), pair(1), 1), Standing::New);
+        assert_eq!(all.heard(at(0), pair(1), 1), ConversationState::New);
         all.allow(at(0), pair(1), Direction::Egress, 1);
         for (now, version, expected) in [
-            (1, 1, Standing::Allowed),
-            (1, 2, Standing::Began(Direction::Egress)),
-            (4, 1, Standing::Allowed),
-            (5, 1, Standing::Began(Direction::Egress)),
-            (124, 1, Standing::New),
+            (1, 1, ConversationState::Allowed),
+            (1, 2, ConversationState::Began(Direction::Egress)),
+            (4, 1, ConversationState::Allowed),
+            (5, 1, ConversationState::Began(Direction::Egress)),
+            (124, 1, ConversationState::New),
         ] {
             assert_eq!(all.heard(at(now), pair(1), version), expected, "{now} s, version {version}");
         }
@@ -100,6 +100,6 @@ mod tests {
             all.allow(at(200), pair(port as u16 + 10), Direction::Ingress, 1);
         }
         assert_eq!((all.entries.len(), all.ages.len()), (CONVERSATIONS_MAX, CONVERSATIONS_MAX));
-        assert_eq!(all.heard(at(200), pair(10), 1), Standing::New, "the oldest made room");
+        assert_eq!(all.heard(at(200), pair(10), 1), ConversationState::New, "the oldest made room");
     }
 }

@@ -33,7 +33,7 @@ mod workload;
 
 pub use backends::{Backends, Call, Endpoint, Exchange, Load, LoadGuard, Origin, Pick, Reach};
 pub use calls::{CallGuard, Calls, CallsReading};
-pub use conversations::{Conversations, Pair, Standing};
+pub use conversations::{ConversationState, Conversations, Pair};
 pub use dhow_net_types::{Cidr, CidrError, EjectionRule, Proto, RetryRule, ServiceId, TrafficPolicy};
 pub use flows::{Caller, Flow, Flows, Mask};
 pub use guard::{Direction, Guard, Peer};

@@ -6,7 +6,7 @@ use crate::calls::{Calls, CallsReading};
 use crate::guard::{Direction, Guard};
 use crate::policies::Policies;
 use crate::records::label;
-use crate::topology::Place;
+use crate::topology::Locality;
 use crate::update::{LoadBalancer, NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update};
 use crate::workload::Workload;
 use dhow_net_types::{Cidr, Proto, ServiceId};
@@ -456,7 +456,7 @@ impl Tables {
         found: &BTreeMap<SocketAddr, &SliceEndpoint>,
         kept: &Kept<'_>,
     ) -> Backends {
-        let here = Place { node: &self.config.node, zone: self.zone() };
+        let here = Locality { node: &self.config.node, zone: self.zone() };
         let reach = here.reach(&found.values().copied().collect::<Vec<_>>());
         let stays = spec.internal_local || spec.external_local;
         let usable = found.iter().zip(reach).filter(|(_, reach)| reach.cluster || (stays && reach.local));

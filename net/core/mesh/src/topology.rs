@@ -10,7 +10,7 @@ use dhow_types::NodeName;
 
 /// The place whose clients choose.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place<'a> {
+pub(crate) struct Locality<'a> {
     pub(crate) node: &'a NodeName,
     pub(crate) zone: Option<&'a str>,
 }
@@ -22,7 +22,7 @@ enum Preference {
     Zone,
 }
 
-impl Place<'_> {
+impl Locality<'_> {
     /// Whose connections each endpoint gets here.
     pub(crate) fn reach(&self, endpoints: &[&SliceEndpoint]) -> Vec<Reach> {
         let is_local = |endpoint: &SliceEndpoint| endpoint.node.as_deref() == Some(self.node);
@@ -106,7 +106,7 @@ mod tests {
             (&[], ""),
         ] {
             let all: Vec<SliceEndpoint> = endpoints.iter().map(|text| endpoint(text)).collect();
-            let here = Place { node: &NodeName::new("n1"), zone: Some("a") };
+            let here = Locality { node: &NodeName::new("n1"), zone: Some("a") };
             let shown = here.reach(&all.iter().collect::<Vec<_>>()).into_iter().map(|reach| {
                 match (reach.cluster, reach.local) {
                     (true, true) => "cl",

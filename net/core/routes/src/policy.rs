@@ -179,7 +179,7 @@ pub struct Redirect {
 
 impl Policy {
     /// Whether a client may come.
-    pub fn lets_in(&self, client: IpAddr) -> bool {
+    pub fn allows_client(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
         let within = |ranges: &[Cidr]| ranges.iter().any(|range| range.contains(client));
         (self.allow.is_empty() || within(&self.allow)) && !within(&self.deny)

@@ -173,8 +173,8 @@ fn annotations_say_what_is_wrong_with_them() {
     assert_eq!(retry("proxy-next-upstream", "timeout http_503"), (false, true, vec![503..=503], 2));
     assert_eq!(retry("proxy-next-upstream", "off"), (false, false, vec![], 2));
     assert_eq!(retry("proxy-next-upstream-tries", "5"), (true, true, vec![], 4));
-    assert!(!policy("whitelist-source-range", "home").lets_in([10, 1, 2, 3].into()), "a bad list lets nobody in");
-    assert!(policy("whitelist-source-range", "10.0.0.0/8").lets_in([10, 1, 2, 3].into()));
+    assert!(!policy("whitelist-source-range", "home").allows_client([10, 1, 2, 3].into()), "a bad list lets nobody in");
+    assert!(policy("whitelist-source-range", "10.0.0.0/8").allows_client([10, 1, 2, 3].into()));
     assert!(policy("auth-type", "digest").auth.is_some(), "an unknown way in is closed");
 }
 

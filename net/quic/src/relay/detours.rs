@@ -3,7 +3,7 @@
 use crate::connection::{Connection, UNSENT_BYTES_MAX};
 use crate::error::QuicError;
 use crate::relay::direct::DirectPaths;
-use crate::relay::packet::{NodeAddr, Part, Piece, Whereabouts};
+use crate::relay::packet::{AddressDiscovery, NodeAddr, Part, Piece};
 use crate::relay::socket::Socket;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -74,10 +74,10 @@ impl Detours {
     }
 
     /// Asks the control nodes for them.
-    pub(crate) fn ask_where(&self) {
+    pub(crate) fn discover_addresses(&self) {
         let links = self.0.lock().links();
         for link in links {
-            if let Err(error) = link.send_datagram(Whereabouts::QUESTION) {
+            if let Err(error) = link.send_datagram(AddressDiscovery::QUESTION) {
                 tracing::debug!(%error, "requesting this node's observed address from a control node failed");
             }
         }
@@ -183,7 +183,7 @@ impl Detour {
                 self.direct.leave(piece.node);
             }
             self.detours.arrive_by(&self.link, piece);
-        } else if let Some(addr) = Whereabouts::answered(datagram) {
+        } else if let Some(addr) = AddressDiscovery::answered(datagram) {
             let mut state = self.detours.0.lock();
             let seen = state.links.iter_mut().find(|(link, _)| link.is(&self.link)).map(|(_, seen)| seen);
             let moved = seen.is_some_and(|seen| seen.replace(addr) != Some(addr));

@@ -96,9 +96,9 @@ impl Piece {
 }
 
 /// How a node asks a control node under which address that one sees it. The datagrams are no [`Piece`]s.
-pub(crate) struct Whereabouts;
+pub(crate) struct AddressDiscovery;
 
-impl Whereabouts {
+impl AddressDiscovery {
     pub(crate) const QUESTION: Bytes = Bytes::from_static(&[WHERE]);
 
     pub(crate) fn asked(datagram: &Bytes) -> bool {
@@ -139,13 +139,13 @@ mod tests {
 
     #[test]
     fn a_control_node_says_where_it_sees_a_node() {
-        assert!(Whereabouts::asked(&Whereabouts::QUESTION));
+        assert!(AddressDiscovery::asked(&AddressDiscovery::QUESTION));
         for (seen, said) in [("192.0.2.1:4000", "192.0.2.1:4000"), ("[::ffff:192.0.2.1]:4000", "192.0.2.1:4000")] {
-            let answer = Whereabouts::answer(seen.parse().unwrap());
-            assert_eq!(Whereabouts::answered(&answer), said.parse().ok());
-            assert!(!Whereabouts::asked(&answer) && Piece::decode(&answer).is_none());
+            let answer = AddressDiscovery::answer(seen.parse().unwrap());
+            assert_eq!(AddressDiscovery::answered(&answer), said.parse().ok());
+            assert!(!AddressDiscovery::asked(&answer) && Piece::decode(&answer).is_none());
         }
-        assert_eq!(Whereabouts::answered(&Whereabouts::QUESTION), None);
+        assert_eq!(AddressDiscovery::answered(&AddressDiscovery::QUESTION), None);
     }
 
     #[test]

@@ -65,7 +65,7 @@ async fn share(endpoint: &Endpoint, connection: &Connection, mark: [u8; 8]) {
     let detours = endpoint.socket().detours().clone();
     let addrs = std::iter::once(endpoint.local_addr()).chain(detours.seen()).collect();
     // The answers may be others than the last ones: then this comes again.
-    detours.ask_where();
+    detours.discover_addresses();
     let told = async {
         let mut stream = connection.open(&StreamHeader::Candidates { mark, addrs }).await?;
         stream.shutdown().await.map_err(|error| QuicError::Lost(error.to_string()))

@@ -160,7 +160,7 @@ async fn accept(net: &PodNet, listener: TcpListener, target: u16) -> Infallible 
             Ok((socket, client)) => hand_over(net, Caller { socket, client, permit }, target),
             Err(error) => {
                 tracing::debug!(%error, "accepting on a host port failed");
-                tokio::time::sleep(tcp::ACCEPT_REST).await;
+                tokio::time::sleep(tcp::ACCEPT_RETRY_DELAY).await;
             }
         }
     }

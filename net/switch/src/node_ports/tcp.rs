@@ -21,7 +21,7 @@ pub(super) const OF_SERVICE: u16 = 0;
 /// The kernel's queue of a listener.
 const BACKLOG: u32 = 1024;
 /// How long a failing accept (no descriptors left) rests.
-pub(super) const ACCEPT_REST: Duration = Duration::from_millis(50);
+pub(super) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The size of each buffer between an outside client and a pod on another node.
 const RELAY_BYTES: usize = 64 * 1024;
 
@@ -55,7 +55,7 @@ pub(super) async fn accept(switch: Switch, listener: TcpListener, port: u16, lim
                 if !std::mem::replace(&mut failing, true) {
                     tracing::warn!(%error, port, "accepting on a node port failed");
                 }
-                tokio::time::sleep(ACCEPT_REST).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -76,7 +76,7 @@ fn route(switch: &Switch, port: u16, outside: Outside) -> Option<Onward> {
         OF_SERVICE => switch.front(local),
         number => switch.node_port(NodePort { proto: Proto::Tcp, number }, client.ip()),
     };
-    let Some(backends) = backends.filter(|backends| backends.lets_in(client.ip())) else {
+    let Some(backends) = backends.filter(|backends| backends.allows_client(client.ip())) else {
         reset_on_drop(&socket);
         return None;
     };

@@ -35,10 +35,10 @@ const SWEEP: Duration = Duration::from_secs(10);
 const RECEIVE_REST: Duration = Duration::from_millis(50);
 
 /// A port, and whether it is one of IPv6: each family has a socket of its own.
-type Door = (u16, bool);
+type PortKey = (u16, bool);
 
 /// The one that a client has come through.
-fn door(caller: Caller) -> Door {
+fn door(caller: Caller) -> PortKey {
     (caller.port, caller.addr.is_ipv6())
 }
 
@@ -48,9 +48,9 @@ pub(crate) struct UdpGate {
     flows: Mutex<Flows>,
     /// Whether there is any flow: pods' datagrams need not look otherwise.
     used: AtomicBool,
-    sockets: RwLock<BTreeMap<Door, Arc<UdpSocket>>>,
+    sockets: RwLock<BTreeMap<PortKey, Arc<UdpSocket>>>,
     /// Who answers on the ports that single pods have.
-    of_pods: RwLock<BTreeMap<Door, Arc<Backends>>>,
+    of_pods: RwLock<BTreeMap<PortKey, Arc<Backends>>>,
 }
 
 impl UdpGate {
@@ -96,7 +96,7 @@ impl UdpGate {
 /// The socket of a port, known to the switch as long as it is served.
 pub(super) struct Open {
     switch: Switch,
-    door: Door,
+    door: PortKey,
     socket: Arc<UdpSocket>,
 }
 
@@ -192,7 +192,7 @@ fn forward(switch: &Switch, caller: Caller, payload: Bytes) {
             }
             Verdict::Denied => {}
             Verdict::Unknown(node) => {
-                switch.after_asking(node, flow.endpoint.ip(), move |switch| forward(switch, caller, payload));
+                switch.after_identifying(node, flow.endpoint.ip(), move |switch| forward(switch, caller, payload));
             }
         },
         Target::Outside | Target::Dns => {}
@@ -204,7 +204,7 @@ fn called(switch: &Switch, caller: Caller) -> Option<Arc<Backends>> {
     let of_pod = switch.udp_gate().of_pods.read().get(&door(caller)).cloned();
     let of_service = || switch.node_port(NodePort { proto: Proto::Udp, number: caller.port }, caller.addr.ip());
     let backends = of_pod.or_else(of_service)?;
-    backends.lets_in(caller.addr.ip()).then_some(backends)
+    backends.allows_client(caller.addr.ip()).then_some(backends)
 }
 
 /// The client's flow and where its endpoint is: the one that it has, or a new one if that endpoint does not answer for

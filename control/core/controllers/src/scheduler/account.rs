@@ -15,7 +15,7 @@ const SCORED_MEMORY: i64 = 200 * 1024 * 1024;
 /// What the rules ask of every node for every pod. It stands beside the node's account, because the node itself lies
 /// somewhere else in memory and has to be fetched from there.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Outline {
+pub(super) struct NodeSummary {
     pub(super) cpu_m: i64,
     pub(super) memory: i64,
     pub(super) ephemeral: i64,
@@ -27,7 +27,7 @@ pub(super) struct Outline {
     pub(super) zone: Option<Domain>,
 }
 
-impl Outline {
+impl NodeSummary {
     fn of(node: &Node) -> Self {
         let Resources { cpu_m, memory, ephemeral, .. } = node.allocatable;
         Self {
@@ -35,7 +35,7 @@ impl Outline {
             memory,
             ephemeral,
             pods_max: node.pods_max,
-            is_open: !node.unschedulable && !node.object.index.deleting && node.barring.is_empty(),
+            is_open: !node.unschedulable && !node.object.index.deleting && node.blocking_taints.is_empty(),
             has_taints: !node.taints.is_empty(),
             has_images: !node.images.is_empty(),
             zone: node.zone().map(Domain::of),
@@ -45,10 +45,10 @@ impl Outline {
 
 /// The used resources of one node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Taken {
+pub(super) struct UsedResources {
     name: Arc<str>,
     node: Option<Arc<Node>>,
-    outline: Outline,
+    outline: NodeSummary,
     domains: [Option<Domain>; TOPOLOGIES_MAX],
     used: Resources,
     pods: i64,
@@ -82,7 +82,7 @@ pub(super) type Domains = BTreeMap<Domain, i64>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Account {
     /// Shuffled as they come, so that some in a row are a fair choice.
-    nodes: Vec<Taken>,
+    nodes: Vec<UsedResources>,
     /// Where each node stands there.
     places: BTreeMap<Arc<str>, usize>,
     /// The labels that rules have asked for; each node has its domains in this order.
@@ -91,16 +91,16 @@ pub(super) struct Account {
     siblings: BTreeMap<String, Domains>,
     /// The nodes and rules of pods with rules about pods that come near them. Not the pods themselves: that would keep
     /// their former texts in memory.
-    choosy: BTreeMap<Key, (Arc<str>, Arc<Neighbours>)>,
+    affine: BTreeMap<Key, (Arc<str>, Arc<Neighbours>)>,
     /// Those whose rules are about pods with a label.
-    choosy_about: BTreeMap<Label, BTreeSet<Key>>,
+    affine_by_label: BTreeMap<Label, BTreeSet<Key>>,
     /// Those whose rules may be about any pod.
-    choosy_about_all: BTreeSet<Key>,
+    affine_to_all: BTreeSet<Key>,
     /// The number of pods of each priority.
     priorities: BTreeMap<i64, usize>,
 }
 
-impl Taken {
+impl UsedResources {
     /// Counts a pod that comes.
     pub(super) fn add(&mut self, pod: &Pod) {
         self.used.add(&pod.requests);
@@ -161,7 +161,7 @@ impl Taken {
 pub(super) struct NodeInfo<'a> {
     pub(super) name: &'a str,
     pub(super) node: &'a Node,
-    pub(super) outline: &'a Outline,
+    pub(super) outline: &'a NodeSummary,
     pub(super) used: &'a Resources,
     pub(super) pods: i64,
     pub(super) scored_cpu_m: i64,
@@ -218,7 +218,7 @@ impl Account {
         let at = self.place(name);
         let old = std::mem::replace(&mut self.nodes[at].node, node);
         let new = self.nodes[at].node.clone();
-        let outline = new.as_deref().map(Outline::of).unwrap_or_default();
+        let outline = new.as_deref().map(NodeSummary::of).unwrap_or_default();
         let (was, is) = (std::mem::replace(&mut self.nodes[at].outline, outline).zone, outline.zone);
         self.nodes[at].set_domains(&self.topologies);
         if was != is {
@@ -248,7 +248,7 @@ impl Account {
             return *at;
         }
         let (name, end) = (Arc::<str>::from(name), self.nodes.len());
-        self.nodes.push(Taken { name: Arc::clone(&name), ..Taken::default() });
+        self.nodes.push(UsedResources { name: Arc::clone(&name), ..UsedResources::default() });
         let at = usize::try_from(Rng::new(end as u64).below(end as u64 + 1)).unwrap_or(end);
         self.nodes.swap(at, end);
         self.places.insert(Arc::clone(&self.nodes[end].name), end);
@@ -258,7 +258,7 @@ impl Account {
 
     /// Forgets a node that does not exist and that nothing names.
     fn tidy(&mut self, at: usize) {
-        let Taken { node, pods, volume_bytes, .. } = &self.nodes[at];
+        let UsedResources { node, pods, volume_bytes, .. } = &self.nodes[at];
         if node.is_some() || *pods != 0 || *volume_bytes != 0 {
             return;
         }
@@ -296,25 +296,25 @@ impl Account {
         self.learn(rules);
         let key = &pod.object.key;
         for term in rules.about_others() {
-            self.choosy.insert(key.clone(), (Arc::clone(&self.nodes[at].name), Arc::clone(rules)));
+            self.affine.insert(key.clone(), (Arc::clone(&self.nodes[at].name), Arc::clone(rules)));
             match &term.label {
-                Some(label) => self.choosy_about.entry(label.clone()).or_default().insert(key.clone()),
-                None => self.choosy_about_all.insert(key.clone()),
+                Some(label) => self.affine_by_label.entry(label.clone()).or_default().insert(key.clone()),
+                None => self.affine_to_all.insert(key.clone()),
             };
         }
     }
 
     pub(super) fn remove(&mut self, node: &str, pod: &Pod) {
         for term in pod.neighbours.iter().flat_map(|rules| rules.about_others()) {
-            self.choosy.remove(&pod.object.key);
+            self.affine.remove(&pod.object.key);
             let Some(label) = &term.label else {
-                self.choosy_about_all.remove(&pod.object.key);
+                self.affine_to_all.remove(&pod.object.key);
                 continue;
             };
-            if let Some(pods) = self.choosy_about.get_mut(label) {
+            if let Some(pods) = self.affine_by_label.get_mut(label) {
                 pods.remove(&pod.object.key);
                 if pods.is_empty() {
-                    self.choosy_about.remove(label);
+                    self.affine_by_label.remove(label);
                 }
             }
         }
@@ -346,16 +346,16 @@ impl Account {
     }
 
     /// Whether any pod that is there has rules that may be about this one.
-    pub(super) fn minds(&self, pod: &Pod) -> bool {
+    pub(super) fn has_rules_about(&self, pod: &Pod) -> bool {
         let labels = &pod.object.index.labels;
-        !self.choosy_about_all.is_empty() || labels.iter().any(|label| self.choosy_about.contains_key(label))
+        !self.affine_to_all.is_empty() || labels.iter().any(|label| self.affine_by_label.contains_key(label))
     }
 
     /// The pods whose rules may be about one with these labels, with their nodes and rules.
-    pub(super) fn choosy_about(&self, labels: &[Label]) -> impl Iterator<Item = (&Key, NodeInfo<'_>, &Neighbours)> {
-        let about = labels.iter().filter_map(|label| self.choosy_about.get(label)).flatten();
-        let keys: BTreeSet<&Key> = about.chain(&self.choosy_about_all).collect();
-        let found = keys.into_iter().filter_map(|key| Some((key, self.choosy.get(key)?)));
+    pub(super) fn affine_by_label(&self, labels: &[Label]) -> impl Iterator<Item = (&Key, NodeInfo<'_>, &Neighbours)> {
+        let about = labels.iter().filter_map(|label| self.affine_by_label.get(label)).flatten();
+        let keys: BTreeSet<&Key> = about.chain(&self.affine_to_all).collect();
+        let found = keys.into_iter().filter_map(|key| Some((key, self.affine.get(key)?)));
         found.filter_map(|(key, (node, rules))| Some((key, self.info(node)?, &**rules)))
     }
 
@@ -374,12 +374,12 @@ impl Account {
     }
 
     /// A changed copy of a node's used resources, as rules see it.
-    pub(super) fn info_of<'a>(&'a self, taken: &'a Taken) -> Option<NodeInfo<'a>> {
+    pub(super) fn info_of<'a>(&'a self, taken: &'a UsedResources) -> Option<NodeInfo<'a>> {
         taken.info(&self.topologies)
     }
 
     /// Returns a copy of a node's used resources, to try changes on.
-    pub(super) fn taken(&self, name: &str) -> Option<Taken> {
+    pub(super) fn taken(&self, name: &str) -> Option<UsedResources> {
         self.places.get(name).map(|at| self.nodes[*at].clone())
     }
 
@@ -394,15 +394,25 @@ impl Account {
     /// All that follows from nodes, pods and volumes, as text.
     pub(super) fn figures(&self) -> BTreeMap<&'static str, String> {
         let node = |at: &usize| {
-            let Taken { name, node, outline, used, pods, scored_cpu_m, scored_memory, volume_bytes, owners, .. } =
-                &self.nodes[*at];
+            let UsedResources {
+                name,
+                node,
+                outline,
+                used,
+                pods,
+                scored_cpu_m,
+                scored_memory,
+                volume_bytes,
+                owners,
+                ..
+            } = &self.nodes[*at];
             let counts = (pods, scored_cpu_m, scored_memory, volume_bytes, owners);
             format!("{name} {} {outline:?} {used:?} {counts:?}", node.is_some())
         };
         BTreeMap::from([
             ("account of the nodes", self.places.values().map(node).collect()),
             ("siblings", format!("{:?}", self.siblings)),
-            ("pods with affinity rules", format!("{:?}", (&self.choosy, &self.choosy_about, &self.choosy_about_all))),
+            ("pods with affinity rules", format!("{:?}", (&self.affine, &self.affine_by_label, &self.affine_to_all))),
             ("priorities", format!("{:?}", self.priorities)),
         ])
     }

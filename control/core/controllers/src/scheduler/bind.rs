@@ -1,7 +1,7 @@
 //! Binding pods to their nodes. A decision is assumed at once, and taken back if its binding is refused.
 
-use super::choose::Place;
-use super::line::BACKOFF_MS;
+use super::choose::Assignment;
+use super::pending::BACKOFF_MS;
 use super::volumes::Progress;
 use super::{Act, Attempt, Decided, Scheduler};
 use crate::cache::Cache;
@@ -13,15 +13,15 @@ use dhow_types::{NodeName, Revision, Time, Uid};
 use std::sync::Arc;
 
 impl Scheduler {
-    pub(super) fn assume(&mut self, cache: &Cache, pod: &Arc<Pod>, place: Place, decided: &mut Decided) {
-        let (key, Place { node, volumes }) = (&pod.object.key, place);
+    pub(super) fn assume(&mut self, cache: &Cache, pod: &Arc<Pod>, place: Assignment, decided: &mut Decided) {
+        let (key, Assignment { node, volumes }) = (&pod.object.key, place);
         self.leave(key);
-        self.take_in(cache, pod, &node);
+        self.count_placed(cache, pod, &node);
         if volumes.is_empty() {
             decided.writes.push(binding(pod, node));
             return;
         }
-        self.binding.set_aside(&mut self.account, &node, &volumes);
+        self.binding.reserve_volumes(&mut self.account, &node, &volumes);
         for write in self.binding.begin(cache, self.now, pod, &node, volumes) {
             let Some(target) = crate::plan::target(cache.kinds(), &write) else { continue };
             decided.writes.push((Attempt { pod: Arc::clone(pod), act: Act::BindVolume(target) }, write));
@@ -30,11 +30,11 @@ impl Scheduler {
     }
 
     /// Counts a pod that has got a node.
-    pub(super) fn take_in(&mut self, cache: &Cache, pod: &Arc<Pod>, node: &str) {
+    pub(super) fn count_placed(&mut self, cache: &Cache, pod: &Arc<Pod>, node: &str) {
         self.account.add(node, pod);
         self.assumed.insert(pod.object.key.clone(), (node.to_owned(), Arc::clone(pod)));
         if let Some(node) = self.account.info(node) {
-            self.known.take_in(cache, &node, pod);
+            self.known.count_placed(cache, &node, pod);
         }
     }
 
@@ -112,7 +112,7 @@ impl Scheduler {
         self.queue(now, key, Some(Arc::clone(pod)));
         if let Some(rank) = self.waiting.get(key).map(|waiting| waiting.rank.clone()) {
             self.line.remove(&rank);
-            self.put_off(now, key, BACKOFF_MS.0);
+            self.back_off(now, key, BACKOFF_MS.0);
         }
     }
 

@@ -3,8 +3,8 @@
 use super::account::NodeInfo;
 use super::filter::{self, Case, Reason};
 use super::needs::Needs;
+use super::pod_topology::ClusterView;
 use super::preemption::claimed;
-use super::surroundings::World;
 use super::volumes::{self, Choice, VolumeNeeds};
 use super::{Scheduler, score};
 use crate::cache::Cache;
@@ -17,7 +17,7 @@ const COMPARED_MAX: usize = 100;
 
 /// Why a pod has no node.
 #[derive(Clone, Debug)]
-pub(super) struct Misfit {
+pub(super) struct FitError {
     pub(super) why: String,
     pub(super) nodes: usize,
     /// Nodes that might take it if other pods left.
@@ -25,44 +25,44 @@ pub(super) struct Misfit {
 }
 
 /// The chosen node of a pod, and the volumes for its claims.
-pub(super) struct Place {
+pub(super) struct Assignment {
     pub(super) node: String,
     pub(super) volumes: Vec<Choice>,
 }
 
 impl Scheduler {
     /// What a pod's claims ask of its node, or why they cannot be used yet.
-    pub(super) fn volumes(&self, cache: &Cache, pod: &Pod) -> Result<VolumeNeeds, Misfit> {
+    pub(super) fn volumes(&self, cache: &Cache, pod: &Pod) -> Result<VolumeNeeds, FitError> {
         volumes::wanted(cache, &self.binding, &self.assumed, pod).map_err(|why| {
             let nodes = self.account.nodes().count();
-            Misfit { why: format!("0/{nodes} nodes are available: {why}."), nodes, freeable: 0 }
+            FitError { why: format!("0/{nodes} nodes are available: {why}."), nodes, freeable: 0 }
         })
     }
 
     /// What a pod and its claims ask of its node, or why the claims cannot be used yet.
-    pub(super) fn needs(&self, cache: &Cache, pod: &Pod) -> Result<Needs, Misfit> {
+    pub(super) fn needs(&self, cache: &Cache, pod: &Pod) -> Result<Needs, FitError> {
         Ok(Needs { volumes: self.volumes(cache, pod)?, ..Needs::of(pod) })
     }
 
     /// The best node for a pod and its volumes, or why there is none.
-    pub(super) fn find(&mut self, cache: &Cache, pod: &Arc<Pod>) -> Result<Place, Misfit> {
+    pub(super) fn find(&mut self, cache: &Cache, pod: &Arc<Pod>) -> Result<Assignment, FitError> {
         let needs = self.needs(cache, pod)?;
         self.place(cache, &needs, pod)
     }
 
     /// The best node, or why there is none.
-    pub(super) fn place(&mut self, cache: &Cache, needs: &Needs, pod: &Arc<Pod>) -> Result<Place, Misfit> {
+    pub(super) fn place(&mut self, cache: &Cache, needs: &Needs, pod: &Arc<Pod>) -> Result<Assignment, FitError> {
         if let Some(rules) = &pod.neighbours {
             self.account.learn(rules);
         }
-        let world = World { cache, account: &self.account, assumed: &self.assumed, nominated: &self.nominated };
+        let world = ClusterView { cache, account: &self.account, assumed: &self.assumed, nominated: &self.nominated };
         let near = self.known.take(world, needs, pod);
         let placed = self.choose(&Case { needs, near: &near }, pod);
         self.known.keep(needs, pod, near);
         placed
     }
 
-    fn choose(&mut self, case: &Case<'_>, pod: &Pod) -> Result<Place, Misfit> {
+    fn choose(&mut self, case: &Case<'_>, pod: &Pod) -> Result<Assignment, FitError> {
         let Case { needs, near } = case;
         let mut reasons: BTreeMap<Reason, usize> = BTreeMap::new();
         let (mut nodes, mut freeable) = (0, 0);
@@ -92,13 +92,13 @@ impl Scheduler {
         }
         self.next = next;
         if nodes == 0 {
-            return Err(Misfit { why: "no nodes available to schedule pods".into(), nodes, freeable });
+            return Err(FitError { why: "no nodes available to schedule pods".into(), nodes, freeable });
         }
         if fitting.is_empty() {
             let mut counted: Vec<String> = reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
             counted.sort();
             let why = format!("0/{nodes} nodes are available: {}.", counted.join(", "));
-            return Err(Misfit { why, nodes, freeable });
+            return Err(FitError { why, nodes, freeable });
         }
         let scores = score::scores(needs, near, pod, self.packs(pod), &fitting);
         let best = scores.iter().copied().max().unwrap_or(0);
@@ -106,7 +106,7 @@ impl Scheduler {
         let chosen = equals[usize::try_from(self.rng.below(equals.len() as u64)).unwrap_or(0)];
         let node = &fitting[chosen];
         let volumes = volumes::choose(&needs.volumes, node.node).unwrap_or_default();
-        Ok(Place { node: node.name.to_owned(), volumes })
+        Ok(Assignment { node: node.name.to_owned(), volumes })
     }
 
     /// Whether a pod goes where others are, and not where there is most room.

@@ -3,7 +3,7 @@
 use super::account::NodeInfo;
 use super::filter::{self, Case};
 use super::needs::Needs;
-use super::surroundings::Surroundings;
+use super::pod_topology::PodTopology;
 use super::{Scheduler, score, volumes};
 use crate::cache::Cache;
 use crate::config::Config;
@@ -61,7 +61,9 @@ pub fn explain(config: &Config, now: Time, objects: &[(&str, Tree)], pod: (&str,
     let pod = cache.get::<Pod>(&pod)?.clone();
     let refusal = match node {
         Some(_) => None,
-        None => scheduler.find(&cache, &pod).err().map(|misfit| scheduler.tell_misfit(&cache, &pod, &misfit, None)),
+        None => {
+            scheduler.find(&cache, &pod).err().map(|misfit| scheduler.describe_fit_error(&cache, &pod, &misfit, None))
+        }
     };
     Some(Explanation { node, refusal, nodes: scheduler.judge(&cache, &pod) })
 }
@@ -101,7 +103,7 @@ impl Scheduler {
             }
             Err(why) => Some(("VolumeBinding", why)),
         };
-        let near = Surroundings::of(self.world(cache), &needs, pod, &BTreeSet::new());
+        let near = PodTopology::of(self.world(cache), &needs, pod, &BTreeSet::new());
         let case = Case { needs: &needs, near: &near };
         let nodes: Vec<_> = self.account.nodes().collect();
         let refusals: Vec<Vec<(&'static str, String)>> = nodes

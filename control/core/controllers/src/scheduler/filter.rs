@@ -11,7 +11,7 @@ mod volumes;
 
 use super::account::NodeInfo;
 use super::needs::Needs;
-use super::surroundings::{NO_DOMAIN, NO_FRIENDS, Surroundings};
+use super::pod_topology::{AFFINITY_UNMET, PodTopology, TOPOLOGY_LABEL_MISSING};
 use crate::views::Resources;
 use std::borrow::Cow;
 
@@ -21,7 +21,7 @@ pub(super) use taints::unbearable as unbearable_taint;
 /// The input of a rule.
 pub(super) struct Case<'a> {
     pub(super) needs: &'a Needs,
-    pub(super) near: &'a Surroundings,
+    pub(super) near: &'a PodTopology,
 }
 
 /// Why a node refuses a pod, in the words of the event. Thousands of nodes may refuse one pod, and most say the same.
@@ -69,12 +69,12 @@ pub(super) fn could_come_free(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &[R
     if reasons.iter().any(|reason| reason == volumes::IN_USE) {
         return true;
     }
-    let is_lasting = |reason: &Reason| [NO_FRIENDS, NO_DOMAIN].contains(&&**reason);
+    let is_lasting = |reason: &Reason| [AFFINITY_UNMET, TOPOLOGY_LABEL_MISSING].contains(&&**reason);
     !reasons.iter().any(is_lasting) && takes_when_empty(case.needs, node)
 }
 
 /// Whether a node would take the pod if no others were there.
 pub(super) fn takes_when_empty(needs: &Needs, node: &NodeInfo<'_>) -> bool {
-    let (nothing, near) = (Resources::default(), Surroundings::default());
+    let (nothing, near) = (Resources::default(), PodTopology::default());
     reasons(&Case { needs, near: &near }, &node.emptied(&nothing)).is_empty()
 }

@@ -3,10 +3,10 @@
 //! A pod names its group by one of two conventions that users of coscheduling know: labels that say all, or a label with
 //! the name of a PodGroup object.
 
-use super::choose::{Misfit, Place};
-use super::line::RETRY_MS;
+use super::choose::{Assignment, FitError};
 use super::needs::Needs;
-use super::preemption::{Leaving, Room, evict};
+use super::pending::RETRY_MS;
+use super::preemption::{PendingVictims, Victims, evict};
 use super::{Decided, Scheduler, preemption, volumes};
 use crate::cache::Cache;
 use crate::views::Pod;
@@ -54,7 +54,7 @@ fn members<'a>(cache: &'a Cache, namespace: &str, group: &Group) -> Vec<&'a Arc<
 /// room.
 struct Seat {
     pod: Arc<Pod>,
-    place: Place,
+    place: Assignment,
     /// The node that was being made free for it.
     nominated: Option<(String, Arc<Pod>)>,
 }
@@ -108,10 +108,10 @@ impl Scheduler {
     }
 
     /// Finds a place for each pod where there is one; also gives the pods without.
-    fn seat(&mut self, cache: &Cache, pods: &[Arc<Pod>]) -> (Vec<Seat>, Vec<(Arc<Pod>, Misfit)>) {
+    fn seat(&mut self, cache: &Cache, pods: &[Arc<Pod>]) -> (Vec<Seat>, Vec<(Arc<Pod>, FitError)>) {
         let (mut seats, mut misfits) = (Vec::new(), Vec::new());
         // The nodes only get fuller: what fitted nowhere once need not be tried again.
-        let mut hopeless: BTreeMap<Needs, Misfit> = BTreeMap::new();
+        let mut hopeless: BTreeMap<Needs, FitError> = BTreeMap::new();
         for pod in pods {
             let is_plain = self.is_plain(pod);
             let has_room = self.nominated.contains_key(&pod.object.key);
@@ -137,11 +137,11 @@ impl Scheduler {
     fn make_seats(
         &mut self,
         cache: &Cache,
-        misfits: &[(Arc<Pod>, Misfit)],
+        misfits: &[(Arc<Pod>, FitError)],
         lacking: usize,
         seats: &mut Vec<Seat>,
-    ) -> Vec<(Arc<Pod>, Room)> {
-        let (mut rooms, mut leaving, mut helpless) = (Vec::new(), Leaving::new(), BTreeSet::new());
+    ) -> Vec<(Arc<Pod>, Victims)> {
+        let (mut rooms, mut leaving, mut helpless) = (Vec::new(), PendingVictims::new(), BTreeSet::new());
         if misfits.iter().any(|(pod, _)| preemption::is_under_way(self.world(cache), pod)) {
             return rooms;
         }
@@ -160,21 +160,21 @@ impl Scheduler {
             };
             let node = self.account.node(&room.node);
             let volumes = node.and_then(|node| volumes::choose(&case.1.volumes, node)).unwrap_or_default();
-            seats.push(self.take_seat(cache, pod, Place { node: room.node.clone(), volumes }));
+            seats.push(self.take_seat(cache, pod, Assignment { node: room.node.clone(), volumes }));
             leaving.extend(room.victims.iter().map(|victim| (victim.object.key.clone(), Arc::clone(victim))));
             rooms.push((Arc::clone(pod), room));
         }
         if rooms.len() < lacking { Vec::new() } else { rooms }
     }
 
-    fn take_seat(&mut self, cache: &Cache, pod: &Arc<Pod>, place: Place) -> Seat {
-        self.take_in(cache, pod, &place.node);
-        self.binding.set_aside(&mut self.account, &place.node, &place.volumes);
+    fn take_seat(&mut self, cache: &Cache, pod: &Arc<Pod>, place: Assignment) -> Seat {
+        self.count_placed(cache, pod, &place.node);
+        self.binding.reserve_volumes(&mut self.account, &place.node, &place.volumes);
         Seat { pod: Arc::clone(pod), nominated: self.nominated.remove(&pod.object.key), place }
     }
 
     fn clear_seat(&mut self, Seat { pod, place, nominated }: &mut Seat) {
-        self.binding.give_back(&mut self.account, &place.volumes);
+        self.binding.unreserve_volumes(&mut self.account, &place.volumes);
         self.account.remove(&place.node, pod);
         self.assumed.remove(&pod.object.key);
         self.nominated.extend(nominated.take().map(|at| (pod.object.key.clone(), at)));
@@ -183,9 +183,9 @@ impl Scheduler {
     /// Lets the pods of a group wait, and says why.
     fn put_group_off(&mut self, pods: &[Arc<Pod>], why: &str, decided: &mut Decided) {
         for pod in pods {
-            let attempts = self.put_off(self.now, &pod.object.key, RETRY_MS);
+            let attempts = self.back_off(self.now, &pod.object.key, RETRY_MS);
             self.waits_for_pods |= pod.neighbours.is_some();
-            self.tell(pod, why, attempts, decided);
+            self.report(pod, why, attempts, decided);
         }
     }
 }

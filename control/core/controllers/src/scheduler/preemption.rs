@@ -1,9 +1,9 @@
 //! Making room for a pod by evicting others of lower priority.
 
-use super::account::Taken;
+use super::account::UsedResources;
 use super::filter::{self, Case};
 use super::needs::Needs;
-use super::surroundings::{Assumed, Surroundings, World};
+use super::pod_topology::{Assumed, ClusterView, PodTopology};
 use super::{Act, Attempt, Decided, NAME, Scheduler};
 use crate::cache::Cache;
 use crate::events::Note;
@@ -19,7 +19,7 @@ const CANDIDATES_MAX: usize = 100;
 
 /// The pods to evict from a node, so that another one fits there.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct Victims {
     pub(super) node: String,
     pub(super) victims: Vec<Arc<Pod>>,
 }
@@ -33,7 +33,7 @@ impl Scheduler {
         pod: &Arc<Pod>,
         decided: &mut Decided,
     ) -> Option<String> {
-        let room = room(self.world(cache), needs, pod, &Leaving::new())?;
+        let room = room(self.world(cache), needs, pod, &PendingVictims::new())?;
         evict(pod, &room, decided);
         self.nominated.insert(pod.object.key.clone(), (room.node.clone(), Arc::clone(pod)));
         Some(room.node)
@@ -48,7 +48,7 @@ impl Scheduler {
 }
 
 /// Evicts the pods that are in the way of another one.
-pub(super) fn evict(pod: &Pod, Room { node, victims }: &Room, decided: &mut Decided) {
+pub(super) fn evict(pod: &Pod, Victims { node, victims }: &Victims, decided: &mut Decided) {
     for victim in victims.iter().filter(|victim| !victim.deleting()) {
         let words = format!("Preempted by pod {} on node {node}", pod.uid());
         decided.notes.push(Note::normal(&victim.object, "Preempted", words));
@@ -59,11 +59,11 @@ pub(super) fn evict(pod: &Pod, Room { node, victims }: &Room, decided: &mut Deci
 }
 
 /// Victims of the same decision, by their keys.
-pub(super) type Leaving = BTreeMap<Key, Arc<Pod>>;
+pub(super) type PendingVictims = BTreeMap<Key, Arc<Pod>>;
 
 /// The node where evicting does the least harm: first to disruption budgets, then to pods of high priority. Those in
 /// `leaving` go in any case.
-pub(super) fn room(world: World<'_>, needs: &Needs, pod: &Pod, leaving: &Leaving) -> Option<Room> {
+pub(super) fn room(world: ClusterView<'_>, needs: &Needs, pod: &Pod, leaving: &PendingVictims) -> Option<Victims> {
     if !pod.preempts || !world.account.has_lower(pod.priority) || is_under_way(world, pod) {
         return None;
     }
@@ -84,7 +84,7 @@ pub(super) fn room(world: World<'_>, needs: &Needs, pod: &Pod, leaving: &Leaving
 }
 
 /// Whether pods are leaving the node that was chosen for this pod. A node that has failed since is not waited for.
-pub(super) fn is_under_way(world: World<'_>, pod: &Pod) -> bool {
+pub(super) fn is_under_way(world: ClusterView<'_>, pod: &Pod) -> bool {
     let Some(node) = pod.nominated.as_deref().and_then(|node| world.account.info(node)) else { return false };
     let leaving = |other: &Arc<Pod>| other.terminating() && other.priority < pod.priority;
     world.cache.pods_on(node.name).any(leaving) && filter::takes_when_empty(&Needs::of(pod), &node)
@@ -107,10 +107,10 @@ fn covers(budget: &Budget, pod: &Pod) -> bool {
 
 /// The search for a node where a pod gets room.
 struct Search<'a> {
-    world: World<'a>,
+    world: ClusterView<'a>,
     needs: &'a Needs,
     pod: &'a Pod,
-    leaving: &'a Leaving,
+    leaving: &'a PendingVictims,
     /// The disruption budgets, and how many pods each lets go besides those in `leaving`.
     budgets: Vec<(&'a Budget, usize)>,
     claimed: BTreeMap<&'a str, Vec<&'a Arc<Pod>>>,
@@ -118,7 +118,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// The fewest victims on one node, and how many disruption budgets they break.
-    fn on(&self, node: &str) -> Option<(Room, usize)> {
+    fn on(&self, node: &str) -> Option<(Victims, usize)> {
         let Self { world, needs, pod, leaving, .. } = self;
         let lower = |other: &&Arc<Pod>| other.priority < pod.priority && !other.phase.is_terminal();
         let mut lower: Vec<&Arc<Pod>> = world.cache.pods_on(node).filter(lower).collect();
@@ -131,12 +131,12 @@ impl Search<'_> {
         // Room that others wait for is not free, and what leaves already is.
         self.claimed.get(node).into_iter().flatten().for_each(|other| taken.add(other));
         lower.retain(|other| !other.deleting() && !leaving.contains_key(&other.object.key));
-        let minds_others = pod.neighbours.is_some() || world.account.minds(pod);
-        let fits = |taken: &Taken, gone: &BTreeSet<&Key>| {
+        let minds_others = pod.neighbours.is_some() || world.account.has_rules_about(pod);
+        let fits = |taken: &UsedResources, gone: &BTreeSet<&Key>| {
             let Some(info) = world.account.info_of(taken) else { return false };
-            let suits = |near: &Surroundings| filter::reasons(&Case { needs, near }, &info).is_empty();
+            let suits = |near: &PodTopology| filter::reasons(&Case { needs, near }, &info).is_empty();
             // The pods near a node are many: they are only looked at if nothing else keeps the pod off.
-            suits(&Surroundings::default()) && (!minds_others || suits(&Surroundings::of(*world, needs, pod, gone)))
+            suits(&PodTopology::default()) && (!minds_others || suits(&PodTopology::of(*world, needs, pod, gone)))
         };
         if !fits(&taken, &gone) {
             return None;
@@ -155,7 +155,7 @@ impl Search<'_> {
             }
         }
         let broken = victims.iter().filter(|victim| protected.contains(victim.uid())).count();
-        Some((Room { node: node.to_owned(), victims }, broken))
+        Some((Victims { node: node.to_owned(), victims }, broken))
     }
 
     /// The pods that no disruption budget lets go, if all of these go.

@@ -12,7 +12,7 @@ mod topology_spread;
 
 use super::account::NodeInfo;
 use super::needs::Needs;
-use super::surroundings::Surroundings;
+use super::pod_topology::PodTopology;
 use crate::views::Pod;
 
 /// The input of a rule.
@@ -20,7 +20,7 @@ struct Case<'a> {
     needs: &'a Needs,
     pod: &'a Pod,
     nodes: &'a [NodeInfo<'a>],
-    near: &'a Surroundings,
+    near: &'a PodTopology,
 }
 
 /// A rule: one score for each node of the case.
@@ -47,7 +47,7 @@ const RULES: [Weighed; 9] = [
 ];
 
 /// The score of each node.
-pub(super) fn scores(needs: &Needs, near: &Surroundings, pod: &Pod, packs: bool, nodes: &[NodeInfo<'_>]) -> Vec<i64> {
+pub(super) fn scores(needs: &Needs, near: &PodTopology, pod: &Pod, packs: bool, nodes: &[NodeInfo<'_>]) -> Vec<i64> {
     if nodes.len() == 1 {
         return vec![0];
     }
@@ -59,7 +59,7 @@ pub(super) fn scores(needs: &Needs, near: &Surroundings, pod: &Pod, packs: bool,
 /// The points of each node by rule.
 pub(super) fn by_rule(
     needs: &Needs,
-    near: &Surroundings,
+    near: &PodTopology,
     pod: &Pod,
     packs: bool,
     nodes: &[NodeInfo<'_>],

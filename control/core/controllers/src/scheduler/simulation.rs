@@ -3,7 +3,7 @@
 use super::account::Account;
 use super::filter::{self, Case, Reason};
 use super::needs::Needs;
-use super::surroundings::{Assumed, Known, Surroundings, World};
+use super::pod_topology::{Assumed, ClusterView, PodTopology, TopologyCache};
 use super::volumes::{self, Binding};
 use super::{Scheduler, preemption};
 use crate::cache::Cache;
@@ -18,7 +18,7 @@ pub(crate) struct Simulation<'a> {
     nominated: &'a Assumed,
     account: Account,
     assumed: Assumed,
-    known: Known,
+    known: TopologyCache,
 }
 
 /// Nodes that are filled in their order.
@@ -43,7 +43,7 @@ impl Row {
     }
 
     /// Looks at all of its nodes again: pods have left some.
-    pub(crate) fn begin_anew(&mut self) {
+    pub(crate) fn reset_rows(&mut self) {
         self.full.clear();
     }
 }
@@ -60,7 +60,7 @@ impl Scheduler {
             nominated: &self.nominated,
             account: self.account.clone(),
             assumed: self.assumed.clone(),
-            known: Known::default(),
+            known: TopologyCache::default(),
         }
     }
 }
@@ -81,7 +81,7 @@ impl Simulation<'_> {
     pub(crate) fn place(&mut self, pod: &Arc<Pod>, row: &mut Row) -> Option<String> {
         let needs = self.needs(pod).ok()?;
         // For others the nodes do not only get fuller.
-        let is_plain = pod.neighbours.is_none() && !self.account.minds(pod);
+        let is_plain = pod.neighbours.is_none() && !self.account.has_rules_about(pod);
         let from = row.full.get(&needs).copied().filter(|_| is_plain).unwrap_or(0);
         let near = self.near(&needs, pod);
         let case = Case { needs: &needs, near: &near };
@@ -100,7 +100,7 @@ impl Simulation<'_> {
         self.account.add(node, pod);
         self.assumed.insert(pod.object.key.clone(), (node.to_owned(), Arc::clone(pod)));
         if let Some(node) = self.account.info(node) {
-            self.known.take_in(self.cache, &node, pod);
+            self.known.count_placed(self.cache, &node, pod);
         }
     }
 
@@ -152,9 +152,9 @@ impl Simulation<'_> {
         preemption::is_under_way(self.world(), pod)
     }
 
-    fn world(&self) -> World<'_> {
+    fn world(&self) -> ClusterView<'_> {
         let Self { cache, account, assumed, nominated, .. } = self;
-        World { cache, account, assumed, nominated }
+        ClusterView { cache, account, assumed, nominated }
     }
 
     fn needs(&self, pod: &Pod) -> Result<Needs, String> {
@@ -163,9 +163,9 @@ impl Simulation<'_> {
         Ok(needs)
     }
 
-    fn near(&mut self, needs: &Needs, pod: &Pod) -> Surroundings {
+    fn near(&mut self, needs: &Needs, pod: &Pod) -> PodTopology {
         let Self { cache, account, assumed, nominated, .. } = self;
-        self.known.take(World { cache, account, assumed, nominated }, needs, pod)
+        self.known.take(ClusterView { cache, account, assumed, nominated }, needs, pod)
     }
 
     fn reasons(&self, case: &Case<'_>, node: &str) -> Vec<Reason> {

@@ -6,7 +6,7 @@
 //! when all of its claims are.
 
 use super::account::Account;
-use super::surroundings::Assumed;
+use super::pod_topology::Assumed;
 use crate::cache::Cache;
 use crate::io::Write;
 use crate::views::{Claim, Class, LOCAL_DRIVER, Node, Pod, SELECTED_NODE, Term, Volume, bound_volume};
@@ -27,7 +27,7 @@ pub(super) struct VolumeNeeds {
     /// Of each bound volume, the terms of which a node must match one.
     pub(super) bound: Vec<Vec<Term>>,
     /// Claims that are to be bound where the pod goes.
-    pub(super) wanting: Vec<Wanting>,
+    pub(super) wanting: Vec<UnboundClaim>,
     /// Whether another pod has a claim that is for one pod at a time.
     pub(super) taken: bool,
 }
@@ -41,17 +41,17 @@ impl VolumeNeeds {
 
 /// A claim that is to be bound where its pod goes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Wanting {
+pub(super) struct UnboundClaim {
     pub(super) claim: Key,
     /// Free volumes that suit it, the smallest first, and where they can be used.
     pub(super) free: Vec<(String, Option<Vec<Term>>)>,
     /// The volume to provision, if its class does that.
-    pub(super) made: Option<Made>,
+    pub(super) made: Option<VolumeToProvision>,
 }
 
 /// A volume that is to be made.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Made {
+pub(super) struct VolumeToProvision {
     /// The name that it will have.
     pub(super) name: String,
     pub(super) bytes: i64,
@@ -67,7 +67,7 @@ pub(super) enum Choice {
     /// A free volume is set aside.
     Take(Key, String),
     /// One is made.
-    Make(Key, Made),
+    Make(Key, VolumeToProvision),
 }
 
 /// Returns the requirements of the pod's claims, or the reason why no node fits.
@@ -117,12 +117,12 @@ fn is_used(cache: &Cache, assumed: &Assumed, claim: &Key, by_others_than: &Pod) 
     })
 }
 
-fn wanting(cache: &Cache, binding: &Binding, claim: &Claim) -> Result<Wanting, String> {
+fn wanting(cache: &Cache, binding: &Binding, claim: &Claim) -> Result<UnboundClaim, String> {
     let class = cache.named::<Class>(&claim.wanted.class).filter(|class| class.waits);
     let Some(class) = class.filter(|_| claim.volume.is_none()) else {
         return Err("pod has unbound immediate PersistentVolumeClaims".into());
     };
-    let wanting = |free, made| Wanting { claim: claim.object.key.clone(), free, made };
+    let wanting = |free, made| UnboundClaim { claim: claim.object.key.clone(), free, made };
     if let Some(volume) = cache.volumes_of(&claim.object.key).find(|volume| volume.is_of(claim)) {
         // It has one, and is about to say so.
         return Ok(wanting(vec![(volume.name().to_owned(), volume.affinity.clone())], None));
@@ -139,7 +139,7 @@ fn wanting(cache: &Cache, binding: &Binding, claim: &Claim) -> Result<Wanting, S
         }
     }
     free.sort_by_key(|(bytes, name, _)| (*bytes, *name));
-    let made = (class.provisioner != NOBODY).then(|| Made {
+    let made = (class.provisioner != NOBODY).then(|| VolumeToProvision {
         name: claim.volume_to_make(),
         bytes: claim.wanted.bytes,
         local: class.provisioner == LOCAL_DRIVER,
@@ -219,7 +219,7 @@ impl Binding {
     }
 
     /// Sets the volumes aside that were chosen for a pod: others get neither them nor the disk that they will fill.
-    pub(super) fn set_aside(&mut self, account: &mut Account, node: &str, choices: &[Choice]) {
+    pub(super) fn reserve_volumes(&mut self, account: &mut Account, node: &str, choices: &[Choice]) {
         for choice in choices {
             let (name, claim, promise) = match choice {
                 Choice::Take(claim, volume) => (volume, claim, None),
@@ -237,15 +237,15 @@ impl Binding {
     }
 
     /// Lets go of volumes that were set aside.
-    pub(super) fn give_back(&mut self, account: &mut Account, choices: &[Choice]) {
+    pub(super) fn unreserve_volumes(&mut self, account: &mut Account, choices: &[Choice]) {
         for choice in choices {
-            let (Choice::Take(_, name) | Choice::Make(_, Made { name, .. })) = choice;
+            let (Choice::Take(_, name) | Choice::Make(_, VolumeToProvision { name, .. })) = choice;
             end_promise(account, self.chosen.remove(name).and_then(|chosen| chosen.promise));
         }
     }
 
     /// A volume is there, and counts by itself from now on.
-    pub(super) fn has_come(&mut self, account: &mut Account, volume: &str) {
+    pub(super) fn volume_created(&mut self, account: &mut Account, volume: &str) {
         end_promise(account, self.chosen.get_mut(volume).and_then(|chosen| chosen.promise.take()));
     }
 
@@ -282,7 +282,7 @@ impl Binding {
     /// A pod is bound, or its node was a wrong choice.
     pub(super) fn end(&mut self, account: &mut Account, pod: &Key) {
         if let Some(pending) = self.pods.remove(pod) {
-            self.give_back(account, &pending.choices);
+            self.unreserve_volumes(account, &pending.choices);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The view of a node.
 
 use super::resources::{Resources, whole};
-use super::taints::barring;
+use super::taints::blocking_taints;
 use crate::conditions::condition;
 use dhow_api::{Tree, meta};
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
@@ -21,13 +21,13 @@ pub(crate) struct Taint {
 
 /// The status of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Truth {
+pub(crate) enum ConditionStatus {
     True,
     False,
     Unknown,
 }
 
-impl Truth {
+impl ConditionStatus {
     pub(crate) fn parse(text: &str) -> Self {
         match text {
             "True" => Self::True,
@@ -54,10 +54,10 @@ pub(crate) struct Node {
     pub(crate) taints: Vec<Taint>,
     /// Those that keep pods off which do not tolerate them, with what its condition asks for. Whether it is cordoned stands
     /// in `unschedulable`.
-    pub(crate) barring: Vec<Taint>,
+    pub(crate) blocking_taints: Vec<Taint>,
     pub(crate) unschedulable: bool,
     /// The condition `Ready`, if the node ever said so.
-    pub(crate) ready: Option<Truth>,
+    pub(crate) ready: Option<ConditionStatus>,
     /// Since when that condition has its status.
     pub(crate) ready_changed: Time,
     /// Whether it says that it is short of memory, and of disk.
@@ -104,7 +104,7 @@ impl Node {
 
     /// Where the world can come in now; `None` if it cannot.
     pub(crate) fn entry(&self) -> Option<Entry<'_>> {
-        let is_open = self.ready == Some(Truth::True) && self.object.index.label(NO_ENTRY).is_none();
+        let is_open = self.ready == Some(ConditionStatus::True) && self.object.index.label(NO_ENTRY).is_none();
         let [ingress_ports, service_ports] = self.host_ports.as_ref().filter(|_| is_open)?;
         let addresses = (self.address.as_deref()?, self.second_address.as_deref());
         Some(Entry { addresses, ingress_ports, service_ports })
@@ -132,10 +132,12 @@ impl Node {
         };
         let addresses = ["ExternalIP", "InternalIP"].map(of).into_iter().find(|found| !found.is_empty());
         let addresses = addresses.unwrap_or_default();
-        let says = |name: &str| -> Option<Truth> { Some(Truth::parse(meta::text(condition(&tree, name)?, "status"))) };
+        let says = |name: &str| -> Option<ConditionStatus> {
+            Some(ConditionStatus::parse(meta::text(condition(&tree, name)?, "status")))
+        };
         let mut node = Node {
             object: Arc::clone(object),
-            barring: Vec::new(),
+            blocking_taints: Vec::new(),
             allocatable: Resources::parse(&amounts),
             pods_max: amounts.get("pods").map_or(0, whole),
             taints: meta::list(&tree, "spec.taints").iter().map(taint).collect(),
@@ -144,8 +146,8 @@ impl Node {
             ready_changed: condition(&tree, "Ready")
                 .and_then(|ready| meta::time(ready, "lastTransitionTime"))
                 .unwrap_or_default(),
-            memory_pressure: says("MemoryPressure") == Some(Truth::True),
-            disk_pressure: says("DiskPressure") == Some(Truth::True),
+            memory_pressure: says("MemoryPressure") == Some(ConditionStatus::True),
+            disk_pressure: says("DiskPressure") == Some(ConditionStatus::True),
             second_address: addresses.iter().find(|ip| ip.contains(':') != addresses[0].contains(':')).cloned(),
             address: addresses.into_iter().next(),
             host_ports: meta::annotation(&tree, INGRESS_PORTS).map(|ingress| {
@@ -158,7 +160,7 @@ impl Node {
                 .collect(),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
         };
-        node.barring = barring(&node);
+        node.blocking_taints = blocking_taints(&node);
         node
     }
 }

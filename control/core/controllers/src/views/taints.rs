@@ -1,6 +1,6 @@
 //! Taints that follow from a node's condition, and the tolerations of pods.
 
-use super::node::{Node, Taint, Truth};
+use super::node::{ConditionStatus, Node, Taint};
 use super::read;
 use dhow_state::Object;
 use serde::Deserialize;
@@ -14,12 +14,12 @@ pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 /// The taints that a node's condition asks for, by key and effect.
 pub(crate) fn taints_of_condition(node: &Node) -> Vec<(&'static str, &'static str)> {
     let mut taints = match node.ready {
-        Some(Truth::True) => Vec::new(),
-        Some(Truth::Unknown) => vec![(UNREACHABLE, "NoSchedule"), (UNREACHABLE, "NoExecute")],
-        Some(Truth::False) | None => vec![(NOT_READY, "NoSchedule"), (NOT_READY, "NoExecute")],
+        Some(ConditionStatus::True) => Vec::new(),
+        Some(ConditionStatus::Unknown) => vec![(UNREACHABLE, "NoSchedule"), (UNREACHABLE, "NoExecute")],
+        Some(ConditionStatus::False) | None => vec![(NOT_READY, "NoSchedule"), (NOT_READY, "NoExecute")],
     };
     // The other conditions of an unreachable node are out of date.
-    if node.ready != Some(Truth::Unknown) {
+    if node.ready != Some(ConditionStatus::Unknown) {
         taints.extend(node.memory_pressure.then_some((MEMORY_PRESSURE, "NoSchedule")));
         taints.extend(node.disk_pressure.then_some((DISK_PRESSURE, "NoSchedule")));
     }
@@ -33,7 +33,7 @@ pub(crate) fn taints_of_condition(node: &Node) -> Vec<(&'static str, &'static st
 ///
 /// Those of the node's condition are taken from the condition itself: the controller that writes them may not have come to
 /// it yet.
-pub(super) fn barring(node: &Node) -> Vec<Taint> {
+pub(super) fn blocking_taints(node: &Node) -> Vec<Taint> {
     let written = node.taints.iter().filter(|taint| !is_condition_taint(&taint.key)).cloned();
     let of_condition = taints_of_condition(node)
         .into_iter()
@@ -52,7 +52,8 @@ pub(crate) fn evicts_by_condition(node: &Node) -> Option<&Taint> {
 
 /// Whether others are to run the pods of a node: it is unreachable, and what it is to be evicted for is no fault of ours.
 pub(crate) fn has_lost_pods(node: &Node) -> bool {
-    node.ready == Some(Truth::Unknown) && evicts_by_condition(node).is_some_and(|taint| taint.key == UNREACHABLE)
+    node.ready == Some(ConditionStatus::Unknown)
+        && evicts_by_condition(node).is_some_and(|taint| taint.key == UNREACHABLE)
 }
 
 /// Whether the node controller puts this taint on and takes it off.

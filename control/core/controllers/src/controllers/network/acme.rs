@@ -28,7 +28,7 @@ use dhow_types::Time;
 use order::{Attempt, Certified, attempts_key};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use wanted::{CERT_MANAGER, Wanted, listeners};
+use wanted::{CERT_MANAGER, WantedCertificate, listeners};
 
 /// Orders at a time. Each takes some seconds, or minutes if a host is not reached; authorities ask for few at a time.
 const ORDERS_MAX: usize = 8;
@@ -82,7 +82,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let mut plan = Plan::default();
     let record = ctx.cache.object(&attempts_key(&key.namespace, &key.name)).filter(|record| !record.index.deleting);
     let own_record = record.filter(|record| secret_of_attempts(&record.tree()).is_some());
-    let Some(wanted) = Wanted::find(ctx.cache, key) else {
+    let Some(wanted) = WantedCertificate::find(ctx.cache, key) else {
         plan.writes.extend(own_record.map(|record| delete(record, Propagation::Background).into()));
         return plan;
     };
@@ -91,7 +91,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         Note::warning(asker, reason, format!("cannot issue a certificate for Secret `{secret}`: {why}"))
     };
     match standing(ctx, key, &wanted.hosts, record) {
-        Standing::Good(until) => {
+        CertificateState::Good(until) => {
             plan.again_in(until.ms_since(ctx.now));
             if let Some(record) = own_record {
                 let words = format!("Secret `{secret}` has a certificate for {}", listed(&wanted.hosts));
@@ -99,14 +99,14 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
                 plan.write_noted(delete(record, Propagation::Background), note);
             }
         }
-        Standing::Blocked(reason, why) => plan.notes.push(failed(reason, &why)),
-        Standing::Resting(Attempt { error, next, .. }) => {
+        CertificateState::Blocked(reason, why) => plan.notes.push(failed(reason, &why)),
+        CertificateState::Resting(Attempt { error, next, .. }) => {
             let why = format!("{error}; the next attempt is at {}", next.to_rfc3339());
             plan.notes.push(failed("CertificateFailed", &why));
             plan.again_in(next.ms_since(ctx.now).min(REMIND_MS));
         }
-        Standing::Due { .. } if ctx.busy_keys() >= ORDERS_MAX => plan.again_in(BUSY_MS),
-        Standing::Due { attempt, directory, class } => {
+        CertificateState::Due { .. } if ctx.busy_keys() >= ORDERS_MAX => plan.again_in(BUSY_MS),
+        CertificateState::Due { attempt, directory, class } => {
             let words = format!("a certificate for {} has been ordered for Secret `{secret}`", listed(&wanted.hosts));
             plan.notes.push(Note::normal(asker, "CertificateOrdered", words));
             let refused = Some(failed("CertificateFailed", ""));
@@ -132,12 +132,12 @@ fn listed(hosts: &BTreeSet<String>) -> String {
 }
 
 /// Whether an object asks for the certificate of a Secret. What becomes of that, it is told here.
-pub(super) fn is_asked_for(cache: &Cache, secret: &Key) -> bool {
-    Wanted::find(cache, secret).is_some()
+pub(super) fn is_requested(cache: &Cache, secret: &Key) -> bool {
+    WantedCertificate::find(cache, secret).is_some()
 }
 
 /// How things stand with a certificate that is asked for.
-enum Standing {
+enum CertificateState {
     /// It is there, and need not be renewed until then.
     Good(Time),
     /// Nobody is asked for it until something is changed: the reason of the event, and what to do.
@@ -148,8 +148,8 @@ enum Standing {
     Due { attempt: u32, directory: String, class: String },
 }
 
-fn standing(ctx: &Ctx<'_>, key: &Key, hosts: &BTreeSet<String>, record: Option<&Arc<Object>>) -> Standing {
-    let blocked = |reason, why: &str| Standing::Blocked(reason, why.to_owned());
+fn standing(ctx: &Ctx<'_>, key: &Key, hosts: &BTreeSet<String>, record: Option<&Arc<Object>>) -> CertificateState {
+    let blocked = |reason, why: &str| CertificateState::Blocked(reason, why.to_owned());
     let Some(directory) = &ctx.config.acme_directory else {
         let why = "no certificate authority is configured: start the control nodes with `--acme-email \
              ADDRESS`, or install cert-manager";
@@ -157,7 +157,7 @@ fn standing(ctx: &Ctx<'_>, key: &Key, hosts: &BTreeSet<String>, record: Option<&
     };
     if let Some(host) = hosts.iter().find(|host| host.contains('*')) {
         let why = "wildcards require a DNS challenge, which is not supported: list each host instead";
-        return Standing::Blocked("UnsupportedHost", format!("`{host}`: {why}"));
+        return CertificateState::Blocked("UnsupportedHost", format!("`{host}`: {why}"));
     }
     match ctx.cache.object(key).map(|secret| Certified::read(&secret.tree())) {
         Some(None) => {
@@ -165,27 +165,27 @@ fn standing(ctx: &Ctx<'_>, key: &Key, hosts: &BTreeSet<String>, record: Option<&
             return blocked("ForeignSecret", why);
         }
         Some(Some(certified)) if certified.is_for(hosts, directory) && ctx.now < certified.renew => {
-            return Standing::Good(certified.renew);
+            return CertificateState::Good(certified.renew);
         }
         Some(Some(_)) | None => {}
     }
     let attempt = match record.map(|record| (record, Attempt::read(&record.tree()))) {
         Some((record, None)) => {
             let why = "this Ingress name is reserved for the ACME challenge: rename your Ingress";
-            return Standing::Blocked("NameTaken", format!("`{}`: {why}", record.key.name));
+            return CertificateState::Blocked("NameTaken", format!("`{}`: {why}", record.key.name));
         }
         Some((_, attempt)) => attempt.filter(|attempt| attempt.is_for(hosts)),
         None => None,
     };
     let number = attempt.as_ref().map_or(0, |attempt| attempt.number);
     if let Some(attempt) = attempt.filter(|attempt| ctx.now < attempt.next) {
-        return Standing::Resting(attempt);
+        return CertificateState::Resting(attempt);
     }
     let Some(class) = served_class(ctx.cache) else {
         let why = format!("there is no IngressClass with the controller `{INGRESS_CONTROLLER}`");
-        return Standing::Blocked("NoIngressClass", why);
+        return CertificateState::Blocked("NoIngressClass", why);
     };
-    Standing::Due { attempt: number.saturating_add(1), directory: directory.clone(), class }
+    CertificateState::Due { attempt: number.saturating_add(1), directory: directory.clone(), class }
 }
 
 /// The name of a class whose Ingresses the nodes serve.

@@ -66,7 +66,7 @@ pub(super) struct Pool {
 }
 
 /// What a service asks of a pool.
-pub(super) struct Wish {
+pub(super) struct AddressRequest {
     /// Whether each of its families is IPv6.
     pub(super) families: Vec<bool>,
     /// Its `loadBalancerIP`.
@@ -77,7 +77,7 @@ pub(super) struct Wish {
 
 /// What a service gets.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Given {
+pub(super) struct Allocation {
     pub(super) addresses: Vec<IpAddr>,
     /// What it does not get, and why.
     pub(super) faults: Vec<String>,
@@ -92,21 +92,21 @@ impl Pool {
 
     /// Gives an address of each family that the service and the pool have; if there is none, one of the pool's first family. What
     /// the service has stays, unless it asks for another one.
-    pub(super) fn give(&mut self, wish: &Wish) -> Given {
+    pub(super) fn allocate(&mut self, request: &AddressRequest) -> Allocation {
         let has = |family: &bool| self.ranges.iter().any(|range| range.is_ipv6() == *family);
-        let mut families: Vec<bool> = wish.families.iter().copied().filter(has).collect();
+        let mut families: Vec<bool> = request.families.iter().copied().filter(has).collect();
         if families.is_empty() {
             families.push(self.ranges[0].is_ipv6());
         }
-        let mut given = Given::default();
-        if let Some(ip) = wish.address.filter(|ip| !families.contains(&ip.is_ipv6())) {
+        let mut given = Allocation::default();
+        if let Some(ip) = request.address.filter(|ip| !families.contains(&ip.is_ipv6())) {
             given
                 .faults
                 .push(format!("`loadBalancerIP: {ip}` does not match the IP family of the Service or the pool"));
         }
         for is_ipv6 in families {
-            let current = wish.current.iter().copied().find(|ip| ip.is_ipv6() == is_ipv6 && self.has(*ip));
-            let asked = wish.address.filter(|ip| ip.is_ipv6() == is_ipv6 && Some(*ip) != current);
+            let current = request.current.iter().copied().find(|ip| ip.is_ipv6() == is_ipv6 && self.has(*ip));
+            let asked = request.address.filter(|ip| ip.is_ipv6() == is_ipv6 && Some(*ip) != current);
             let free = match asked {
                 Some(ip) if self.has(ip) && !self.used.contains(&ip) => Some(ip),
                 Some(ip) => {
@@ -195,8 +195,9 @@ mod tests {
             let ips = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<IpAddr>>();
             let ranges: Vec<String> = pool.iter().map(|range| (*range).to_owned()).collect();
             let mut pool = Pool::new(&ranges, ips(&used).into_iter()).unwrap();
-            let wish = Wish { families: families.to_vec(), address: asked.parse().ok(), current: ips(current) };
-            let given = pool.give(&wish);
+            let request =
+                AddressRequest { families: families.to_vec(), address: asked.parse().ok(), current: ips(current) };
+            let given = pool.allocate(&request);
             let case = format!("{ranges:?} {families:?} {asked} {current:?}: {given:?}");
             assert_eq!((&given.addresses, given.faults.len()), (&ips(expected), faults), "{case}");
             assert!(given.addresses.iter().all(|ip| pool.used.contains(ip)), "{case}");

@@ -115,7 +115,7 @@ fn addresses(cache: &Cache) -> Vec<Tree> {
 fn missing_certificates<'a>(cache: &Cache, ingress: &'a Ingress) -> BTreeSet<&'a str> {
     let is_missing = |name: &&str| {
         let key = Key::new(resource::SECRETS, Arc::clone(&ingress.object.key.namespace), *name);
-        cache.object(&key).is_none() && !acme::is_asked_for(cache, &key)
+        cache.object(&key).is_none() && !acme::is_requested(cache, &key)
     };
     let names = ingress.routes.certificates.iter().map(|certificate| &*certificate.secret.name);
     names.filter(|_| ingress.issuer == Issuer::None).filter(is_missing).collect()

@@ -2,7 +2,7 @@
 //!
 //! One key stands for all of them, so that an address is never given twice while a write is on its way.
 
-use super::address_pool::{Pool, Wish};
+use super::address_pool::{AddressRequest, Pool};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::Write;
@@ -38,7 +38,7 @@ fn wakes(_: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
 }
 
 /// A service that wants a load balancer.
-struct Wanting<'a> {
+struct Applicant<'a> {
     object: &'a Arc<Object>,
     families: &'a [&'static str],
     tree: Tree,
@@ -47,12 +47,12 @@ struct Wanting<'a> {
 
 fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     let mut plan = Plan::default();
-    let mut services: Vec<Wanting<'_>> = Vec::new();
+    let mut services: Vec<Applicant<'_>> = Vec::new();
     // A Service that a finalizer holds keeps its addresses until it is gone.
     let mut kept: Vec<IpAddr> = Vec::new();
     for service in ctx.cache.everywhere::<Service>() {
         if service.is_balanced && is_ours(&service.object) {
-            services.push(Wanting::of(service));
+            services.push(Applicant::of(service));
         } else if service.object.index.deleting {
             kept.extend(own(&service.object.tree()));
         } else if !service.is_balanced && has_status(&service.object) {
@@ -72,7 +72,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     for service in &services {
         let points = match &mut addresses {
             Some(pool) => {
-                let given = pool.give(&service.wish());
+                let given = pool.allocate(&service.request());
                 if !given.faults.is_empty() {
                     plan.notes.push(Note::warning(service.object, "AllocationFailed", given.faults.join("; ")));
                     plan.again_in(COMPLAIN_MS);
@@ -114,7 +114,7 @@ fn has_status(service: &Object) -> bool {
     !meta::list(&service.part("status"), "loadBalancer.ingress").is_empty()
 }
 
-impl<'a> Wanting<'a> {
+impl<'a> Applicant<'a> {
     fn of(service: &'a Service) -> Self {
         let tree = service.object.tree();
         let port = |port: &Tree| {
@@ -125,8 +125,8 @@ impl<'a> Wanting<'a> {
         Self { object: &service.object, families: &service.families, tree, ports }
     }
 
-    fn wish(&self) -> Wish {
-        Wish {
+    fn request(&self) -> AddressRequest {
+        AddressRequest {
             families: self.families.iter().map(|family| *family == "IPv6").collect(),
             address: meta::text(&self.tree, "spec.loadBalancerIP").parse().ok(),
             current: own(&self.tree).collect(),
@@ -135,7 +135,7 @@ impl<'a> Wanting<'a> {
 }
 
 /// The nodes that let the service's clients in: those that have all of its ports, or else those that could not open some.
-fn nodes(cache: &Cache, service: &Wanting<'_>, taken: &BTreeSet<(u16, Proto)>) -> Vec<Tree> {
+fn nodes(cache: &Cache, service: &Applicant<'_>, taken: &BTreeSet<(u16, Proto)>) -> Vec<Tree> {
     let (mut good, mut bad) = (BTreeMap::new(), BTreeMap::new());
     for node in cache.all::<Node>("").filter_map(|node| node.entry()) {
         let real = |(number, proto): &(u16, Proto)| {

@@ -9,7 +9,7 @@ use super::node_lifecycle::with_taints;
 use crate::cache::{Cache, Seen};
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
-use crate::views::{Node, Truth, evicts_by_condition, is_condition_taint, taints_of_condition};
+use crate::views::{ConditionStatus, Node, evicts_by_condition, is_condition_taint, taints_of_condition};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
 use dhow_types::Time;
@@ -64,7 +64,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     }
     plan.again_in(LOOK_AGAIN_MS);
     // One that says it is ready and has not been heard since is about to be lost as well.
-    let serves = |node: &Node| is_ready(node) && ctx.is_heard(node);
+    let serves = |node: &Node| is_ready(node) && ctx.has_recent_heartbeat(node);
     // No node of the cluster is. Then no pod is evicted for the condition of its node.
     if !ctx.cache.all::<Node>("").any(|node| serves(node)) {
         let evicting = peers.iter().filter(|node| evicts_by_condition(node).is_some());
@@ -72,7 +72,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         return plan;
     }
     // A node that counts as heard again gets its whole grace period, although its condition is still unknown.
-    let may_go = |node: &&&Arc<Node>| node.ready != Some(Truth::Unknown) || ctx.is_lost(node);
+    let may_go = |node: &&&Arc<Node>| node.ready != Some(ConditionStatus::Unknown) || ctx.is_lost(node);
     let waiting = peers.iter().filter(|node| !is_ready(node) && evicts_by_condition(node).is_none());
     let mut waiting: Vec<&&Arc<Node>> = waiting.filter(may_go).collect();
     waiting.sort_by_key(|node| (node.ready_changed, &node.object.key.name));
@@ -88,7 +88,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
 }
 
 fn is_ready(node: &Node) -> bool {
-    node.ready == Some(Truth::True)
+    node.ready == Some(ConditionStatus::True)
 }
 
 /// What the rate of a zone follows from.

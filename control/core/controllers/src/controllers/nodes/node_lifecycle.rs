@@ -5,7 +5,9 @@ use crate::conditions::{condition, set_condition};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
-use crate::views::{Node, Pod, Truth, evicts_by_condition, is_condition_taint, resource, taints_of_condition};
+use crate::views::{
+    ConditionStatus, Node, Pod, evicts_by_condition, is_condition_taint, resource, taints_of_condition,
+};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
 use dhow_types::Time;
@@ -24,7 +26,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     if let (_, Some(pod)) = seen.views::<Pod>()
         && let Some(node) = pod.node.as_ref().filter(|_| pod.ready())
         && seen.old.as_ref().is_none_or(|old| old.get::<Pod>().is_some_and(|old| !old.ready() || old.node.is_none()))
-        && cache.named::<Node>(node.as_str()).is_some_and(|node| node.ready == Some(Truth::Unknown))
+        && cache.named::<Node>(node.as_str()).is_some_and(|node| node.ready == Some(ConditionStatus::Unknown))
     {
         wake(Key::new(resource::NODES, "", node.as_str()));
     }
@@ -38,7 +40,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         plan.again_in(ctx.lost_at(node).ms_since(ctx.now).max(1));
     }
     // One write of the node a round: its status first, the taints that follow from it after.
-    if lost && node.ready != Some(Truth::Unknown) {
+    if lost && node.ready != Some(ConditionStatus::Unknown) {
         mark_unknown(ctx, node, &mut plan);
         return plan;
     }

@@ -18,14 +18,14 @@ use crate::conditions::{condition, set_condition};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan, Planned};
-use crate::views::{Autoscaler, Metric, Pod, Source, Truth, resource};
+use crate::views::{Autoscaler, ConditionStatus, Metric, Pod, Source, resource};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
 use dhow_types::Time;
 use measures::Fault;
-use pace::{Bounds, Words};
-use replicas::{Crowd, Tolerance};
+use pace::{Bounds, ConditionText};
+use replicas::{TargetPods, Tolerance};
 use serde_json::json;
 use std::sync::Arc;
 use target::Target;
@@ -63,7 +63,7 @@ struct Round<'a> {
 }
 
 /// The number of replicas that is wanted, and why.
-struct Wish {
+struct DesiredReplicas {
     replicas: i64,
     reason: String,
 }
@@ -86,7 +86,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let mut round = Round { ctx, scaler, tree: scaler.object.tree(), memory, plan: Plan::default() };
     if let (Some(why), Some(_)) = (&ctx.history.last_fault, &asked) {
         let message = format!("the HPA controller was unable to update the target scale: {why}");
-        round.say("AbleToScale", Truth::False, "FailedUpdateScale", &message);
+        round.say("AbleToScale", ConditionStatus::False, "FailedUpdateScale", &message);
         return round.finish();
     }
     if let Some((at, from, to)) = asked {
@@ -97,7 +97,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         Err(why) => {
             round.warn("FailedGetScale", why.clone());
             let message = format!("the HPA controller was unable to get the target's current scale: {why}");
-            round.say("AbleToScale", Truth::False, "FailedGetScale", &message);
+            round.say("AbleToScale", ConditionStatus::False, "FailedGetScale", &message);
             round.finish()
         }
     }
@@ -122,33 +122,33 @@ impl Round<'_> {
         let (current, now) = (target.wanted, self.ctx.now);
         let Autoscaler { min, max, .. } = *self.scaler;
         let message = "the HPA controller was able to get the target's current scale";
-        self.say("AbleToScale", Truth::True, "SucceededGetScale", message);
+        self.say("AbleToScale", ConditionStatus::True, "SucceededGetScale", message);
         if self.memory.wishes.is_empty() {
             self.memory.wishes.push((now, current));
         }
-        let (wish, shown) = if current == 0 && sleep::is_called(self.ctx, self.scaler) {
+        let (desired_replicas, shown) = if current == 0 && sleep::is_called(self.ctx, self.scaler) {
             // A pod for those who wait; how many more it takes, the metrics tell afterwards.
             self.memory.wishes.push((now, 1));
             self.say(
                 "ScalingActive",
-                Truth::True,
+                ConditionStatus::True,
                 "Called",
                 "a connection to the target's Service is waiting for a pod",
             );
-            (Some(Wish { replicas: 1, reason: "a connection is waiting for a pod".to_owned() }), None)
+            (Some(DesiredReplicas { replicas: 1, reason: "a connection is waiting for a pod".to_owned() }), None)
         } else if current == 0 && !self.sleeps() {
             let message = "scaling is disabled since the replica count of the target is zero";
-            self.say("ScalingActive", Truth::False, "ScalingDisabled", message);
+            self.say("ScalingActive", ConditionStatus::False, "ScalingDisabled", message);
             (None, None)
         } else if current > max {
             let reason = "Current number of replicas above Spec.MaxReplicas".to_owned();
-            (Some(Wish { replicas: max, reason }), None)
+            (Some(DesiredReplicas { replicas: max, reason }), None)
         } else if current < min {
             let reason = "Current number of replicas below Spec.MinReplicas".to_owned();
-            (Some(Wish { replicas: min, reason }), None)
+            (Some(DesiredReplicas { replicas: min, reason }), None)
         } else {
             match self.follow_metrics(target) {
-                Ok(Followed { wish, shown }) => (wish, Some(shown)),
+                Ok(Followed { desired_replicas, shown }) => (desired_replicas, Some(shown)),
                 Err(Pause::Asked) => return self.ask_again(),
                 Err(Pause::Failed(shown)) => {
                     self.set_numbers(current, None, Some(shown));
@@ -156,11 +156,11 @@ impl Round<'_> {
                 }
             }
         };
-        match wish.filter(|wish| wish.replicas != current) {
+        match desired_replicas.filter(|desired_replicas| desired_replicas.replicas != current) {
             None => self.set_numbers(current, Some(current), shown),
-            Some(wish) => {
-                let to = wish.replicas;
-                self.resize(target, wish);
+            Some(desired_replicas) => {
+                let to = desired_replicas.replicas;
+                self.resize(target, desired_replicas);
                 self.set_numbers(current, Some(to), shown);
                 meta::set(&mut self.tree, "status.lastScaleTime", now.to_rfc3339());
             }
@@ -170,12 +170,12 @@ impl Round<'_> {
 
     /// Whether a target without pods is ours to wake.
     fn sleeps(&self) -> bool {
-        let says = |condition: &Tree| meta::text(condition, "status") == Truth::True.as_str();
+        let says = |condition: &Tree| meta::text(condition, "status") == ConditionStatus::True.as_str();
         self.scaler.min == 0 || condition(&self.tree, "ScaledToZero").is_some_and(says)
     }
 
-    fn resize(&mut self, target: &Target<'_>, wish: Wish) {
-        let (from, Wish { replicas, reason }) = (target.wanted, wish);
+    fn resize(&mut self, target: &Target<'_>, desired_replicas: DesiredReplicas) {
+        let (from, DesiredReplicas { replicas, reason }) = (target.wanted, desired_replicas);
         let about = &self.scaler.object;
         let (key, message) = (&target.object.key, format!("New size: {replicas}; reason: {reason}"));
         self.plan.writes.push(Planned {
@@ -190,12 +190,17 @@ impl Round<'_> {
         });
         self.memory.asked = Some((self.ctx.now, from, replicas));
         let message = format!("the HPA controller was able to update the target scale to {replicas}");
-        self.say("AbleToScale", Truth::True, "SucceededRescale", &message);
+        self.say("AbleToScale", ConditionStatus::True, "SucceededRescale", &message);
         if replicas == 0 {
-            self.say("ScaledToZero", Truth::True, "ScaledToZero", "the HPA controller scaled the workload to zero");
+            self.say(
+                "ScaledToZero",
+                ConditionStatus::True,
+                "ScaledToZero",
+                "the HPA controller scaled the workload to zero",
+            );
         } else if condition(&self.tree, "ScaledToZero").is_some() {
             let message = "the HPA controller did not scale the workload to zero";
-            self.say("ScaledToZero", Truth::False, "NotScaledToZero", message);
+            self.say("ScaledToZero", ConditionStatus::False, "NotScaledToZero", message);
         }
     }
 
@@ -229,11 +234,11 @@ impl Round<'_> {
         if metrics.is_empty() {
             self.say(
                 "ScalingActive",
-                Truth::True,
+                ConditionStatus::True,
                 "Sleeping",
                 "the next connection to the target's Service scales it up",
             );
-            return Ok(Followed { wish: None, shown: Vec::new() });
+            return Ok(Followed { desired_replicas: None, shown: Vec::new() });
         }
         let (since, mut answers) = (ctx.now - FRESH_MS, Vec::new());
         for metric in &metrics {
@@ -246,10 +251,10 @@ impl Round<'_> {
         if !self.plan.questions.is_empty() {
             return Err(Pause::Asked);
         }
-        let crowd = self.crowd(target, &pods);
+        let target_pods = self.target_pods(target, &pods);
         let (mut best, mut shown, mut faults) = (None, Vec::new(), Vec::new());
         for (metric, answer) in &answers {
-            match measures::judge(metric, namespace, &crowd, answer) {
+            match measures::judge(metric, namespace, &target_pods, answer) {
                 Ok(proposal) => {
                     shown.push(proposal.status.clone());
                     if best.as_ref().is_none_or(|best: &measures::Proposal| proposal.replicas > best.replicas) {
@@ -268,8 +273,8 @@ impl Round<'_> {
             // With some metrics missing, the others may make it grow, never shrink.
             (Some(best), fault) if fault.is_none() || best.replicas >= current => {
                 let message = format!("the HPA was able to successfully calculate a replica count from {}", best.name);
-                self.say("ScalingActive", Truth::True, "ValidMetricFound", &message);
-                Ok(Followed { wish: Some(self.bound(current, best.replicas, &best.name)), shown })
+                self.say("ScalingActive", ConditionStatus::True, "ValidMetricFound", &message);
+                Ok(Followed { desired_replicas: Some(self.bound(current, best.replicas, &best.name)), shown })
             }
             (_, Some(Fault { reason, message, summary })) => {
                 let message = format!("the HPA was unable to compute the replica count: {message}");
@@ -277,15 +282,15 @@ impl Round<'_> {
                 let sum = format!("invalid metrics ({invalid} invalid out of {all}), first error is: {summary}");
                 Err(self.stop(reason, message, &sum, shown))
             }
-            (_, None) => Ok(Followed { wish: None, shown }),
+            (_, None) => Ok(Followed { desired_replicas: None, shown }),
         }
     }
 
-    fn crowd<'b>(&self, target: &Target<'_>, pods: &[&'b Arc<Pod>]) -> Crowd<'b> {
+    fn target_pods<'b>(&self, target: &Target<'_>, pods: &[&'b Arc<Pod>]) -> TargetPods<'b> {
         let behavior = self.scaler.behavior.as_ref();
         let (down, up) = (behavior.and_then(|it| it.down.tolerance), behavior.and_then(|it| it.up.tolerance));
-        Crowd {
-            members: pods.iter().map(|pod| Crowd::member(pod)).collect(),
+        TargetPods {
+            members: pods.iter().map(|pod| TargetPods::member(pod)).collect(),
             now: self.ctx.now,
             wanted: target.wanted,
             present: target.present,
@@ -294,26 +299,27 @@ impl Round<'_> {
     }
 
     /// Bounds what the metrics ask for.
-    fn bound(&mut self, current: i64, asked: i64, metric: &str) -> Wish {
+    fn bound(&mut self, current: i64, asked: i64, metric: &str) -> DesiredReplicas {
         let Autoscaler { min, max, .. } = *self.scaler;
         // Who was woken a moment ago has not been measured while it answered.
         let asked = if sleep::is_called(self.ctx, self.scaler) { asked.max(1) } else { asked };
         let bounds = Bounds { min, max, current };
         let allowed = self.memory.allow(self.ctx.now, self.scaler.behavior.as_ref(), bounds, asked);
-        let say = |round: &mut Self, kind, truth, (reason, message): Words| round.say(kind, truth, reason, message);
-        say(self, "AbleToScale", Truth::True, allowed.able);
+        let say =
+            |round: &mut Self, kind, truth, (reason, message): ConditionText| round.say(kind, truth, reason, message);
+        say(self, "AbleToScale", ConditionStatus::True, allowed.able);
         let (is_limited, words) = allowed.limited;
-        say(self, "ScalingLimited", if is_limited { Truth::True } else { Truth::False }, words);
+        say(self, "ScalingLimited", if is_limited { ConditionStatus::True } else { ConditionStatus::False }, words);
         let reason = match asked > current {
             true => format!("{metric} above target"),
             false => "All metrics below target".to_owned(),
         };
-        Wish { replicas: allowed.replicas, reason }
+        DesiredReplicas { replicas: allowed.replicas, reason }
     }
 
     /// Says why nothing can be decided.
     fn stop(&mut self, reason: &'static str, message: String, sum: &str, shown: Vec<Tree>) -> Pause {
-        self.say("ScalingActive", Truth::False, reason, &message);
+        self.say("ScalingActive", ConditionStatus::False, reason, &message);
         self.warn("FailedComputeMetricsReplicas", sum.to_owned());
         Pause::Failed(shown)
     }
@@ -322,7 +328,7 @@ impl Round<'_> {
         self.plan.notes.push(Note::warning(&self.scaler.object, reason, message));
     }
 
-    fn say(&mut self, kind: &str, status: Truth, reason: &str, message: &str) {
+    fn say(&mut self, kind: &str, status: ConditionStatus, reason: &str, message: &str) {
         let old = condition(&self.tree, kind).filter(|old| meta::text(old, "status") == status.as_str());
         let since = old.map(|old| meta::text(old, "lastTransitionTime").to_owned());
         let since = since.unwrap_or_else(|| self.ctx.now.to_rfc3339());
@@ -349,7 +355,7 @@ impl Round<'_> {
 
 /// What the metrics ask for, and their entries in the status.
 struct Followed {
-    wish: Option<Wish>,
+    desired_replicas: Option<DesiredReplicas>,
     shown: Vec<Tree>,
 }
 

@@ -18,7 +18,7 @@ pub(crate) use memory::NodeGroupMemory;
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::plan::{Controller, Ctx, Plan};
-use crate::views::{Node, Pod, Truth};
+use crate::views::{ConditionStatus, Node, Pod};
 use dhow_state::Key;
 use group::Group;
 
@@ -73,7 +73,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     if is_disturbed(ctx.cache) {
         round.memory.unneeded.clear();
     } else {
-        round.give_back();
+        round.release_drained();
         let mut simulation = ctx.scheduler.simulate(ctx.cache);
         if !round.grow(&mut simulation) {
             round.shrink(&mut simulation);
@@ -85,7 +85,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
 /// Whether so many nodes are not ready that nothing should follow from it.
 fn is_disturbed(cache: &Cache) -> bool {
     let nodes = cache.all::<Node>("").count();
-    let unready = cache.all::<Node>("").filter(|node| node.ready == Some(Truth::Unknown)).count();
+    let unready = cache.all::<Node>("").filter(|node| node.ready == Some(ConditionStatus::Unknown)).count();
     unready > UNREADY_MAX && unready * 100 > UNREADY_PERCENT_MAX * nodes
 }
 

@@ -206,7 +206,7 @@ fn apply(pod: &mut Tree, needs: &BTreeMap<String, Needs>, of: Of) -> bool {
 }
 
 /// Gives a new pod what the workload that makes it has learnt, if it wants that.
-pub(crate) fn start_with_needs(owner: &Object, pod: &mut Tree) {
+pub(crate) fn apply_recommendation(owner: &Object, pod: &mut Tree) {
     if matches!(mode(owner), Some(Mode::Initial | Mode::InPlace)) {
         apply(pod, &read(owner), Of::NewPod);
     }

@@ -11,7 +11,7 @@ use dhow_types::NodeName;
 
 /// How a pod counts for the set that controls it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Presence {
     /// As any pod.
     Usual,
     /// Its node is lost: another pod has to run for it.
@@ -35,14 +35,14 @@ impl<'a> Absent<'a> {
         Self { ctx, replaces: ctx.cache.has_absences() && !stays_for_ever(set) }
     }
 
-    pub(super) fn standing(&self, pod: &Pod) -> Standing {
+    pub(super) fn standing(&self, pod: &Pod) -> Presence {
         let node = pod.node.as_ref().filter(|_| self.replaces).map(NodeName::as_str);
         match node.and_then(|node| self.ctx.cache.absence(self.ctx.now, node)) {
             // One that was made since then was sent there all the same, and so would be the next.
-            Some(Absence::Lost(since)) if pod.created < since && can_move(pod) => Standing::Lost,
-            Some(Absence::Back(_)) if !pod.ready() => Standing::Returning,
-            Some(Absence::Back(at)) if pod.created < at => Standing::Back,
-            _ => Standing::Usual,
+            Some(Absence::Lost(since)) if pod.created < since && can_move(pod) => Presence::Lost,
+            Some(Absence::Back(_)) if !pod.ready() => Presence::Returning,
+            Some(Absence::Back(at)) if pod.created < at => Presence::Back,
+            _ => Presence::Usual,
         }
     }
 }

@@ -11,7 +11,7 @@ mod sets;
 mod status;
 mod steps;
 
-use super::absent::{Absent, Standing};
+use super::absent::{Absent, Presence};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::Write;
@@ -175,7 +175,7 @@ impl<'a> Rollout<'a> {
         let pods = |set: &ReplicaSet| {
             let absent = Absent::of(self.ctx, set);
             let counts =
-                |pod: &&Arc<Pod>| pod.active() && !matches!(absent.standing(pod), Standing::Lost | Standing::Returning);
+                |pod: &&Arc<Pod>| pod.active() && !matches!(absent.standing(pod), Presence::Lost | Presence::Returning);
             let count = self.ctx.cache.pods_of(set.uid()).filter(counts).count();
             i64::try_from(count).unwrap_or(i64::MAX)
         };

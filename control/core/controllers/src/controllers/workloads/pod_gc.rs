@@ -5,7 +5,7 @@ use crate::cache::{Cache, Seen};
 use crate::conditions::set_condition;
 use crate::io::{Propagation, Write};
 use crate::plan::{Controller, Ctx, Plan, delete_within};
-use crate::views::{Node, Pod, Truth, resource};
+use crate::views::{ConditionStatus, Node, Pod, resource};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
 use serde_json::json;
@@ -45,7 +45,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
 }
 
 fn is_off(node: &Node) -> bool {
-    node.ready != Some(Truth::True) && node.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
+    node.ready != Some(ConditionStatus::True) && node.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
 }
 
 fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {

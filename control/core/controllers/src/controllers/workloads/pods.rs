@@ -19,7 +19,7 @@ const COST_PER_OBJECT_US: u64 = 2;
 
 /// The least time between a pod and the one that replaces it if it failed: a node that refuses it would be asked without
 /// end.
-pub(super) const FAILED_REST_MS: u64 = 10_000;
+pub(super) const FAILED_BACKOFF_MS: u64 = 10_000;
 
 /// About what a round costs that looks at so many pods or other objects, and changes none of them. A round that brings its
 /// owner forward is worth its cost, and the next one is waited for.
@@ -41,7 +41,7 @@ pub(crate) fn from_template(owner: &Object, template: &Tree) -> Tree {
         "apiVersion": "v1", "kind": "Pod", "metadata": metadata,
         "spec": meta::at(template, "spec").cloned().unwrap_or(Tree::Null),
     });
-    vertical::start_with_needs(owner, &mut pod);
+    vertical::apply_recommendation(owner, &mut pod);
     pod
 }
 

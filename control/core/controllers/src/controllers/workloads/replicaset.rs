@@ -1,6 +1,6 @@
 //! ReplicaSets and ReplicationControllers: as many pods of a template as asked for.
 
-use super::absent::{self, Absent, Standing};
+use super::absent::{self, Absent, Presence};
 use super::adoption::{Controls, adopted, released, selects, wake_owners};
 use super::pods;
 use crate::cache::{Cache, Seen};
@@ -123,9 +123,9 @@ fn pods_of<'a>(ctx: &Ctx<'a>, set: &ReplicaSet, wanted: usize) -> Own<'a> {
         }
         if pod.active() && pod.object.key.namespace == set.object.key.namespace {
             match absent.standing(pod) {
-                Standing::Usual | Standing::Back => own.pods.push(pod),
-                Standing::Returning => returning.push(pod),
-                Standing::Lost => own.spare.push(pod),
+                Presence::Usual | Presence::Back => own.pods.push(pod),
+                Presence::Returning => returning.push(pod),
+                Presence::Lost => own.spare.push(pod),
             }
         }
         own.terminating += i64::from(pod.terminating());
@@ -156,7 +156,7 @@ fn create(ctx: &Ctx<'_>, set: &ReplicaSet, missing: usize, plan: &mut Plan) {
 
 fn shrink(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], surplus: usize, plan: &mut Plan) {
     let (absent, surplus) = (Absent::of(ctx, set), surplus.min(BURST_MAX));
-    let is_back = |pod: &&Arc<Pod>| absent.standing(pod) == Standing::Back;
+    let is_back = |pod: &&Arc<Pod>| absent.standing(pod) == Presence::Back;
     let (back, others): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) = pods.iter().copied().partition(is_back);
     let mut victims = pods::least_needed(ctx.now, &others, surplus);
     victims.extend(pods::least_needed(ctx.now, &back, surplus - victims.len()));
@@ -184,7 +184,7 @@ fn write_status(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], terminating
         && available == set.replicas
         && !(only_ending && terminating.is_some_and(|count| count > 0));
     let is_first = set.status.observed != set.generation;
-    if !settled && failure.is_none() && plan.puts_off_status(ctx, is_first, STATUS_INTERVAL_MS) {
+    if !settled && failure.is_none() && plan.defers_status(ctx, is_first, STATUS_INTERVAL_MS) {
         return;
     }
     if counts.ready > counts.available {

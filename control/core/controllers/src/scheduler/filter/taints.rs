@@ -12,5 +12,5 @@ pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reas
 
 /// The first taint that keeps the pod off the node.
 pub(in crate::scheduler) fn unbearable<'a>(case: &Case<'_>, node: &NodeInfo<'a>) -> Option<&'a Taint> {
-    node.node.barring.iter().find(|taint| !case.needs.tolerates(taint))
+    node.node.blocking_taints.iter().find(|taint| !case.needs.tolerates(taint))
 }

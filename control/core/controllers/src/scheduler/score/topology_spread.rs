@@ -3,5 +3,5 @@
 use super::{Case, fewer_is_better};
 
 pub(super) fn score(case: &Case<'_>) -> Vec<i64> {
-    fewer_is_better(case.nodes.iter().map(|node| case.near.crowd(node)).collect())
+    fewer_is_better(case.nodes.iter().map(|node| case.near.spread_count(node)).collect())
 }

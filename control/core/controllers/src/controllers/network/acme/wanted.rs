@@ -24,13 +24,13 @@ pub(crate) fn is_built_in(issuer: Issuer, cache: &Cache) -> bool {
 }
 
 /// One certificate, as all objects together ask for it.
-pub(super) struct Wanted<'a> {
+pub(super) struct WantedCertificate<'a> {
     /// The oldest object that asks for it. It is told how things stand.
     pub(super) asker: &'a Arc<Object>,
     pub(super) hosts: BTreeSet<String>,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> WantedCertificate<'a> {
     /// What is asked for in a Secret; `None` if nothing is.
     pub(super) fn find(cache: &'a Cache, secret: &Key) -> Option<Self> {
         let mut all = of_ingresses(cache, secret);

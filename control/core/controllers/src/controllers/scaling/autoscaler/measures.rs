@@ -1,6 +1,6 @@
 //! What each entry of `spec.metrics` needs to know, and what follows from it.
 
-use super::replicas::{Crowd, Judged, Yardstick};
+use super::replicas::{MetricResult, TargetPods, UsageTarget};
 use crate::metrics::{Answer, Measurement, Question};
 use crate::views::{Goal, Identifier, Metric, Source};
 use dhow_api::kinds::HTTP_METRICS;
@@ -51,15 +51,22 @@ pub(super) fn is_http(id: &Identifier) -> bool {
 }
 
 /// The number of replicas that a metric asks for.
-pub(super) fn judge(metric: &Metric, namespace: &str, crowd: &Crowd<'_>, answer: &Answer) -> Result<Proposal, Fault> {
+pub(super) fn judge(
+    metric: &Metric,
+    namespace: &str,
+    target_pods: &TargetPods<'_>,
+    answer: &Answer,
+) -> Result<Proposal, Fault> {
     match &metric.source {
-        Source::Resource { name, container } => by_resource(metric.goal, name, container.as_deref(), crowd, answer),
+        Source::Resource { name, container } => {
+            by_resource(metric.goal, name, container.as_deref(), target_pods, answer)
+        }
         Source::Pods(id) => {
             let fault = |why: String| Fault::new("FailedGetPodsMetric", "pods metric value", why);
             let unable = |why: String| fault(format!("unable to get metric {}: {why}", id.name));
             let values = values(answer, "custom").map_err(unable)?;
             let Goal::Average(goal) = metric.goal else { return Err(fault(NO_TARGET.to_owned())) };
-            let judged = crowd.by_use(values, &Yardstick::Average(goal), false).map_err(fault)?;
+            let judged = target_pods.by_use(values, &UsageTarget::Average(goal), false).map_err(fault)?;
             let current = json!({"averageValue": amount(judged.value)});
             let status = json!({"type": "Pods", "pods": {"metric": id.tree(), "current": current}});
             Ok(Proposal { replicas: judged.replicas, name: format!("pods metric {}", id.name), status })
@@ -71,12 +78,12 @@ pub(super) fn judge(metric: &Metric, namespace: &str, crowd: &Crowd<'_>, answer:
             let value = sum(values(answer, "custom").map_err(unable)?);
             let (judged, name, current) = match metric.goal {
                 Goal::Value(goal) => {
-                    let judged = crowd.by_value(value, goal).map_err(fault)?;
+                    let judged = target_pods.by_value(value, goal).map_err(fault)?;
                     let name = format!("{} metric {}", described.kind, id.name);
                     (judged, name, json!({"value": amount(judged.value)}))
                 }
                 Goal::Average(goal) => {
-                    let judged = crowd.by_share(value, goal);
+                    let judged = target_pods.by_share(value, goal);
                     (judged, id.in_words(), json!({"averageValue": amount(judged.value)}))
                 }
                 _ => return Err(fault(format!("invalid object metric source: {NO_TARGET}"))),
@@ -94,11 +101,11 @@ pub(super) fn judge(metric: &Metric, namespace: &str, crowd: &Crowd<'_>, answer:
             let value = sum(values(answer, "external").map_err(unable)?);
             let (judged, current) = match metric.goal {
                 Goal::Value(goal) => {
-                    let judged = crowd.by_value(value, goal).map_err(fault)?;
+                    let judged = target_pods.by_value(value, goal).map_err(fault)?;
                     (judged, json!({"value": amount(judged.value)}))
                 }
                 Goal::Average(goal) => {
-                    let judged = crowd.by_share(value, goal);
+                    let judged = target_pods.by_share(value, goal);
                     (judged, json!({"averageValue": amount(judged.value)}))
                 }
                 _ => return Err(fault(format!("invalid external metric source: {NO_TARGET}"))),
@@ -115,7 +122,7 @@ fn by_resource(
     goal: Goal,
     resource: &str,
     container: Option<&str>,
-    crowd: &Crowd<'_>,
+    target_pods: &TargetPods<'_>,
     answer: &Answer,
 ) -> Result<Proposal, Fault> {
     let (reason, summary) = match container {
@@ -127,17 +134,17 @@ fn by_resource(
     let unable = |why: String| fault(format!("unable to get metrics for resource {resource}: {why}"));
     let mut values = values(answer, "resource").map_err(unable)?.to_vec();
     values.retain(|value| container.is_none_or(|container| container == value.container));
-    let requests = || crowd.requests(resource, container);
-    let yardstick = match goal {
-        Goal::Average(goal) => Yardstick::Average(goal),
-        Goal::Utilization(percent) => Yardstick::Requests { percent, of: requests().map_err(fault)? },
+    let requests = || target_pods.requests(resource, container);
+    let usage_target = match goal {
+        Goal::Average(goal) => UsageTarget::Average(goal),
+        Goal::Utilization(percent) => UsageTarget::Requests { percent, of: requests().map_err(fault)? },
         _ => {
             let why = "invalid resource metric source: neither an average utilization target nor an average value \
                        (usage) target was set";
             return Err(Fault::new(reason, &summary, why.to_owned()));
         }
     };
-    let judged = crowd.by_use(&values, &yardstick, resource == "cpu").map_err(fault)?;
+    let judged = target_pods.by_use(&values, &usage_target, resource == "cpu").map_err(fault)?;
     let mut current = json!({"averageValue": resource_amount(resource, judged)});
     let in_container = if container.is_some() { " container" } else { "" };
     let name = match judged.percent {
@@ -213,7 +220,7 @@ fn amount(milli: i64) -> String {
 }
 
 /// Memory is told in powers of two, as far as it can be.
-fn resource_amount(resource: &str, judged: Judged) -> String {
+fn resource_amount(resource: &str, judged: MetricResult) -> String {
     match resource {
         "memory" if judged.value % 1000 == 0 => Quantity::from_bytes(judged.value / 1000).to_canonical(),
         _ => amount(judged.value),

@@ -62,38 +62,44 @@ pub(super) struct Bounds {
 }
 
 /// Reason and message of a condition.
-pub(super) type Words = (&'static str, &'static str);
+pub(super) type ConditionText = (&'static str, &'static str);
 
 /// What is left of a wish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Allowed {
     pub(super) replicas: i64,
     /// Of the condition `AbleToScale`.
-    pub(super) able: Words,
+    pub(super) able: ConditionText,
     /// Of the condition `ScalingLimited`, and whether it is true.
-    pub(super) limited: (bool, Words),
+    pub(super) limited: (bool, ConditionText),
 }
 
-const READY: Words = ("ReadyForNewScale", "recommended size matches current size");
-const SHRINKS_LATER: Words = (
+const READY: ConditionText = ("ReadyForNewScale", "recommended size matches current size");
+const SHRINKS_LATER: ConditionText = (
     "ScaleDownStabilized",
     "recent recommendations were higher than current one, applying the highest recent recommendation",
 );
-const GROWS_LATER: Words = (
+const GROWS_LATER: ConditionText = (
     "ScaleUpStabilized",
     "recent recommendations were lower than current one, applying the lowest recent recommendation",
 );
-const WITHIN: Words = ("DesiredWithinRange", "the desired count is within the acceptable range");
-const GROWS_TOO_FAST: Words =
+const WITHIN: ConditionText = ("DesiredWithinRange", "the desired count is within the acceptable range");
+const GROWS_TOO_FAST: ConditionText =
     ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate");
-const SHRINKS_TOO_FAST: Words =
+const SHRINKS_TOO_FAST: ConditionText =
     ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate");
-const TOO_MANY: Words = ("TooManyReplicas", "the desired replica count is more than the maximum replica count");
-const TOO_FEW: Words = ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
+const TOO_MANY: ConditionText = ("TooManyReplicas", "the desired replica count is more than the maximum replica count");
+const TOO_FEW: ConditionText = ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
 
 impl Memory {
     /// Bounds a wish, and remembers it.
-    pub(super) fn allow(&mut self, now: Time, behavior: Option<&Behavior>, bounds: Bounds, wish: i64) -> Allowed {
+    pub(super) fn allow(
+        &mut self,
+        now: Time,
+        behavior: Option<&Behavior>,
+        bounds: Bounds,
+        desired_replicas: i64,
+    ) -> Allowed {
         let (up_s, down_s) = match behavior {
             None => (0, SHRINK_WINDOW_S),
             Some(Behavior { up, down }) => (up.window_s.unwrap_or(0), down.window_s.unwrap_or(SHRINK_WINDOW_S)),
@@ -101,15 +107,16 @@ impl Memory {
         self.wishes.retain(|(at, _)| is_within(now, *at, up_s.max(down_s)));
         let recent =
             |window_s| self.wishes.iter().filter(move |(at, _)| is_within(now, *at, window_s)).map(|(_, it)| *it);
-        let (lowest, highest) = (recent(up_s).fold(wish, i64::min), recent(down_s).fold(wish, i64::max));
+        let (lowest, highest) =
+            (recent(up_s).fold(desired_replicas, i64::min), recent(down_s).fold(desired_replicas, i64::max));
         let steady = match behavior {
             None => highest,
             Some(_) => bounds.current.max(lowest).min(highest),
         };
-        self.wishes.push((now, wish));
-        let able = match steady == wish {
+        self.wishes.push((now, desired_replicas));
+        let able = match steady == desired_replicas {
             true => READY,
-            false if behavior.is_some() && wish >= bounds.current => GROWS_LATER,
+            false if behavior.is_some() && desired_replicas >= bounds.current => GROWS_LATER,
             false => SHRINKS_LATER,
         };
         let (replicas, words) = match behavior {
@@ -132,19 +139,25 @@ impl Memory {
         changes.push((now, (to - from).abs()));
     }
 
-    fn with_rules(&self, now: Time, behavior: &Behavior, bounds: Bounds, wish: i64) -> (i64, Words) {
+    fn with_rules(
+        &self,
+        now: Time,
+        behavior: &Behavior,
+        bounds: Bounds,
+        desired_replicas: i64,
+    ) -> (i64, ConditionText) {
         let Bounds { min, max, current } = bounds;
-        if wish > current {
+        if desired_replicas > current {
             let limit = self.limit(now, &behavior.up, current, Direction::Up).max(current);
             let (most, words) = if max > limit { (limit, GROWS_TOO_FAST) } else { (max, TOO_MANY) };
-            return if wish > most { (most, words) } else { (wish, WITHIN) };
+            return if desired_replicas > most { (most, words) } else { (desired_replicas, WITHIN) };
         }
-        if wish < current {
+        if desired_replicas < current {
             let limit = self.limit(now, &behavior.down, current, Direction::Down).min(current);
             let (least, words) = if min < limit { (limit, SHRINKS_TOO_FAST) } else { (min, TOO_FEW) };
-            return if wish < least { (least, words) } else { (wish, WITHIN) };
+            return if desired_replicas < least { (least, words) } else { (desired_replicas, WITHIN) };
         }
-        (wish, WITHIN)
+        (desired_replicas, WITHIN)
     }
 
     /// The number of replicas that the policies of one direction allow now.
@@ -184,13 +197,13 @@ fn is_within(now: Time, at: Time, seconds: i64) -> bool {
     now.ms_since(at) < u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)
 }
 
-fn without_rules(bounds: Bounds, wish: i64) -> (i64, Words) {
+fn without_rules(bounds: Bounds, desired_replicas: i64) -> (i64, ConditionText) {
     let limit = (2 * bounds.current).max(GROW_MIN);
     let (most, words) = if bounds.max > limit { (limit, GROWS_TOO_FAST) } else { (bounds.max, TOO_MANY) };
-    match wish {
-        wish if wish < bounds.min => (bounds.min, TOO_FEW),
-        wish if wish > most => (most, words),
-        wish => (wish, WITHIN),
+    match desired_replicas {
+        desired_replicas if desired_replicas < bounds.min => (bounds.min, TOO_FEW),
+        desired_replicas if desired_replicas > most => (most, words),
+        desired_replicas => (desired_replicas, WITHIN),
     }
 }
 
@@ -212,9 +225,9 @@ mod tests {
     fn sizes(behavior: Option<&Behavior>, begin: i64, wishes: &[i64]) -> Vec<(i64, &'static str)> {
         let (mut memory, mut current) = (Memory::default(), begin);
         let mut sizes = Vec::new();
-        for (at, wish) in wishes.iter().enumerate() {
+        for (at, desired_replicas) in wishes.iter().enumerate() {
             let now = Time::from_secs(1000 + 15 * at as i64);
-            let allowed = memory.allow(now, behavior, Bounds { min: 1, max: 100, current }, *wish);
+            let allowed = memory.allow(now, behavior, Bounds { min: 1, max: 100, current }, *desired_replicas);
             if allowed.replicas != current {
                 memory.scaled(now, behavior, current, allowed.replicas);
             }

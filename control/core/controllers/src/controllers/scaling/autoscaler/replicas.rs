@@ -37,7 +37,7 @@ pub(super) struct Member<'a> {
 }
 
 /// The target's pods and what it has now.
-pub(super) struct Crowd<'a> {
+pub(super) struct TargetPods<'a> {
     pub(super) members: Vec<Member<'a>>,
     pub(super) now: Time,
     /// `spec.replicas` of the target.
@@ -49,7 +49,7 @@ pub(super) struct Crowd<'a> {
 
 /// A metric's result. Amounts are in thousandths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Judged {
+pub(super) struct MetricResult {
     pub(super) replicas: i64,
     /// Per cent of the requests, if that was asked.
     pub(super) percent: Option<i64>,
@@ -58,7 +58,7 @@ pub(super) struct Judged {
 }
 
 /// What the use of pods is compared with.
-pub(super) enum Yardstick<'a> {
+pub(super) enum UsageTarget<'a> {
     /// Their requests.
     Requests { percent: i64, of: BTreeMap<&'a str, i64> },
     /// An amount for each pod.
@@ -72,14 +72,14 @@ struct Use {
     window_ms: u64,
 }
 
-impl Yardstick<'_> {
+impl UsageTarget<'_> {
     /// Use divided by the goal, and the figures to show.
-    fn ratio(&self, used: &BTreeMap<&str, i64>) -> Result<(f64, Judged), String> {
+    fn ratio(&self, used: &BTreeMap<&str, i64>) -> Result<(f64, MetricResult), String> {
         let total: i128 = used.values().map(|milli| i128::from(*milli)).sum();
         let average = clamp(total / (used.len().max(1) as i128));
         match self {
             Self::Average(goal) => {
-                Ok((average as f64 / *goal as f64, Judged { replicas: 0, percent: None, value: average }))
+                Ok((average as f64 / *goal as f64, MetricResult { replicas: 0, percent: None, value: average }))
             }
             Self::Requests { percent, of } => {
                 let asked: i128 = used.keys().filter_map(|pod| of.get(pod)).map(|milli| i128::from(*milli)).sum();
@@ -87,7 +87,7 @@ impl Yardstick<'_> {
                     return Err("no metrics returned matched known pods".to_owned());
                 }
                 let now = clamp(total * 100 / asked);
-                Ok((now as f64 / *percent as f64, Judged { replicas: 0, percent: Some(now), value: average }))
+                Ok((now as f64 / *percent as f64, MetricResult { replicas: 0, percent: Some(now), value: average }))
             }
         }
     }
@@ -112,7 +112,7 @@ fn whole(replicas: f64) -> i64 {
     replicas.ceil().min(f64::from(i32::MAX)) as i64
 }
 
-impl<'a> Crowd<'a> {
+impl<'a> TargetPods<'a> {
     pub(super) fn member(pod: &'a Arc<Pod>) -> Member<'a> {
         Member { json: read(&pod.object), pod }
     }
@@ -121,9 +121,9 @@ impl<'a> Crowd<'a> {
     pub(super) fn by_use(
         &self,
         values: &[Measurement],
-        yardstick: &Yardstick<'_>,
+        usage_target: &UsageTarget<'_>,
         is_cpu: bool,
-    ) -> Result<Judged, String> {
+    ) -> Result<MetricResult, String> {
         if self.members.is_empty() {
             return Err("no pods returned by selector while calculating replica count".to_owned());
         }
@@ -131,16 +131,16 @@ impl<'a> Crowd<'a> {
         if used.is_empty() {
             return Err("did not receive metrics for targeted pods (pods might be unready)".to_owned());
         }
-        let (ratio, judged) = yardstick.ratio(&used)?;
-        let stay = Judged { replicas: self.wanted, ..judged };
+        let (ratio, judged) = usage_target.ratio(&used)?;
+        let stay = MetricResult { replicas: self.wanted, ..judged };
         let grows_with_unready = !unready.is_empty() && ratio > 1.0;
         if !grows_with_unready && missing.is_empty() {
             let replicas = if self.tolerance.covers(ratio) { self.wanted } else { whole(ratio * ready as f64) };
-            return Ok(Judged { replicas, ..judged });
+            return Ok(MetricResult { replicas, ..judged });
         }
         for pod in missing {
             if ratio < 1.0 {
-                used.insert(pod, yardstick.full(pod));
+                used.insert(pod, usage_target.full(pod));
             } else if ratio > 1.0 {
                 used.insert(pod, 0);
             }
@@ -148,7 +148,7 @@ impl<'a> Crowd<'a> {
         if grows_with_unready {
             used.extend(unready.into_iter().map(|pod| (pod, 0)));
         }
-        let (again, _) = yardstick.ratio(&used)?;
+        let (again, _) = usage_target.ratio(&used)?;
         if self.tolerance.covers(again) || (ratio < 1.0 && again > 1.0) || (ratio > 1.0 && again < 1.0) {
             return Ok(stay);
         }
@@ -156,11 +156,11 @@ impl<'a> Crowd<'a> {
         if (again < 1.0 && replicas > self.wanted) || (again > 1.0 && replicas < self.wanted) {
             return Ok(stay);
         }
-        Ok(Judged { replicas, ..judged })
+        Ok(MetricResult { replicas, ..judged })
     }
 
     /// The replicas that keep a value for all pods together at the goal.
-    pub(super) fn by_value(&self, value: i64, goal: i64) -> Result<Judged, String> {
+    pub(super) fn by_value(&self, value: i64, goal: i64) -> Result<MetricResult, String> {
         let ratio = value as f64 / goal as f64;
         let replicas = if self.wanted == 0 {
             whole(ratio)
@@ -173,15 +173,15 @@ impl<'a> Crowd<'a> {
             let serves = |member: &&Member<'_>| member.pod.phase == Phase::Running && member.pod.ready();
             whole(ratio * self.members.iter().filter(serves).count() as f64)
         };
-        Ok(Judged { replicas, percent: None, value })
+        Ok(MetricResult { replicas, percent: None, value })
     }
 
     /// The replicas that keep each pod's share of a value at the goal.
-    pub(super) fn by_share(&self, value: i64, goal: i64) -> Judged {
+    pub(super) fn by_share(&self, value: i64, goal: i64) -> MetricResult {
         let ratio = value as f64 / (goal as f64 * self.present as f64);
         let replicas = if self.tolerance.covers(ratio) { self.present } else { whole(value as f64 / goal as f64) };
         let share = (value as f64 / self.present.max(1) as f64).ceil() as i64;
-        Judged { replicas, percent: None, value: share }
+        MetricResult { replicas, percent: None, value: share }
     }
 
     /// Each pod's request of a resource, or that of one of its containers.
@@ -382,11 +382,11 @@ mod tests {
         let (pods, values): (Vec<_>, Vec<_>) = words.split(' ').enumerate().map(|(at, word)| pod(at, word)).unzip();
         let values: Vec<Measurement> = values.into_iter().flatten().collect();
         let wanted = pods.len() as i64;
-        let members = pods.iter().map(Crowd::member).collect();
+        let members = pods.iter().map(TargetPods::member).collect();
         let tolerance = Tolerance { down: 0.1, up: 0.1 };
-        let crowd = Crowd { members, now: Time::from_secs(NOW), wanted, present: wanted, tolerance };
-        let of = crowd.requests("cpu", None)?;
-        let judged = crowd.by_use(&values, &Yardstick::Requests { percent: 50, of }, is_cpu)?;
+        let target_pods = TargetPods { members, now: Time::from_secs(NOW), wanted, present: wanted, tolerance };
+        let of = target_pods.requests("cpu", None)?;
+        let judged = target_pods.by_use(&values, &UsageTarget::Requests { percent: 50, of }, is_cpu)?;
         Ok((judged.replicas, judged.percent.unwrap()))
     }
 
@@ -423,8 +423,8 @@ mod tests {
     #[test]
     fn a_value_is_for_all_pods_or_for_each() {
         let pods: Vec<_> = (0..4).map(|at| pod(at, if at == 3 { "pending" } else { "old" }).0).collect();
-        let crowd = |wanted| Crowd {
-            members: pods.iter().take(wanted).map(Crowd::member).collect(),
+        let target_pods = |wanted| TargetPods {
+            members: pods.iter().take(wanted).map(TargetPods::member).collect(),
             now: Time::from_secs(NOW),
             wanted: wanted as i64,
             present: wanted as i64,
@@ -440,9 +440,9 @@ mod tests {
             (0, 25_000, 3, 3, 25_000),
             (0, 0, 0, 0, 0),
         ] {
-            let crowd = crowd(wanted);
-            assert_eq!(crowd.by_value(value, 10_000).unwrap().replicas, all, "{wanted} {value}");
-            let judged = crowd.by_share(value, 10_000);
+            let target_pods = target_pods(wanted);
+            assert_eq!(target_pods.by_value(value, 10_000).unwrap().replicas, all, "{wanted} {value}");
+            let judged = target_pods.by_share(value, 10_000);
             assert_eq!((judged.replicas, judged.value), (each, share), "{wanted} {value}");
         }
     }

@@ -6,7 +6,7 @@ use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Controller, Ctx, Plan, delete};
-use crate::views::{Node, Truth, resource};
+use crate::views::{ConditionStatus, Node, resource};
 use dhow_api::meta;
 use dhow_state::Key;
 use dhow_types::{Time, Uid};
@@ -33,7 +33,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let Some(node) = ctx.cache.named::<Node>(&key.name).filter(|node| is_drained(node)) else { return plan };
     let groups = group::all(ctx.cache, ctx.now, &mut Vec::new());
     if groups.iter().any(|group| group.leaving.contains(&*key.name)) {
-        if node.ready != Some(Truth::True) {
+        if node.ready != Some(ConditionStatus::True) {
             let note =
                 Note::normal(&node.object, "RemovingNode", "its machine has been released and is not responding");
             plan.write_noted(delete(&node.object, Propagation::Background), note);

@@ -6,7 +6,7 @@
 use crate::cache::{Cache, Seen, Side};
 use crate::events::Note;
 use crate::io::Write;
-use crate::views::{Node, Truth};
+use crate::views::{ConditionStatus, Node};
 use dhow_api::kinds::{Custom, Kind};
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
@@ -55,7 +55,7 @@ impl Default for Options {
 
 /// The state of a node that belongs to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum MemberState {
     Ready,
     /// It is there and has not been ready for long enough to be given up.
     Starting,
@@ -80,7 +80,7 @@ pub(super) struct Group<'a> {
     /// Nodes whose machines are to be removed: as the object says, and as it is to say.
     told_to_leave: BTreeSet<String>,
     pub(super) leaving: BTreeSet<String>,
-    pub(super) nodes: Vec<(&'a Arc<Node>, Standing)>,
+    pub(super) nodes: Vec<(&'a Arc<Node>, MemberState)>,
 }
 
 /// Whether a change is one of a group.
@@ -151,12 +151,12 @@ pub(super) fn mark_machine(machine: &Object, now: Time) -> Option<Write> {
     Some(Write::Update { tree })
 }
 
-fn standing(node: &Node, now: Time, options: &Options) -> Standing {
+fn standing(node: &Node, now: Time, options: &Options) -> MemberState {
     let created = || meta::creation_timestamp(&node.object.metadata()).unwrap_or_default();
     match node.ready {
-        Some(Truth::True) => Standing::Ready,
-        _ if now.ms_since(created()) < options.provision_ms => Standing::Starting,
-        _ => Standing::Broken,
+        Some(ConditionStatus::True) => MemberState::Ready,
+        _ if now.ms_since(created()) < options.provision_ms => MemberState::Starting,
+        _ => MemberState::Broken,
     }
 }
 
@@ -192,13 +192,13 @@ impl<'a> Group<'a> {
     }
 
     /// Returns the number of its nodes in a state.
-    pub(super) fn count(&self, standing: Standing) -> i64 {
+    pub(super) fn count(&self, standing: MemberState) -> i64 {
         i64::try_from(self.nodes.iter().filter(|(_, it)| *it == standing).count()).unwrap_or(i64::MAX)
     }
 
     /// Returns the number of nodes that are on their way.
     pub(super) fn upcoming(&self) -> i64 {
-        (self.wanted - self.count(Standing::Ready) - self.count(Standing::Broken)).max(0)
+        (self.wanted - self.count(MemberState::Ready) - self.count(MemberState::Broken)).max(0)
     }
 
     /// The group in an event: `MachineDeployment/default/small`.

@@ -86,9 +86,9 @@ impl Round<'_> {
         usize::try_from(group.max - group.wanted).unwrap_or(0)
     }
 
-    fn rests(&self, group: usize) -> bool {
+    fn is_in_backoff(&self, group: usize) -> bool {
         let past = self.memory.groups.get(&self.groups[group].object.key);
-        past.is_some_and(|past| past.rests(self.ctx.now))
+        past.is_some_and(|past| past.is_in_backoff(self.ctx.now))
     }
 
     /// The group that helps best: by its priority, then the one that would leave least idle.
@@ -101,7 +101,9 @@ impl Round<'_> {
     ) -> Option<Growth> {
         let mut all = Vec::new();
         for (at, template) in templates.iter_mut().enumerate() {
-            let Some(template) = template.as_mut().filter(|_| !pods.is_empty() && !self.rests(at)) else { continue };
+            let Some(template) = template.as_mut().filter(|_| !pods.is_empty() && !self.is_in_backoff(at)) else {
+                continue;
+            };
             let range = made[at]..made[at] + self.room(at);
             all.push(Growth { group: at, ..estimate(simulation, template, range, pods) });
         }
@@ -133,7 +135,7 @@ impl Round<'_> {
         let mut samples: Vec<Result<Arc<Node>, &str>> = Vec::new();
         for (at, template) in templates.iter_mut().enumerate() {
             samples.push(match template {
-                _ if self.rests(at) => Err("in backoff after failed scale-up"),
+                _ if self.is_in_backoff(at) => Err("in backoff after failed scale-up"),
                 _ if self.room(at) == 0 => Err("max node group size reached"),
                 Some(template) => template.node(made[at]).ok_or("node group has no node template"),
                 None => Err("node group has no node template"),

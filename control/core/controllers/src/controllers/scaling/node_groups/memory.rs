@@ -1,6 +1,6 @@
 //! What the decisions about node groups need of the past.
 
-use super::group::{Group, Standing};
+use super::group::{Group, MemberState};
 use dhow_state::Key;
 use dhow_types::Time;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub(crate) struct NodeGroupMemory {
     pub(super) due: Option<Time>,
     /// When a group grew last.
     pub(super) grown: Option<Time>,
-    pub(super) groups: BTreeMap<Key, Past>,
+    pub(super) groups: BTreeMap<Key, GroupHistory>,
     /// Nodes that are not needed, and since when.
     pub(super) unneeded: BTreeMap<String, Time>,
     /// Where those begin that take turns in being looked at.
@@ -26,7 +26,7 @@ pub(crate) struct NodeGroupMemory {
 
 /// The past of one group.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Past {
+pub(super) struct GroupHistory {
     awaited: Option<Awaited>,
     /// How often in a row nodes did not come.
     failures: u32,
@@ -49,14 +49,14 @@ impl NodeGroupMemory {
     }
 }
 
-impl Past {
-    pub(super) fn rests(&self, now: Time) -> bool {
+impl GroupHistory {
+    pub(super) fn is_in_backoff(&self, now: Time) -> bool {
         now < self.rests_until
     }
 
     /// Follows the nodes that are on their way. `true` if they have not come in time: the group rests then.
     pub(super) fn follow(&mut self, now: Time, group: &Group<'_>) -> bool {
-        let (ready, wanted) = (group.count(Standing::Ready), group.wanted);
+        let (ready, wanted) = (group.count(MemberState::Ready), group.wanted);
         if group.upcoming() == 0 {
             if self.awaited.take().is_some() {
                 self.failures = 0;

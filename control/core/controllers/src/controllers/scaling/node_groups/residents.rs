@@ -1,7 +1,7 @@
 //! The pods of a node that have to be elsewhere before the node may go, and those that forbid it.
 
 use crate::cache::Cache;
-use crate::views::{Budget, Node, Pod, Truth, resource};
+use crate::views::{Budget, ConditionStatus, Node, Pod, resource};
 use dhow_api::{Tree, meta};
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ pub(super) fn is_of_daemon_set(cache: &Cache, pod: &Pod) -> bool {
 
 /// The pods that have to leave a node before it may go. Of a node that is not ready nobody hears when they have.
 pub(super) fn of<'a>(cache: &'a Cache, node: &Node) -> Vec<&'a Arc<Pod>> {
-    let is_heard = node.ready == Some(Truth::True);
+    let has_recent_heartbeat = node.ready == Some(ConditionStatus::True);
     let stays = |pod: &&Arc<Pod>| {
         pod.phase.is_terminal()
-            || (pod.deleting() && !is_heard)
+            || (pod.deleting() && !has_recent_heartbeat)
             || is_of_daemon_set(cache, pod)
             || meta::annotation(&pod.object.metadata(), MIRROR).is_some()
     };

@@ -1,7 +1,7 @@
 //! Which nodes are not needed, because their pods would fit elsewhere.
 
 use super::Round;
-use super::group::{Group, Standing, machine, mark_machine};
+use super::group::{Group, MemberState, machine, mark_machine};
 use super::residents;
 use super::template::{DRAINED, is_drained};
 use crate::events::Note;
@@ -33,7 +33,7 @@ struct Candidate<'a> {
 
 impl<'a> Round<'a> {
     /// Lets groups shrink by the nodes that have been drained.
-    pub(super) fn give_back(&mut self) {
+    pub(super) fn release_drained(&mut self) {
         let (cache, now) = (self.ctx.cache, self.ctx.now);
         for group in &mut self.groups {
             let is_done = |node: &Node| is_drained(node) && residents::of(cache, node).is_empty();
@@ -104,14 +104,14 @@ impl<'a> Round<'a> {
 
     /// The nodes that little is asked of: first those that have not been needed for longest, then the emptiest. If they are
     /// too many for one round, the others take turns.
-    fn order(&mut self, simulation: &Simulation<'_>, spare: &[i64]) -> Vec<(usize, &'a Arc<Node>, Standing)> {
+    fn order(&mut self, simulation: &Simulation<'_>, spare: &[i64]) -> Vec<(usize, &'a Arc<Node>, MemberState)> {
         let (mut known, mut others) = (Vec::new(), Vec::new());
         for (at, group) in self.groups.iter().enumerate().filter(|(at, _)| spare[*at] > 0) {
             for (node, standing) in group.nodes.iter().copied() {
                 let name = &*node.object.key.name;
                 let load = simulation.load(name).into_iter().max().unwrap_or(0);
-                let is_used = standing == Standing::Ready && load >= group.options.load_max && load > 0;
-                if is_used || standing == Standing::Starting || is_drained(node) {
+                let is_used = standing == MemberState::Ready && load >= group.options.load_max && load > 0;
+                if is_used || standing == MemberState::Starting || is_drained(node) {
                     continue;
                 }
                 match self.memory.unneeded.get(name) {
@@ -130,10 +130,10 @@ impl<'a> Round<'a> {
         known.into_iter().map(|(.., node)| node).chain(others.into_iter().map(|(.., node)| node)).collect()
     }
 
-    fn candidate(&self, group: usize, node: &'a Arc<Node>, standing: Standing) -> Candidate<'a> {
+    fn candidate(&self, group: usize, node: &'a Arc<Node>, standing: MemberState) -> Candidate<'a> {
         let options = &self.groups[group].options;
         let (since, wait_ms) = match standing {
-            Standing::Broken => (node.ready_changed, options.unready_ms),
+            MemberState::Broken => (node.ready_changed, options.unready_ms),
             _ => {
                 let since = self.memory.unneeded.get(&*node.object.key.name).copied();
                 (since.unwrap_or(self.ctx.now), options.unneeded_ms)
@@ -177,7 +177,7 @@ fn vacate(simulation: &mut Simulation<'_>, candidate: &Candidate<'_>, row: &mut 
         simulation.add_node(node);
         simulation.put_back(&candidate.pods, name);
         // What it was full of has been taken back.
-        row.begin_anew();
+        row.reset_rows();
         return None;
     }
     Some(placed)

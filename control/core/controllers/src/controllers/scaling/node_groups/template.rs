@@ -1,6 +1,6 @@
 //! The next node of a group: like one that it has, or as its annotations describe it.
 
-use super::group::{Group, MEMBER, Standing};
+use super::group::{Group, MEMBER, MemberState};
 use crate::cache::Cache;
 use crate::controllers::workloads::pods;
 use crate::scheduler::{Fit, Placement};
@@ -34,7 +34,7 @@ pub(super) struct Template {
 impl Template {
     /// The template of a group; `None` if nothing says what its nodes are like.
     pub(super) fn of(cache: &Cache, group: &Group<'_>) -> Option<Self> {
-        let model = group.nodes.iter().find(|(node, standing)| *standing == Standing::Ready && !is_drained(node));
+        let model = group.nodes.iter().find(|(node, standing)| *standing == MemberState::Ready && !is_drained(node));
         let tree = model.map(|(node, _)| like(&node.object.tree())).or_else(|| described(group))?;
         let name = group.object.key.name.to_string();
         let mut template = Self { group: name, tree, daemons: Resources::default(), daemon_pods: 0, made: Vec::new() };

@@ -5,7 +5,7 @@ use crate::cache::Cache;
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan};
-use crate::views::{Claim, Class, HOSTNAME, LOCAL_DRIVER, Node, SELECTED_NODE, Truth, Volume, claim_ref};
+use crate::views::{Claim, Class, ConditionStatus, HOSTNAME, LOCAL_DRIVER, Node, SELECTED_NODE, Volume, claim_ref};
 use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta};
 use serde_json::json;
@@ -107,7 +107,10 @@ fn place<'a>(ctx: &Ctx<'a>, claim: &Claim) -> Result<&'a Arc<Node>, String> {
         // Of the nodes that could run a pod, the one with the most room.
         None => {
             let usable = |node: &&Arc<Node>| {
-                !node.unschedulable && !node.object.index.deleting && node.ready == Some(Truth::True) && room(node)
+                !node.unschedulable
+                    && !node.object.index.deleting
+                    && node.ready == Some(ConditionStatus::True)
+                    && room(node)
             };
             let nodes = ctx.cache.all::<Node>("").filter(usable);
             let best = nodes.max_by_key(|node| (free_bytes(ctx.cache, node), std::cmp::Reverse(&node.object.key.name)));

@@ -1,7 +1,7 @@
 //! Starting pods on nodes that lack one, and stopping those that are too many, in the wrong place or over.
 
 use super::{Changes, Fit, Round, Spot};
-use crate::controllers::workloads::pods::FAILED_REST_MS;
+use crate::controllers::workloads::pods::FAILED_BACKOFF_MS;
 use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::{Phase, Pod};
@@ -58,7 +58,7 @@ impl<'a> Round<'a> {
             plan.notes.push(Note::normal(&self.set.object, "SucceededDaemonPod", words));
             return true;
         }
-        let left_ms = pod.finished.map_or(0, |at| (at + FAILED_REST_MS).ms_since(self.ctx.now));
+        let left_ms = pod.finished.map_or(0, |at| (at + FAILED_BACKOFF_MS).ms_since(self.ctx.now));
         if left_ms > 0 {
             plan.again_in(left_ms);
             return false;

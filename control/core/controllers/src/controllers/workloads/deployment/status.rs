@@ -5,7 +5,7 @@ use super::steps::Stage;
 use crate::conditions::{condition, remove_condition, set_condition};
 use crate::io::Write;
 use crate::plan::status_of;
-use crate::views::{Counts, Truth};
+use crate::views::{ConditionStatus, Counts};
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 use serde_json::json;
@@ -15,7 +15,7 @@ const STATUS_INTERVAL_MS: u64 = 100;
 
 /// The new status, reason and message of a condition.
 struct Says {
-    status: Truth,
+    status: ConditionStatus,
     reason: &'static str,
     message: String,
 }
@@ -59,7 +59,7 @@ impl Rollout<'_> {
             return;
         }
         let is_first = self.deployment.status.observed != self.deployment.generation;
-        if !self.is_complete() && self.plan.puts_off_status(self.ctx, is_first, STATUS_INTERVAL_MS) {
+        if !self.is_complete() && self.plan.defers_status(self.ctx, is_first, STATUS_INTERVAL_MS) {
             return;
         }
         self.plan.write(status_of(&self.deployment.object, tree));
@@ -69,10 +69,10 @@ impl Rollout<'_> {
         let enough = counts.available >= self.deployment.replicas - self.deployment.max_unavailable;
         if enough {
             let message = "Deployment has minimum availability.".to_owned();
-            Says { status: Truth::True, reason: "MinimumReplicasAvailable", message }
+            Says { status: ConditionStatus::True, reason: "MinimumReplicasAvailable", message }
         } else {
             let message = "Deployment does not have minimum availability.".to_owned();
-            Says { status: Truth::False, reason: "MinimumReplicasUnavailable", message }
+            Says { status: ConditionStatus::False, reason: "MinimumReplicasUnavailable", message }
         }
     }
 
@@ -83,7 +83,7 @@ impl Rollout<'_> {
             let failure = condition(&tree, "ReplicaFailure")?;
             Some(meta::text(failure, "message").to_owned())
         });
-        let says = failing.map(|message| Says { status: Truth::True, reason: "FailedCreate", message });
+        let says = failing.map(|message| Says { status: ConditionStatus::True, reason: "FailedCreate", message });
         self.say(tree, "ReplicaFailure", says, Touch::OnChange);
     }
 
@@ -102,14 +102,14 @@ impl Rollout<'_> {
         if deployment.paused {
             if reason != "DeploymentPaused" && reason != "ProgressDeadlineExceeded" {
                 let message = "Deployment is paused".to_owned();
-                let says = Says { status: Truth::Unknown, reason: "DeploymentPaused", message };
+                let says = Says { status: ConditionStatus::Unknown, reason: "DeploymentPaused", message };
                 self.say(tree, KIND, Some(says), Touch::OnChange);
             }
             return;
         }
         if reason == "DeploymentPaused" {
             let message = "Deployment is resumed".to_owned();
-            let says = Says { status: Truth::Unknown, reason: "DeploymentResumed", message };
+            let says = Says { status: ConditionStatus::Unknown, reason: "DeploymentResumed", message };
             self.say(tree, KIND, Some(says), Touch::OnChange);
             return;
         }
@@ -120,7 +120,7 @@ impl Rollout<'_> {
         if let Stage::Aborted(why) = &self.stage {
             // The reason that `kubectl rollout status` gives up by.
             let message = format!("{what} {name:?} was rolled back: {why}.");
-            let says = Says { status: Truth::False, reason: "ProgressDeadlineExceeded", message };
+            let says = Says { status: ConditionStatus::False, reason: "ProgressDeadlineExceeded", message };
             self.say(tree, KIND, Some(says), Touch::OnChange);
             return;
         }
@@ -130,7 +130,7 @@ impl Rollout<'_> {
             // A step lasts as long as it is to last.
             if reason != "RolloutStep" {
                 let message = format!("{what} {name:?} has its {max} pods of this step.");
-                let says = Says { status: Truth::True, reason: "RolloutStep", message };
+                let says = Says { status: ConditionStatus::True, reason: "RolloutStep", message };
                 self.say(tree, KIND, Some(says), Touch::OnChange);
             }
             return;
@@ -142,11 +142,11 @@ impl Rollout<'_> {
             || counts.available > before.available;
         if self.is_complete() {
             let message = format!("{what} {name:?} has successfully progressed.");
-            let says = Says { status: Truth::True, reason: "NewReplicaSetAvailable", message };
+            let says = Says { status: ConditionStatus::True, reason: "NewReplicaSetAvailable", message };
             self.say(tree, KIND, Some(says), Touch::OnChange);
         } else if progressing || matches!(reason, "" | "DeploymentResumed" | "NewReplicaSetAvailable" | "RolloutStep") {
             let message = format!("{what} {name:?} is progressing.");
-            let says = Says { status: Truth::True, reason: "ReplicaSetUpdated", message };
+            let says = Says { status: ConditionStatus::True, reason: "ReplicaSetUpdated", message };
             self.say(tree, KIND, Some(says), Touch::Always);
             self.plan.again_in(deadline_s.saturating_mul(1000));
         } else if reason != "ProgressDeadlineExceeded" {
@@ -157,7 +157,7 @@ impl Rollout<'_> {
                 return;
             }
             let message = format!("{what} {name:?} has timed out progressing.");
-            let says = Says { status: Truth::False, reason: "ProgressDeadlineExceeded", message };
+            let says = Says { status: ConditionStatus::False, reason: "ProgressDeadlineExceeded", message };
             self.say(tree, KIND, Some(says), Touch::OnChange);
         }
     }

@@ -68,7 +68,7 @@ pub(super) fn status(round: &mut Round<'_>, verdict: Option<&Verdict>, plan: &mu
     if round.tree == old {
         return;
     }
-    if only_running_changed(&old, &round.tree) && plan.puts_off(round.ctx, STATUS_INTERVAL_MS) {
+    if only_running_changed(&old, &round.tree) && plan.defers(round.ctx, STATUS_INTERVAL_MS) {
         return;
     }
     let write = Write::UpdateStatus { tree: std::mem::take(&mut round.tree) };

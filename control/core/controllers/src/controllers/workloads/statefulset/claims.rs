@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// Whether a pod's claims are there.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Made {
+pub(super) enum ClaimsState {
     All,
     NotYet,
 }
@@ -33,17 +33,17 @@ fn of<'a>(round: &Round<'a>, ordinal: i64) -> Vec<(Tree, Option<&'a Arc<Object>>
 }
 
 /// Plans the claims that an ordinal lacks. One that is on its way out has to be gone first.
-pub(super) fn make(round: &Round<'_>, ordinal: i64, plan: &mut Plan) -> Made {
+pub(super) fn make(round: &Round<'_>, ordinal: i64, plan: &mut Plan) -> ClaimsState {
     let set = round.set;
-    let mut made = Made::All;
+    let mut made = ClaimsState::All;
     for (template, found, name) in of(round, ordinal) {
         if let Some(found) = found {
             if found.index.deleting || is_left_over(round, found, ordinal) {
-                made = Made::NotYet;
+                made = ClaimsState::NotYet;
             }
             continue;
         }
-        made = Made::NotYet;
+        made = ClaimsState::NotYet;
         let mut tree = template;
         tree["apiVersion"] = "v1".into();
         tree["kind"] = "PersistentVolumeClaim".into();

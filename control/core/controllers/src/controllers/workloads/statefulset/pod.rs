@@ -16,7 +16,7 @@ pub(super) fn of(set: &StatefulSet, revision: &Revision, ordinal: i64) -> Tree {
     let name = format!("{}-{ordinal}", set.name());
     let mut pod = from_template(&set.object, &revision.template_tree());
     meta::set_name(&mut pod, &name);
-    name_itself(&mut pod, ordinal);
+    set_identity_labels(&mut pod, ordinal);
     meta::set_label(&mut pod, REVISION_HASH, revision.name());
     let spec = set.object.part("spec");
     meta::set(&mut pod, "spec.hostname", name);
@@ -29,7 +29,7 @@ pub(super) fn of(set: &StatefulSet, revision: &Revision, ordinal: i64) -> Tree {
 }
 
 /// Labels a pod with its name and ordinal.
-pub(super) fn name_itself(pod: &mut Tree, ordinal: i64) {
+pub(super) fn set_identity_labels(pod: &mut Tree, ordinal: i64) {
     let name = meta::name(pod).to_owned();
     meta::set_label(pod, NAME_LABEL, &name);
     meta::set_label(pod, INDEX_LABEL, &ordinal.to_string());

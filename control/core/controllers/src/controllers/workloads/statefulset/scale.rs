@@ -53,13 +53,13 @@ impl Round<'_> {
     fn settle(&self, place: usize, plan: &mut Plan) -> Next {
         let ordinal = self.ordinal(place);
         let Some(pod) = self.replicas[place] else {
-            if claims::make(self, ordinal, plan) == claims::Made::All {
+            if claims::make(self, ordinal, plan) == claims::ClaimsState::All {
                 self.start(place, plan);
             }
             return Next::Wait;
         };
         if pod.phase.is_terminal() {
-            let rest_ms = (pod.created + pods::FAILED_REST_MS).ms_since(self.ctx.now);
+            let rest_ms = (pod.created + pods::FAILED_BACKOFF_MS).ms_since(self.ctx.now);
             match pod.deleting() {
                 true => {}
                 false if rest_ms > 0 => plan.again_in(rest_ms),
@@ -79,7 +79,7 @@ impl Round<'_> {
         claims::own(self, pod, ordinal, plan);
         if pod.label(member::NAME_LABEL) != Some(&*pod.object.key.name) {
             let mut tree = pod.object.tree();
-            member::name_itself(&mut tree, ordinal);
+            member::set_identity_labels(&mut tree, ordinal);
             plan.write(Write::Update { tree });
         }
         Next::Go

@@ -43,7 +43,7 @@ impl Round<'_> {
             return;
         }
         let is_first = meta::int(&old, "status.observedGeneration") != Some(set.generation);
-        if !is_done && plan.puts_off_status(self.ctx, is_first, STATUS_INTERVAL_MS) {
+        if !is_done && plan.defers_status(self.ctx, is_first, STATUS_INTERVAL_MS) {
             return;
         }
         plan.write(Write::UpdateStatus { tree });

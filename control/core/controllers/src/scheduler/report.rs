@@ -1,6 +1,6 @@
 //! What is told of a pod that has no place: at the pod, and in an event.
 
-use super::choose::Misfit;
+use super::choose::FitError;
 use super::{Act, Attempt, Decided, Scheduler, preemption};
 use crate::cache::Cache;
 use crate::conditions::set_condition;
@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 impl Scheduler {
     /// Why a pod has no node, with what preemption would do about it.
-    pub(super) fn tell_misfit(&self, cache: &Cache, pod: &Pod, misfit: &Misfit, room: Option<&str>) -> String {
-        let Misfit { why, nodes, freeable } = misfit;
+    pub(super) fn describe_fit_error(&self, cache: &Cache, pod: &Pod, misfit: &FitError, room: Option<&str>) -> String {
+        let FitError { why, nodes, freeable } = misfit;
         if *nodes == 0 || room.is_some() {
             return why.clone();
         }
@@ -37,7 +37,7 @@ impl Scheduler {
 
     /// Says at the pod, and in an event, why it has no place, and which node is being made free for it. At a first attempt
     /// the pod may say so already: another scheduler told it, before us.
-    pub(super) fn tell(&self, pod: &Arc<Pod>, why: &str, attempts: u32, decided: &mut Decided) {
+    pub(super) fn report(&self, pod: &Arc<Pod>, why: &str, attempts: u32, decided: &mut Decided) {
         let said = pod.unschedulable.as_deref() == Some(why);
         if !said || attempts > 1 {
             decided.notes.push(Note::warning(&pod.object, "FailedScheduling", why));

@@ -65,7 +65,7 @@ impl Scheduler {
         }
     }
 
-    pub(super) fn return_to_line(&mut self, now: Time) {
+    pub(super) fn requeue(&mut self, now: Time) {
         if std::mem::take(&mut self.eased) {
             for key in std::mem::take(&mut self.stuck) {
                 let Some(waiting) = self.waiting.get_mut(&key) else { continue };
@@ -88,7 +88,7 @@ impl Scheduler {
     }
 
     /// Lets a pod wait; how often it has been tried.
-    pub(super) fn put_off(&mut self, now: Time, key: &Key, ms: u64) -> u32 {
+    pub(super) fn back_off(&mut self, now: Time, key: &Key, ms: u64) -> u32 {
         let Some(waiting) = self.waiting.get_mut(key) else { return 0 };
         waiting.attempts = waiting.attempts.saturating_add(1);
         waiting.tried = now;

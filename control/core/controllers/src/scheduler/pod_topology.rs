@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The refusals that no leaving pod changes.
-pub(super) const NO_FRIENDS: &str = "node(s) didn't match pod affinity rules";
-pub(super) const NO_DOMAIN: &str = "node(s) didn't match pod topology spread constraints (missing required label)";
+pub(super) const AFFINITY_UNMET: &str = "node(s) didn't match pod affinity rules";
+pub(super) const TOPOLOGY_LABEL_MISSING: &str =
+    "node(s) didn't match pod topology spread constraints (missing required label)";
 
 /// Templates whose surroundings are kept. When more take turns, some are counted anew.
 const KNOWN_MAX: usize = 16;
@@ -23,7 +24,7 @@ pub(super) type Assumed = BTreeMap<Key, (String, Arc<Pod>)>;
 
 /// The nodes and pods that surround a new pod.
 #[derive(Clone, Copy)]
-pub(super) struct World<'a> {
+pub(super) struct ClusterView<'a> {
     pub(super) cache: &'a Cache,
     pub(super) account: &'a Account,
     pub(super) assumed: &'a Assumed,
@@ -33,7 +34,7 @@ pub(super) struct World<'a> {
 
 /// The pods near each node, as the rules of one pod see them.
 #[derive(Debug, Default)]
-pub(super) struct Surroundings {
+pub(super) struct PodTopology {
     rules: Option<Arc<Neighbours>>,
     /// Of each term of affinity, the pods that match all terms.
     affinity: Vec<Domains>,
@@ -97,18 +98,18 @@ fn selects(cache: &Cache, term: &PodTerm, pod: &Pod) -> bool {
     })
 }
 
-impl Surroundings {
+impl PodTopology {
     /// Counts the pods near each node, without those in `gone`.
-    pub(super) fn of(world: World<'_>, needs: &Needs, pod: &Pod, gone: &BTreeSet<&Key>) -> Self {
+    pub(super) fn of(world: ClusterView<'_>, needs: &Needs, pod: &Pod, gone: &BTreeSet<&Key>) -> Self {
         Self::within(world, &mut Regions::default(), needs, pod, gone)
     }
 
-    fn within(world: World<'_>, regions: &mut Regions, needs: &Needs, pod: &Pod, gone: &BTreeSet<&Key>) -> Self {
+    fn within(world: ClusterView<'_>, regions: &mut Regions, needs: &Needs, pod: &Pod, gone: &BTreeSet<&Key>) -> Self {
         let siblings = pod.controller.as_deref().map(|controller| world.account.siblings(controller));
         let mut near = Self { siblings: siblings.unwrap_or_default(), ..Self::default() };
-        let choosy = world.account.choosy_about(&pod.object.index.labels);
-        for (_, node, rules) in choosy.filter(|(key, ..)| !gone.contains(key)) {
-            near.mind(world.cache, pod, &node, rules);
+        let affine = world.account.affine_by_label(&pod.object.index.labels);
+        for (_, node, rules) in affine.filter(|(key, ..)| !gone.contains(key)) {
+            near.apply_existing_rules(world.cache, pod, &node, rules);
         }
         let Some(rules) = &pod.neighbours else { return near };
         near.rules = Some(Arc::clone(rules));
@@ -123,9 +124,9 @@ impl Surroundings {
     }
 
     /// Counts a pod that has got a node since.
-    fn take_in(&mut self, cache: &Cache, pod: &Pod, node: &NodeInfo<'_>, other: &Pod) {
+    fn count_placed(&mut self, cache: &Cache, pod: &Pod, node: &NodeInfo<'_>, other: &Pod) {
         if let Some(rules) = &other.neighbours {
-            self.mind(cache, pod, node, rules);
+            self.apply_existing_rules(cache, pod, node, rules);
         }
         self.count(cache, pod, node, other);
         if let Some(zone) = node.outline.zone.filter(|_| pod.controller.is_some() && pod.controller == other.controller)
@@ -135,7 +136,7 @@ impl Surroundings {
     }
 
     /// Takes in what the rules of a pod that is there say about the new one.
-    fn mind(&mut self, cache: &Cache, pod: &Pod, node: &NodeInfo<'_>, rules: &Neighbours) {
+    fn apply_existing_rules(&mut self, cache: &Cache, pod: &Pod, node: &NodeInfo<'_>, rules: &Neighbours) {
         for term in rules.anti_affinity.iter().filter(|term| selects(cache, term, pod)) {
             let Some(domain) = node.domain(&term.topology_key) else { continue };
             match self.forbidden.get_mut(&term.topology_key) {
@@ -144,11 +145,11 @@ impl Surroundings {
             }
         }
         for (weight, term) in rules.preferred.iter().filter(|(_, term)| selects(cache, term, pod)) {
-            self.like(node, term, *weight);
+            self.add_weight(node, term, *weight);
         }
     }
 
-    fn like(&mut self, node: &NodeInfo<'_>, term: &PodTerm, weight: i64) {
+    fn add_weight(&mut self, node: &NodeInfo<'_>, term: &PodTerm, weight: i64) {
         if let Some(domain) = node.domain(&term.topology_key) {
             add(self.liked.entry(term.topology_key.clone()).or_default(), domain, weight);
         }
@@ -169,7 +170,7 @@ impl Surroundings {
             }
         }
         for (weight, term) in rules.preferred.iter().filter(|(_, term)| selected(term)) {
-            self.like(node, term, *weight);
+            self.add_weight(node, term, *weight);
         }
         if other.deleting() || other.object.key.namespace != pod.object.key.namespace {
             return;
@@ -195,7 +196,7 @@ impl Surroundings {
                 has((term, domains)) || (is_first && node.domain(&term.topology_key).is_some())
             };
             if !rules.affinity.iter().zip(&self.affinity).all(joins) {
-                return Some(NO_FRIENDS);
+                return Some(AFFINITY_UNMET);
             }
             if rules.anti_affinity.iter().zip(&self.anti_affinity).any(has) {
                 return Some("node(s) didn't match pod anti-affinity rules");
@@ -218,7 +219,7 @@ impl Surroundings {
     pub(super) fn spread_fault(&self, node: &NodeInfo<'_>) -> Option<&'static str> {
         self.levels(true).find_map(|(rule, level)| {
             let Some(domain) = node.domain(&rule.topology_key) else {
-                return Some(NO_DOMAIN);
+                return Some(TOPOLOGY_LABEL_MISSING);
             };
             let count = level.domains.get(&domain).copied().unwrap_or(0) + level.own;
             (count - level.least(rule) > rule.max_skew)
@@ -227,7 +228,7 @@ impl Surroundings {
     }
 
     /// Returns the sum of the weights of preferred affinity between the pod and those near a node.
-    pub(super) fn liking(&self, node: &NodeInfo<'_>) -> i64 {
+    pub(super) fn affinity_weight(&self, node: &NodeInfo<'_>) -> i64 {
         let here = self.liked.iter().filter_map(|(key, domains)| domains.get(&node.domain(key)?));
         here.sum()
     }
@@ -238,7 +239,7 @@ impl Surroundings {
     }
 
     /// Returns the number of pods near a node by the soft spread constraints.
-    pub(super) fn crowd(&self, node: &NodeInfo<'_>) -> i64 {
+    pub(super) fn spread_count(&self, node: &NodeInfo<'_>) -> i64 {
         let count = |(rule, level): (&Spread, &Level)| {
             // A node without the label is worse than any other.
             node.domain(&rule.topology_key)
@@ -249,14 +250,14 @@ impl Surroundings {
 }
 
 /// The surroundings of the templates whose pods are being placed. They hold until a pod comes or goes in another way than by
-/// [`take_in`](Known::take_in).
+/// [`count_placed`](TopologyCache::count_placed).
 #[derive(Debug, Default)]
-pub(super) struct Known {
-    templates: Vec<(Arc<Pod>, Needs, Surroundings)>,
+pub(super) struct TopologyCache {
+    templates: Vec<(Arc<Pod>, Needs, PodTopology)>,
     regions: Regions,
 }
 
-impl Known {
+impl TopologyCache {
     /// Forgets them: other pods have come or gone.
     pub(super) fn clear(&mut self) {
         self.templates.clear();
@@ -268,16 +269,16 @@ impl Known {
     }
 
     /// Whether all of it is as if it were counted now.
-    pub(super) fn holds(&self, world: World<'_>) -> bool {
+    pub(super) fn holds(&self, world: ClusterView<'_>) -> bool {
         self.templates.iter().all(|(pod, needs, near)| {
-            let now = Surroundings::of(world, needs, pod, &BTreeSet::new());
+            let now = PodTopology::of(world, needs, pod, &BTreeSet::new());
             format!("{near:?}") == format!("{now:?}")
         })
     }
 
     /// Takes out what a pod sees.
-    pub(super) fn take(&mut self, world: World<'_>, needs: &Needs, pod: &Pod) -> Surroundings {
-        let is_alike = |(other, theirs, _): &(Arc<Pod>, Needs, Surroundings)| {
+    pub(super) fn take(&mut self, world: ClusterView<'_>, needs: &Needs, pod: &Pod) -> PodTopology {
+        let is_alike = |(other, theirs, _): &(Arc<Pod>, Needs, PodTopology)| {
             other.controller == pod.controller
                 && other.object.key.namespace == pod.object.key.namespace
                 && other.object.index.labels == pod.object.index.labels
@@ -286,12 +287,12 @@ impl Known {
         };
         match self.templates.iter().position(is_alike) {
             Some(at) => self.templates.remove(at).2,
-            None => Surroundings::within(world, &mut self.regions, needs, pod, &BTreeSet::new()),
+            None => PodTopology::within(world, &mut self.regions, needs, pod, &BTreeSet::new()),
         }
     }
 
     /// Keeps what a pod sees for the next ones of its template.
-    pub(super) fn keep(&mut self, needs: &Needs, pod: &Arc<Pod>, near: Surroundings) {
+    pub(super) fn keep(&mut self, needs: &Needs, pod: &Arc<Pod>, near: PodTopology) {
         if self.templates.len() >= KNOWN_MAX {
             self.templates.remove(0);
         }
@@ -299,13 +300,13 @@ impl Known {
     }
 
     /// Counts a pod that has got a node.
-    pub(super) fn take_in(&mut self, cache: &Cache, node: &NodeInfo<'_>, other: &Pod) {
-        self.templates.iter_mut().for_each(|(pod, _, near)| near.take_in(cache, pod, node, other));
+    pub(super) fn count_placed(&mut self, cache: &Cache, node: &NodeInfo<'_>, other: &Pod) {
+        self.templates.iter_mut().for_each(|(pod, _, near)| near.count_placed(cache, pod, node, other));
     }
 }
 
 /// The pods that the rules may be about, with their nodes.
-fn placed<'a>(world: World<'a>, pod: &Pod, rules: &Neighbours) -> impl Iterator<Item = (NodeInfo<'a>, &'a Pod)> {
+fn placed<'a>(world: ClusterView<'a>, pod: &Pod, rules: &Neighbours) -> impl Iterator<Item = (NodeInfo<'a>, &'a Pod)> {
     let own = &*pod.object.key.namespace;
     let terms = || rules.affinity.iter().chain(rules.about_others());
     // Most rules name a label, and pods without it need not be looked at.

@@ -3,11 +3,11 @@
 use crate::body::{BodyError, RequestBody, ResponseBody};
 use crate::client::Client;
 use crate::proxy::Routing;
-use crate::upstream::{Chosen, Times, Trouble, Upstream};
+use crate::upstream::{AttemptTimeouts, SelectedEndpoint, Upstream, UpstreamError};
 use bytes::Bytes;
 use dhow_mesh::{Attempts, CallGuard, KEPT_BODY_MAX, Outcome};
 use dhow_routes::{Backend, Rule};
-use dhow_switch::Vigil;
+use dhow_switch::ServiceWatch;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::BodyExt;
 use hyper::body::Body;
@@ -21,14 +21,14 @@ pub(crate) const TOO_LONG: &str = "the request body exceeds this route's size li
 const STALLED: Own = (StatusCode::REQUEST_TIMEOUT, "timed out reading the request\n");
 
 /// A request that has its service, and needs an endpoint.
-pub(crate) struct Errand<'a> {
+pub(crate) struct ProxiedRequest<'a> {
     pub(crate) client: &'a Client,
     pub(crate) routing: &'a Routing,
     pub(crate) rule: &'a Rule,
     pub(crate) backend: &'a Backend,
     /// The endpoint that the client had before, by its cookie.
     pub(crate) mark: Option<String>,
-    pub(crate) times: Times,
+    pub(crate) times: AttemptTimeouts,
 }
 
 /// What the proxy itself answers.
@@ -43,7 +43,7 @@ struct Tried {
     failed: Vec<SocketAddr>,
 }
 
-impl Errand<'_> {
+impl ProxiedRequest<'_> {
     /// Asks one endpoint after the other as far as the rules of the route and the service go.
     pub(crate) async fn run(self, mut request: Request<RequestBody>) -> Result<Response<ResponseBody>, Own> {
         let mut upstream = self.routing.upstreams[self.backend.upstream].clone();
@@ -58,7 +58,7 @@ impl Errand<'_> {
             upstream.backends.calls.begin();
         }
         let (switch, times) = (&self.client.switch, self.times);
-        let (mut tried, mut vigil) = (Tried::default(), Vigil::default());
+        let (mut tried, mut vigil) = (Tried::default(), ServiceWatch::default());
         let mut attempts = Attempts::begin(switch.now());
         loop {
             let Some(chosen) = self.choose(&upstream, &tried) else {
@@ -81,14 +81,14 @@ impl Errand<'_> {
                     self.mark(&peer.mark, response.headers_mut());
                     (Outcome::Status(response.status().as_u16()), Ok(response))
                 }
-                Err(Trouble::Unreached(unsent, error)) => {
+                Err(UpstreamError::Unreached(unsent, error)) => {
                     tracing::debug!(%error, addr = %peer.addr(), route = %self.rule.origin, "endpoint is unreachable");
                     switch.note_refusal(&upstream.backends, peer.addr());
                     tried.unreached.push(peer.addr());
                     request = *unsent;
                     continue;
                 }
-                Err(Trouble::Broken(error)) => {
+                Err(UpstreamError::Broken(error)) => {
                     let of_client = error.source().and_then(|source| source.downcast_ref());
                     if matches!(of_client, Some(BodyError::TooLong)) {
                         return Err((StatusCode::PAYLOAD_TOO_LARGE, TOO_LONG));
@@ -101,8 +101,8 @@ impl Errand<'_> {
                     (Outcome::Broken, Err(answer))
                 }
                 // The client's fault, which says nothing about the endpoint.
-                Err(Trouble::Stalled) => return Err(STALLED),
-                Err(Trouble::Late) => {
+                Err(UpstreamError::Stalled) => return Err(STALLED),
+                Err(UpstreamError::Late) => {
                     (Outcome::Late, Err((StatusCode::GATEWAY_TIMEOUT, "the endpoint did not respond in time\n")))
                 }
             };
@@ -131,7 +131,7 @@ impl Errand<'_> {
         call.map(Some).ok_or((StatusCode::SERVICE_UNAVAILABLE, words))
     }
 
-    fn choose<'u>(&self, upstream: &'u Upstream, tried: &Tried) -> Option<Chosen<'u>> {
+    fn choose<'u>(&self, upstream: &'u Upstream, tried: &Tried) -> Option<SelectedEndpoint<'u>> {
         let choose = |tried: &[SocketAddr]| {
             upstream.choose(&self.client.switch, self.client.addr.ip(), self.mark.as_deref(), tried)
         };
@@ -159,7 +159,7 @@ struct Kept {
 
 impl Kept {
     /// Keeps a request if its effect is the same however often it comes, and if its body is short.
-    async fn of(request: &mut Request<RequestBody>, times: Times) -> Result<Option<Self>, Own> {
+    async fn of(request: &mut Request<RequestBody>, times: AttemptTimeouts) -> Result<Option<Self>, Own> {
         let is_short = request.body().size_hint().exact().is_some_and(|bytes| bytes <= KEPT_BODY_MAX);
         if !request.method().is_idempotent() || request.headers().contains_key(header::UPGRADE) || !is_short {
             return Ok(None);
