@@ -1,4 +1,4 @@
-//! One listening socket of the host.
+//! Accepts connections on one host socket.
 
 use crate::client::{ClientOrigin, ClientProtocol, serve_connection};
 use crate::keys::{Key, KeyFinder};

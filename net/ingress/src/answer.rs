@@ -1,4 +1,4 @@
-//! One request: its rule, its endpoint, its response.
+//! Handles one request: finds its rule, forwards it and builds the response.
 
 use crate::body::{RequestBody, ResponseBody};
 use crate::client::Client;

@@ -1,4 +1,4 @@
-//! The bodies of requests and responses, passed on as they come.
+//! Streaming request and response bodies.
 
 use crate::http1::Http1;
 use crate::http2::StreamPermit;

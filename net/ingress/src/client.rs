@@ -1,4 +1,4 @@
-//! One connection of a client, from its first byte to its last.
+//! Serves one client connection.
 
 use crate::answer::answer;
 use crate::body::{BodyError, ResponseBody};

@@ -1,4 +1,4 @@
-//! Headers that are for one connection only, and those that tell an endpoint of its client.
+//! Hop-by-hop headers, and the `X-Forwarded-*` headers that describe the client.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 

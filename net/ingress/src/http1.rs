@@ -1,5 +1,5 @@
-//! One connection of HTTP/1 to an endpoint. It has no task: who waits for its response drives it, so that a request costs no
-//! wake-up of another one.
+//! One HTTP/1 connection to an endpoint. It has no task: the caller that awaits the response drives it, which saves a
+//! task wakeup per request.
 
 use crate::body::RequestBody;
 use crate::link::Link;

@@ -1,4 +1,4 @@
-//! Connections of HTTP/2 to an endpoint: one carries many requests.
+//! HTTP/2 connections to an endpoint, each multiplexing many requests.
 
 use crate::body::RequestBody;
 use crate::link::Link;

@@ -1,4 +1,4 @@
-//! The keys of hosts: which one a client is shown.
+//! TLS certificates and keys, selected by server name.
 
 use crate::proxy::Routing;
 use dhow_routes::Host;

@@ -1,23 +1,23 @@
-//! The way of the world into the cluster by HTTP: a proxy on each node.
+//! The HTTP ingress proxy that runs on each node.
 //!
-//! [`Proxy`] listens on the ports that its [`Routes`] ask for, finds the rule for each request in their table (`dhow-routes`),
-//! and sends the request straight to a ready endpoint through the node's switch: no service address lies between.
+//! [`Proxy`] listens on the ports in its [`Routes`], looks up the rule for each request in their table (`dhow-routes`),
+//! and sends the request directly to a ready endpoint through the node's switch, bypassing the Service address.
 //!
-//! | module | |
+//! | module | responsibility |
 //! |---|---|
-//! | `proxy` | keeps listeners and routes in line with what is wanted |
-//! | `accept`, `client` | one listener; one connection of a client |
-//! | `answer` | one request, from its head to that of the response |
-//! | `proxied` | its way to an endpoint, and to another one if that fails |
-//! | `stream` | connections that are passed on as they are |
-//! | `upstream` | the endpoints of a service, and their connections that are free |
+//! | `proxy` | reconciles listeners and routes with the desired state |
+//! | `accept`, `client` | one listener; one client connection |
+//! | `answer` | one request, from its head to the response head |
+//! | `proxied` | forwarding to an endpoint, and retries |
+//! | `stream` | TCP and TLS passthrough |
+//! | `upstream` | the endpoints of a Service and their idle connections |
 //! | `link`, `http1`, `http2` | one connection to an endpoint |
 //!
-//! Invariants: a request that may have reached a program is sent again only if its route or service asks for that, and its
-//! method allows it. No task stands between a request and its endpoint with HTTP/1: who waits for the response drives the
-//! connection. The path of a request has no lock that another connection of a client could hold, unless its service asks for
-//! retries. A change of routes breaks no connection. Deliberately absent: the API; whoever starts the
-//! proxy gives it routes and keys.
+//! Invariants: a request that may have reached a program is retried only if its route or Service enables retries and
+//! its method allows them. With HTTP/1 there is no task between a request and its endpoint: the caller that awaits the
+//! response drives the connection. The request path takes no lock that another client connection could hold, unless the
+//! Service enables retries. Changing routes closes no connection. Deliberately absent: API access; the caller supplies
+//! routes and keys.
 
 mod accept;
 mod answer;

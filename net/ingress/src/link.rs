@@ -1,4 +1,4 @@
-//! The bytes between the proxy and an endpoint.
+//! The transport between the proxy and an endpoint: plain or TLS.
 
 use dhow_pki::{Trust, foreign_client_config};
 use dhow_switch::Stream;

@@ -1,4 +1,4 @@
-//! Copies of requests for services whose responses nobody waits for.
+//! Request mirroring: sends copies to other Services and discards their responses.
 
 use crate::body::RequestBody;
 use crate::client::Client;

@@ -1,4 +1,4 @@
-//! What the proxy answers itself.
+//! Responses that the proxy generates itself.
 
 use crate::body::ResponseBody;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Passwords as `htpasswd` writes them.
+//! Verifies passwords against `htpasswd` hashes.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

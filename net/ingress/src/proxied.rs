@@ -1,4 +1,4 @@
-//! One request on its way to a service: which endpoint gets it, and whether another one does after that.
+//! Forwards one request to a Service: endpoint selection and retries.
 
 use crate::body::{BodyError, RequestBody, ResponseBody};
 use crate::client::Client;

@@ -1,4 +1,4 @@
-//! Keeps the proxy's sockets and routes in line with what is wanted.
+//! Reconciles the proxy's listeners and routes with the desired state.
 
 use crate::accept::{self, Acceptor};
 use crate::keys::Key;

@@ -1,4 +1,4 @@
-//! Connections that are passed on as they are: any stream, or TLS that ends at the service.
+//! Passthrough connections: plain TCP, or TLS that the Service terminates.
 
 use crate::client::ClientOrigin;
 use dhow_switch::{ServiceWatch, close_on_drop, reset_on_drop, splice};

@@ -1,4 +1,4 @@
-//! The endpoints of one service port, and the connections to them that are free.
+//! The endpoints of one Service port and their pools of idle connections.
 
 use crate::body::{BodyTimeouts, Progress, RequestBody, ResponseBody, Source};
 use crate::http1::{Failure, Http1};

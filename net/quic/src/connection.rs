@@ -1,4 +1,4 @@
-//! A link to one peer, and the streams on it.
+//! A QUIC connection to one peer, and its streams.
 
 use crate::endpoint::{DATAGRAM_BYTES, STREAMS_START};
 use crate::error::QuicError;

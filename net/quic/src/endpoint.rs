@@ -1,4 +1,4 @@
-//! One UDP port that dials and accepts.
+//! A QUIC endpoint: one UDP port that both dials and accepts.
 
 use crate::connection::Connection;
 use crate::error::QuicError;

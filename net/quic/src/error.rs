@@ -1,4 +1,4 @@
-//! Errors of links.
+//! Errors of QUIC connections.
 
 /// Why a link, or a stream on it, failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

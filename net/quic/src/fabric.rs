@@ -1,10 +1,10 @@
-//! Joins a node's switch to the other nodes.
+//! Connects a node's switch to the other nodes.
 //!
-//! One connection is kept to each peer, dialled by whoever needs it first and used by both sides. A TCP connection
-//! between pods is one stream on it; a datagram of a pod is a datagram of the connection, or a stream when it is too
-//! large for a packet. Where a peer cannot be reached at its address, the connection passes a control node.
+//! There is one persistent connection per peer, dialed on first use by either side and shared by both. A TCP connection
+//! between Pods is one stream on it. A Pod's datagram is a QUIC datagram, or a stream if it does not fit in a packet.
+//! If a peer is unreachable at its address, a control node relays the connection.
 //!
-//! A connection may die without a word. Whoever waits for an answer on it notices, and dials another one beside it.
+//! A connection can fail silently. A caller that is waiting for a response detects this and dials a second connection.
 
 use crate::NODE_PREFIX;
 use crate::connection::{BiStream, Connection, Opened};

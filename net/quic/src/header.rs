@@ -1,7 +1,7 @@
-//! The first bytes of a stream: what it carries, for whom.
+//! The stream header, which identifies the kind and the destination of a stream.
 //!
-//! Two bytes of length, one of kind, then the kind's fields. An address is one byte of family (4 or 6), its bytes,
-//! two bytes of port. Numbers are big-endian.
+//! Layout: two bytes of length, one byte of kind, then the kind's fields. An address is one byte of family (4 or 6),
+//! the address bytes and two bytes of port. Numbers are big-endian.
 
 use crate::error::QuicError;
 use bytes::{Buf, BufMut, Bytes, BytesMut};

@@ -1,14 +1,14 @@
-//! The links between nodes: QUIC with mutual TLS under the cluster's CA.
+//! Links between nodes: QUIC with mutual TLS under the cluster's CA.
 //!
-//! An [`Endpoint`] dials and accepts on one UDP port; a [`Connection`] knows the name in its peer's certificate; a
-//! [`BiStream`] begins with a [`StreamHeader`] that says what it carries. [`Fabric`] joins a node's switch to its
-//! peers: one kept connection to each, one stream for each TCP connection between pods, datagrams for UDP. Where two
-//! nodes cannot reach each other, a [`Relay`] on a control node passes their packets on.
+//! An [`Endpoint`] dials and accepts on one UDP port. A [`Connection`] exposes the name in its peer's certificate. A
+//! [`BiStream`] starts with a [`StreamHeader`] that identifies its content. [`Fabric`] connects a node's switch to its
+//! peers: one persistent connection per peer, one stream per TCP connection between Pods, and datagrams for UDP. If two
+//! nodes cannot reach each other, a [`Relay`] on a control node forwards their packets.
 //!
-//! Invariants: nobody is talked to without a certificate of the cluster's CA, in either direction. No quinn or rustls
-//! type leaves this crate. A stalled reader stops its own stream and no other. What a peer sends before it has said what it wants is bounded in bytes and in time. A pod's
-//! address is believed only from the node that owns it, and kubelet streams only on connections that this side has
-//! dialled to the control node.
+//! Invariants: both sides always require a certificate from the cluster's CA. No quinn or rustls type leaves this
+//! crate. A stalled reader blocks only its own stream. Reading a stream header is bounded in bytes and in time. A Pod
+//! address is trusted only from the node that owns it, and kubelet streams are accepted only on connections that this
+//! side dialed to the control node.
 
 pub mod channels;
 mod connection;

@@ -1,4 +1,4 @@
-//! Finds a way to a node: straight to its address, or by way of a control node.
+//! Connects to a node, directly or through a control node.
 
 use crate::NODE_PREFIX;
 use crate::connection::Connection;

@@ -1,16 +1,16 @@
-//! Carries packets between nodes that cannot reach each other, by way of a control node.
+//! Relays packets through a control node between nodes that cannot reach each other.
 //!
-//! The packets are those of a QUIC connection between the two nodes, made with their own certificates: a control node
-//! cannot read them, and nodes need not trust it with them. They travel as datagrams of the link that each node keeps to
-//! each control node.
+//! The packets belong to an end-to-end QUIC connection between the two nodes, authenticated with their own
+//! certificates, so the control node cannot read them and need not be trusted with them. They travel as datagrams on
+//! the link that each node keeps to each control node.
 //!
-//! | part | runs on | job |
+//! | part | runs on | responsibility |
 //! |---|---|---|
-//! | [`Relay`] | control nodes | passes packets on |
-//! | [`Detours`](detours::Detours) | nodes | sends packets by the right control node, and takes those that arrive |
-//! | [`search`](search::search) | nodes | looks for a direct path all the time, and leaves the control node when there is one |
-//! | [`DirectPaths`](direct::DirectPaths) | nodes | knows the packets that came by such a path |
-//! | [`Socket`](socket::Socket) | nodes | lets quinn take all this for one more address, whichever path is taken |
+//! | [`Relay`] | control nodes | forwards packets |
+//! | [`Detours`](detours::Detours) | nodes | sends packets through the right control node, and receives relayed ones |
+//! | [`search`](search::search) | nodes | keeps searching for a direct path, and switches to it when one is found |
+//! | [`DirectPaths`](direct::DirectPaths) | nodes | recognizes packets that arrive on a direct path |
+//! | [`Socket`](socket::Socket) | nodes | presents the peer to quinn as one address, whichever path is in use |
 
 pub(crate) mod detours;
 pub(crate) mod direct;

@@ -1,7 +1,8 @@
-//! Tokio for quinn, whose connections let the tasks that are ready go first.
+//! A Tokio runtime adapter for quinn whose connection tasks yield to other ready tasks first.
 //!
-//! Every write of a stream wakes the connection's task. If that ran at once, each small write would leave in a packet of its own,
-//! with its own system call, encryption and confirmation. What ready tasks write meanwhile shares a packet.
+//! Every stream write wakes the connection's task. If that task ran immediately, each small write would be sent in its
+//! own packet, with its own system call, encryption and acknowledgment. Yielding lets the writes of all ready tasks
+//! share a packet.
 
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use std::io;

@@ -1,4 +1,4 @@
-//! The TLS side of both directions: version 1.3 only, both ends show a certificate of the cluster's CA.
+//! TLS configuration for clients and servers: TLS 1.3 only, and both sides present a certificate from the cluster's CA.
 
 use crate::error::QuicError;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};

@@ -1,8 +1,8 @@
-//! Limits the memory that unread bytes take.
+//! Limits the memory used by unread stream data.
 //!
-//! QUIC gives credit back only when a stream's reader reads. A limit for a whole connection would therefore let a few
-//! stalled readers stop all other streams, so a connection has none. Each stream has one, and when too many streams of
-//! an endpoint hold bytes that nobody reads, those that have stalled longest are reset.
+//! QUIC returns flow control credit only when a stream is read. With a connection-level limit, a few stalled readers
+//! could block all other streams, so only streams have a limit. When too many streams of an endpoint hold unread data,
+//! those that have stalled longest are reset.
 
 use crate::connection::RESET;
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! Two nodes, each with its switch, joined by real links on the loopback.
+//! Tests two nodes, each with a switch, connected by real QUIC links on loopback.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,6 +1,6 @@
-//! Connects to pods of this node and of others, to services, and to addresses outside of the cluster.
+//! Connects to local and remote Pods, to Services, and to addresses outside the cluster.
 //!
-//! For a service it tries the endpoint that the tables choose, and others if that one refuses.
+//! For a Service, it tries the endpoint that the tables select, then others if that one refuses.
 
 use crate::dns;
 use crate::error::NetError;

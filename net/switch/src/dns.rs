@@ -1,7 +1,8 @@
-//! The cluster's DNS server, which every node offers to its own pods.
+//! The cluster DNS server that each node runs for its own Pods.
 //!
-//! Programs that look names up by WASI do not need it. It is for those that speak DNS themselves, as `/etc/resolv.conf` tells
-//! them to, and for questions about anything but addresses. What is not of the cluster goes to the machine's name servers.
+//! Programs that resolve names through WASI do not need it. It serves programs that send DNS queries themselves,
+//! following `/etc/resolv.conf`, and queries for records other than addresses. Names outside the cluster are forwarded
+//! to the host's name servers.
 
 use crate::egress::is_open;
 use crate::stream::Stream;

@@ -1,4 +1,4 @@
-//! Counts what goes from one workload to another, at the called one's node.
+//! Traffic counters for each pair of workloads, kept on the destination's node.
 
 use dhow_mesh::Workload;
 use parking_lot::Mutex;

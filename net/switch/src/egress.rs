@@ -1,4 +1,4 @@
-//! Rules for what a pod may reach outside of the cluster.
+//! Rules for the addresses outside the cluster that a Pod may reach.
 
 use crate::error::NetError;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! Errors of the pod network, one variant for each thing that a caller answers differently.
+//! Errors of the Pod network, with one variant for each case that callers handle differently.
 
 use std::io;
 

@@ -1,5 +1,4 @@
-//! Connections and datagrams to services that have no pod yet: they wait for the first one, and tell which services they wait
-//! for.
+//! Holds connections and datagrams for Services that have no Pod yet, and reports which Services are awaited.
 
 use crate::error::NetError;
 use crate::switch::Switch;

@@ -1,7 +1,7 @@
-//! A socket of the host behind the same calls as a pipe.
+//! A host socket with the same interface as an in-memory pipe.
 //!
-//! Reads and writes go straight to the kernel. Only when the kernel takes no more of a byte-level write, whose caller
-//! may go away and never poll again, the rest waits in a bounded queue that one task drains.
+//! Reads and writes go directly to the kernel. The exception is a byte-level write that the kernel accepts only in
+//! part: its caller may never poll again, so the remainder goes to a bounded queue that one task drains.
 
 use crate::error::{ReadError, Reset};
 use crate::pipe::PIPE_BYTES_MAX;

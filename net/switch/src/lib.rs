@@ -1,15 +1,15 @@
-//! The pod network of one node, in user space: no packet of a pod reaches the kernel unless it leaves the cluster.
+//! The user-space Pod network of one node. A Pod's traffic reaches the kernel only when it leaves the cluster.
 //!
-//! A [`Switch`] holds the node's pods and the service network's tables. Each pod gets a [`PodNet`]: it listens,
-//! connects, sends datagrams and resolves names there, and guests' sockets are made of nothing else. A connect asks
-//! the switch once and is then out of its way: to a pod here it is a pair of bounded queues in memory
-//! ([`Stream`]), to another node a stream of the [`Remote`], outside a socket of the host if [`Egress`] lets it.
-//! [`NodePorts`] is the way in from the host.
+//! A [`Switch`] holds the node's Pods and the service network's tables. Each Pod gets a [`PodNet`] for listening,
+//! connecting, sending datagrams and resolving names; guest sockets are built on it alone. The switch is involved only
+//! in setting up a connection. A connection to a local Pod is a pair of bounded in-memory queues ([`Stream`]), one to
+//! another node is a stream of the [`Remote`], and an external one is a host socket, if [`Egress`] allows it.
+//! [`NodePorts`] accepts traffic from the host.
 //!
-//! Invariants: every buffer, queue and list is bounded. A stream within the node has no task. Removing a pod breaks
-//! all its connections and wakes all who wait on them. A pod never reaches the host's loopback or link-local
-//! addresses, nor an address of the cluster that nobody has. Locks are held for look-ups and moves of bytes, never
-//! over an await or a waker. Knows nothing about WASI, HTTP or QUIC.
+//! Invariants: every buffer, queue and list is bounded. A node-local stream has no task. Removing a Pod resets all its
+//! connections and wakes all tasks that wait on them. A Pod can never reach the host's loopback or link-local
+//! addresses, or an unassigned cluster address. Locks are held for lookups and for moving bytes, never across an await
+//! or a waker call. The crate knows nothing about WASI, HTTP or QUIC.
 
 mod dial;
 mod dns;

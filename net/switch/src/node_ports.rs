@@ -1,4 +1,4 @@
-//! Node ports: sockets of the host, kept in line with the services' tables.
+//! Node ports: host sockets, reconciled with the Service tables.
 
 mod pod_ports;
 mod tcp;

@@ -1,7 +1,7 @@
-//! A connection in memory: two bounded queues of bytes, one a direction.
+//! An in-memory connection: one bounded byte queue per direction.
 //!
-//! No task drives it. A writer moves its `Bytes` into the queue and wakes the reader; a reader takes them out and
-//! wakes the writer. Locks are held for a few instructions and never while a waker runs.
+//! No task drives it. A writer moves its `Bytes` into the queue and wakes the reader; a reader removes them and wakes
+//! the writer. Locks are held for a few instructions and never while a waker runs.
 
 use crate::error::{ReadError, Reset};
 use bytes::{Bytes, BytesMut};

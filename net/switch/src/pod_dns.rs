@@ -1,4 +1,4 @@
-//! How a pod looks names up: `dnsPolicy` and `dnsConfig` of its spec.
+//! A Pod's name resolution settings: `dnsPolicy` and `dnsConfig`.
 
 use crate::switch::Switch;
 use dhow_outbound::{Resolver, Settings};

@@ -1,7 +1,7 @@
-//! Asks the network policies about connections, datagrams and look-ups of pods.
+//! Enforces network policies on the connections, datagrams and DNS lookups of Pods.
 //!
-//! Each node decides for its own pods: the caller's node whether the connection may leave, the called one's whether it may
-//! come in. What a pod of another node is, its node says: it alone can speak for that address.
+//! Each node decides for its own Pods: the source node checks egress and the destination node checks ingress. The
+//! identity of a remote Pod comes from its node, the only authority for that address.
 
 use crate::edges::{Edge, EdgeReading, Edges};
 use crate::error::NetError;

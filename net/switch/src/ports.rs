@@ -1,4 +1,4 @@
-//! The addresses that a pod's sockets have taken, per protocol.
+//! The addresses that a Pod's sockets are bound to, per protocol.
 
 use crate::error::NetError;
 use std::net::{IpAddr, SocketAddr};

@@ -1,4 +1,4 @@
-//! Carries bytes between a pod's stream and anything else, both ways, in one future.
+//! Copies bytes in both directions between a Pod's stream and any other stream, in one future.
 
 use crate::error::ReadError;
 use crate::stream::Stream;

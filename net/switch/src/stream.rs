@@ -1,8 +1,8 @@
-//! One end of a connection, whatever lies between it and the other end.
+//! One end of a connection, independent of its transport.
 //!
-//! Two pods on one node talk through a [`Half`] each way. A connection that came in by a node port, or that leaves the
-//! cluster, is a socket of the host, handed to the pod as it is: no task and no copy stands between the pod and the
-//! kernel. Both look the same from outside, as `AsyncRead + AsyncWrite` and as byte-level calls that never wait.
+//! Two Pods on one node communicate through one [`Half`] per direction. A connection that arrives on a node port or
+//! leaves the cluster is a host socket that the Pod uses directly, with no task or copy between the Pod and the kernel.
+//! Both kinds offer `AsyncRead + AsyncWrite` and non-blocking byte-level calls.
 
 use crate::edges::Edge;
 use crate::error::{ReadError, Reset};

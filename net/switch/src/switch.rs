@@ -1,4 +1,4 @@
-//! The switch: every pod of the node, the tables of the service network, and the ways out.
+//! The switch: the node's Pods, the service network's tables, and the routes to other nodes and external hosts.
 
 use crate::dial::{Dial, Started, Target};
 use crate::dns;

@@ -1,4 +1,4 @@
-//! Datagrams of pods: a bounded mailbox a socket.
+//! UDP sockets of Pods, each with a bounded receive queue.
 
 use crate::dial::Target;
 use crate::dns;

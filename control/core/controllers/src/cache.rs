@@ -1,5 +1,5 @@
-//! The controllers' cache: every object by key, parsed views of the kinds they work on, and the
-//! indexes that make each reconcile's cost depend on what it looks after, not on the size of the cluster.
+//! The controllers' cache: all objects by key, parsed views, and indexes that make the cost of a reconcile depend on
+//! the objects involved rather than on the size of the cluster.
 
 use crate::controllers::called_service;
 use crate::views::{

@@ -1,7 +1,7 @@
-//! Events of the controllers: counted, combined and rate-limited.
+//! Events of the controllers: deduplicated, aggregated and rate-limited.
 //!
-//! A flood says no more than its first lines, so equal events raise a count, similar ones are combined, and one source
-//! may only say so much about one object. The numbers are those that Kubernetes users know.
+//! Identical events increment a count, similar ones are combined, and each source has a rate limit per object. The
+//! limits match those of Kubernetes.
 
 use crate::io::Write;
 use crate::views::{built_in_type, custom_type};

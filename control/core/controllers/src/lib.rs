@@ -1,19 +1,18 @@
-//! Decides what the control plane wants next: the controllers and the scheduler as one pure machine.
+//! The controllers and the scheduler, as one pure state machine.
 //!
-//! Changes of objects come in ([`In::Changed`]), writes go out ([`Out::Write`]), results of writes come back
-//! ([`In::Written`]). What pods use is asked for ([`Out::Measure`]) and told ([`In::Measured`]). `cache` keeps what is known, `queue` which key of which controller is looked at next, `plan` is
-//! what a controller decides with and what it decides, `controllers` holds one file a controller, `scheduler` one file
-//! a rule. `machine` ties them together.
+//! Its inputs are object changes ([`In::Changed`]) and write results ([`In::Written`]); its outputs are writes
+//! ([`Out::Write`]). It requests Pod metrics with [`Out::Measure`] and receives them as [`In::Measured`]. `cache` holds
+//! the observed state, `queue` orders the keys to reconcile, `plan` defines a controller's input and output,
+//! `controllers` has one file per controller, `scheduler` has one file per rule, and `machine` connects them.
 //!
 //! Invariants:
-//! * Level-triggered: a controller is told which key to look at, never what happened to it.
-//! * A key is not looked at before the cache holds the key's own last writes.
-//! * Names of created objects follow from what was seen, so a repeated decision makes the same name, not a second
-//!   object.
-//! * No clock, no chance, no I/O, and nothing in hash order: the same inputs give the same writes.
+//! * Level-triggered: a controller receives a key, never the event that changed it.
+//! * A key is not reconciled until the cache reflects its own last writes.
+//! * Names of created objects are derived from observed state, so a repeated decision creates no second object.
+//! * No clock, randomness, I/O or hash order: the same inputs produce the same writes.
 //!
-//! Deliberately absent: retries of single writes (the key is looked at anew), watching (the shell feeds us), defaults
-//! and validation (every write takes the API's usual path).
+//! Deliberately absent: retries of single writes (the key is reconciled again), watches (the shell supplies changes),
+//! and defaulting and validation (every write takes the API's usual path).
 
 mod cache;
 mod conditions;

@@ -1,4 +1,4 @@
-//! Measurements: what controllers ask of the world outside of the API's objects, and what they were told.
+//! Metric queries that controllers send to the shell, and their results.
 
 use crate::queue::Job;
 use dhow_types::Time;

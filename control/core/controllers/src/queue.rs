@@ -1,8 +1,8 @@
-//! The work queue: which key of which controller is to be looked at next, and when.
+//! The work queue: decides which key of which controller is reconciled next, and when.
 //!
-//! A key stands in the queue once, however often it is woken. It is not run while its own writes are in flight or have
-//! not come back through the cache: a controller that acted on a world without its last write would do it twice. After
-//! a refused write the key waits, twice as long each time.
+//! A key is queued once, however often it is woken. It does not run while its own writes are in flight or not yet in
+//! the cache, because a controller that did not see its last write would repeat it. After a rejected write, the key
+//! backs off exponentially.
 
 use crate::cache::Cache;
 use crate::io::WriteFault;

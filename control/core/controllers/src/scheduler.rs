@@ -1,10 +1,11 @@
-//! The scheduler: chooses the node of each pod.
+//! The scheduler: selects a node for each Pod.
 //!
-//! Works on its own account of the nodes, kept up to date by each change, so that placing a pod costs nothing that
-//! grows with the pods that run. A decision is assumed at once and the next one counts with it; the binding follows.
+//! It keeps its own incrementally updated account of the nodes, so the cost of placing a Pod does not grow with the
+//! number of running Pods. A decision is assumed immediately, so that the next one takes it into account; the binding
+//! follows.
 //!
-//! Pods wait in the `line`. `choose` finds the best node of each: `filter` says where it can go and `score` where it goes best,
-//! one file a rule. `bind` carries it out, `preemption` makes room, `report` says why there is none.
+//! Pods wait in `pending`. `choose` selects the best node using `filter` and `score`, which have one file per rule.
+//! `bind` writes the binding, `preemption` makes room, and `report` explains why a Pod is unschedulable.
 
 mod account;
 mod bind;

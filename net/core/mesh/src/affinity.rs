@@ -1,4 +1,4 @@
-//! Remembers which endpoint a client of a service with `sessionAffinity: ClientIP` has.
+//! Session affinity: maps each client of a Service with `sessionAffinity: ClientIP` to its endpoint.
 
 use dhow_types::Time;
 use parking_lot::{Mutex, MutexGuard};

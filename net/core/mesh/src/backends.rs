@@ -1,4 +1,4 @@
-//! The endpoints behind one port of a service, and the choice among them.
+//! The endpoints of one Service port, and load balancing across them.
 
 use crate::affinity::Affinity;
 use crate::calls::Calls;

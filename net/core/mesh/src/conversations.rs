@@ -1,4 +1,4 @@
-//! Tracks the UDP conversations of a pod that policies are about: an answer passes where a question was allowed.
+//! Tracks the UDP conversations of a Pod that network policies select, so that replies to allowed datagrams pass.
 
 use crate::guard::Direction;
 use dhow_types::Time;

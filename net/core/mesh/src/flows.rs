@@ -1,5 +1,5 @@
-//! Tracks UDP conversations between clients outside and endpoints of the cluster. A datagram does not say whether it is the
-//! first or the last, so each conversation is remembered until it has been silent for a while.
+//! Tracks UDP flows between external clients and cluster endpoints. UDP has no connection setup or teardown, so a flow
+//! is kept until it has been idle for a timeout.
 
 use crate::backends::{LoadGuard, Pick};
 use dhow_types::Time;

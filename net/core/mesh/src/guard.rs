@@ -1,6 +1,6 @@
-//! Decides about the connections of one pod, by the rules of all policies that select it.
+//! Allows or denies the connections of one Pod, using the rules of all policies that select it.
 //!
-//! What a rule means for a peer is worked out once for each workload: after that a connection costs one look-up.
+//! Rules are evaluated once per peer workload. After that, a connection costs one lookup.
 
 use crate::policy::{Block, NamePattern, PeerRule, PortNumber, PortRule, Rule};
 use crate::workload::{NamedPort, Workload};

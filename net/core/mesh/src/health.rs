@@ -1,4 +1,4 @@
-//! Leaves an endpoint out that keeps failing, and lets it back in by one call at a time.
+//! Outlier detection: ejects an endpoint that keeps failing, and readmits it through one trial request at a time.
 
 use dhow_net_types::EjectionRule;
 use dhow_types::Time;

@@ -1,16 +1,13 @@
-//! The service network's decisions: which endpoint answers for a service address, on which node a pod address
-//! lives, what a name means, which connections the policies allow, which requests are sent again, by which path two nodes
-//! exchange packets.
+//! Routing decisions of the service network: endpoint selection, the node of a Pod address, name resolution, network
+//! policies, retries, and the path between two nodes.
 //!
-//! [`Update`]s are made from the trees of Services, EndpointSlices, Nodes, Namespaces and NetworkPolicies; [`Tables`] takes
-//! them in and answers.
-//! Every look-up costs at most the logarithm of the table's size; the first for a service also goes through its endpoints. An
-//! answer holds an `Arc` to immutable [`Backends`], so that whoever keeps the tables behind a lock needs it only for the look-up
-//! itself.
+//! [`Update`]s are parsed from Services, EndpointSlices, Nodes, Namespaces and NetworkPolicies. [`Tables`] applies them
+//! and answers lookups. A lookup is at most logarithmic in the table's size; the first one for a Service also iterates
+//! over its endpoints. A result holds an `Arc` to immutable [`Backends`], so a lock around the tables is needed only
+//! for the lookup itself.
 //!
-//! Invariants: nothing here opens a socket, reads a clock or draws from an unseeded source of chance. The tables do
-//! not know which pods run on this node: the switch asks its own pods first. A malformed object is refused whole and
-//! leaves the tables as they were.
+//! Invariants: no sockets, no clock and no unseeded randomness. The tables do not know which Pods run on this node: the
+//! switch checks its own Pods first. A malformed object is rejected as a whole and leaves the tables unchanged.
 
 mod affinity;
 mod backends;

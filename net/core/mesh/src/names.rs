@@ -1,7 +1,7 @@
-//! Resolves names for pods: services, headless endpoints, pods by their address.
+//! Resolves cluster names for Pods: Services, headless endpoints and Pod address names.
 //!
-//! The search follows a pod's `resolv.conf` in Kubernetes: `<ns>.svc.<domain>`, `svc.<domain>`, `<domain>`, then the
-//! name as it stands.
+//! The search order follows a Pod's `resolv.conf` in Kubernetes: `<ns>.svc.<domain>`, `svc.<domain>`, `<domain>`, then
+//! the name as given.
 
 use crate::tables::Tables;
 use dhow_net_types::ServiceId;

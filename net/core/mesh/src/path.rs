@@ -1,9 +1,9 @@
-//! Decides by which path the packets of two nodes travel that do not reach each other's address: through a control node,
-//! or straight through the address translations between them.
+//! NAT traversal: selects the path between two nodes that cannot reach each other's published address, either relayed
+//! by a control node or direct.
 //!
-//! Both nodes tell each other where they may be reached, and probe all those addresses at the same time. A probe that
-//! leaves opens the way in for those of the other node. The first address that replies is taken. When it falls silent,
-//! packets go through a control node again, and the search begins anew.
+//! The nodes exchange candidate addresses and probe all of them at the same time. An outgoing probe opens the NAT for
+//! the peer's probes. The first address that replies is used. When it stops responding, packets are relayed again and
+//! the search restarts.
 
 use dhow_types::{Machine, Time};
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! All network policies, and which of them are about a pod.
+//! The set of network policies, and selection of those that apply to a Pod.
 
 use crate::guard::{Direction, Guard, NamespaceLabels};
 use crate::policy::{PolicySpec, Rule};

@@ -1,4 +1,4 @@
-//! A NetworkPolicy as the network reads it.
+//! The parsed form of a NetworkPolicy.
 
 use crate::selector::Selector;
 use crate::update::{MeshError, Object, array, number, proto, text, texts};

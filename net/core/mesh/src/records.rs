@@ -1,4 +1,4 @@
-//! The records of the cluster's domain, as Kubernetes' DNS specification names them.
+//! DNS records of the cluster domain, following Kubernetes' DNS specification.
 
 use crate::names::Answer;
 use crate::tables::Tables;

@@ -1,4 +1,4 @@
-//! Whether a request is sent once more: by what became of it, how often it was tried, and what others have cost.
+//! Decides whether to retry a request, based on its outcome, its number of attempts and the shared retry budget.
 
 use dhow_net_types::{RETRIES_MAX, RetryRule};
 use dhow_types::Time;

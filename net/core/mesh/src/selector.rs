@@ -1,4 +1,5 @@
-//! Label selectors of policies. The network has a form of its own, so that the runtime does not depend on the object model.
+//! Label selectors of network policies. They are separate from the API's so that the runtime does not depend on the
+//! object model.
 
 use crate::update::{array, text, texts};
 use serde_json::Value;

@@ -1,8 +1,8 @@
-//! Which endpoints of a service this node's clients get: as kube-proxy chooses them.
+//! Selects the endpoints of a Service that this node's clients use, as kube-proxy does.
 //!
-//! Ready endpoints come first. If there are none, those that still serve while they terminate take their place, for clients of
-//! the whole cluster and for clients of one node each by itself. Hints make clients prefer what is near, as long as every ready
-//! endpoint has them and one is for here.
+//! Ready endpoints are preferred. If there are none, terminating endpoints that are still serving are used; this is
+//! decided separately for cluster-wide and node-local traffic. Topology hints apply only if every ready endpoint has
+//! them and at least one matches this node or its zone.
 
 use crate::backends::Reach;
 use crate::update::{Hints, SliceEndpoint};

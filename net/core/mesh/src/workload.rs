@@ -1,4 +1,5 @@
-//! What the network knows of a pod beside its address: by what policies select it, and on whose behalf it runs.
+//! The identity of a Pod apart from its address: the attributes that policies select on, and its owner and
+//! ServiceAccount.
 
 use dhow_net_types::Proto;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The annotations of ingress-nginx, by which its users say what an Ingress has no fields for.
+//! Parses the ingress-nginx annotations, which configure features that Ingress has no fields for.
 
 use crate::policy::HeaderEdits;
 use crate::{

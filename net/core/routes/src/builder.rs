@@ -1,4 +1,4 @@
-//! Puts the routes of all objects together.
+//! Merges the routes of all objects into one table.
 
 use crate::{Canary, Draft, Host, Listener, ObjectName, Rule, Table, Upstream};
 use dhow_types::Time;

@@ -1,4 +1,4 @@
-//! Answers to ACME authorities, as backends of Ingresses: a resource whose name is the answer.
+//! ACME challenge responses as Ingress backends: a resource backend whose name is the response.
 
 use dhow_api::{Tree, meta};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! What a request must have, besides its host and path, for a rule to apply.
+//! Request matching beyond host and path.
 
 use http::{HeaderMap, HeaderName, Method};
 use percent_encoding::percent_decode_str;

@@ -1,7 +1,7 @@
 //! The Gateway API: Gateways and the routes that attach to them.
 //!
-//! [`Gateways`] keeps the objects as they were read. [`Gateways::resolve`] joins them: it gives what the table needs, and for
-//! each object the conditions of its status.
+//! [`Gateways`] stores the parsed objects. [`Gateways::resolve`] joins them, and returns the input for the routing
+//! table and the status conditions of each object.
 
 mod attach;
 mod read;

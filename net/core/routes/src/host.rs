@@ -1,4 +1,4 @@
-//! Host names with a star for their first part.
+//! Host names with an optional wildcard as the first label.
 
 use std::fmt;
 

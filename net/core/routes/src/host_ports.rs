@@ -1,4 +1,4 @@
-//! The ports of a node that are open to the world, as annotations of the node have them.
+//! The externally reachable ports of a node, as recorded in its annotations.
 
 use dhow_net_types::Proto;
 use std::collections::BTreeMap;

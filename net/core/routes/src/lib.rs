@@ -1,13 +1,13 @@
-//! The routing decisions of the cluster's HTTP proxy: which service answers a request from outside, and what is done to the
-//! request on its way.
+//! Routing decisions of the cluster's HTTP proxy: the Service that handles an external request, and the changes made to
+//! the request.
 //!
-//! Objects are read one by one ([`Ingress::read`]) into [`Draft`]s; a [`Builder`] puts those of all objects together to one
-//! immutable [`Table`], which answers for a [`Target`] with a [`Rule`]. The proxy routes with it; the controllers read the same
-//! objects with the same code to tell their owners what is wrong with them.
+//! Each object is parsed ([`Ingress::read`]) into [`Draft`]s. A [`Builder`] merges all drafts into one immutable
+//! [`Table`], which maps a [`Target`] to a [`Rule`]. The proxy routes with the table; the controllers parse the same
+//! objects with the same code to report their problems.
 //!
-//! Invariants: a malformed part of an object is left out with a [`Problem`], and disturbs no other. Of two objects that claim the
-//! same host and path the older one has it. A look-up costs the logarithm of the number of hosts, and of paths for each segment of
-//! the path. Deliberately absent: sockets, certificates, the clock, the endpoints of services.
+//! Invariants: a malformed part of an object is skipped with a [`Problem`] and affects no other part. If two objects
+//! claim the same host and path, the older one wins. A lookup is logarithmic in the number of hosts, and in the number
+//! of paths for each path segment. Deliberately absent: sockets, certificates, the clock and Service endpoints.
 
 mod annotations;
 mod builder;

@@ -1,4 +1,4 @@
-//! All objects that say how the world comes in, as one node knows them.
+//! One node's copy of all objects that configure ingress traffic.
 
 use crate::gateway::{Facts, Gateways, ListenerProtocol, RouteKind};
 use crate::{Builder, Clash, Host, Ingress, IngressClasses, ObjectName, Table};

@@ -1,4 +1,4 @@
-//! What is done to a request and its response, and who may send it.
+//! Per-route policy: request and response modifications, and access control.
 
 use crate::{ObjectName, Path};
 use dhow_net_types::{Cidr, RetryRule};

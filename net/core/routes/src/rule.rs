@@ -1,4 +1,4 @@
-//! One route: for which requests, and which services answer them.
+//! One routing rule: the requests that it matches and the Services that handle them.
 
 use crate::{Conditions, HeaderEdits, Host, ObjectName, Policy};
 use dhow_net_types::ServiceId;

@@ -1,4 +1,4 @@
-//! Tables of Ingresses and requests.
+//! Table tests of Ingress routing.
 
 use crate::{Builder, Https, Ingress, IngressClasses, Table, Target, challenge_backend};
 use dhow_api::Tree;

@@ -1,4 +1,4 @@
-//! Ranges of addresses in the form `10.64.0.0/10`.
+//! Address ranges in CIDR notation, such as `10.64.0.0/10`.
 
 use ipnet::IpNet;
 use std::fmt;

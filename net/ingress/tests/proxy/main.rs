@@ -1,4 +1,4 @@
-//! Requests from outside through the proxy to pods of a switch.
+//! Tests external requests through the proxy to Pods on a switch.
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod world;

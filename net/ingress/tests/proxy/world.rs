@@ -1,4 +1,4 @@
-//! A switch with pods that answer, a proxy, and clients on loopback.
+//! The test fixture: a switch with HTTP server Pods, a proxy, and clients on loopback.
 
 use bytes::Bytes;
 use dhow_ingress::{Config, Event, Key, Passwords, Proxy, Routes};

@@ -1,4 +1,4 @@
-//! A node's links to control nodes, as ways to other nodes.
+//! A node's links to control nodes, used as relay paths to other nodes.
 
 use crate::connection::{Connection, UNSENT_BYTES_MAX};
 use crate::error::QuicError;

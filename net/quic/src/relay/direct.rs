@@ -1,8 +1,8 @@
-//! Direct paths to nodes that quinn knows by an address of no network.
+//! Direct paths to nodes that quinn knows by a synthetic address.
 //!
-//! Each packet on such a path begins with a mark and its kind. The receiver has chosen the mark for this one sender, and
-//! told it over their encrypted link. So a packet says whose it is though the sender's address may change at any time,
-//! and packets of other connections with the same machine stay apart.
+//! Each packet on such a path starts with a mark and a kind. The receiver chooses one mark per sender and shares it
+//! over their encrypted link. The mark identifies the sender even if its address changes, and separates these packets
+//! from those of other connections to the same machine.
 
 use crate::relay::packet::{NodeAddr, PACKET_BYTES_MAX};
 use bytes::Bytes;

@@ -1,7 +1,7 @@
-//! Packets that a control node passes on from one node to another, and the addresses by which quinn knows those nodes.
+//! The format of relayed packets, and the synthetic addresses by which quinn knows relayed nodes.
 //!
-//! On the link between a node and a control node each packet is a datagram: a byte that says which part of the packet it
-//! is, the other node in six bytes, and the part. A control node puts the sender in the place of the receiver.
+//! On the link between a node and a control node, each packet is a datagram: one byte that identifies the fragment, six
+//! bytes that identify the other node, and the fragment. The control node replaces the receiver with the sender.
 
 use crate::header::{get_addr, put_addr};
 use bytes::{BufMut, Bytes, BytesMut};

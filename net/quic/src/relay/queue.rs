@@ -1,4 +1,4 @@
-//! What waits on a control node for one node: each sender has its turn, however much the others send.
+//! A control node's queue of packets for one node, served round-robin so that no sender can starve the others.
 
 use crate::relay::packet::{NodeAddr, Piece};
 use std::collections::{BTreeMap, VecDeque};

@@ -1,4 +1,4 @@
-//! Looks for a direct path to the node at the other end of a relayed link, for as long as the link lives.
+//! Searches for a direct path to the peer of a relayed link, for the lifetime of the link.
 
 use crate::connection::Connection;
 use crate::endpoint::Endpoint;

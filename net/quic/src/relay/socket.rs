@@ -1,4 +1,4 @@
-//! The UDP socket as quinn sees it: nodes that are reached in other ways have addresses too.
+//! The UDP socket that quinn uses, extended with synthetic addresses for relayed nodes.
 
 use crate::relay::detours::Detours;
 use crate::relay::direct::{DirectPaths, Marked, PREFIX_BYTES};

@@ -1,4 +1,4 @@
-//! Ports of the host that single pods have (`hostPort`). They lead to that pod alone, and last as long as it.
+//! Host ports of individual Pods (`hostPort`). Each forwards to one Pod and is open for that Pod's lifetime.
 
 use super::{CONNECTIONS_MAX, RETRY, tcp, udp};
 use crate::listener::HostIncoming;

@@ -1,5 +1,5 @@
-//! TCP through node ports. An accepted connection is not copied through: the socket itself goes to the pod that was
-//! chosen, which reads and writes it as its own. Only for a pod on another node a task carries the bytes.
+//! TCP through node ports. The accepted socket is passed to the selected Pod, which reads and writes it directly. A
+//! task copies the bytes only if the Pod is on another node.
 
 use crate::dial::{Dial, Hop, Reached, Target};
 use crate::error::NetError;

@@ -1,8 +1,9 @@
-//! UDP through node ports. A client's datagrams go to the endpoint that was chosen for its first one, as long as that
-//! is one; what the endpoint answers leaves by the socket of the port.
+//! UDP through node ports. A client's datagrams go to the endpoint selected for its first datagram, as long as that
+//! remains an endpoint. Replies are sent from the port's socket.
 //!
-//! A pod of this node sees the client's own address where nobody inside of the cluster can have it and the pod can answer there;
-//! else, and on other nodes, whose answers would not come back here, it sees an address that this node answers for.
+//! A local Pod sees the client's own address if that address cannot belong to the cluster and the Pod can reply to it.
+//! Otherwise the Pod sees an address of this node. So does a Pod on another node, whose replies would not otherwise
+//! return here.
 
 use crate::dial::Target;
 use crate::egress::is_open;

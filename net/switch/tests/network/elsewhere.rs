@@ -1,4 +1,4 @@
-//! Pods of other nodes, and hosts outside.
+//! Connections to Pods on other nodes and to external hosts.
 
 use crate::{Loop, at, echo, pod, service, switch, switch_with};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Pods and services with an address of each family.
+//! Dual-stack Pods and Services.
 
 use crate::at;
 use bytes::Bytes;

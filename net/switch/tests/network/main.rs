@@ -1,4 +1,4 @@
-//! Pods on one node, as their guests see the network.
+//! Tests the network of one node through the interface that guests use.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Names, through WASI and by DNS.
+//! Name resolution through WASI and through DNS.
 
 use crate::{at, hear, pod, service, switch, switch_with};
 use bytes::Bytes;

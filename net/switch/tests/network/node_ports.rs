@@ -1,4 +1,4 @@
-//! Node ports, and services whose pods come with the first call.
+//! Node ports, and Services that scale from zero on the first connection.
 
 use crate::{Loop, at, echo, endpoints_of, hear, pod, service, switch};
 use bytes::Bytes;

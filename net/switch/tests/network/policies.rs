@@ -1,4 +1,4 @@
-//! Network policies on one node, over the sockets that guests have.
+//! Network policies on one node, tested through guest sockets.
 
 use crate::at;
 use bytes::Bytes;

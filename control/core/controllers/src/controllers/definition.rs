@@ -1,5 +1,5 @@
-//! CustomResourceDefinitions: removes the objects of a deleted one before it goes, and gives one whose names were taken its
-//! names as soon as they are free.
+//! CustomResourceDefinitions: deletes the objects of a definition before it is removed, and accepts conflicting names
+//! as soon as they become free.
 
 use crate::cache::{Cache, Seen};
 use crate::controllers::workloads::pods::cost_us;

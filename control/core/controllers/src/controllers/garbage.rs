@@ -1,5 +1,5 @@
-//! Garbage collection by owner references: deletes objects that have lost all owners. An object deleted in the
-//! foreground waits for its dependents; what is being deleted as an orphan maker lets go of them.
+//! Garbage collection by owner references: deletes objects that have lost all owners. Foreground deletion waits for
+//! dependents; orphan deletion releases them.
 
 use crate::cache::{Cache, Seen};
 use crate::controllers::workloads::adoption::released;

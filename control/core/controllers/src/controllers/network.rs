@@ -1,4 +1,4 @@
-//! Controllers for Services, their endpoints, Ingresses, Gateways and the certificates of these.
+//! Controllers for Services and their endpoints, and for Ingresses, Gateways and their certificates.
 
 pub(super) mod acme;
 pub(super) mod address_pool;

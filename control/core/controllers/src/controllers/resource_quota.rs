@@ -1,7 +1,7 @@
-//! ResourceQuotas: counts what the objects of a namespace use of what its quotas limit.
+//! ResourceQuotas: computes a namespace's usage of the resources that its quotas limit.
 //!
-//! Admission adds what a new object needs in the transaction that creates it. This controller takes off what has gone, and makes
-//! the first count of a new quota.
+//! Admission adds the usage of a new object in the transaction that creates it. This controller subtracts deleted
+//! objects and computes the initial usage of a new quota.
 
 use crate::cache::{Cache, Seen};
 use crate::io::Write;

@@ -1,4 +1,4 @@
-//! Binding pods to their nodes. A decision is assumed at once, and taken back if its binding is refused.
+//! Binds Pods to nodes. A decision is assumed immediately, and reverted if the binding is rejected.
 
 use super::choose::Assignment;
 use super::pending::BACKOFF_MS;

@@ -1,4 +1,4 @@
-//! The best node for a pod, or why there is none.
+//! Selects the best node for a Pod, or returns the reasons why none fits.
 
 use super::account::NodeInfo;
 use super::filter::{self, Case, Reason};

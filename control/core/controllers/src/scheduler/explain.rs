@@ -1,4 +1,4 @@
-//! Explains to people where a pod can go and where it goes best, by the rules of the scheduler itself.
+//! Explains to users which nodes fit a Pod and how they score, using the scheduler's own rules.
 
 use super::account::NodeInfo;
 use super::filter::{self, Case};

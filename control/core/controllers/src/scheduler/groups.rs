@@ -1,7 +1,7 @@
-//! Pod groups: pods that start together or not at all, for programs of which a part alone is of no use.
+//! Gang scheduling: the Pods of a group are scheduled together or not at all.
 //!
-//! A pod names its group by one of two conventions that users of coscheduling know: labels that say all, or a label with
-//! the name of a PodGroup object.
+//! A Pod names its group by one of the two coscheduling conventions: labels that define the group, or a label that
+//! names a PodGroup object.
 
 use super::choose::{Assignment, FitError};
 use super::needs::Needs;

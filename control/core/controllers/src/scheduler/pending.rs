@@ -1,5 +1,5 @@
-//! The line of pods that wait for a place: the highest priority first, then the oldest. One that fitted nowhere waits for a
-//! change that may help, or for some time to pass.
+//! The scheduling queue, ordered by priority and then by age. An unschedulable Pod waits for a relevant change or a
+//! timeout.
 
 use super::Scheduler;
 use crate::views::Pod;

@@ -1,5 +1,5 @@
-//! Whether pods of a template may be on a node at all, by the scheduler's own rules. For controllers that start one
-//! pod a node.
+//! Checks with the scheduler's rules whether Pods of a template may run on a node. Used by controllers that run one Pod
+//! per node.
 
 use super::filter;
 use super::needs::Needs;

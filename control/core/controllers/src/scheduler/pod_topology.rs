@@ -1,6 +1,6 @@
-//! The pods near each node, as the affinity, anti-affinity and topology spread rules of a pod see them.
+//! Counts the Pods in each topology domain for a Pod's affinity, anti-affinity and topology spread rules.
 //!
-//! Counted once for the pods of a template: each pod that gets a node is added to what is known.
+//! The counts are computed once per template, and updated as each Pod is placed.
 
 use super::account::{Account, Domain, Domains, NodeInfo};
 use super::needs::Needs;

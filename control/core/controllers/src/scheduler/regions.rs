@@ -1,4 +1,5 @@
-//! The nodes and domains that a topology spread constraint counts in. Many pods ask for the same, and nodes seldom change.
+//! Caches the nodes and domains that a topology spread constraint covers, since many Pods share them and nodes rarely
+//! change.
 
 use super::account::{Account, Domain};
 use super::filter::fits_affinity;

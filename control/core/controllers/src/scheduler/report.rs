@@ -1,4 +1,4 @@
-//! What is told of a pod that has no place: at the pod, and in an event.
+//! Reports why a Pod is unschedulable, in its status and in an event.
 
 use super::choose::FitError;
 use super::{Act, Attempt, Decided, Scheduler, preemption};

@@ -1,4 +1,4 @@
-//! What the scheduler would do if nodes came or went: its account, with changes that are only tried.
+//! Simulates scheduling with nodes added or removed, on top of the scheduler's account.
 
 use super::account::Account;
 use super::filter::{self, Case, Reason};

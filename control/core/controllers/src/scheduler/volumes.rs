@@ -1,9 +1,8 @@
-//! Volume binding: requirements of a pod's claims on its node, and pods whose node is chosen but whose claims are not
-//! bound.
+//! Volume binding: the node requirements of a Pod's claims, and Pods that have a node but unbound claims.
 //!
-//! A claim that waits for its first consumer gets its volume when a node is chosen: a free one that can be used there
-//! is set aside for it, or its class's provisioner is told the node. The pod keeps its place meanwhile, and is bound
-//! when all of its claims are.
+//! A claim that waits for its first consumer gets a volume when a node is selected: either an available volume that is
+//! usable there is reserved, or the node is passed to the class's provisioner. The Pod keeps its reservation on the
+//! node meanwhile, and is bound once all its claims are.
 
 use super::account::Account;
 use super::pod_topology::Assumed;

@@ -1,4 +1,4 @@
-//! Terms of node affinity, as pods and volumes have them.
+//! Node affinity terms of Pods and volumes.
 
 use super::node::Node;
 use serde::Deserialize;

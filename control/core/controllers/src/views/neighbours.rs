@@ -1,4 +1,4 @@
-//! Rules of a pod about the pods near it: affinity, anti-affinity and topology spread.
+//! A Pod's inter-Pod rules: affinity, anti-affinity and topology spread.
 
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};

@@ -1,4 +1,4 @@
-//! The view of a pod, read straight from its text: there are very many pods.
+//! The view of a Pod. It is parsed directly from the stored bytes, because Pods are numerous.
 
 use super::neighbours::{Neighbours, neighbours};
 use super::read;

@@ -1,4 +1,4 @@
-//! Amounts of what a node has and pods ask for.
+//! Resource quantities that nodes offer and Pods request.
 
 use dhow_api::Tree;
 use dhow_api::kinds::pod_requests::Amounts;

@@ -1,4 +1,4 @@
-//! Certificates from an ACME authority: which are ordered, when, and what their owners are told.
+//! ACME certificates: ordering, timing and events.
 
 use crate::world::World;
 use dhow_api::{Tree, meta};

@@ -1,4 +1,4 @@
-//! Requests for certificates: signed when approved, and deleted after a while.
+//! CertificateSigningRequests: signing after approval, and cleanup.
 
 use crate::world::World;
 use dhow_api::Tree;

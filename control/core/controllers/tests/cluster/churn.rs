@@ -1,4 +1,4 @@
-//! What is gone is forgotten: memory follows what exists, not what has existed.
+//! Checks that memory use depends on existing objects, not on deleted ones.
 
 use crate::world::{World, deployment, pod};
 use dhow_api::{Tree, meta};

@@ -1,4 +1,4 @@
-//! Garbage collection, namespaces, and what namespaces get.
+//! Garbage collection, namespace deletion, and the default objects of a namespace.
 
 use crate::world::{World, deployment, pod};
 use dhow_api::{Tree, meta};

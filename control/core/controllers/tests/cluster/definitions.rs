@@ -1,4 +1,4 @@
-//! CustomResourceDefinitions: their names, and their end.
+//! CustomResourceDefinitions: name conflicts and deletion.
 
 use crate::world::{World, condition, reason};
 use dhow_api::kinds::{DEFINITION_CLEANUP, DEFINITIONS};

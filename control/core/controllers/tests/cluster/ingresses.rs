@@ -1,4 +1,4 @@
-//! Where Ingresses and Services of type LoadBalancer can be reached, and what their owners are told.
+//! Addresses and events of Ingresses and of Services of type LoadBalancer.
 
 use crate::world::World;
 use dhow_api::{Tree, meta};

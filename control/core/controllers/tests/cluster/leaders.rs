@@ -1,4 +1,4 @@
-//! A change of leader: controllers begin anew on another control node, from the state alone.
+//! Leader changes: the controllers restart on another control node from stored state alone.
 
 use crate::rollouts::{rolling, set_image, within_limits};
 use crate::world::{World, condition, deployment, numbers, pod};

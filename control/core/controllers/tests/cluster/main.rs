@@ -1,5 +1,5 @@
-//! The controllers and the scheduler against a world in memory: the real state, the real kinds, an API that does what
-//! a server does, agents that run pods, and a seed that decides in which order everything arrives.
+//! Tests the controllers and the scheduler against an in-memory cluster: the real state and kinds, a simulated API
+//! server and agents, and a seed that determines the order of delivery.
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 mod acme;

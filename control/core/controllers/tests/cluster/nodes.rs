@@ -1,4 +1,4 @@
-//! Nodes that are lost, come back, or never were.
+//! Nodes that are lost, return or never existed.
 
 use crate::world::{World, condition, deployment, numbers, pod, reason, replica_set, serves, template};
 use dhow_api::{Tree, meta};

@@ -1,4 +1,4 @@
-//! What workloads promise, whatever fails: leaders come and go, their last writes arrive late, nodes vanish.
+//! Workload guarantees under failures: leader changes, delayed writes and lost nodes.
 
 use crate::world::{World, condition, serves};
 use dhow_api::{Tree, meta};

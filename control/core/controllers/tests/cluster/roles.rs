@@ -1,4 +1,4 @@
-//! ClusterRoles that are the sum of others, and the tokens by which machines join.
+//! Aggregated ClusterRoles and bootstrap tokens.
 
 use crate::world::World;
 use dhow_api::{Tree, meta};

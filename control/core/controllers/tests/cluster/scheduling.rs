@@ -1,4 +1,4 @@
-//! Where pods go.
+//! Pod scheduling.
 
 use crate::world::{World, deployment, pod, reason};
 use dhow_api::{Tree, meta};

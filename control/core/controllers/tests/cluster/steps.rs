@@ -1,4 +1,4 @@
-//! Deployments whose rollouts go in steps.
+//! Progressive rollouts of Deployments.
 
 use crate::rollouts::{rolling, set_image};
 use crate::world::{World, deployment, reason, serves};

@@ -1,4 +1,4 @@
-//! The world: an API over the replicated state, agents, and the controllers that are tested.
+//! The test fixture: an API over the replicated state, simulated agents and the controllers under test.
 
 use dhow_api::kinds::{Kinds, Subresource};
 use dhow_api::selector::LabelSelector;

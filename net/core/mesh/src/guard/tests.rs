@@ -1,4 +1,4 @@
-//! The cases of Kubernetes' own tests of network policies, and some of ours: which pod reaches which.
+//! Reachability between Pods: the cases of Kubernetes' network policy tests, and some additional ones.
 
 use crate::{Config, Direction, NamedPort, Peer, Proto, Tables, Update, Workload};
 use dhow_types::NodeName;

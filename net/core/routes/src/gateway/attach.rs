@@ -1,4 +1,4 @@
-//! Joins routes with the listeners that they attach to.
+//! Attaches routes to Gateway listeners.
 
 use super::read::{From, Gateway, GatewayListener, ListenerProtocol};
 use super::route::{BackendRef, Parent, Route, RouteRule};

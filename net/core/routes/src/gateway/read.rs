@@ -1,4 +1,4 @@
-//! Gateways and ReferenceGrants as they are written.
+//! Parses Gateways and ReferenceGrants.
 
 use super::{GROUP, RouteKind};
 use crate::{Host, ObjectName};

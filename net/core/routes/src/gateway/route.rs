@@ -1,4 +1,4 @@
-//! Routes as they are written: what they match, what they change, where they lead.
+//! Parses Gateway API routes: matches, filters and backends.
 
 use super::RouteKind;
 use super::read::target;

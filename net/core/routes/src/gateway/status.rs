@@ -1,4 +1,4 @@
-//! What the statuses of the Gateway API's objects say.
+//! Statuses of Gateway API objects.
 
 use super::RouteKind;
 use crate::ObjectName;

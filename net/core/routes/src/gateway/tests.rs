@@ -1,4 +1,4 @@
-//! Tables of Gateways and routes: where requests go, and what the objects are told.
+//! Table tests of Gateways and routes: request routing and reported statuses.
 
 use crate::gateway::{Facts, NoFacts};
 use crate::gateway::{GATEWAY_CONTROLLER, Gateways, RouteKind};

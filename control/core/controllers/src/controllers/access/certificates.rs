@@ -1,5 +1,5 @@
-//! Requests for certificates: has those of kubelets approved that need nobody's say, has those signed that were approved, if
-//! the cluster's CA stands behind their signer, and deletes them after a while.
+//! CertificateSigningRequests: requests approval for kubelet requests that can be approved automatically, requests
+//! signing for approved ones whose signer uses the cluster's CA, and deletes old requests.
 
 use crate::cache::{Cache, Seen};
 use crate::io::{Propagation, Write};

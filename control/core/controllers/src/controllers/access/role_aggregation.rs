@@ -1,4 +1,5 @@
-//! Shows in ClusterRoles that are the sum of others what those allow. What counts is found by the gate itself.
+//! Writes the combined rules into aggregated ClusterRoles. This is informational: the gate computes the effective rules
+//! itself.
 
 use crate::cache::{Cache, Seen};
 use crate::io::Write;

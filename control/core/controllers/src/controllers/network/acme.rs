@@ -1,13 +1,13 @@
-//! Certificates from an ACME authority for Ingresses and Gateways that ask for them. Decides which are to be ordered and when;
-//! the orders themselves are carried out by the shell.
+//! ACME certificates for the Ingresses and Gateways that request them. Decides which certificates to order and when;
+//! the shell executes the orders.
 //!
-//! | the Secret | the last attempt | what follows |
+//! | Secret | last attempt | action |
 //! |---|---|---|
-//! | good for the hosts, in its first two thirds | none | a rest until these are over |
-//! | likewise | any | its Ingress goes |
-//! | made by hand | | nothing but an event |
-//! | any other, or none | for the same hosts, a short while ago | an event, and a rest |
-//! | likewise | any other, or none | an order |
+//! | valid for the hosts, in the first two thirds of its lifetime | none | wait until these have passed |
+//! | same | any | delete the attempt's Ingress |
+//! | created manually | | only record an event |
+//! | any other, or none | recent, for the same hosts | record an event and wait |
+//! | same | any other, or none | order a certificate |
 
 mod order;
 mod wanted;

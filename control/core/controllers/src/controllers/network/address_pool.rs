@@ -1,4 +1,4 @@
-//! The pool that Services of type LoadBalancer get addresses from, instead of those of the nodes.
+//! The address pool for Services of type LoadBalancer, used instead of the nodes' addresses.
 
 use dhow_net_types::Cidr;
 use std::collections::BTreeSet;

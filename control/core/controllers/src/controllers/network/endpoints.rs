@@ -1,5 +1,5 @@
-//! Endpoints: the older API for the pods that serve a service, one object named like the service. It has the addresses of the
-//! service's first family.
+//! Endpoints: the older API for the Pods behind a Service. There is one object per Service, with the same name and the
+//! addresses of the Service's primary IP family.
 
 use super::endpointslice::{Backend, HEADLESS, backends, cost_us, hostname, interval_ms, target_ref, wakes_of_service};
 use crate::cache::{Cache, Seen};

@@ -1,6 +1,6 @@
-//! EndpointSlices: the pods that serve a service.
+//! EndpointSlices: the Pods behind a Service.
 //!
-//! Also home of what this controller and `endpoints` share: which pods count and which ports they serve on.
+//! Also contains the logic shared with `endpoints`: Pod selection and port resolution.
 
 use super::slices::{self, Author, Group, ports_text};
 use crate::cache::{Cache, Seen};

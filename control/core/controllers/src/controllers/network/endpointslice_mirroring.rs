@@ -1,5 +1,5 @@
-//! Mirrors Endpoints that a user wrote for a service without a selector as EndpointSlices, since that is
-//! where nodes look for what stands behind a service.
+//! Mirrors the user-written Endpoints of a Service without a selector to EndpointSlices, which is where nodes read a
+//! Service's backends.
 
 use super::endpointslice::{cost_us, interval_ms};
 use super::slices::{self, Author, Group, ports_text};

@@ -1,7 +1,6 @@
-//! The statuses of the Gateway API's objects: whether they are accepted, what is wrong with them, and where Gateways can be
-//! reached. The nodes serve them.
+//! Writes the statuses of Gateway API objects: acceptance, problems and Gateway addresses. The nodes serve the traffic.
 //!
-//! One key stands for all of them: what one is told depends on the others.
+//! All objects share one key, because the status of each depends on the others.
 
 use crate::cache::{Cache, Seen};
 use crate::io::Write;

@@ -1,4 +1,4 @@
-//! Ingresses: says in their status where they can be reached, and in events what is wrong with them. The nodes serve them.
+//! Ingresses: writes their addresses to the status and reports problems as events. The nodes serve the traffic.
 
 use super::acme;
 use crate::cache::{Cache, Seen};

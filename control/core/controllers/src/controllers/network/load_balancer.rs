@@ -1,6 +1,7 @@
-//! Services of type LoadBalancer: gives them the addresses of the nodes, which open their ports, or one of a pool.
+//! Services of type LoadBalancer: assigns the addresses of the nodes, which open the Service's ports, or an address
+//! from a pool.
 //!
-//! One key stands for all of them, so that an address is never given twice while a write is on its way.
+//! All Services share one key, so that an address is never assigned twice while a write is in flight.
 
 use super::address_pool::{AddressRequest, Pool};
 use crate::cache::{Cache, Seen};

@@ -1,5 +1,5 @@
-//! EndpointSlices of bounded size, so that the change of one endpoint rewrites one slice. Their content, and who
-//! owns them, is for the controllers that make them to say.
+//! Packs endpoints into EndpointSlices of bounded size, so that changing one endpoint rewrites one slice. The calling
+//! controller supplies the content and the owner.
 
 use crate::cache::{Cache, Seen};
 use crate::io::{Propagation, Write};

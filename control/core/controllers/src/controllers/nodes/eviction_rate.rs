@@ -1,9 +1,9 @@
-//! Eviction rate: gives nodes that are not ready the taint that evicts their pods, as fast as the state of their zone allows.
-//! By the same taint, sets of equal pods know that others have to take the place of a node's.
+//! Eviction rate: adds the eviction taint to nodes that are not ready, at a rate that depends on the health of their
+//! zone. The same taint tells sets of identical Pods to replace those on the node.
 //!
-//! If many nodes are silent, the fault is more likely the control plane's network than the nodes: then evictions are
-//! slow or stop. The rates and thresholds are Kubernetes' own. All of it follows from the nodes as they are, so a new
-//! leader goes on at the same rate.
+//! If many nodes are unresponsive, the control plane's network is the more likely cause, so evictions slow down or
+//! stop. The rates and thresholds are those of Kubernetes. Everything is derived from the Node objects, so a new leader
+//! continues at the same rate.
 
 use super::node_lifecycle::with_taints;
 use crate::cache::{Cache, Seen};

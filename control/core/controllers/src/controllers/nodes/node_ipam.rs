@@ -1,9 +1,9 @@
-//! Pod ranges: each node gets its own part of the cluster's range.
+//! Pod address ranges: allocates a part of the cluster's range to each node.
 //!
-//! With a second range, of IPv6, a node gets the part of it whose addresses end in those of IPv4: so a pod has one of each without
-//! being given two. Nodes that were there before keep what they have.
+//! With a second, IPv6 range, a node gets the part whose addresses end in its IPv4 addresses, so one allocation gives a
+//! Pod an address of each family. Existing nodes keep their ranges.
 //!
-//! One key stands for all nodes, so that a range is never given twice while a write is on its way.
+//! All nodes share one key, so that a range is never allocated twice while a write is in flight.
 
 use crate::cache::{Cache, Seen};
 use crate::events::Note;

@@ -1,7 +1,7 @@
-//! HorizontalPodAutoscalers: as many pods as their use, or the requests to them, ask for.
+//! HorizontalPodAutoscalers: scale a workload by its resource usage or its requests.
 //!
-//! `measures` turns each metric into a question and its answer into a number of replicas (`replicas` has the sums),
-//! `pace` bounds how fast the number changes, `target` finds the workload, `sleep` lets it have no pods and wakes it.
+//! `measures` turns each metric into a query and the result into a replica count (`replicas` has the arithmetic),
+//! `pace` limits the rate of change, `target` finds the workload, and `sleep` scales it to and from zero.
 
 mod measures;
 mod pace;

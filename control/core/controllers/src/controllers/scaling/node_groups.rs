@@ -1,8 +1,8 @@
-//! The cluster autoscaler: groups of nodes that grow for pods without a place and shrink when their nodes are not needed.
+//! The cluster autoscaler: grows node groups for unschedulable Pods and shrinks them when nodes are not needed.
 //!
-//! `group` reads a group from its object, `template` knows what its next node is like. `grow` and `shrink` try their
-//! decisions on a copy of the scheduler's account. Whoever serves the object makes and removes the machines. `drain` evicts
-//! the pods of nodes that are to go.
+//! `group` parses a group from its object, and `template` describes its next node. `grow` and `shrink` simulate their
+//! decisions on a copy of the scheduler's account. The object's own controller creates and deletes the machines.
+//! `drain` evicts the Pods of nodes that are being removed.
 
 mod drain;
 mod group;

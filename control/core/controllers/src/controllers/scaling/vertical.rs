@@ -1,6 +1,7 @@
-//! Requests from observed use: workloads with an annotation learn what their containers need, and may have it applied.
+//! Vertical autoscaling: recommends resource requests for annotated workloads from observed usage, and optionally
+//! applies them.
 //!
-//! What was learnt stands on the workload itself, so that it outlives leaders and people can read it.
+//! The recommendation is stored on the workload, so that it survives a change of leader and users can read it.
 
 use crate::cache::{Cache, Seen};
 use crate::events::Note;

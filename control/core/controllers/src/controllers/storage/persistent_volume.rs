@@ -1,10 +1,9 @@
-//! Brings claims and volumes together, makes volumes of our own driver, and says what becomes of a volume when its
-//! claim is gone.
+//! Binds claims to volumes, provisions volumes of the built-in driver, and reclaims volumes whose claim was deleted.
 //!
-//! A volume says which claim it is for (`spec.claimRef`), then the claim says which volume it has (`spec.volumeName`);
-//! each step is a write of its own that follows from what is stored, so that it goes on wherever a leader stopped.
-//! The node decides where a volume of our driver lies: the object names the node, and its agent makes the
-//! directory when a pod mounts it and removes it when the object goes.
+//! Binding first sets the volume's `spec.claimRef`, then the claim's `spec.volumeName`. Each step is a separate write
+//! derived from stored state, so a new leader resumes where the old one stopped. The node decides where a volume of the
+//! built-in driver is stored: the object names the node, whose agent creates the directory when a Pod mounts it and
+//! removes it when the object is deleted.
 
 pub(crate) mod claim;
 mod provision;

@@ -1,7 +1,7 @@
-//! The pods of nodes that are lost or have just come back, as a set of equal pods sees them.
+//! Classifies a set's Pods on nodes that are lost or have just returned.
 //!
-//! Others take their place at once, though they themselves stay until they are evicted. If the node comes back before, they
-//! are the ones that go on.
+//! Such Pods are replaced immediately, but remain until they are evicted. If the node returns before that, the original
+//! Pods are kept.
 
 use crate::cache::{Absence, Cache, Seen};
 use crate::plan::Ctx;

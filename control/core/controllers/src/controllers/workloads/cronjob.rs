@@ -1,7 +1,7 @@
-//! CronJobs: create a job each time that a schedule says so.
+//! CronJobs: create Jobs on a schedule.
 //!
-//! The name of a job follows from the time that it is for, so that no run is started twice. Its creation and the
-//! status that tells of it are two rounds; a job that exists counts as started in between.
+//! A Job's name is derived from its scheduled time, so no run starts twice. Creating the Job and updating the status
+//! take two reconciles; in between, an existing Job counts as started.
 
 use crate::cache::{Cache, Seen};
 use crate::events::Note;

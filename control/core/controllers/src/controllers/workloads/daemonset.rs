@@ -1,7 +1,7 @@
-//! DaemonSets: one pod on each node that the scheduler would let it run on.
+//! DaemonSets: one Pod on each node that the scheduler would allow.
 //!
-//! `manage` starts missing pods and stops surplus ones, `update` replaces those of a former template, `template` is what a
-//! pod of a node looks like, `status` counts.
+//! `manage` creates missing Pods and deletes surplus ones, `update` replaces outdated Pods, `template` builds the Pod
+//! for a node, and `status` computes the status.
 
 mod manage;
 mod status;

@@ -1,9 +1,8 @@
-//! Deployments: replica sets of successive templates, moved from one to the next without losing more, or having more,
-//! pods than allowed.
+//! Deployments: roll Pods from one ReplicaSet to the next within the limits on unavailable and surplus Pods.
 //!
-//! `sets` finds and makes the replica sets, `rollout` moves pods between them, `scale` follows a changed number of
-//! replicas while a rollout is under way or paused, `steps` slows that down and turns back if it goes badly,
-//! `status` tells how far it is.
+//! `sets` finds and creates the ReplicaSets, `rollout` moves Pods between them, `scale` handles replica changes during
+//! an active or paused rollout, `steps` implements progressive rollouts and automatic rollback, and `status` reports
+//! progress.
 
 mod rollout;
 mod scale;

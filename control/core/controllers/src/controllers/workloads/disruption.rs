@@ -1,4 +1,4 @@
-//! PodDisruptionBudgets: counts how many pods may be evicted. The eviction itself takes one from that number.
+//! PodDisruptionBudgets: computes how many Pods may be evicted. Each eviction decrements that number itself.
 
 use crate::cache::{Cache, Seen};
 use crate::conditions::{condition, set_condition};

@@ -1,13 +1,13 @@
-//! Jobs: run pods until enough of them have succeeded.
+//! Jobs: run Pods until enough of them have succeeded.
 //!
-//! Each finished pod is counted exactly once. It keeps the finalizer `batch.kubernetes.io/job-tracking` until the
-//! job's status accounts for it: one round writes its UID (or its index) into the status, a later one takes the
-//! finalizer off, and a third moves the UID from the list of uncounted pods to the counters. Each of these steps can
-//! be repeated, so a crash between them neither loses a pod nor counts it twice.
+//! Each finished Pod is counted exactly once. It keeps the finalizer `batch.kubernetes.io/job-tracking` until the Job's
+//! status accounts for it: one reconcile writes its UID (or index) to the status, a later one removes the finalizer,
+//! and a third moves the UID from the uncounted list to the counters. Each step is idempotent, so a crash between them
+//! neither loses a Pod nor counts it twice.
 //!
-//! `round` gathers the facts of one look at a job, `verdict` tells whether it is over, `run` starts and stops pods,
-//! `track` does the counting, `orphans` lets go of pods whose job is gone. `indexes` and `policy` are the fields of the
-//! same name.
+//! `round` gathers the input of one reconcile, `verdict` decides whether the Job has finished, `run` creates and
+//! deletes Pods, `track` counts them, and `orphans` releases Pods whose Job is gone. `indexes` and `policy` implement
+//! the corresponding fields.
 
 mod indexes;
 mod orphans;

@@ -1,5 +1,5 @@
-//! Deletes pods that nobody else deletes: those bound to a node that does not exist or is out of service, those deleted
-//! before they had a node, and the oldest of those that have ended if there are very many.
+//! Pod garbage collection: deletes Pods bound to a missing or out-of-service node, terminating Pods that were never
+//! scheduled, and the oldest finished Pods above a threshold.
 
 use crate::cache::{Cache, Seen};
 use crate::conditions::set_condition;

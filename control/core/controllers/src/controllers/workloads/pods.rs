@@ -1,5 +1,5 @@
-//! Pods as workloads make and remove them: from a template, with names that follow from what was seen, and the least
-//! needed first.
+//! Creates and deletes the Pods of workloads: builds them from a template with deterministic names, and deletes the
+//! least needed first.
 
 use crate::controllers::scaling::vertical;
 use crate::events::Note;

@@ -1,4 +1,4 @@
-//! ReplicaSets and ReplicationControllers: as many pods of a template as asked for.
+//! ReplicaSets and ReplicationControllers: maintain the desired number of Pods of a template.
 
 use super::absent::{self, Absent, Presence};
 use super::adoption::{Controls, adopted, released, selects, wake_owners};

@@ -1,7 +1,7 @@
-//! StatefulSets: pods with stable names, each with claims of its own, started, stopped and updated in order.
+//! StatefulSets: Pods with stable names and their own claims, created, deleted and updated in order.
 //!
-//! `scale` starts and stops pods, `update` replaces those of a former template, `pod` is what a pod of an ordinal looks like,
-//! `claims` makes its claims and decides who owns them, `status` tells how far it all is.
+//! `scale` creates and deletes Pods, `update` replaces outdated ones, `pod` builds the Pod for an ordinal, `claims`
+//! creates its claims and sets their owners, and `status` reports progress.
 
 mod claims;
 mod pod;

@@ -1,4 +1,4 @@
-//! Deletes jobs some time after they have ended, if they ask for it (`ttlSecondsAfterFinished`).
+//! Deletes finished Jobs after their `ttlSecondsAfterFinished`.
 
 use crate::cache::{Cache, Seen};
 use crate::io::Propagation;

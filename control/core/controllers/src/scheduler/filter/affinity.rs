@@ -1,4 +1,4 @@
-//! Nodes must have the labels that the pod's node selector and its required node affinity ask for.
+//! Nodes must match the Pod's node selector and required node affinity.
 
 use super::{Case, Reason};
 use crate::scheduler::account::NodeInfo;

@@ -1,4 +1,4 @@
-//! Two pods cannot have one port of the same node.
+//! Two Pods on one node cannot use the same host port.
 
 use super::{Case, Reason};
 use crate::scheduler::account::NodeInfo;

@@ -1,5 +1,4 @@
-//! Nodes must be near the pods that the pod's affinity asks for, and not near those that its anti-affinity, or theirs,
-//! excludes.
+//! Nodes must satisfy the Pod's affinity and anti-affinity, and the anti-affinity of existing Pods.
 
 use super::{Case, Reason};
 use crate::scheduler::account::NodeInfo;

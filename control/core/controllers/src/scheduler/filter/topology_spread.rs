@@ -1,5 +1,4 @@
-//! Nodes must be in a domain that does not get too many more of the pod's kind than others
-//! (`topologySpreadConstraints`).
+//! Nodes must be in a domain where the Pod would not exceed the maximum skew of its `topologySpreadConstraints`.
 
 use super::{Case, Reason};
 use crate::scheduler::account::NodeInfo;

@@ -1,4 +1,4 @@
-//! Nodes must be able to use the pod's volumes, and to hold those that are to be made for it.
+//! Nodes must be able to use the Pod's volumes, and have capacity for those still to be provisioned.
 
 use super::{Case, Reason};
 use crate::scheduler::account::NodeInfo;

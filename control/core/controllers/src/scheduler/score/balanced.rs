@@ -1,4 +1,4 @@
-//! Prefers nodes on which processor and memory would be used to the same degree.
+//! Prefers nodes whose CPU and memory utilization would be balanced.
 
 use super::{BEST, Case, share};
 use crate::scheduler::account::scored;

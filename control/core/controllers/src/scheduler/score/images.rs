@@ -1,5 +1,5 @@
-//! Prefers nodes that have the pod's images already, weighed by how many nodes do: an image that one node alone has must
-//! not draw all pods there.
+//! Prefers nodes that already have the Pod's images, weighted by how many nodes have them, so that an image on a single
+//! node does not attract all Pods.
 
 use super::{BEST, Case, NodeInfo};
 use crate::views::read;

@@ -1,4 +1,4 @@
-//! Prefers nodes near pods that like each other.
+//! Prefers nodes that satisfy preferred inter-Pod affinity.
 
 use super::{BEST, Case};
 

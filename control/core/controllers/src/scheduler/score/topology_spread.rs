@@ -1,4 +1,4 @@
-//! Prefers domains with fewer pods of the same kind, by the spread constraints that are no must.
+//! Prefers domains with fewer matching Pods, according to the soft spread constraints.
 
 use super::{Case, fewer_is_better};
 

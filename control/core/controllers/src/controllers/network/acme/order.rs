@@ -1,5 +1,5 @@
-//! An order of a certificate, and how it is written down: attempts in an Ingress of their own, which also answers the
-//! authority, and the certificate in its Secret.
+//! A certificate order and its stored state: attempts are recorded in a dedicated Ingress, which also serves the
+//! challenge, and the certificate in its Secret.
 
 use crate::conditions::condition;
 use crate::views::{ACME_SECRET, resource};

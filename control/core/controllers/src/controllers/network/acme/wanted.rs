@@ -1,4 +1,4 @@
-//! Which certificates Ingresses and Gateways ask for.
+//! Finds the certificates that Ingresses and Gateways request.
 
 use crate::cache::Cache;
 use crate::views::{Ingress, Issuer, resource};

@@ -1,4 +1,4 @@
-//! What each entry of `spec.metrics` needs to know, and what follows from it.
+//! Builds the query for each entry of `spec.metrics` and evaluates the result.
 
 use super::replicas::{MetricResult, TargetPods, UsageTarget};
 use crate::metrics::{Answer, Measurement, Question};

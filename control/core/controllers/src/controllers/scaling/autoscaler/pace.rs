@@ -1,4 +1,4 @@
-//! How fast the number of replicas may follow what the metrics ask for, and what that needs of the past.
+//! Scaling behavior: rate limits and stabilization, and the history that they need.
 
 use crate::views::{Behavior, Pace, Policy, Select};
 use dhow_api::Tree;

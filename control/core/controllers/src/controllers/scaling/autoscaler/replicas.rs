@@ -1,7 +1,7 @@
-//! The number of replicas that one metric asks for.
+//! Computes the desired replica count for one metric.
 //!
-//! Pods without a value, and pods that have only begun, are counted as if they spoke against the change: a gap in the
-//! figures may hold a change back, never cause one.
+//! Pods without a value and Pods that have just started count against the change, so missing data can delay scaling but
+//! never cause it.
 
 use crate::metrics::Measurement;
 use crate::views::{Phase, Pod, read};

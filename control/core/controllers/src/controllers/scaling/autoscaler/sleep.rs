@@ -1,6 +1,6 @@
-//! Targets without pods: which Services may wait for one, and how a waiting connection wakes it.
+//! Scale to zero: finds the Services that may hold connections for a target without Pods, and wakes the target.
 //!
-//! A node that holds a connection says so in an event about the Service, and goes on saying it while it waits.
+//! A node that holds a connection reports it in an event on the Service, and repeats the event while it waits.
 
 use super::{is_recent, target};
 use crate::cache::{Cache, Seen};

@@ -1,4 +1,4 @@
-//! The workload that an autoscaler changes.
+//! The workload that an autoscaler scales.
 
 use crate::cache::Cache;
 use crate::plan::Ctx;

@@ -1,4 +1,4 @@
-//! Nodes that are to go: their pods are evicted, and what is left of them is deleted when their machines are gone.
+//! Drains nodes that are being removed, and deletes their Node objects once their machines are gone.
 
 use super::template::{DRAINED, is_drained};
 use super::{group, residents};

@@ -1,7 +1,7 @@
-//! Node groups: equal nodes whose number is a field of an object.
+//! Node groups: identical nodes whose count is a field of an object.
 //!
-//! The object is of any kind with a `scale` sub-resource. Its annotations are those of Cluster API's autoscaler, its
-//! label is that of its nodes.
+//! The object can be of any kind with a `scale` subresource. It uses the annotations of Cluster API's autoscaler, and
+//! has the same label as its nodes.
 
 use crate::cache::{Cache, Seen, Side};
 use crate::events::Note;

@@ -1,4 +1,4 @@
-//! Which groups grow, so that pods that fit on no node get one.
+//! Scale-up: selects the groups to grow for unschedulable Pods.
 
 use super::Round;
 use super::residents::is_of_daemon_set;

@@ -1,4 +1,4 @@
-//! What the decisions about node groups need of the past.
+//! State that node group decisions keep between reconciles.
 
 use super::group::{Group, MemberState};
 use dhow_state::Key;

@@ -1,4 +1,4 @@
-//! The pods of a node that have to be elsewhere before the node may go, and those that forbid it.
+//! Finds the Pods that must move before a node is removed, and those that block its removal.
 
 use crate::cache::Cache;
 use crate::views::{Budget, ConditionStatus, Node, Pod, resource};

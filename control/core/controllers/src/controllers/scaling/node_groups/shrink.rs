@@ -1,4 +1,4 @@
-//! Which nodes are not needed, because their pods would fit elsewhere.
+//! Scale-down: finds nodes whose Pods would fit elsewhere.
 
 use super::Round;
 use super::group::{Group, MemberState, machine, mark_machine};

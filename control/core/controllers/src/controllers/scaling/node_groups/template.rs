@@ -1,4 +1,4 @@
-//! The next node of a group: like one that it has, or as its annotations describe it.
+//! The template for a group's next node, derived from an existing node or from the group's annotations.
 
 use super::group::{Group, MEMBER, MemberState};
 use crate::cache::Cache;

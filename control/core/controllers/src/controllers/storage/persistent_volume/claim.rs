@@ -1,4 +1,4 @@
-//! The next step for a claim: gives it a class, binds it to a volume, or writes that it is bound.
+//! Reconciles a claim: sets its class, binds it to a volume, or marks it as bound.
 
 use super::{PROVISIONED_BY, provision};
 use crate::events::Note;

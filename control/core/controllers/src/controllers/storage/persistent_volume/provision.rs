@@ -1,4 +1,4 @@
-//! Makes volumes of our own driver, a directory on the disk of one node, and lets them grow.
+//! Provisions and expands volumes of the built-in driver, each a directory on one node's disk.
 
 use super::{DATA_FINALIZER, PROVISIONED_BY};
 use crate::cache::Cache;

@@ -1,4 +1,4 @@
-//! The phase of a volume, and what becomes of it when its claim is gone.
+//! Reconciles a volume: updates its phase, and reclaims it when its claim is deleted.
 
 use super::{DATA_FINALIZER, PROVISIONED_BY};
 use crate::events::Note;

@@ -1,4 +1,4 @@
-//! Starting pods on nodes that lack one, and stopping those that are too many, in the wrong place or over.
+//! Creates Pods on nodes that lack one, and deletes surplus, misplaced and finished Pods.
 
 use super::{Changes, Fit, Round, Spot};
 use crate::controllers::workloads::pods::FAILED_BACKOFF_MS;

@@ -1,4 +1,4 @@
-//! Pods of a DaemonSet: the template with further tolerations, and the affinity that puts each pod on its node.
+//! Builds a DaemonSet's Pods: the template with additional tolerations and the affinity that pins each Pod to its node.
 
 use crate::views::{Pod, REVISION_HASH};
 use dhow_api::{Tree, meta};

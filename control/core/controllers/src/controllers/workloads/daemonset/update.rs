@@ -1,5 +1,5 @@
-//! Rolling update: replacing pods of a former template, either by stopping the old one first or by starting the new
-//! one beside it.
+//! Rolling update: replaces outdated Pods, either by deleting the old Pod first or by starting the new one alongside
+//! it.
 
 use super::{Changes, Fit, Round, Spot};
 use crate::plan::Plan;

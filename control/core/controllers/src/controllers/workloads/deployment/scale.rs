@@ -1,5 +1,4 @@
-//! Following a changed number of replicas while several replica sets have pods: in proportion, so that a rollout under
-//! way (or paused) keeps its balance.
+//! Proportional scaling while several ReplicaSets have Pods, so that an active or paused rollout keeps its balance.
 
 use super::Rollout;
 use crate::views::ReplicaSet;

@@ -1,4 +1,4 @@
-//! Finding, adopting, making and changing the replica sets of a deployment, and the revisions on them.
+//! Finds, adopts, creates and updates the ReplicaSets of a Deployment, and maintains their revisions.
 
 use super::steps::Stage;
 use super::{Rollout, SetChange, selects};

@@ -1,6 +1,6 @@
-//! Progressive rollouts: new pods come in steps, and go again if they fail more than the old ones.
+//! Progressive rollouts: adds new Pods in steps, and rolls back if they fail more often than the old ones.
 //!
-//! How far a rollout is stands in annotations of the new replica set, so that any leader goes on with it.
+//! Progress is stored in annotations of the new ReplicaSet, so that any leader can continue the rollout.
 
 use super::{Rollout, SetChange};
 use crate::events::Note;

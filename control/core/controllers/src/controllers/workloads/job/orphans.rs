@@ -1,4 +1,4 @@
-//! Takes the tracking finalizer off pods that no job will count: their job is gone or has ended.
+//! Removes the tracking finalizer from Pods whose Job is deleted or finished.
 
 use super::NAME;
 use crate::cache::{Cache, Seen};

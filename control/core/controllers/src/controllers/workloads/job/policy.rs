@@ -1,4 +1,4 @@
-//! Rules of a job about how its pods failed (`podFailurePolicy`) and which successes are enough (`successPolicy`).
+//! Evaluates a Job's `podFailurePolicy` and `successPolicy`.
 
 use super::indexes::Indexes;
 use dhow_api::{Tree, meta};

@@ -1,4 +1,4 @@
-//! The facts of one look at a job.
+//! The input of one reconcile of a Job.
 
 use super::index_of;
 use super::indexes::Indexes;

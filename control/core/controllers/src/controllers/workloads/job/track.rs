@@ -1,4 +1,4 @@
-//! Counting the pods of a job that have ended, and its status.
+//! Counts the finished Pods of a Job and writes its status.
 
 use super::index_of;
 use super::policy::Failure;

@@ -1,4 +1,4 @@
-//! Whether a job is over, and why.
+//! Decides whether a Job has finished, and why.
 
 use super::policy::{self, Failure};
 use super::round::Round;

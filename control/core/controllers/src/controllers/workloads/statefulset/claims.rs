@@ -1,5 +1,5 @@
-//! The claims of a StatefulSet's pods: one for each claim template and ordinal. They outlive their pod, unless the
-//! set's retention policy says otherwise: then they are owned by the set, or by a pod that is not needed any more.
+//! The claims of a StatefulSet's Pods: one per claim template and ordinal. They outlive their Pod unless the retention
+//! policy makes the set, or a Pod that is no longer needed, their owner.
 
 use super::Round;
 use crate::events::Note;

@@ -1,4 +1,4 @@
-//! A pod of a StatefulSet, by its ordinal.
+//! Builds the Pod for one ordinal of a StatefulSet.
 
 use super::claims;
 use crate::controllers::workloads::pods::from_template;

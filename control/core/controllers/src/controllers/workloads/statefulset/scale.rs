@@ -1,4 +1,4 @@
-//! Starting missing pods from the first ordinal on, and stopping surplus ones from the last.
+//! Creates missing Pods in ascending ordinal order, and deletes surplus Pods in descending order.
 
 use super::{Round, claims, pod as member};
 use crate::controllers::workloads::pods;

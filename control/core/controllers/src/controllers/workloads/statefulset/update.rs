@@ -1,4 +1,4 @@
-//! Replacing the pods of a former template, from the last ordinal on.
+//! Replaces outdated Pods in descending ordinal order.
 
 use super::{Round, revision_of};
 use crate::plan::Plan;
