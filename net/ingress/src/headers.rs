@@ -1,5 +1,6 @@
 //! Hop-by-hop headers, and the `X-Forwarded-*` headers that describe the client.
 
+use dhow_http::HOP_BY_HOP;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -7,8 +8,6 @@ static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-static PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 
 /// What endpoints are told of a client; made once for its connection.
 #[derive(Clone, Debug)]
@@ -48,7 +47,8 @@ pub(crate) fn strip(headers: &mut HeaderMap) -> Option<HeaderValue> {
             }
         }
     }
-    for name in [&KEEP_ALIVE, &PROXY_CONNECTION, &header::TRANSFER_ENCODING, &header::UPGRADE] {
+    // Trailers are forwarded, and so are the headers that negotiate them.
+    for name in HOP_BY_HOP.iter().filter(|name| **name != header::TE && **name != header::TRAILER) {
         headers.remove(name);
     }
     if headers.get(header::TE).is_some_and(|te| te != "trailers") {

@@ -7,14 +7,12 @@
 use crate::cache::Cache;
 use crate::io::WriteFault;
 use dhow_state::Key;
-use dhow_types::{Revision, Time};
+use dhow_types::{Backoff, Revision, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The first wait after a refused write; doubled by each further one. Long enough for the change that caused a
-/// conflict to arrive.
-const BACKOFF_FIRST_MS: u64 = 10;
-/// The longest wait after refused writes. A fault that lasts costs two attempts a minute.
-const BACKOFF_MAX_MS: u64 = 30_000;
+/// Delay after rejected writes. The first is long enough for the change that caused a conflict to arrive; at the maximum, a
+/// persistent fault costs two attempts a minute.
+const BACKOFF: Backoff = Backoff::from_ms(10, 30_000);
 /// Limit for waiting until the cache shows a key's own write. The change always arrives; if it was lost with a leader,
 /// we go on with what we see.
 const OWN_WRITE_WAIT_MAX_MS: u64 = 10_000;
@@ -176,7 +174,7 @@ impl Queue {
                 }
                 // Several writes of one round that are refused count once.
                 if entry.not_before <= now {
-                    let wait = BACKOFF_FIRST_MS.saturating_mul(1 << entry.failures.min(16)).min(BACKOFF_MAX_MS);
+                    let wait = BACKOFF.delay_ms(entry.failures);
                     entry.failures = entry.failures.saturating_add(1);
                     entry.not_before = now + wait;
                 }

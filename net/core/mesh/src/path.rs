@@ -5,7 +5,7 @@
 //! the peer's probes. The first address that replies is used. When it stops responding, packets are relayed again and
 //! the search restarts.
 
-use dhow_types::{Machine, Time};
+use dhow_types::{Backoff, Machine, Time};
 use std::net::SocketAddr;
 
 /// Addresses of a node that are probed: its own, one for each control node that sees it, and those that turn up. Beyond it
@@ -15,10 +15,9 @@ const CANDIDATES_MAX: usize = 8;
 const ROUNDS: u32 = 12;
 /// …with this pause, so that some of both nodes are under way together, whenever each has begun.
 const ROUND_MS: u64 = 250;
-/// The rest after a search that found nothing. It doubles each time: a translation that gives each peer another port never
-/// lets one in, but one that remembers a packet that came too early does after a while.
-const REST_MS: u64 = 4_000;
-const REST_MAX_MS: u64 = 60_000;
+/// Delay after a failed search. A NAT that maps each peer to a different port can never be traversed, but one that is blocked by
+/// the state of an early packet can be once that state expires.
+const BACKOFF: Backoff = Backoff::from_ms(4_000, 60_000);
 /// How often the address in use is probed.
 const CHECK_MS: u64 = 3_000;
 /// How long it may be silent. Two probes may get lost.
@@ -55,8 +54,7 @@ pub enum PathOut {
 pub struct PathFinder {
     candidates: Vec<SocketAddr>,
     state: State,
-    /// How long it rests after the next search that finds nothing.
-    rest_ms: u64,
+    backoff: Backoff,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +68,7 @@ enum State {
 impl PathFinder {
     /// Begins with a search.
     pub fn new(now: Time) -> Self {
-        Self { candidates: Vec::new(), state: State::Relayed { rounds: 0, next: now }, rest_ms: REST_MS }
+        Self { candidates: Vec::new(), state: State::Relayed { rounds: 0, next: now }, backoff: BACKOFF }
     }
 
     /// Takes an address in; tells whether it is new.
@@ -95,17 +93,14 @@ impl PathFinder {
         }
         self.probe_all(out);
         let rounds = rounds.checked_sub(1).unwrap_or(ROUNDS - 1);
-        let pause = if rounds == 0 { self.rest_ms } else { ROUND_MS };
-        if rounds == 0 {
-            self.rest_ms = (2 * self.rest_ms).min(REST_MAX_MS);
-        }
+        let pause = if rounds == 0 { self.backoff.next_delay_ms() } else { ROUND_MS };
         self.state = State::Relayed { rounds, next: now + pause };
     }
 
     /// Goes back to the control node.
     fn leave(&mut self, now: Time, out: &mut Vec<PathOut>) {
         out.push(PathOut::Take(None));
-        self.rest_ms = REST_MS;
+        self.backoff.reset();
         self.search(now, 0, out);
     }
 }

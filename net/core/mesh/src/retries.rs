@@ -1,7 +1,7 @@
 //! Decides whether to retry a request, based on its outcome, its number of attempts and the shared retry budget.
 
-use dhow_net_types::{RETRIES_MAX, RetryRule};
-use dhow_types::Time;
+use dhow_net_types::RetryRule;
+use dhow_types::{Backoff, Time};
 
 /// Maximum delay before a retry, unless the rule's first delay is longer.
 const BACKOFF_MAX_MS: u64 = 1_000;
@@ -49,7 +49,7 @@ impl Attempts {
 
     /// How many milliseconds to wait before the request is sent again; `None`: what came of it stands.
     pub fn next(&mut self, rule: &RetryRule, outcome: Outcome, budget: &mut RetryBudget, now: Time) -> Option<u64> {
-        let wait_ms = (rule.backoff_ms << self.retries.min(RETRIES_MAX)).min(BACKOFF_MAX_MS.max(rule.backoff_ms));
+        let wait_ms = Backoff::from_ms(rule.backoff_ms, BACKOFF_MAX_MS.max(rule.backoff_ms)).delay_ms(self.retries);
         let in_time = rule.total_ms.is_none_or(|total| now.ms_since(self.begun) + wait_ms < total);
         if self.retries >= rule.retries_max || !outcome.is_retried_by(rule) || !in_time || !budget.take(now) {
             return None;

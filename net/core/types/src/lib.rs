@@ -11,4 +11,4 @@ mod traffic;
 pub use cidr::{Cidr, CidrError};
 pub use rules::{BACKOFF_MS, EjectionRule, RETRIES_MAX, RetryRule};
 pub use service::{LOAD_BALANCER_CLASS, Proto, ServiceId};
-pub use traffic::{TrafficPolicy, duration_ms};
+pub use traffic::TrafficPolicy;

@@ -2,6 +2,7 @@
 //! Names and defaults follow Linkerd where it has an equivalent.
 
 use crate::rules::{EjectionRule, RETRIES_MAX, RetryRule};
+use dhow_types::duration_ms;
 use serde_json::Value;
 use std::ops::RangeInclusive;
 
@@ -111,28 +112,6 @@ fn time(text: &str, set: impl FnOnce(u64)) -> Option<&'static str> {
     None
 }
 
-/// A duration as the Gateway API has them: `1h30m`, `500ms`.
-pub fn duration_ms(text: &str) -> Option<u64> {
-    let mut rest = text;
-    let mut total = 0u64;
-    while !rest.is_empty() {
-        let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        let number: u64 = rest[..digits].parse().ok()?;
-        let unit_len =
-            rest[digits..].len() - rest[digits..].trim_start_matches(|c: char| c.is_ascii_alphabetic()).len();
-        let unit = match &rest[digits..digits + unit_len] {
-            "h" => 3_600_000,
-            "m" => 60_000,
-            "s" => 1000,
-            "ms" => 1,
-            _ => return None,
-        };
-        total = total.checked_add(number.checked_mul(unit)?)?;
-        rest = &rest[digits + unit_len..];
-    }
-    (!text.is_empty()).then_some(total)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -180,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_mistyped_is_left_out_and_said() {
+    fn invalid_annotations_are_ignored_and_reported() {
         for (name, value) in [
             (RETRY_HTTP, "errors"),
             (RETRY_HTTP, "504-502"),
@@ -197,15 +176,6 @@ mod tests {
             assert_eq!(policy, TrafficPolicy::default(), "{name}");
             let begin = format!("metadata.annotations[{name}]: `{value}` is ignored; expected ");
             assert!(faults.len() == 1 && faults[0].starts_with(&begin), "{faults:?}");
-        }
-    }
-
-    #[test]
-    fn durations_are_sums() {
-        for (text, expected) in
-            [("500ms", Some(500)), ("1h30m", Some(5_400_000)), ("0s", Some(0)), ("", None), ("10", None), ("5d", None)]
-        {
-            assert_eq!(duration_ms(text), expected, "{text}");
         }
     }
 }

@@ -5,6 +5,7 @@ mod world;
 
 use dhow_ingress::{Key, KeyError, Passwords};
 use dhow_routes::{ObjectName, challenge_backend};
+use dhow_testing::{Capability, Deadline, skip_unsupported};
 use http::{HeaderMap, Method, Request, Version};
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -74,7 +75,7 @@ async fn clients_come_by_both_families() {
 
 #[tokio::test]
 async fn a_port_that_somebody_has_by_one_family_follows() {
-    let Ok(taken) = TcpListener::bind("[::1]:0").await else { return println!("SKIPPED: this machine has no IPv6") };
+    let Ok(taken) = TcpListener::bind("[::1]:0").await else { return skip_unsupported(Capability::Ipv6) };
     let world = World::at(taken.local_addr().unwrap().port(), &["shop"]).await;
     let rules = [ingress(&[("", "/", "shop")])];
     world.serve(&rules).await;
@@ -82,7 +83,9 @@ async fn a_port_that_somebody_has_by_one_family_follows() {
     drop(taken);
     // Any change makes the next attempt.
     world.serve(&rules).await;
+    let deadline = Deadline::new("the port to open on both families");
     while world.addresses(80).await.len() < 2 {
+        deadline.check();
         tokio::task::yield_now().await;
     }
     world.serve_nothing().await;
@@ -167,7 +170,9 @@ async fn a_service_says_how_long_requests_take_and_how_many_there_are() {
     let port = world.serve(&[ingress(&[("", "/", "shop")])]).await;
     let slow = world::ask(port, "GET /slow HTTP/1.1\r\nHost: a\r\n");
     let other = async {
+        let deadline = Deadline::new("the slow request to arrive");
         while world.counts("shop").1 < 1 {
+            deadline.check();
             tokio::task::yield_now().await;
         }
         world::ask(port, "GET / HTTP/1.1\r\nHost: a\r\n").await
@@ -242,7 +247,7 @@ async fn a_connection_changes_to_another_protocol() {
     socket.write_all(head.as_bytes()).await.unwrap();
     let mut seen = Vec::new();
     while !seen.ends_with(b"first") {
-        socket.read_buf(&mut seen).await.unwrap();
+        assert_ne!(socket.read_buf(&mut seen).await.unwrap(), 0, "the connection closed before the echo");
     }
     assert!(seen.starts_with(b"HTTP/1.1 101 "), "{}", String::from_utf8_lossy(&seen));
     socket.write_all(b" and second").await.unwrap();
@@ -351,7 +356,9 @@ async fn streams_are_passed_on_as_they_are() {
     // Who is cut off, or turned away, does not take it for an orderly end.
     let before = world.counts("shop").0;
     let mut client = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    let deadline = Deadline::new("the connection to reach the Pod");
     while world.counts("shop").0 == before {
+        deadline.check();
         tokio::task::yield_now().await;
     }
     world.remove_pod("shop");

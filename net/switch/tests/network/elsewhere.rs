@@ -3,6 +3,7 @@
 use crate::{Loop, at, echo, pod, service, switch, switch_with};
 use bytes::Bytes;
 use dhow_switch::{Egress, NetError, ReadError};
+use dhow_testing::Deadline;
 use dhow_types::{NodeName, Uid};
 use serde_json::json;
 use std::sync::{Arc, Mutex};
@@ -79,7 +80,9 @@ async fn egress_reaches_what_is_allowed() {
     // The byte-level calls on a socket of the host, with more than the kernel takes at once.
     let sent = Bytes::from((0..4_000_000u32).map(|i| (i % 249) as u8).collect::<Vec<_>>());
     let (mut left, mut received) = (sent.clone(), Vec::new());
+    let deadline = Deadline::new("the echo");
     while received.len() < sent.len() {
+        deadline.check();
         let room = call.writable_bytes().min(left.len());
         if room > 0 {
             call.try_write(left.split_to(room)).unwrap();

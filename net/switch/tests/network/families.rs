@@ -4,6 +4,7 @@ use crate::at;
 use bytes::Bytes;
 use dhow_mesh::{Proto, Update};
 use dhow_switch::{Config, NetError, NodePort, NodePortEvent, NodePorts, PodIdentity, PodNet, Switch};
+use dhow_testing::{Capability, Deadline, skip_unsupported};
 use dhow_types::{IpPair, NodeName, Uid};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -96,7 +97,7 @@ async fn datagrams_find_their_way_back_by_either_family() {
 async fn node_ports_are_open_to_both_families() {
     let (first, second) = (IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST));
     let Ok(free) = tokio::net::TcpListener::bind((second, 0)).await else {
-        return println!("SKIPPED: this machine has no IPv6");
+        return skip_unsupported(Capability::Ipv6);
     };
     let number = free.local_addr().unwrap().port();
     drop(free);
@@ -122,7 +123,7 @@ async fn node_ports_are_open_to_both_families() {
 async fn a_node_port_that_somebody_has_by_one_family_follows() {
     let (first, second) = (IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST));
     let Ok(taken) = tokio::net::TcpListener::bind((second, 0)).await else {
-        return println!("SKIPPED: this machine has no IPv6");
+        return skip_unsupported(Capability::Ipv6);
     };
     let (switch, number) = (switch(), taken.local_addr().unwrap().port());
     let (ports, mut events) = NodePorts::start(&switch, IpPair { first, second: Some(second) });
@@ -130,7 +131,9 @@ async fn a_node_port_that_somebody_has_by_one_family_follows() {
     let port = NodePort { proto: Proto::Tcp, number };
     assert_eq!(events.recv().await, Some(NodePortEvent::Open { port }));
     drop(taken);
+    let deadline = Deadline::new("the port to open on IPv6");
     while tokio::net::TcpStream::connect((second, number)).await.is_err() {
+        deadline.check();
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     ports.stop().await;

@@ -4,6 +4,7 @@ use crate::{Loop, at, echo, endpoints_of, hear, pod, service, switch};
 use bytes::Bytes;
 use dhow_mesh::{Proto, Update};
 use dhow_switch::{HostPort, HostPorts, NetError, NodePort, NodePortEvent, NodePorts, Switch};
+use dhow_testing::Deadline;
 use serde_json::{Value, json};
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -308,7 +309,9 @@ async fn a_port_for_datagrams_is_a_pods_or_a_services() {
     let taken = HostPort { proto: Proto::Udp, at: (IpAddr::from([127, 0, 0, 2]), number).into(), target: 53 };
     let _open = HostPorts::open(&server, vec![taken], |_, event| panic!("{event:?}"));
     let client = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let deadline = Deadline::new("a datagram through the host port");
     while ear.try_recv().is_none() {
+        deadline.check();
         client.send_to(b"?", taken.at).await.ok();
         tokio::task::yield_now().await;
     }
@@ -331,7 +334,9 @@ async fn an_endpoint_on_another_node_answers_through_this_one() {
     let client = host_client(number).await;
     client.send(b"far").await.unwrap();
     // What comes next by the same socket is taken after it.
+    let deadline = Deadline::new("a datagram for the other node");
     let (peer, to, from) = loop {
+        deadline.check();
         if let Some((node, to, payload)) = remote.datagrams.lock().unwrap().first().cloned() {
             assert_eq!((to, payload), (at("10.64.64.5:53"), Bytes::from_static(b"far")));
             break (node, to, at("10.64.0.1:32768"));

@@ -8,6 +8,7 @@ use dhow_switch::{
     Config, HostPort, HostPortEvent, HostPorts, NetError, NodePortEvent, NodePorts, PodIdentity, PodNet, Switch,
     UdpSocket,
 };
+use dhow_testing::Deadline;
 use dhow_types::{NodeName, Uid};
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
@@ -217,7 +218,9 @@ async fn a_pod_has_ports_of_the_host_as_long_as_it_lives() {
     assert_eq!(call.local_addr().ip(), free.ip(), "its own sockets come first");
     drop(open);
     assert!(answer.write_all(b"y").await.is_ok(), "who has connected stays");
+    let deadline = Deadline::new("the host port to close");
     while tokio::net::TcpStream::connect(free).await.is_ok() {
+        deadline.check();
         tokio::task::yield_now().await;
     }
 }

@@ -1,7 +1,7 @@
 //! Binds Pods to nodes. A decision is assumed immediately, and reverted if the binding is rejected.
 
 use super::choose::Assignment;
-use super::pending::BACKOFF_MS;
+use super::pending::BACKOFF;
 use super::volumes::Progress;
 use super::{Act, Attempt, Decided, Scheduler};
 use crate::cache::Cache;
@@ -112,7 +112,7 @@ impl Scheduler {
         self.queue(now, key, Some(Arc::clone(pod)));
         if let Some(rank) = self.waiting.get(key).map(|waiting| waiting.rank.clone()) {
             self.line.remove(&rank);
-            self.back_off(now, key, BACKOFF_MS.0);
+            self.back_off(now, key, BACKOFF.delay_ms(0));
         }
     }
 

@@ -4,12 +4,12 @@
 use super::Scheduler;
 use crate::views::Pod;
 use dhow_state::Key;
-use dhow_types::Time;
+use dhow_types::{Backoff, Time};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// The wait after a failed attempt, doubled up to the longest; a change that may help ends it no earlier.
-pub(super) const BACKOFF_MS: (u64, u64) = (1_000, 10_000);
+/// Delay after a failed attempt. A change that may make the Pod schedulable does not shorten it.
+pub(super) const BACKOFF: Backoff = Backoff::from_ms(1_000, 10_000);
 /// A pod that fits nowhere is tried again after this time even if nothing seems to have changed.
 pub(super) const RETRY_MS: u64 = 300_000;
 
@@ -105,5 +105,5 @@ impl Scheduler {
 }
 
 fn backoff_ms(attempts: u32) -> u64 {
-    BACKOFF_MS.0.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(BACKOFF_MS.1)
+    BACKOFF.delay_ms(attempts.saturating_sub(1))
 }

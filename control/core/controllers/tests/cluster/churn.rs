@@ -4,6 +4,7 @@ use crate::world::{World, deployment, pod};
 use dhow_api::{Tree, meta};
 use dhow_controllers::{Config, Controllers, In, Out, Propagation, Write};
 use dhow_state::{Change, Key, Object};
+use dhow_testing::Deadline;
 use dhow_types::{Machine, Revision, Time};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -100,7 +101,9 @@ impl Feed {
 
     /// Lets the controllers act until they want nothing more now; events are taken and thrown away.
     fn run(&mut self) {
+        let deadline = Deadline::new("the controllers to become idle");
         while self.controllers.next_wake().is_some_and(|at| at <= self.now) {
+            deadline.check();
             let mut out = Vec::new();
             self.controllers.wake(self.now, &mut out);
             for wish in out {

@@ -5,8 +5,8 @@ use super::read::target;
 use crate::policy::{Cors, HeaderEdits, PathRewrite, Policy, Redirect};
 use crate::{Conditions, Host, ObjectName, Path, Text};
 use dhow_api::{Tree, meta};
-use dhow_net_types::{BACKOFF_MS, RETRIES_MAX, RetryRule, duration_ms};
-use dhow_types::Time;
+use dhow_net_types::{BACKOFF_MS, RETRIES_MAX, RetryRule};
+use dhow_types::{Time, duration_ms};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 
 /// A million: what mirrors count by.

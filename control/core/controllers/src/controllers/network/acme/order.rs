@@ -9,7 +9,7 @@ use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
 use dhow_routes::{HostPorts, INGRESS_PORTS, challenge_backend};
 use dhow_state::Key;
-use dhow_types::Time;
+use dhow_types::{Backoff, Time};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -37,14 +37,12 @@ const WELL_KNOWN: &str = "/.well-known/acme-challenge/";
 /// What is told of an attempt that was neither a success nor a failure.
 const CUT_SHORT: &str = "the control node stopped during the attempt";
 
-/// The rest after a first attempt that failed. Let's Encrypt allows a host five failures an hour: four fit in.
-const REST_FIRST_MS: u64 = 5 * 60 * 1000;
-/// The rest doubles up to this.
-const REST_MAX_MS: u64 = 32 * 3600 * 1000;
+/// Delay after failed attempts. Let's Encrypt allows five failures per host and hour; this causes at most four.
+const BACKOFF: Backoff = Backoff::from_ms(5 * 60 * 1000, 32 * 3600 * 1000);
 
-/// The rest after so many attempts in a row.
-fn rest_ms(attempt: u32) -> u64 {
-    REST_FIRST_MS.saturating_mul(1 << attempt.saturating_sub(1).min(16)).min(REST_MAX_MS)
+/// The delay after `attempt` consecutive attempts.
+fn backoff_ms(attempt: u32) -> u64 {
+    BACKOFF.delay_ms(attempt.saturating_sub(1))
 }
 
 /// A certificate that an ACME authority is to issue.
@@ -117,7 +115,7 @@ impl CertificateOrder {
             Progress::Done => (&[][..], "", None),
             Progress::Failed { why, not_before } => (&[][..], why, not_before),
         };
-        let next = (self.at + rest_ms(self.attempt)).max(not_before.unwrap_or_default());
+        let next = (self.at + backoff_ms(self.attempt)).max(not_before.unwrap_or_default());
         let rule = |host: &String| {
             let path = |answer: &ChallengeAnswer| {
                 let path = format!("{WELL_KNOWN}{}", answer.token);
@@ -260,9 +258,9 @@ mod tests {
 
     #[test]
     fn attempts_become_rare_and_few_fit_in_an_hour() {
-        let minutes: Vec<u64> = (1..12).map(|attempt| rest_ms(attempt) / 60_000).collect();
+        let minutes: Vec<u64> = (1..12).map(|attempt| backoff_ms(attempt) / 60_000).collect();
         assert_eq!(minutes, [5, 10, 20, 40, 80, 160, 320, 640, 1280, 1920, 1920]);
-        assert_eq!(rest_ms(u32::MAX), REST_MAX_MS);
+        assert_eq!(backoff_ms(u32::MAX), 32 * 3600 * 1000);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::views::{ConditionStatus, Node};
 use dhow_api::kinds::{Custom, Kind};
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
-use dhow_types::Time;
+use dhow_types::{Time, duration_ms};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -255,22 +255,4 @@ fn number(annotations: &BTreeMap<String, String>, key: &str) -> Result<Option<i6
         text.parse::<i32>().map(i64::from).map_err(|_| format!("the annotation {key} is {text:?}, not an integer"))
     };
     annotations.get(key).map(parse).transpose()
-}
-
-/// The milliseconds of a span as Go writes it, in hours, minutes and seconds.
-fn duration_ms(text: &str) -> Option<u64> {
-    let (mut rest, mut sum) = (text, 0_u64);
-    while !rest.is_empty() {
-        let end = rest.find(|letter: char| !letter.is_ascii_digit())?;
-        let (number, tail) = rest.split_at(end);
-        let unit_ms = match tail.chars().next()? {
-            'h' => 3_600_000,
-            'm' => 60_000,
-            's' => 1_000,
-            _ => return None,
-        };
-        sum = sum.checked_add(number.parse::<u64>().ok()?.checked_mul(unit_ms)?)?;
-        rest = &tail[1..];
-    }
-    (!text.is_empty()).then_some(sum)
 }

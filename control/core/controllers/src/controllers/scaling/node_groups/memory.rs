@@ -2,11 +2,11 @@
 
 use super::group::{Group, MemberState};
 use dhow_state::Key;
-use dhow_types::Time;
+use dhow_types::{Backoff, Time};
 use std::collections::BTreeMap;
 
-/// How long a group rests after nodes did not come, doubled each time up to the longest.
-const REST_MS: (u64, u64) = (300_000, 1_800_000);
+/// Delay before a group may grow again after its nodes failed to register.
+const BACKOFF: Backoff = Backoff::from_ms(300_000, 1_800_000);
 
 /// The past of all node groups. A new leader begins without, so that everything is waited for anew.
 #[derive(Clone, Debug, Default)]
@@ -72,7 +72,7 @@ impl GroupHistory {
             return false;
         }
         self.awaited = None;
-        let rest_ms = REST_MS.0.saturating_mul(1 << self.failures.min(16)).min(REST_MS.1);
+        let rest_ms = BACKOFF.delay_ms(self.failures);
         self.failures = self.failures.saturating_add(1);
         self.rests_until = now + rest_ms;
         true

@@ -9,15 +9,13 @@ use crate::io::Write;
 use crate::plan::{Plan, without_finalizer};
 use crate::views::{Phase, Pod, TRACKING_FINALIZER};
 use dhow_api::{Tree, meta};
-use dhow_types::Time;
+use dhow_types::{Backoff, Time};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The wait before the first failed pod is replaced; doubled by each further failure in a row.
-const BACKOFF_FIRST_MS: u64 = 10_000;
-/// The longest such wait.
-const BACKOFF_MAX_MS: u64 = 600_000;
+/// Delay before a failed Pod is replaced, by the number of consecutive failures.
+const BACKOFF: Backoff = Backoff::from_ms(10_000, 600_000);
 /// The environment variable with a pod's completion index.
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 /// The longest prefix of a generated name.
@@ -197,8 +195,8 @@ fn backoff_left_ms(round: &Round<'_>) -> u64 {
 /// Returns the remaining delay after so many failures, the last of which was at `last`.
 fn left_ms(failures: i64, last: Option<Time>, now: Time) -> u64 {
     let Some(last) = last.filter(|_| failures > 0) else { return 0 };
-    let doublings = u32::try_from(failures - 1).unwrap_or(u32::MAX).min(16);
-    (last + (BACKOFF_FIRST_MS << doublings).min(BACKOFF_MAX_MS)).ms_since(now)
+    let doublings = u32::try_from(failures - 1).unwrap_or(u32::MAX);
+    (last + BACKOFF.delay_ms(doublings)).ms_since(now)
 }
 
 #[cfg(test)]
