@@ -1,4 +1,4 @@
-//! The verbs of a cluster: its control nodes, and its client.
+//! Subcommands for control nodes and for the client.
 
 use crate::kube::Global;
 use crate::verbs;
@@ -9,39 +9,39 @@ use clap::Subcommand;
 pub(crate) enum Verb {
     /// Run a whole cluster in this process
     Up(verbs::up::Args),
-    /// Stop a cluster that runs in the background
+    /// Stop a cluster that is running in the background
     Down(verbs::background::Args),
     /// Run a control node
     Server(verbs::server::Args),
-    /// Make tokens with which agents and control nodes join
+    /// Create join tokens for agents and control nodes
     Token(verbs::token::Args),
     /// List, add, remove or promote control nodes
     Member(verbs::member::Args),
     /// Show the state of the control nodes
     Status(verbs::status::Args),
-    /// Write the whole state of the cluster to a file
+    /// Back up the cluster's state to a file
     Backup(verbs::backup::Args),
-    /// Make a control node's data directory from a backup
+    /// Restore a control node's data directory from a backup
     Restore(verbs::restore::Args),
     /// List the cluster's certificates
     Certificate(verbs::certificate::Args),
-    /// Change the key that encrypts what control nodes store
+    /// Rotate the key that encrypts the control nodes' data at rest
     Encryption(verbs::encryption::Args),
-    /// Push a Wasm file into the cluster's registry
+    /// Push a Wasm file to the cluster's registry
     Push(verbs::push::Args),
-    /// List or remove the images of the cluster's registry
+    /// List or remove images in the cluster's registry
     Images(verbs::images::Args),
-    /// Show what an image or a Wasm file imports, exports, and needs
+    /// Show the imports, exports and requirements of an image or a Wasm file
     Inspect(verbs::inspect::Args),
     /// Run an image or a Wasm file as a Deployment with a Service, or update it
     Run(verbs::run::Args),
-    /// Show objects
+    /// List or print objects
     Get(verbs::get::Args),
-    /// Show an object in full, with its events
+    /// Show the details of an object, with its events
     Describe(verbs::describe::Args),
-    /// Show why the scheduler chose a pod's node, or found none
+    /// Show why the scheduler chose a Pod's node, or why it found none
     Explain(verbs::explain::Args),
-    /// Create or update the objects of manifest files
+    /// Create or update objects from manifest files
     Apply(verbs::apply::Args),
     /// Delete objects
     Delete(verbs::delete::Args),
@@ -49,25 +49,25 @@ pub(crate) enum Verb {
     Logs(verbs::logs::Args),
     /// Run a command in a container
     Exec(verbs::exec::Args),
-    /// Copy files into a container or out of it
+    /// Copy files to or from a container
     Cp(verbs::cp::Args),
-    /// Make ports of a pod reachable on this machine
+    /// Forward local ports to a Pod
     PortForward(verbs::port_forward::Args),
-    /// Reach Services by name and pods by address from this machine, through a proxy
+    /// Run a local proxy that reaches Services by name and Pods by address
     Connect(verbs::connect::Args),
-    /// Show what nodes or pods use
+    /// Show the CPU and memory usage of nodes or Pods
     Top(verbs::top::Args),
-    /// Fetch the core dump of a container that trapped
+    /// Download the core dump of a container that trapped
     Coredump(verbs::coredump::Args),
     /// Set the number of replicas
     Scale(verbs::scale::Args),
-    /// Follow, show, undo, restart or pause a rollout
+    /// Watch, list, undo, restart or pause rollouts
     Rollout(verbs::rollout::Args),
-    /// Change the images of containers
+    /// Update container images
     Set(verbs::set::Args),
-    /// Print a script that completes this command line in a shell
+    /// Print a shell completion script
     Completion(verbs::completion::Args),
-    /// Show the versions of this program and of the cluster
+    /// Show the client and cluster versions
     Version(verbs::version::Args),
 }
 

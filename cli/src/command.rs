@@ -1,5 +1,5 @@
-//! Completes the command line that clap derives: which verbs take which of the common options, the environment, and advice
-//! about verbs that only `kubectl` has.
+//! Adjusts the command line that clap derives: common options per subcommand, help for environment variables, and hints
+//! for subcommands that only `kubectl` has.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue};
@@ -96,8 +96,8 @@ fn common_options(verb: Command) -> Command {
         verb = verb.arg(kubeconfig().global(true).hide(true));
     }
     if matches!(name.as_str(), "up" | "server") {
-        let help = "Add the cluster to this kubeconfig and make it the current context; other clusters in the file stay. \
-                    Default: dhow.kubeconfig in the data directory";
+        let help = "Add the cluster to this kubeconfig and make it the current context; other clusters in the file \
+            are kept. Default: dhow.kubeconfig in the data directory";
         verb = verb.arg(kubeconfig().help(help)).after_help(ENVIRONMENT);
     }
     verb
@@ -154,10 +154,10 @@ mod tests {
     #[test]
     fn help_shows_a_namespace_only_where_it_means_something() {
         for (verb, namespace, kubeconfig) in [
-            ("get", true, "The kubeconfig file"),
+            ("get", true, "Path to the kubeconfig file"),
             ("up", false, "Add the cluster to this kubeconfig"),
             ("agent", false, ""),
-            ("status", false, "The kubeconfig file"),
+            ("status", false, "Path to the kubeconfig file"),
         ] {
             let help = parse(&["dhow", verb, "--help"]).err().unwrap().to_string();
             assert_eq!(help.contains("--namespace"), namespace, "{help}");

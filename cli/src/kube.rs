@@ -1,4 +1,4 @@
-//! Common parts of the client verbs: the connection, kinds of resources as people write them, manifests.
+//! Shared code of the client commands: the connection, resource type lookup and manifest loading.
 
 use crate::{output, paths};
 use anyhow::{Context as _, anyhow, bail};
@@ -18,10 +18,10 @@ const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroup
 /// Options that every verb takes.
 #[derive(Args)]
 pub(crate) struct Global {
-    /// The kubeconfig file [default: $KUBECONFIG, or the one that `dhow up` wrote]
+    /// Path to the kubeconfig file [default: $KUBECONFIG, or the file written by `dhow up`]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
-    /// The namespace [default: that of the kubeconfig]
+    /// The namespace to use [default: the kubeconfig's namespace]
     #[arg(short, long, global = true, value_name = "NAME")]
     pub(crate) namespace: Option<String>,
 }
@@ -112,7 +112,7 @@ impl Discovery {
     pub(crate) async fn fetch(client: &Client) -> anyhow::Result<Self> {
         let mut resources = Vec::new();
         for path in ["/api", "/apis"] {
-            let tree = client.get_as(path, DISCOVERY).await.context("asking the server what it offers")?;
+            let tree = client.get_as(path, DISCOVERY).await.context("discovering the server's API resources")?;
             resources.extend(items(&tree).iter().flat_map(read_group));
         }
         Ok(Self(resources))
@@ -260,7 +260,7 @@ fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     found.retain(is_manifest);
     found.sort();
     if found.is_empty() {
-        bail!("the directory `{}` holds no .yaml, .yml or .json file", path.display());
+        bail!("the directory `{}` contains no .yaml, .yml or .json file", path.display());
     }
     Ok(found)
 }
@@ -272,7 +272,7 @@ fn documents(text: &str, origin: &str, trees: &mut Vec<Tree>) -> anyhow::Result<
             Tree::Null => {} // an empty document, as after a trailing `---`
             Tree::Object(_) if tree["kind"] == "List" => trees.extend(items(&tree).iter().cloned()),
             Tree::Object(_) => trees.push(tree),
-            _ => bail!("document {} of {origin}: a manifest is a map with `apiVersion` and `kind`", index + 1),
+            _ => bail!("document {} of {origin}: a manifest must be a map with `apiVersion` and `kind`", index + 1),
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Writes the cluster's entries into a kubeconfig file that may hold other clusters, whole or not at all.
+//! Atomically writes the cluster's entries to a kubeconfig file that may contain other clusters.
 
 use crate::paths;
 use anyhow::{Context as _, anyhow};
@@ -25,7 +25,7 @@ pub(crate) fn chosen(named: Option<&PathBuf>, data_dir: &Path) -> anyhow::Result
 /// Adds or renews the entries of the kubeconfig `own`.
 pub(crate) fn write(path: &Path, own: &str, current: Current) -> anyhow::Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    fs::create_dir_all(dir).with_context(|| format!("making the directory `{}`", dir.display()))?;
+    fs::create_dir_all(dir).with_context(|| format!("creating the directory `{}`", dir.display()))?;
     // A link stays one, and its target changes.
     let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let _lock = Lock::take(path).with_context(|| format!("locking `{}`", path.display()))?;
@@ -41,16 +41,14 @@ fn read(path: &Path) -> anyhow::Result<String> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(text),
         Err(err) if err.kind() == ErrorKind::NotFound => Ok(String::new()),
-        Err(err) if err.kind() == ErrorKind::InvalidData => Err(untouched(path, &"it is not text")),
+        Err(err) if err.kind() == ErrorKind::InvalidData => Err(untouched(path, &"it is not valid UTF-8")),
         Err(err) => Err(err).with_context(|| format!("reading `{}`", path.display())),
     }
 }
 
 fn untouched(path: &Path, why: &dyn std::fmt::Display) -> anyhow::Error {
     let path = path.display();
-    anyhow!(
-        "the file `{path}` was left as it is: {why}\nhint: name another file with --kubeconfig, or move this one away"
-    )
+    anyhow!("the file `{path}` was not modified: {why}\nhint: choose another file with --kubeconfig, or move this one")
 }
 
 /// The lock by which `kubectl config` and other tools keep out of each other's way: a file beside the kubeconfig.
@@ -110,7 +108,7 @@ mod tests {
         for bytes in [&b"a: b: c\n"[..], b"shopping: [milk\n", b"\xff\xfe", b"just words"] {
             fs::write(&path, bytes).unwrap();
             for err in [chosen(Some(&path), dir.path()).unwrap_err(), write(&path, OWN, Current::Keep).unwrap_err()] {
-                assert!(err.to_string().contains("was left as it is"), "{err}");
+                assert!(err.to_string().contains("was not modified"), "{err}");
             }
             assert_eq!(fs::read(&path).unwrap(), bytes);
         }

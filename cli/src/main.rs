@@ -1,7 +1,8 @@
-//! The binary `dhow`: a cluster in one process, its parts as separate processes, and a client for both.
+//! The `dhow` binary: runs a cluster in one process or as separate processes, and is the client for both.
 //!
-//! Each verb is one file under `verbs/`. This file sets up logging and prints errors; `command` completes the command line
-//! that clap derives. Without the feature `control` the binary is an agent and nothing else; without `compiler` it compiles nothing.
+//! Each subcommand is one file under `verbs/`. This file sets up logging and prints errors; `command` adjusts the
+//! command line that clap derives. Without the `control` feature the binary is only an agent; without `compiler` it
+//! cannot compile programs.
 
 #[cfg(feature = "control")]
 mod clock;
@@ -12,7 +13,7 @@ mod command;
 mod kube;
 #[cfg(feature = "control")]
 mod kubeconfig;
-#[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent says little"))]
+#[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent prints little"))]
 mod output;
 #[cfg_attr(not(feature = "control"), allow(dead_code, reason = "an agent has no kubeconfig"))]
 mod paths;
@@ -49,7 +50,10 @@ struct Cli {
 }
 
 #[derive(Subcommand)]
-#[cfg_attr(feature = "control", expect(clippy::large_enum_variant, reason = "there is one, and clap wants it flat"))]
+#[cfg_attr(
+    feature = "control",
+    expect(clippy::large_enum_variant, reason = "there is only one value, and clap needs it unboxed")
+)]
 enum Verb {
     #[cfg(feature = "control")]
     #[command(flatten)]
@@ -78,7 +82,7 @@ fn main() -> ExitCode {
     init_logging();
     // A node holds a log file per container: the usual soft limit of 1,024 files would be its capacity.
     if let Err(err) = rlimit::increase_nofile_limit(u64::MAX) {
-        tracing::warn!(%err, "the limit of open files could not be raised");
+        tracing::warn!(%err, "raising the open file limit failed");
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -87,16 +87,17 @@ fn hint(err: &ClientError) -> Option<&'static str> {
     match err {
         ClientError::Connect { .. } => Some(match err.certificate_problem() {
             Some(CertificateProblem::OtherAuthority) => {
-                "another cluster answers at this address than the one of the kubeconfig: take the kubeconfig that its `dhow up` \
-                 or `dhow server` has printed"
+                "the cluster at this address is not the one in the kubeconfig: use the kubeconfig printed by its \
+                 `dhow up` or `dhow server`"
             }
             Some(CertificateProblem::OtherName) => {
-                "the server's certificate does not name this address: start the control node with `--tls-san ADDRESS`"
+                "the server's certificate is not valid for this address: start the control node with `--tls-san \
+                 ADDRESS`"
             }
             Some(CertificateProblem::Expired) => {
-                "the server's certificate is not valid now: compare this machine's clock"
+                "the server's certificate has expired or is not yet valid: check this machine's clock"
             }
-            None => "is the cluster running? start one with `dhow up`, or name another kubeconfig by KUBECONFIG",
+            None => "is the cluster running? start one with `dhow up`, or set KUBECONFIG to another kubeconfig",
         }),
         ClientError::Api(status) if status.code == 401 => {
             Some("the kubeconfig belongs to another cluster, or its certificate has expired: set KUBECONFIG")
@@ -104,13 +105,15 @@ fn hint(err: &ClientError) -> Option<&'static str> {
         ClientError::Api(status) if status.code == 403 && status.message.contains("User \"system:anonymous\"") => {
             Some("the kubeconfig has neither a certificate nor a token for this server: set KUBECONFIG")
         }
-        ClientError::Unanswered(_) => Some("look with `dhow get`, or repeat it: `dhow apply` may always be repeated"),
-        ClientError::Api(status) if status.message.contains("is not connected to the control plane") => Some(
-            "the node's agent does not reach the control node by UDP, or has a wrong `--node-ip`: its log says more",
-        ),
+        ClientError::Unanswered(_) => {
+            Some("check the result with `dhow get`, or retry: `dhow apply` is always safe to repeat")
+        }
+        ClientError::Api(status) if status.message.contains("is not connected to the control plane") => {
+            Some("the node's agent cannot reach the control node over UDP, or its `--node-ip` is wrong: see its log")
+        }
         // A witness says itself whom to ask.
         ClientError::Api(status) if status.code == 503 && !status.message.contains("is a witness") => {
-            Some("more than half of the control nodes must run and reach each other: see `dhow status`")
+            Some("a majority of the control nodes must be running and able to reach each other: see `dhow status`")
         }
         _ => None,
     }
@@ -152,8 +155,8 @@ mod tests {
         for (err, expected) in [
             (connect(io::ErrorKind::ConnectionRefused.into()), "is the cluster running?"),
             (refused(503, "node m2 is not connected to the control plane"), "--node-ip"),
-            (refused(503, "there is no leader"), "more than half"),
-            (refused(401, "Unauthorized"), "another cluster"),
+            (refused(503, "there is no leader"), "a majority"),
+            (refused(401, "Unauthorized"), "is not the one in the kubeconfig"),
             (
                 refused(403, "forbidden: User \\\"system:anonymous\\\" cannot get path \\\"/api\\\""),
                 "neither a certificate",

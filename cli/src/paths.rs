@@ -1,4 +1,4 @@
-//! The places of files on this machine, and the environment variables that the binary reads.
+//! Default file locations, and the environment variables that the binary reads.
 
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub(crate) fn data_dir() -> anyhow::Result<PathBuf> {
     absolute("XDG_DATA_HOME")
         .or_else(|| absolute("HOME").map(|home| home.join(".local/share")))
         .map(|base| base.join("dhow"))
-        .context("neither XDG_DATA_HOME nor HOME is set: name a directory with --data-dir")
+        .context("neither XDG_DATA_HOME nor HOME is set: specify a directory with --data-dir")
 }
 
 /// The kubeconfig that belongs to a data directory.

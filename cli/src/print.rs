@@ -1,4 +1,4 @@
-//! The forms in which `-o` shows objects.
+//! Output formats for `-o`.
 
 use crate::kube::{Resource, name_of};
 use crate::output;
@@ -44,7 +44,7 @@ impl Form {
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         let (name, argument) = text.split_once('=').unwrap_or((text, ""));
         let argument = || match argument {
-            "" => bail!("the form `{name}` needs more: one of {KNOWN}"),
+            "" => bail!("the output format `{name}` needs an argument: expected one of {KNOWN}"),
             argument => Ok(argument),
         };
         let file = || {
@@ -61,7 +61,7 @@ impl Form {
             "jsonpath-as-json" => ObjectForm::JsonPathAsJson(Template::parse(argument()?)?),
             "custom-columns" => ObjectForm::Columns(Columns::parse(argument()?)?),
             "custom-columns-file" => ObjectForm::Columns(Columns::parse_file(&file()?)?),
-            _ => bail!("the form `{text}` is not known: one of {KNOWN}"),
+            _ => bail!("unknown output format `{text}`: expected one of {KNOWN}"),
         }))
     }
 }
@@ -148,8 +148,8 @@ mod tests {
             objects(ObjectForm::JsonPath(Template::parse("{.a}=").unwrap()))
         );
         for (text, expected) in [
-            ("toml", "the form `toml` is not known: one of wide, yaml"),
-            ("jsonpath", "the form `jsonpath` needs more"),
+            ("toml", "unknown output format `toml`: expected one of wide, yaml"),
+            ("jsonpath", "the output format `jsonpath` needs an argument"),
             ("jsonpath={.a", "the jsonpath template `{.a`: unclosed action"),
             ("jsonpath-file=/nowhere/at/all", "reading `/nowhere/at/all`"),
             ("custom-columns=A", "expected HEADER:PATH, got `A`"),

@@ -75,7 +75,7 @@ pub(crate) async fn carry(
         std::future::pending::<std::convert::Infallible>().await
     };
     let hear = async {
-        while let Some(heard) = output.next().await.context("the session broke off")? {
+        while let Some(heard) = output.next().await.context("the session was interrupted")? {
             match heard {
                 Heard::Stdout(bytes) => out(bytes).await,
                 // With standard error gone there is nobody left to tell.
@@ -83,7 +83,7 @@ pub(crate) async fn carry(
                 Heard::Ended(status) => return Ok(exit_code(&status)?),
             }
         }
-        bail!("the session was closed before the command's end")
+        bail!("the session was closed before the command exited")
     };
     tokio::select! {
         never = feed => match never {},

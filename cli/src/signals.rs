@@ -1,4 +1,4 @@
-//! Waits for the signals that end a foreground process.
+//! Waits for the signals that stop a foreground process.
 
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -1,4 +1,4 @@
-//! The terminal: whether there is one, its size, and its raw mode.
+//! Terminal detection, size and raw mode.
 
 use anyhow::Context as _;
 use rustix::termios::{OptionalActions, Termios, isatty, tcgetattr, tcgetwinsize, tcsetattr};
@@ -21,7 +21,7 @@ pub(crate) struct Raw(Termios);
 impl Raw {
     /// Makes it so.
     pub(crate) fn enter() -> anyhow::Result<Self> {
-        let before = tcgetattr(stdin()).context("asking the terminal for its settings")?;
+        let before = tcgetattr(stdin()).context("reading the terminal's settings")?;
         let mut raw = before.clone();
         raw.make_raw();
         tcsetattr(stdin(), OptionalActions::Now, &raw).context("changing the terminal's settings")?;

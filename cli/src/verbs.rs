@@ -1,4 +1,4 @@
-//! One file a verb. Each has its `Args` and a `run`.
+//! Subcommands, one per file. Each has an `Args` type and a `run` function.
 
 #[cfg(feature = "control")]
 pub(crate) mod access;

@@ -1,4 +1,4 @@
-//! Finds out which Wasmtime is built in: the crate does not tell its version to those who use it, the lock file does.
+//! Reads the Wasmtime version from the lock file, because the crate does not export it.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ fn main() {
     let lock = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../Cargo.lock");
     println!("cargo::rerun-if-changed={}", lock.display());
     let text = std::fs::read_to_string(&lock).expect("the workspace has a lock file");
-    let version = version_of(&text, "wasmtime").expect("the lock file names wasmtime");
+    let version = version_of(&text, "wasmtime").expect("the lock file lists wasmtime");
     println!("cargo::rustc-env=DHOW_WASMTIME_VERSION={version}");
 }
 

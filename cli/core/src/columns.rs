@@ -11,7 +11,9 @@ pub enum ColumnsError {
     #[error("expected HEADER:PATH, got `{0}`")]
     Column(String),
     /// The two lines of a file do not fit each other.
-    #[error("a file of columns has a line of headers and a line with as many paths, not {headers} and {paths}")]
+    #[error(
+        "a columns file needs a line of headers and a line with the same number of paths, got {headers} and {paths}"
+    )]
     File {
         /// How many headers.
         headers: usize,

@@ -1,4 +1,4 @@
-//! Reads the arguments of `dhow cp`, and decides where each file of an archive belongs.
+//! Parses the arguments of `dhow cp`, and maps archive entries to destination paths.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ pub enum CopyError {
     #[error("`{0}` is neither a local path nor of the form [NAMESPACE/]POD:PATH; write `./{0}` for a local file")]
     Form(String),
     /// Nothing behind the colon.
-    #[error("`{0}` names a pod and no path in it")]
+    #[error("`{0}` specifies a pod but no path")]
     NoPath(String),
     /// Both here.
     #[error("`{from}` and `{to}` are both local: one of them must be of the form [NAMESPACE/]POD:PATH")]
@@ -28,7 +28,7 @@ pub enum CopyError {
         to: String,
     },
     /// An archive that holds something else than was asked for.
-    #[error("the pod's archive holds `{0}`, which was not asked for")]
+    #[error("the pod's archive contains `{0}`, which was not requested")]
     Stray(String),
 }
 
@@ -159,7 +159,7 @@ mod tests {
             ("web:/", "./a:b", Ok(Copy::Down { from: there(None, "web", "/"), to: "./a:b".into() })),
             ("a", "b", Err("`a` and `b` are both local")),
             ("a:1", "b:2", Err("`a:1` and `b:2` are both in pods")),
-            ("web:", "a", Err("`web:` names a pod and no path in it")),
+            ("web:", "a", Err("`web:` specifies a pod but no path")),
             (":x", "a", Err("`:x` is neither a local path")),
             ("a/b/c:x", "a", Err("`a/b/c:x` is neither")),
             ("/c:x", "d", Err("`/c:x` and `d` are both local")),

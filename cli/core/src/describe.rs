@@ -1,9 +1,9 @@
-//! The text of `dhow describe`, in `kubectl`'s words and columns.
+//! Renders the output of `dhow describe`, with the same wording and layout as `kubectl`.
 //!
-//! Each kind that has something of its own to say is a line in [`DESCRIBERS`] and a function in one of the files here;
-//! every other kind is shown field by field. A describer writes lines with tabs onto a [`Page`], which aligns them.
-//! What stands around an object (its events, the replica sets of a deployment, the pods of a node) is fetched by the
-//! caller: [`related`] says where it is.
+//! Each kind with a custom description has an entry in [`DESCRIBERS`] and a function in a submodule; other kinds are
+//! printed field by field. A describer writes tab-separated lines to a [`Page`], which aligns them. The caller fetches
+//! related objects (events, the replica sets of a Deployment, the Pods of a Node) from the paths that [`related`]
+//! returns.
 
 mod common;
 mod config;

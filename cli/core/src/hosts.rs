@@ -1,4 +1,4 @@
-//! Hosts of the cluster as `dhow connect` takes them, and the pod that answers for each.
+//! Parses cluster host names for `dhow connect`, and resolves them to Pods.
 
 use serde_json::Value as Tree;
 use std::net::IpAddr;

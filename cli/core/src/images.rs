@@ -1,4 +1,4 @@
-//! What `set image` changes: the images of containers, in a pod or in the template of one.
+//! Builds the patch for `set image`, which updates container images in a Pod or a Pod template.
 
 use serde_json::{Value as Tree, json};
 use std::str::FromStr;

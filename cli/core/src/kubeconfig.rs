@@ -17,7 +17,7 @@ const USER: &str = "dhow-admin";
 /// The lists of a kubeconfig, whose entries are known by name.
 const LISTS: [&str; 3] = ["clusters", "users", "contexts"];
 
-const NO_LISTS: &str = "`clusters`, `users` and `contexts` are lists of maps";
+const NO_LISTS: &str = "`clusters`, `users` and `contexts` must be lists of maps";
 
 /// Whether the merged file's `current-context` becomes the cluster's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,10 +32,10 @@ pub enum Current {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MergeError {
     /// It is not YAML.
-    #[error("it is not YAML: {0}")]
+    #[error("invalid YAML: {0}")]
     Yaml(#[from] YamlError),
     /// It is YAML, but no kubeconfig.
-    #[error("it is not a kubeconfig: {0}")]
+    #[error("invalid kubeconfig: {0}")]
     Form(&'static str),
 }
 
@@ -87,8 +87,8 @@ fn parse(text: &str) -> Result<Map<String, Tree>, MergeError> {
     let file = match (documents.pop(), documents.is_empty()) {
         (None | Some(Tree::Null), true) => Map::new(),
         (Some(Tree::Object(file)), true) => file,
-        (_, true) => return Err(MergeError::Form("it is not a map")),
-        (_, false) => return Err(MergeError::Form("it holds several documents")),
+        (_, true) => return Err(MergeError::Form("expected a map")),
+        (_, false) => return Err(MergeError::Form("expected a single document")),
     };
     for list in LISTS {
         let entries = file.get(list).unwrap_or(&Tree::Null);
@@ -297,12 +297,12 @@ x-own: {b: 1, a: 2}
     #[test]
     fn what_is_no_kubeconfig_is_refused() {
         for (text, why) in [
-            ("{", "it is not YAML: line 2"),
-            ("a: b: c", "it is not YAML: line 1"),
-            ("just words", "it is not a kubeconfig: it is not a map"),
-            ("a: 1\n---\nb: 1", "it is not a kubeconfig: it holds several"),
-            ("clusters: {a: b}", "it is not a kubeconfig: `clusters`"),
-            ("users: [a]", "it is not a kubeconfig: `clusters`"),
+            ("{", "invalid YAML: line 2"),
+            ("a: b: c", "invalid YAML: line 1"),
+            ("just words", "invalid kubeconfig: expected a map"),
+            ("a: 1\n---\nb: 1", "invalid kubeconfig: expected a single document"),
+            ("clusters: {a: b}", "invalid kubeconfig: `clusters`"),
+            ("users: [a]", "invalid kubeconfig: `clusters`"),
         ] {
             let err = merge(text, OWN, Current::Switch).unwrap_err().to_string();
             assert!(err.starts_with(why), "{text}: {err}");

@@ -1,16 +1,16 @@
-//! The deciding part of the client verbs: text and trees in, text and trees out, without a cluster or a terminal.
+//! Pure logic of the client commands: transforms text and JSON values, without a cluster or a terminal.
 //!
-//! | module | for |
+//! | module | purpose |
 //! |---|---|
 //! | `words`, `selector`, `ports`, `hosts`, `images` | arguments: types and names, labels, ports, hosts, `CONTAINER=IMAGE` |
-//! | `columns`, `sort` | the templates, tables and order of `get` |
+//! | `columns`, `sort` | templates, tables and sorting for `get` |
 //! | `yaml` | YAML as `kubectl` reads and writes it |
-//! | `describe`, `members`, `usage` | the texts of `describe`, `member`, `status`, `certificate` and `top` |
-//! | `run`, `secret`, `kubeconfig` | the objects of `run`, the Secrets of `apply`, the file that `up` writes |
-//! | `copy`, `session` | archives of `cp`, the end of an `exec` |
+//! | `describe`, `members`, `usage` | output of `describe`, `member`, `status`, `certificate` and `top` |
+//! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
+//! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
 //!
-//! Invariants: pure, so no clock, no chance, no I/O; `now` is an argument. Trees go in, text comes out. Where
-//! `kubectl` has an answer, it is that one.
+//! Invariants: no clock, randomness or I/O; `now` is an argument. Where `kubectl` defines a behavior, this crate
+//! matches it.
 
 pub mod columns;
 pub mod copy;

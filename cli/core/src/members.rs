@@ -14,7 +14,7 @@ pub fn status_lines(answer: &Tree, now: Time) -> (Vec<String>, Vec<Vec<String>>)
     let leader = &answer["leader"];
     let leader = match leader["address"].as_str() {
         Some(address) => format!("leader: {address} ({})", text(&leader["name"])),
-        None => "leader: none, so nothing can be written until most members reach each other".to_owned(),
+        None => "leader: none, so writes fail until a majority of members can reach each other".to_owned(),
     };
     let members = list(&answer["members"]);
     // All members that hold objects hold the same ones: the leader's size stands for the cluster's.

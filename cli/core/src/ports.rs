@@ -1,4 +1,4 @@
-//! Ports as `port-forward` takes them, and which port of a pod they mean.
+//! Parses the port arguments of `port-forward`, and resolves them to Pod ports.
 
 use serde_json::Value as Tree;
 use std::str::FromStr;
@@ -27,7 +27,7 @@ pub enum PortError {
     #[error("`{0}` is not of the form [LOCAL:]REMOTE, such as 8080:80")]
     Form(String),
     /// A name without a local port, whose number is not known yet.
-    #[error("name the local port, too: 8080:{0}, or :{0} for any free one")]
+    #[error("specify the local port too: 8080:{0}, or :{0} for any free port")]
     NoLocal(String),
     /// The Service does not have it.
     #[error("service `{service}` has no port {port}; it has {known}")]

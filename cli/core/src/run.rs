@@ -1,5 +1,5 @@
-//! The objects of `dhow run`: a Deployment with one container and a Service, how an earlier run's are changed, and what a
-//! pod's status says about its start.
+//! Builds the objects of `dhow run` (a single-container Deployment and a Service) and the patches that update them, and
+//! interprets a Pod's startup status.
 
 use serde_json::{Value as Tree, json};
 
@@ -41,11 +41,12 @@ pub struct Application {
 pub enum RunError {
     /// No Service can have it.
     #[error(
-        "`{0}` cannot be a Service's name: it has up to 63 lower-case letters, digits and `-`, and begins with a letter"
+        "`{0}` is not a valid Service name: it must have at most 63 lowercase letters, digits and `-`, and start \
+         with a letter"
     )]
     Name(String),
     /// Something else has it.
-    #[error("the deployment `{0}` was not made by `dhow run`: choose another name, or change it by `dhow apply`")]
+    #[error("deployment `{0}` was not created by `dhow run`: choose another name, or update it with `dhow apply`")]
     Foreign(String),
 }
 
@@ -180,7 +181,7 @@ impl Application {
         match waiting["reason"].as_str().unwrap_or_default() {
             "" | "ContainerCreating" | "PodInitializing" => Found::Nothing,
             "CrashLoopBackOff" => Found::Failure(ended(name, &status["lastState"]["terminated"])),
-            reason => Found::Failure(format!("pod {name} does not start: {reason}: {message}")),
+            reason => Found::Failure(format!("pod {name} cannot start: {reason}: {message}")),
         }
     }
 }
@@ -191,15 +192,13 @@ fn ended(pod: &str, terminated: &Tree) -> String {
     let message = terminated["message"].as_str().unwrap_or_default().trim_end();
     if code == 0 {
         return format!(
-            "the program of pod {pod} has ended with success, and is started again and again: `dhow run` is for programs \
-             that go on, such as servers; run this one as a Job"
+            "the program in pod {pod} exited successfully and keeps being restarted: `dhow run` is for \
+             long-running programs such as servers; run this one as a Job"
         );
     }
     let reason = terminated["reason"].as_str().unwrap_or("Error");
     let message = if message.is_empty() { String::new() } else { format!(": {message}") };
-    format!(
-        "the program of pod {pod} has ended with exit code {code} ({reason}){message}; see `dhow logs {pod} --previous`"
-    )
+    format!("the program in pod {pod} exited with code {code} ({reason}){message}; see `dhow logs {pod} --previous`")
 }
 
 #[cfg(test)]
@@ -268,12 +267,12 @@ mod tests {
         for (pod, expected) in [
             (
                 pod("web:2", waiting("ImagePullBackOff", "it was not found")),
-                "does not start: ImagePullBackOff: it was not found",
+                "cannot start: ImagePullBackOff: it was not found",
             ),
             (pod("web:2", waiting("CrashLoopBackOff", "")), "exit code 3 (Error); see `dhow logs p --previous`"),
             (
                 pod("web:2", json!({"containerStatuses": [{"state": {"terminated": {"exitCode": 0}}}]})),
-                "ended with success",
+                "exited successfully",
             ),
             (pod("web:2", unschedulable), "no room"),
             (pod("web:2", waiting("ContainerCreating", "")), ""),

@@ -1,4 +1,4 @@
-//! The two forms in which a manifest gives a Secret's values.
+//! Converts a Secret's `stringData` to `data`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

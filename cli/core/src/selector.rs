@@ -1,4 +1,4 @@
-//! Finds the label selector by which an object chooses its pods.
+//! Finds the label selector that an object uses to select its Pods.
 
 use dhow_api::selector::LabelSelector;
 use serde_json::{Value as Tree, json};

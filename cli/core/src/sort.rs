@@ -1,4 +1,4 @@
-//! The order in which `--sort-by` shows objects, and the natural order of texts.
+//! Sort order for `--sort-by`, and natural ordering of strings.
 
 use crate::goform;
 use crate::jsonpath::{Template, TemplateError};

@@ -1,4 +1,4 @@
-//! The tables of `dhow top`, made of the answers of `metrics.k8s.io`.
+//! Builds the tables of `dhow top` from `metrics.k8s.io` responses.
 
 use dhow_api::quantity::Quantity;
 use serde_json::Value as Tree;

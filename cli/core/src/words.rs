@@ -1,10 +1,10 @@
-//! Types and names of resources as people write them on a command line.
+//! Parses resource types and names from command-line arguments.
 
 /// Why words name nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WordError {
     /// There are none.
-    #[error("name a type, such as `pods`, or a type and a name, such as `deployment/web`")]
+    #[error("specify a type, such as `pods`, or a type and a name, such as `deployment/web`")]
     Nothing,
     /// Both forms at once.
     #[error("`{0}` mixes the form TYPE/NAME with the form TYPE NAME")]
@@ -117,8 +117,8 @@ mod tests {
             (&["pods"], Ok(&[("pods", "")])),
             (&["pod", "a", "b"], Ok(&[("pod", "a"), ("pod", "b")])),
             (&["pod/a", "svc/b"], Ok(&[("pod", "a"), ("svc", "b")])),
-            (&[], Err("name a type")),
-            (&[""], Err("name a type")),
+            (&[], Err("specify a type")),
+            (&[""], Err("specify a type")),
             (&["pod", "a/b"], Err("`a/b` mixes")),
             (&["/a"], Err("`/a` is not of the form")),
             (&["pod/a/b"], Err("`pod/a/b` is not of the form")),

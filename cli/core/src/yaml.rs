@@ -1,5 +1,5 @@
-//! Writes YAML as `kubectl` does: keys in natural order, lists at their key's depth, quotes only where a text could be
-//! taken for something else. [`read`] is the other direction.
+//! Writes YAML as `kubectl` does: keys in natural order, lists not indented below their key, and quotes only where a
+//! string would be ambiguous. [`read`] does the reverse.
 
 mod read;
 

@@ -1,4 +1,4 @@
-//! The options of a control node that say who may come in, and how it keeps secrets.
+//! Control node options for authentication, auditing and encryption at rest.
 
 use dhow_server::{AuditConfig, AuthenticationConfig, Config, OidcConfig};
 use std::path::PathBuf;
@@ -9,52 +9,52 @@ pub(crate) struct AccessArgs {
     /// Keep the encryption key in this file instead of in the data directory and in backups
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
-    /// Write an audit log as this policy says (audit.k8s.io/v1)
+    /// Write an audit log according to this policy (audit.k8s.io/v1)
     #[arg(long, value_name = "FILE", requires = "audit_log_path")]
     audit_policy_file: Option<PathBuf>,
-    /// Where the audit log goes; `-` is the standard output
+    /// Path of the audit log; `-` means standard output
     #[arg(long, value_name = "FILE", requires = "audit_policy_file")]
     audit_log_path: Option<PathBuf>,
-    /// The size of a file of the audit log in megabytes; 0 for no limit
+    /// Maximum size of an audit log file in megabytes; 0 for no limit
     #[arg(long, default_value_t = 100, value_name = "MB")]
     audit_log_maxsize: u32,
-    /// How many days older files of the audit log are kept; 0 for ever
+    /// Maximum number of days to keep old audit log files; 0 for no limit
     #[arg(long, default_value_t = 366, value_name = "DAYS")]
     audit_log_maxage: u32,
-    /// How many older files of the audit log are kept; 0 for all
+    /// Maximum number of old audit log files to keep; 0 for no limit
     #[arg(long, default_value_t = 100, value_name = "NUMBER")]
     audit_log_maxbackup: usize,
-    /// Accept tokens of these issuers (apiserver.config.k8s.io/v1, AuthenticationConfiguration)
+    /// Accept tokens from the issuers in this file (apiserver.config.k8s.io/v1, AuthenticationConfiguration)
     #[arg(long, value_name = "FILE", conflicts_with = "oidc_issuer_url")]
     authentication_config: Option<PathBuf>,
-    /// Accept tokens of this OpenID Connect issuer
+    /// Accept tokens from this OpenID Connect issuer
     #[arg(long, value_name = "URL", requires = "oidc_client_id")]
     oidc_issuer_url: Option<String>,
     /// The audience that the issuer's tokens must have
     #[arg(long, value_name = "ID", requires = "oidc_issuer_url")]
     oidc_client_id: Option<String>,
-    /// The claim that holds the user's name [default: sub]
+    /// The claim to use as the user name [default: sub]
     #[arg(long, value_name = "CLAIM", requires = "oidc_issuer_url")]
     oidc_username_claim: Option<String>,
-    /// The prefix of user names; `-` is none [default: the issuer and #, but none for the claim email]
+    /// Prefix for user names; `-` disables it [default: the issuer followed by #, or none if the claim is email]
     #[arg(long, value_name = "TEXT", requires = "oidc_issuer_url", allow_hyphen_values = true)]
     oidc_username_prefix: Option<String>,
-    /// The claim that holds the user's groups
+    /// The claim to use as the user's groups
     #[arg(long, value_name = "CLAIM", requires = "oidc_issuer_url")]
     oidc_groups_claim: Option<String>,
-    /// The prefix of groups
+    /// Prefix for group names
     #[arg(long, value_name = "TEXT", requires = "oidc_issuer_url")]
     oidc_groups_prefix: Option<String>,
-    /// A claim that a token must have, as claim=value; can be given several times
+    /// A claim that every token must have, as claim=value; can be repeated
     #[arg(long = "oidc-required-claim", value_name = "CLAIM=VALUE", requires = "oidc_issuer_url")]
     oidc_required_claims: Vec<String>,
-    /// The CA certificates for the issuer's server [default: those of the system]
+    /// CA certificates for verifying the issuer's server [default: the system's CAs]
     #[arg(long, value_name = "FILE", requires = "oidc_issuer_url")]
     oidc_ca_file: Option<PathBuf>,
-    /// The algorithms that the issuer may sign with [default: RS256]
+    /// Accepted signing algorithms [default: RS256]
     #[arg(long, value_name = "NAMES", requires = "oidc_issuer_url", value_delimiter = ',')]
     oidc_signing_algs: Vec<String>,
-    /// Accept these static tokens: lines of token,user,uid,"group1,group2"
+    /// Accept the static tokens in this file, one per line: token,user,uid,"group1,group2"
     #[arg(long, value_name = "FILE")]
     token_auth_file: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! The options of a control node that say who issues certificates for Ingresses.
+//! Control node options for issuing Ingress certificates with ACME.
 
 use dhow_server::{AcmeConfig, Config, LETS_ENCRYPT};
 use std::path::PathBuf;
@@ -6,14 +6,14 @@ use std::path::PathBuf;
 /// The same for `dhow up` and `dhow server`.
 #[derive(clap::Args)]
 pub(crate) struct AcmeArgs {
-    /// Get certificates for Ingresses and Gateways that ask for them from an ACME authority, whose terms of service you agree to
-    /// by this; it may write to this address. The same on each control node
+    /// Enable ACME certificates for the Ingresses and Gateways that request them, with this contact address. Setting it
+    /// accepts the CA's terms of service. Use the same value on every control node
     #[arg(long, value_name = "ADDRESS", value_parser = dhow_server::parse_email)]
     acme_email: Option<String>,
-    /// The directory of the authority [default: https://acme-v02.api.letsencrypt.org/directory]
+    /// URL of the ACME directory [default: https://acme-v02.api.letsencrypt.org/directory]
     #[arg(long, value_name = "URL", value_parser = dhow_server::parse_directory, requires = "acme_email")]
     acme_directory: Option<String>,
-    /// The CA certificates for the directory's server [default: those of the system]
+    /// CA certificates for verifying the ACME server [default: the system's CAs]
     #[arg(long, value_name = "FILE", requires = "acme_email")]
     acme_ca_file: Option<PathBuf>,
 }

@@ -21,53 +21,55 @@ pub(crate) struct Args {
     /// The control node's API address
     #[arg(long, value_name = "https://HOST:PORT")]
     server: String,
-    /// A token from `dhow token create`; needed at the first start only
+    /// A token from `dhow token create`; required only on the first start
     #[arg(long, env = "DHOW_TOKEN", value_name = "TOKEN")]
     token: Option<String>,
-    /// The node's name [default: the host's name]
+    /// The node's name [default: the hostname]
     #[arg(long)]
     name: Option<String>,
-    /// Labels for the node's object, by which pods choose their node, and node groups their nodes
+    /// Labels to set on the Node, for selection by Pods and node groups
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = dhow_node::parse_label)]
     node_labels: Vec<(String, String)>,
     /// The directory for the node's identity, images, logs and volumes [default: $XDG_DATA_HOME/dhow/agent or
     /// ~/.local/share/dhow/agent]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The address under which other nodes and node ports reach this one; by default the one that leads to the server
+    /// The address for node ports and for traffic from other nodes [default: the local address of the route to the
+    /// server]
     #[arg(long, value_name = "IP")]
     node_ip: Option<std::net::IpAddr>,
-    /// The port for Ingresses in plain text; 0 is any that is free [default: 80, else 8080]
+    /// HTTP port for Ingresses; 0 picks a free port [default: 80, falling back to 8080]
     #[arg(long, value_name = "PORT")]
     ingress_http_port: Option<u16>,
-    /// The port for Ingresses by TLS [default: 443, else 8443]
+    /// HTTPS port for Ingresses [default: 443, falling back to 8443]
     #[arg(long, value_name = "PORT")]
     ingress_https_port: Option<u16>,
-    /// Serve the node's metrics here by plain HTTP without authentication: for a Prometheus beside the node
+    /// Serve the node's metrics on this address over plain HTTP without authentication, for a local Prometheus
     #[arg(long, value_name = "IP:PORT")]
     metrics_bind_address: Option<std::net::SocketAddr>,
-    /// Serve a proxy (SOCKS5 and HTTP) here, for programs of this machine that call Services by name and pods by address
+    /// Serve a SOCKS5 and HTTP proxy on this address, so that local programs can reach Services by name and Pods by
+    /// address
     #[arg(long, value_name = "IP:PORT")]
     proxy_bind_address: Option<std::net::SocketAddr>,
-    /// Let pods name Wasm files of this machine as images (file:///…)
+    /// Allow Pods to use Wasm files on this machine as images (file:///…)
     #[arg(long)]
     allow_file_images: bool,
-    /// Let pods mount what lies below this directory of this machine (hostPath); can be given several times
+    /// Allow Pods to mount paths under this directory (hostPath); can be repeated
     #[arg(long = "allow-host-path", value_name = "DIR")]
     allow_host_paths: Vec<PathBuf>,
-    /// How little memory and disk may be left before pods are evicted, e.g. memory.available<100Mi,nodefs.available<5%
+    /// Memory and disk thresholds that trigger Pod eviction, e.g. memory.available<100Mi,nodefs.available<5%
     #[arg(long, value_name = "THRESHOLDS", value_parser = Thresholds::parse)]
     eviction_hard: Option<Thresholds>,
-    /// Mirrors, authorities, credentials and keys of registries, and when images are removed (YAML)
+    /// YAML file that configures registry mirrors, CAs, credentials, signature keys and image garbage collection
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
-    /// Where programs are compiled: on this machine, or on the control node, to spare this one
+    /// Where to compile programs: on this machine, or on the control node to save local resources
     #[cfg(feature = "compiler")]
     #[arg(long, value_name = "WHERE", default_value = "here")]
     compile: CompileWhere,
     #[command(flatten)]
     spans: SpanArgs,
-    /// Run programs under an interpreter instead of as machine code: 4 to 11 times slower, on any processor
+    /// Run programs in an interpreter instead of as native code: 4 to 11 times slower, but works on any processor
     #[arg(long)]
     pulley: bool,
 }
@@ -92,7 +94,7 @@ impl Args {
     }
 
     #[cfg(not(feature = "compiler"))]
-    #[allow(clippy::unused_self, reason = "with a compiler it is asked for")]
+    #[allow(clippy::unused_self, reason = "the variant with a compiler uses it")]
     fn compile(&self) -> Compile {
         Compile::ControlNode
     }
@@ -163,6 +165,6 @@ async fn ready(node: &Node, name: &str) {
 }
 
 fn host_name() -> anyhow::Result<String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").context("reading the host's name")?;
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").context("reading the hostname")?;
     Ok(name.trim().to_lowercase())
 }

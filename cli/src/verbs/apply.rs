@@ -1,8 +1,8 @@
 //! `dhow apply`: creates and updates objects from manifests.
 //!
-//! Client-side apply as `kubectl` does it, to the byte of the annotation, so that both can take turns on one object:
-//! the manifest is kept with the object, a field or list entry that a later manifest leaves out is removed, and what
-//! others set stays.
+//! Implements client-side apply like `kubectl`, with a byte-identical annotation, so that both tools can manage the
+//! same object. The manifest is stored with the object; a field or list entry that a later manifest omits is removed,
+//! and fields set by other clients are kept.
 
 use crate::kube::{Discovery, Global, Resource, Session, manifests, name_of};
 use crate::output;
@@ -25,7 +25,7 @@ pub(crate) struct Args {
     /// A manifest file, a directory of them, or `-` for standard input
     #[arg(short = 'f', long = "filename", required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// Only tell what would be done; `server` lets the server check it as well
+    /// Only print what would be done; `server` also has the server validate the request
     #[arg(long, value_enum, default_value_t = DryRun::None)]
     dry_run: DryRun,
 }
@@ -33,11 +33,11 @@ pub(crate) struct Args {
 /// How much is done.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum DryRun {
-    /// All of it.
+    /// Apply the changes.
     None,
-    /// Nothing is sent.
+    /// Do not send the changes.
     Client,
-    /// Everything is sent, and the server keeps nothing.
+    /// Send the changes, but do not persist them.
     Server,
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn apply(session: &Session, paths: &[PathBuf], dry_run: DryRun)
         }
     }
     if failed > 0 {
-        bail!("{failed} of {} manifests were refused", trees.len());
+        bail!("{failed} of {} manifests were rejected", trees.len());
     }
     Ok(())
 }
@@ -142,7 +142,7 @@ async fn update(
     let last_applied = current["metadata"]["annotations"][LAST_APPLIED].as_str();
     if last_applied.is_none() {
         output::note(format!(
-            "warning: {} was not made by apply: what its manifest leaves out stays this time",
+            "warning: {} was not created by apply: fields that its manifest omits are kept this time",
             resource.label(name_of(current))
         ));
     }

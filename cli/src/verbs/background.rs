@@ -1,4 +1,4 @@
-//! Runs `dhow up` as a process of its own, and ends it: `dhow up --detach` and `dhow down`.
+//! Starts and stops `dhow up` as a background process: `dhow up --detach` and `dhow down`.
 
 use crate::verbs::server;
 use crate::{output, paths};
@@ -23,7 +23,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Which cluster to stop.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The data directory of the cluster [default: $XDG_DATA_HOME/dhow or ~/.local/share/dhow]
+    /// The cluster's data directory [default: $XDG_DATA_HOME/dhow or ~/.local/share/dhow]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }
@@ -32,13 +32,16 @@ pub(crate) struct Args {
 pub(crate) async fn start(data_dir: &Path) -> anyhow::Result<()> {
     if let Some(process) = owner(data_dir)? {
         let dir = data_dir.display();
-        bail!("a cluster runs in `{dir}` already, as process {process}\nhint: `dhow down --data-dir {dir}` stops it");
+        bail!(
+            "a cluster is already running in `{dir}`, as process {process}\nhint: stop it with `dhow down \
+            --data-dir {dir}`"
+        );
     }
-    std::fs::create_dir_all(data_dir).with_context(|| format!("making the directory `{}`", data_dir.display()))?;
+    std::fs::create_dir_all(data_dir).with_context(|| format!("creating the directory `{}`", data_dir.display()))?;
     let path = data_dir.join(LOG);
     let log = File::create(&path).with_context(|| format!("writing `{}`", path.display()))?;
-    let program = std::env::current_exe().context("finding this program")?;
-    let errors = log.try_clone().context("sharing the log")?;
+    let program = std::env::current_exe().context("locating the current executable")?;
+    let errors = log.try_clone().context("duplicating the log's file descriptor")?;
     let mut command = Command::new(program);
     command.args(std::env::args_os().skip(1)).env(paths::FOREGROUND_ENV, "1");
     command.stdin(Stdio::null()).stdout(log).stderr(errors);
@@ -49,14 +52,14 @@ pub(crate) async fn start(data_dir: &Path) -> anyhow::Result<()> {
         if text.lines().any(|line| line.starts_with("ready: ")) {
             output::write_all(text.as_bytes());
             output::line(format!(
-                "log: {}\nrunning as process {}; `dhow down --data-dir {}` stops it",
+                "log: {}\nrunning as process {}; stop it with `dhow down --data-dir {}`",
                 path.display(),
                 process.id(),
                 data_dir.display()
             ));
             return Ok(());
         }
-        if let Some(status) = process.try_wait().context("looking at the cluster's process")? {
+        if let Some(status) = process.try_wait().context("checking the cluster's process")? {
             bail!("the cluster did not start ({status}):\n{}", text.trim_end());
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -67,14 +70,14 @@ pub(crate) async fn start(data_dir: &Path) -> anyhow::Result<()> {
 pub(crate) async fn stop(args: Args) -> anyhow::Result<()> {
     let data_dir = args.data_dir.map_or_else(paths::data_dir, Ok)?;
     let Some(process) = owner(&data_dir)? else {
-        bail!("no cluster runs in `{}`", data_dir.display());
+        bail!("no cluster is running in `{}`", data_dir.display());
     };
-    let number = Pid::from_raw(process).context("the lock names no process")?;
-    kill_process(number, Signal::TERM).with_context(|| format!("ending process {process}"))?;
+    let number = Pid::from_raw(process).context("the lock has no process ID")?;
+    kill_process(number, Signal::TERM).with_context(|| format!("stopping process {process}"))?;
     let deadline = Instant::now() + STOP_TIMEOUT;
     while owner(&data_dir)? == Some(process) {
         if Instant::now() > deadline {
-            bail!("process {process} has not ended within {} s", STOP_TIMEOUT.as_secs());
+            bail!("process {process} did not exit within {} s", STOP_TIMEOUT.as_secs());
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
@@ -90,7 +93,7 @@ fn owner(data_dir: &Path) -> anyhow::Result<Option<i32>> {
     }
     match Lock::take(&store) {
         Ok(_) => Ok(None),
-        Err(LockError::InUse(owner)) => owner.parse().map(Some).context("the lock names no process"),
+        Err(LockError::InUse(owner)) => owner.parse().map(Some).context("the lock has no process ID"),
         Err(LockError::Io(err)) => Err(err).with_context(|| format!("reading the lock in `{}`", store.display())),
     }
 }

@@ -12,9 +12,9 @@ use std::path::PathBuf;
 /// Where to.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The file; an existing one is replaced once the new one is complete
+    /// The output file; an existing file is replaced only when the backup is complete
     file: PathBuf,
-    /// Leave out the images of the cluster's registry
+    /// Exclude the images in the cluster's registry
     #[arg(long)]
     no_images: bool,
 }
@@ -27,7 +27,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let status = response.status();
     let mut body = response.into_body();
     if !status.is_success() {
-        let bytes = body.collect().await.context("reading the server's answer")?.to_bytes();
+        let bytes = body.collect().await.context("reading the server's response")?.to_bytes();
         return Err(dhow_client::refusal(status.as_u16(), &bytes).into());
     }
     let writing = || format!("writing `{}`", path.display());
@@ -35,14 +35,15 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let mut file = output::Target::open(path).with_context(writing)?;
     let mut size = 0;
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.context("the backup broke off: nothing is kept of it, try again")?.into_data() else {
+        let Ok(data) = frame.context("the backup was interrupted and has been discarded; try again")?.into_data()
+        else {
             continue;
         };
         size += u64::try_from(data.len())?;
         tokio::task::block_in_place(|| file.write_all(&data)).with_context(writing)?;
     }
     if size == 0 {
-        bail!("the server sent an empty backup: nothing is kept of it");
+        bail!("the server sent an empty backup, which has been discarded");
     }
     if tokio::task::block_in_place(|| file.commit()).with_context(writing)? {
         output::line(format!("backup: {}, {}", path.display(), members::bytes(size)));

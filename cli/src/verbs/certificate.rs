@@ -14,7 +14,7 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Action {
-    /// List the certificates; they renew themselves
+    /// List the certificates, which are renewed automatically
     List,
 }
 

@@ -1,13 +1,13 @@
-//! `dhow compile-worker`: the process in which a node compiles one program. Not for people.
+//! `dhow compile-worker`: the internal subprocess in which a node compiles one program.
 
 use dhow_engine::{CompileLimits, Compiler, Target, Worker};
 
 /// What it may use.
 #[derive(clap::Parser)]
 pub(crate) struct Args {
-    /// Bytes of memory, seconds of processor time, seconds
+    /// Limits on memory in bytes, CPU time in seconds and wall time in seconds
     limits: CompileLimits,
-    /// For whom
+    /// The compilation target
     target: Target,
 }
 

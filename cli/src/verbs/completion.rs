@@ -1,4 +1,4 @@
-//! `dhow completion`: a script that completes this command line in a shell.
+//! `dhow completion`: prints a shell completion script.
 
 use crate::{Cli, command, output};
 use clap::CommandFactory as _;
@@ -12,7 +12,7 @@ For every new one:            dhow completion bash > ~/.local/share/bash-complet
 zsh:   dhow completion zsh > \"${fpath[1]}/_dhow\"
 fish:  dhow completion fish > ~/.config/fish/completions/dhow.fish")]
 pub(crate) struct Args {
-    /// The shell
+    /// The shell to generate the script for
     shell: Shell,
 }
 

@@ -1,4 +1,4 @@
-//! `dhow connect`: a proxy on this machine through which programs reach the cluster's Services and pods.
+//! `dhow connect`: runs a local proxy to the cluster's Services and Pods.
 
 use crate::kube::{Global, Session, items, name_of};
 use crate::{output, signals};
@@ -18,16 +18,20 @@ const PIPE_BYTES: usize = 64 * 1024;
 /// Where programs find it.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Listen on this address of the loopback
+    /// Listen on this loopback address
     #[arg(long, default_value = "127.0.0.1:1080", value_name = "IP:PORT")]
     bind: SocketAddr,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    ensure!(args.bind.ip().is_loopback(), "`{}` is no loopback address: the proxy asks nobody who they are", args.bind);
+    ensure!(
+        args.bind.ip().is_loopback(),
+        "`{}` is not a loopback address: the proxy does not authenticate its clients",
+        args.bind
+    );
     let session = Arc::new(global.session()?);
     let listener = TcpListener::bind(args.bind).await.with_context(|| format!("listening on {}", args.bind))?;
-    let local = listener.local_addr().context("asking for the local port")?;
+    let local = listener.local_addr().context("getting the local port")?;
     output::line(format!("Proxy to the cluster: http://{local} and socks5h://{local}"));
     output::line(format!("Try: curl --proxy http://{local} http://SERVICE/"));
     let dial = Arc::new(ByApi { session, turn: Arc::default() });
@@ -55,7 +59,7 @@ impl Dial for ByApi {
                     Refusal::Denied
                 }
                 err => {
-                    output::error(&anyhow::Error::new(err).context(format!("looking for `{host}`")));
+                    output::error(&anyhow::Error::new(err).context(format!("resolving `{host}`")));
                     Refusal::Unreachable
                 }
             })?;

@@ -12,12 +12,12 @@ use std::path::PathBuf;
 /// Whose.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The pod, which has the annotation `dhow.dev/core-dump: "true"`
+    /// The Pod, which must have the annotation `dhow.dev/core-dump: "true"`
     pod: String,
-    /// The container; the first one by default
+    /// The container name [default: the first container]
     #[arg(short, long)]
     container: Option<String>,
-    /// The file to write
+    /// The output file
     #[arg(short, long, value_name = "FILE", default_value = "core.wasm")]
     output: PathBuf,
 }
@@ -28,7 +28,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let pod = session.client.get(&resource_path("", "v1", "pods", Some(&session.namespace), Some(&name))).await?;
     let node = pod["spec"]["nodeName"].as_str().unwrap_or_default();
     if node.is_empty() {
-        bail!("pod `{name}` has not been scheduled: it has left nothing");
+        bail!("pod `{name}` has not been scheduled, so it has no core dump");
     }
     let first = pod["spec"]["containers"][0]["name"].as_str().unwrap_or_default().to_owned();
     let container = args.container.unwrap_or(first);
@@ -45,7 +45,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let mut file = output::Target::open(&args.output).with_context(failed)?;
     let mut bytes = 0;
     while let Some(frame) = body.frame().await {
-        let frame = frame.context("the core dump broke off")?;
+        let frame = frame.context("the core dump download was interrupted")?;
         if let Ok(piece) = frame.into_data() {
             bytes += piece.len();
             file.write_all(&piece).with_context(failed)?;

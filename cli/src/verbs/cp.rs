@@ -1,4 +1,4 @@
-//! `dhow cp`: copies files and directories into a container and out of it, by the `tar` that every pod has.
+//! `dhow cp`: copies files and directories to and from a container, using the `tar` available in every Pod.
 
 use crate::kube::{Global, Session, checked_name};
 use crate::output;
@@ -14,11 +14,11 @@ use tokio::sync::mpsc;
 /// From where to where.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A local path, or [NAMESPACE/]POD:PATH
+    /// The source: a local path, or [NAMESPACE/]POD:PATH
     from: String,
-    /// The other of the two
+    /// The destination: [NAMESPACE/]POD:PATH if the source is local, otherwise a local path
     to: String,
-    /// The container; needed when the pod has several
+    /// The container name; required if the Pod has more than one
     #[arg(short, long)]
     container: Option<String>,
 }
@@ -77,7 +77,7 @@ impl Place<'_> {
         let packing = tokio::task::spawn_blocking(move || pack(&from, &to.name, Pieces(pieces)));
         let code = self.run(&["tar", "-xmf", "-", "-C", &to.dir], Some(typed), async |_| ()).await?;
         ended(code)?;
-        packing.await.context("packing broke off")?
+        packing.await.context("packing was interrupted")?
     }
 
     async fn get(&self, path: &str, to: PathBuf) -> anyhow::Result<()> {
@@ -92,7 +92,7 @@ impl Place<'_> {
             .await;
         // The end of the archive.
         drop(pieces);
-        let unpacked = unpacking.await.context("unpacking broke off")?;
+        let unpacked = unpacking.await.context("unpacking was interrupted")?;
         // What `tar` says is nearer to the cause than a cut archive.
         ended(code?)?;
         unpacked
@@ -101,7 +101,7 @@ impl Place<'_> {
 
 fn ended(code: i32) -> anyhow::Result<()> {
     if code != 0 {
-        bail!("`tar` in the pod ended with exit code {code}");
+        bail!("`tar` in the pod exited with code {code}");
     }
     Ok(())
 }
@@ -187,7 +187,7 @@ fn unpack(from: impl Read, asked: &str, to: &Path) -> anyhow::Result<()> {
         let is_root = below.as_os_str().is_empty();
         let path = if is_root { to.to_owned() } else { to.join(&below) };
         if kind.is_dir() {
-            fs::create_dir_all(&path).with_context(|| format!("making the directory `{}`", path.display()))?;
+            fs::create_dir_all(&path).with_context(|| format!("creating the directory `{}`", path.display()))?;
         } else if kind.is_file() || kind == tar::EntryType::Continuous {
             // A file goes into a directory under its own name.
             let path = match name.file_name() {
@@ -261,7 +261,7 @@ mod tests {
         builder.append_data(&mut header, "data/elsewhere", &b"x"[..]).unwrap();
         let archive = builder.into_inner().unwrap();
         let error = unpack(archive.as_slice(), "/data/x", dir.path()).unwrap_err();
-        assert!(error.to_string().contains("`data/elsewhere`, which was not asked for"), "{error}");
+        assert!(error.to_string().contains("`data/elsewhere`, which was not requested"), "{error}");
         assert!(unpack(&archive[..300], "/data", dir.path()).is_err());
         unpack(archive.as_slice(), "/data", dir.path()).unwrap();
         assert!(dir.path().join("elsewhere").is_file());

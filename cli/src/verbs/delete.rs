@@ -13,19 +13,19 @@ use std::path::PathBuf;
 pub(crate) struct Args {
     /// TYPE NAME…, or TYPE/NAME…
     what: Vec<String>,
-    /// Delete the objects of these manifests
+    /// Delete the objects in these manifests
     #[arg(short = 'f', long = "filename", value_name = "PATH", conflicts_with = "what")]
     paths: Vec<PathBuf>,
-    /// Delete all objects of the type
+    /// Delete all objects of the given type
     #[arg(long)]
     all: bool,
-    /// Say nothing about objects that are not there
+    /// Ignore objects that do not exist
     #[arg(long)]
     ignore_not_found: bool,
-    /// Seconds that containers get to end; 0 does not wait for them
+    /// Seconds that containers are given to terminate; 0 does not wait for them
     #[arg(long)]
     grace_period: Option<i64>,
-    /// Return before the objects are gone
+    /// Do not wait for the objects to be deleted
     #[arg(long)]
     no_wait: bool,
 }
@@ -53,7 +53,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
                     let names = crate::kube::items(&list).iter().map(|item| name_of(item).to_owned());
                     doomed.extend(names.map(|name| (resource, session.namespace.clone(), name)));
                 }
-                None => bail!("name the {} to delete, or say --all", resource.plural),
+                None => bail!("specify the {} to delete, or use --all", resource.plural),
             }
         }
     }

@@ -9,16 +9,16 @@ use serde_json::Value as Tree;
 /// What to describe.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// TYPE NAME…, or TYPE/NAME…; a TYPE alone means all of its objects
+    /// TYPE NAME…, or TYPE/NAME…; TYPE alone selects all objects of that type
     #[arg(required = true)]
     what: Vec<String>,
-    /// Objects of all namespaces
+    /// Include objects in all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Only objects with these labels
+    /// Filter by label selector
     #[arg(short = 'l', long, default_value = "")]
     selector: String,
-    /// Tell the events as well; by default those of a single object
+    /// Show events [default: only when describing a single object]
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     show_events: Option<bool>,
 }

@@ -1,4 +1,4 @@
-//! `dhow encryption`: changes the key by which control nodes encrypt what they store.
+//! `dhow encryption`: rotates the key that encrypts the control nodes' data at rest.
 
 use crate::kube::Global;
 use crate::output;
@@ -25,7 +25,7 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Make a new key, and encrypt all data with it on every control node
+    /// Generate a new key and re-encrypt all data on every control node
     Rotate,
 }
 
@@ -39,17 +39,17 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         tokio::time::sleep(LOOK).await;
         status = client.get(PATH).await?;
         if status["key"] != *key {
-            bail!("somebody else has changed the key meanwhile: it is {} now", status["key"]);
+            bail!("the key was rotated concurrently: it is now {}", status["key"]);
         }
     }
     let lagging = lagging(&status);
     if !lagging.is_empty() {
         bail!(
-            "these control nodes have not written everything anew yet, and go on with it as soon as they can: {}",
+            "these control nodes have not re-encrypted all data yet, and will continue as soon as they can: {}",
             lagging.join(", ")
         );
     }
-    output::line(format!("everything is encrypted with the new key {key}"));
+    output::line(format!("all data is encrypted with the new key {key}"));
     Ok(())
 }
 

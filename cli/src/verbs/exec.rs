@@ -11,18 +11,18 @@ use tokio::sync::mpsc;
 /// Which command, and where.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A pod, or TYPE/NAME of what owns pods (`deployment/web`)
+    /// A Pod, or TYPE/NAME of an object that owns Pods (`deployment/web`)
     pod: String,
-    /// The container; needed when the pod has several
+    /// The container name; required if the Pod has more than one
     #[arg(short, long)]
     container: Option<String>,
-    /// Pass standard input on
+    /// Pass standard input to the command
     #[arg(short = 'i', long)]
     stdin: bool,
-    /// Give the command a terminal
+    /// Allocate a terminal for the command
     #[arg(short, long)]
     tty: bool,
-    /// The command and its arguments, behind `--`
+    /// The command and its arguments, after `--`
     #[arg(last = true, required = true)]
     command: Vec<String>,
 }
@@ -79,7 +79,7 @@ async fn tell_sizes(tty: bool, to: mpsc::Sender<Typed>) -> anyhow::Result<i32> {
     if !tty {
         return std::future::pending().await;
     }
-    let mut changes = signal(SignalKind::window_change()).context("waiting for the terminal's size to change")?;
+    let mut changes = signal(SignalKind::window_change()).context("watching for terminal size changes")?;
     while changes.recv().await.is_some() {
         if let Some((width, height)) = terminal::size()
             && to.send(Typed::Size(width, height)).await.is_err()

@@ -1,6 +1,6 @@
-//! `dhow explain`: tells where a pod can go and where it goes best, rule by rule and node by node.
+//! `dhow explain`: shows which nodes can run a Pod and how they score, per rule and per node.
 //!
-//! The rules are the scheduler's own, applied to the objects as they are now.
+//! Applies the scheduler's own rules to the current objects.
 
 use crate::kube::{Discovery, Global, items, targets};
 use crate::{clock, output};
@@ -22,9 +22,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     for (word, name) in targets(&args.what)? {
         let resource = discovery.find(&word)?;
         if resource.plural != "pods" || !resource.group.is_empty() {
-            bail!("only pods are scheduled, not {}; `kubectl explain` tells about fields", resource.plural);
+            bail!("only pods are scheduled, not {}; use `kubectl explain` for field documentation", resource.plural);
         }
-        names.push(name.context("name the pod to explain")?);
+        names.push(name.context("specify the pod to explain")?);
     }
     let mut objects = Vec::new();
     for resource in EXPLAINED_BY {

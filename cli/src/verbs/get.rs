@@ -1,4 +1,4 @@
-//! `dhow get`: prints the server's tables, or objects in one of the forms of `-o`.
+//! `dhow get`: prints the server's tables, or objects in an `-o` format.
 
 use crate::kube::{Discovery, Global, Resource, Session, escape, items, targets};
 use crate::output;
@@ -19,32 +19,32 @@ pub(crate) struct Args {
     /// TYPE, TYPE NAME…, or TYPE/NAME…
     #[arg(required = true)]
     what: Vec<String>,
-    /// The form of the output; without it a table. One of wide, yaml, json, name, jsonpath=TEMPLATE,
+    /// Output format; the default is a table. One of wide, yaml, json, name, jsonpath=TEMPLATE,
     /// jsonpath-as-json=TEMPLATE, jsonpath-file=FILE, custom-columns=HEADER:PATH,…, custom-columns-file=FILE
     #[arg(short, long, value_name = "FORM", value_parser = form)]
     output: Option<Form>,
-    /// Objects of all namespaces
+    /// Include objects in all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
-    /// Only objects with these labels
+    /// Filter by label selector
     #[arg(short = 'l', long, default_value = "")]
     selector: String,
-    /// Only objects with these field values
+    /// Filter by field selector
     #[arg(long, default_value = "")]
     field_selector: String,
-    /// Sort by what this path leads to, such as .metadata.creationTimestamp
+    /// Sort by the field at this path, such as .metadata.creationTimestamp
     #[arg(long, value_name = "PATH", value_parser = path_of)]
     sort_by: Option<Template>,
-    /// Go on showing changes
+    /// Watch for changes
     #[arg(short, long)]
     watch: bool,
-    /// No heading
+    /// Do not print headers
     #[arg(long)]
     no_headers: bool,
-    /// Say nothing, and succeed, if an object is not there
+    /// Succeed silently if an object does not exist
     #[arg(long)]
     ignore_not_found: bool,
-    /// Show the labels as a last column
+    /// Show labels as the last column
     #[arg(long)]
     show_labels: bool,
 }
@@ -236,7 +236,7 @@ async fn watch(args: &Args, session: &Session, resource: &Resource, name: Option
     let mut body = session.client.stream(Method::GET, &path, TABLE, None).await?.into_body();
     let mut buffer = Vec::new();
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.context("the watch broke off")?.into_data() else { continue };
+        let Ok(data) = frame.context("the watch was interrupted")?.into_data() else { continue };
         buffer.extend_from_slice(&data);
         while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
             let event: Tree = serde_json::from_slice(&buffer[..end]).context("reading a watch event")?;

@@ -20,9 +20,9 @@ pub(crate) struct Args {
 enum Action {
     /// List the images with their digests and sizes
     List,
-    /// Remove images; pods that run go on, and new ones cannot start from them
+    /// Remove images; running Pods are not affected, but new Pods cannot use them
     Remove {
-        /// NAME:TAG, as `dhow images` shows it
+        /// NAME:TAG, as listed by `dhow images`
         #[arg(required = true, value_name = "IMAGE")]
         images: Vec<Reference>,
     },
@@ -35,7 +35,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             let answer = session.client.get("/dhow/v1/images").await?;
             let images = answer["images"].as_array().map(Vec::as_slice).unwrap_or_default();
             if images.is_empty() {
-                output::note("No images: `dhow push FILE NAME:TAG` adds one");
+                output::note("No images: add one with `dhow push FILE NAME:TAG`");
                 return Ok(());
             }
             let mut rows = vec![["IMAGE", "SIZE", "DIGEST"].map(str::to_owned).to_vec()];
@@ -49,7 +49,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         Action::Remove { images } => {
             for image in images {
                 if image.registry.is_some() {
-                    bail!("`{image}` is of another registry: remove it there");
+                    bail!("`{image}` belongs to another registry: remove it there");
                 }
                 let path = format!("/v2/{}/manifests/{}", image.repository, escape(image.wanted()));
                 let answer = session.client.request(Method::DELETE, &path, "*/*", None).await;
@@ -64,7 +64,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 fn removed(image: &Reference, answer: Result<dhow_client::Response, ClientError>) -> anyhow::Result<()> {
     let answer = answer?;
     match answer.status {
-        StatusCode::NOT_FOUND => bail!("there is no image `{image}`\nhint: `dhow images` lists what is there"),
+        StatusCode::NOT_FOUND => bail!("image `{image}` not found\nhint: list the images with `dhow images`"),
         status if status.is_success() => Ok(()),
         status => Err(refusal(status.as_u16(), &answer.body).into()),
     }

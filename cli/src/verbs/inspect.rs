@@ -1,4 +1,4 @@
-//! `dhow inspect`: shows what a program is and what a pod of it needs, without running it.
+//! `dhow inspect`: describes a program and what its Pod requires, without running it.
 
 use crate::kube::{Global, Session};
 use crate::output;
@@ -15,12 +15,12 @@ use std::path::{Path, PathBuf};
 /// Which program.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A Wasm file, or an image: of the cluster's registry, or of any other
+    /// A Wasm file, or an image in the cluster's registry or any other registry
     program: String,
-    /// Mirrors, authorities, credentials and keys of registries, as for `dhow agent`
+    /// YAML file that configures registry mirrors, CAs, credentials and signature keys, as for `dhow agent`
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
-    /// Pull secrets in the form of Docker's `config.json`
+    /// Pull credentials in the format of Docker's `config.json`
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
     /// Print JSON
@@ -41,7 +41,7 @@ struct Found {
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let all = match source(&args.program) {
         Source::File(path) if path.is_dir() => {
-            bail!("`{}` is a directory: name a Wasm file in it, or an image", path.display());
+            bail!("`{}` is a directory: specify a Wasm file in it, or an image", path.display());
         }
         Source::File(path) => vec![Found { bytes: push::read(path)?, ..Found::default() }],
         Source::Toolbox => {
@@ -88,7 +88,7 @@ fn source(program: &str) -> Source<'_> {
 /// Fetches the programs of an image for the time of this call.
 async fn pull(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
     let reference: dhow_image::Reference =
-        args.program.parse().with_context(|| format!("`{}` is no file, and no image", args.program))?;
+        args.program.parse().with_context(|| format!("`{}` is neither a file nor an image", args.program))?;
     // For another registry the cluster is not asked, and need not be there.
     let client = if reference.registry.is_none() { Some(global.session()?.client) } else { None };
     let registries = args.registry_config.as_deref().map(Registries::load).transpose()?.unwrap_or_default();
@@ -97,7 +97,7 @@ async fn pull(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
         let text = std::fs::read(path).with_context(|| format!("reading `{}`", path.display()))?;
         secrets.add_config_json(&text).with_context(|| format!("`{}`", path.display()))?;
     }
-    let dir = tempfile::tempdir().context("making a directory for the image")?;
+    let dir = tempfile::tempdir().context("creating a directory for the image")?;
     let sources = Sources {
         client: client.as_ref(),
         registries: &registries,
@@ -124,7 +124,7 @@ pub(crate) async fn from_cluster(session: &Session, image: &str) -> anyhow::Resu
         allow_files: false,
         had: &BTreeSet::new(),
     };
-    let dir = tempfile::tempdir().context("making a directory for the image")?;
+    let dir = tempfile::tempdir().context("creating a directory for the image")?;
     let image = Store::open(dir.path())?.pull(image, PullPolicy::Always, sources).await?;
     let bytes = std::fs::read(&image.path).with_context(|| format!("reading `{}`", image.path.display()))?;
     Ok((bytes, image.manifest))
@@ -162,9 +162,9 @@ fn page(program: &str, found: &Description, Found { image, routes, .. }: &Found)
     field("Size", &format!("{} bytes", found.size));
     field("Entry point", entry(found.entry));
     let backtraces = match (found.has_dwarf, found.has_names) {
-        (true, _) => "with functions and lines",
-        (false, true) => "with functions",
-        (false, false) => "with numbers of functions: it was stripped",
+        (true, _) => "with function names and line numbers",
+        (false, true) => "with function names",
+        (false, false) => "with function indexes only: the program was stripped",
     };
     field("Backtraces", backtraces);
     list(&mut text, "Producers", &found.producers);
@@ -172,10 +172,10 @@ fn page(program: &str, found: &Description, Found { image, routes, .. }: &Found)
     list(&mut text, "Exports", &found.exports);
     list(&mut text, "A Pod needs", &needs(found));
     if !found.missing.is_empty() {
-        list(&mut text, "No node offers", &found.missing);
+        list(&mut text, "Unsupported imports", &found.missing);
     }
     if !found.of_devices.is_empty() {
-        list(&mut text, "Only devices offer, to their own pods", &found.of_devices);
+        list(&mut text, "Device imports (only for Pods on that device)", &found.of_devices);
     }
     text
 }
@@ -192,8 +192,8 @@ fn list(text: &mut String, name: &str, lines: &[String]) {
 fn entry(entry: Option<EntryPoint>) -> &'static str {
     match entry {
         Some(EntryPoint::Http) => "HTTP: called for each request",
-        Some(EntryPoint::Command) => "command: runs once, to its end",
-        None => "none: it cannot run, it was built as a library",
+        Some(EntryPoint::Command) => "command: runs once, to completion",
+        None => "none: it was built as a library and cannot run",
     }
 }
 
@@ -204,33 +204,34 @@ const STORES: [&str; 2] = ["wasi:keyvalue/", "wasi:blobstore/"];
 fn needs(found: &Description) -> Vec<String> {
     let mut lines = Vec::new();
     match found.entry {
-        Some(EntryPoint::Http) => lines
-            .push(format!("ports: the containerPorts that it is served on; {HTTP_PORT_DEFAULT} if the Pod names none")),
+        Some(EntryPoint::Http) => {
+            lines.push(format!("ports: the containerPorts to serve it on; {HTTP_PORT_DEFAULT} if the Pod lists none"))
+        }
         Some(EntryPoint::Command) => {
             let serves = found.imports.iter().any(|name| name.starts_with("wasi:sockets/tcp"));
-            lines.push("restartPolicy: OnFailure or Never, unless it is meant to run for ever".to_owned());
+            lines.push("restartPolicy: OnFailure or Never, unless it is meant to run forever".to_owned());
             if serves {
-                lines.push("ports: those that it listens on, if it does; it may use sockets".to_owned());
+                lines.push("ports: the ports that it listens on, if any; it may use sockets".to_owned());
             }
         }
         None => {}
     }
     let mib = found.memory_min.div_ceil(1 << 20).max(1);
-    lines.push(format!("resources.limits.memory: at least {mib}Mi, or none; it begins with that much"));
+    lines.push(format!("resources.limits.memory: at least {mib}Mi, its initial memory, or no limit"));
     if found.imports.iter().any(|name| STORES.iter().any(|store| name.starts_with(store))) {
-        let line = "volumeMounts: a volume for each store that it opens, by the store's name; what it keeps in `default` ends \
-                    with its container if there is none";
+        let line = "volumeMounts: a volume for each store that it opens, named after the store; without one, data in \
+            `default` is lost when the container exits";
         lines.push(line.to_owned());
     }
     if found.imports.iter().any(|name| name.starts_with("wasi:keyvalue/")) {
-        let line = "metadata.annotations: `dhow.dev/keyvalue: cluster`, if pods are to share the key-value stores that have no volume";
+        let line = "metadata.annotations: `dhow.dev/keyvalue: cluster`, to share key-value stores without a volume between Pods";
         lines.push(line.to_owned());
     }
     if found.imports.iter().any(|name| name.starts_with("dhow:kubernetes/")) {
         lines.push("serviceAccountName: an account whose roles allow its calls to the API server".to_owned());
     }
     if found.imports.iter().any(|name| name.starts_with("wasi:filesystem/") || name.ends_with(".path_open")) {
-        lines.push("volumeMounts: for the files that it is to see; without them it sees its own few only".to_owned());
+        lines.push("volumeMounts: for the files that it needs; without them it sees only its own few files".to_owned());
     }
     lines
 }
@@ -247,12 +248,12 @@ mod tests {
         let text = page("app.wasm", &found, &Found::default());
         for part in [
             "File:        app.wasm\nKind:        module\n",
-            "Entry point: command: runs once, to its end\n",
-            "Backtraces:  with numbers of functions: it was stripped\nProducers: none\n",
+            "Entry point: command: runs once, to completion\n",
+            "Backtraces:  with function indexes only: the program was stripped\nProducers: none\n",
             "Imports:\n  env.magic\n  wasi_snapshot_preview1.path_open\n",
             "at least 2Mi",
             "volumeMounts",
-            "No node offers:\n  env.magic\n",
+            "Unsupported imports:\n  env.magic\n",
         ] {
             assert!(text.contains(part), "{part} in:\n{text}");
         }
@@ -262,7 +263,7 @@ mod tests {
         let mut of = Found { image, ..Found::default() };
         let text = page("hello", &found, &of);
         assert!(text.starts_with("Image:       hello:1.0\nDigest:      sha256:ab\nKind:        component\n"), "{text}");
-        assert!(text.contains("8080 if the Pod names none") && !text.contains("No node offers"), "{text}");
+        assert!(text.contains("8080 if the Pod lists none") && !text.contains("Unsupported imports"), "{text}");
         assert!(!text.contains("for each store"), "{text}");
         for (sample, parts) in [
             ("counter/counter", ["a volume for each store that it opens", "`dhow.dev/keyvalue: cluster`"]),

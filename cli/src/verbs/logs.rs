@@ -1,4 +1,4 @@
-//! `dhow logs`: prints what containers wrote.
+//! `dhow logs`: prints container logs.
 
 use crate::kube::{Global, Session, escape, items, name_of, pod_name};
 use crate::output;
@@ -18,31 +18,31 @@ const FOLLOWED_MAX: usize = 5;
 /// Whose log, and how much of it.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A pod, or TYPE/NAME of what owns pods (`deployment/web`)
+    /// A Pod, or TYPE/NAME of an object that owns Pods (`deployment/web`)
     #[arg(required_unless_present = "selector", conflicts_with = "selector")]
     pod: Option<String>,
-    /// All pods with these labels
+    /// Print the logs of all Pods that match this label selector
     #[arg(short = 'l', long, value_name = "LABELS")]
     selector: Option<String>,
-    /// The container; needed when the pod has several
+    /// The container name; required if the Pod has more than one
     #[arg(short, long)]
     container: Option<String>,
-    /// Go on with new lines
+    /// Stream new lines as they are written
     #[arg(short, long)]
     follow: bool,
-    /// The log of the container's previous run
+    /// Print the log of the container's previous run
     #[arg(short, long)]
     previous: bool,
-    /// Only the last lines [default: all, or 10 of each pod with --selector]
+    /// Number of recent lines to print [default: all, or 10 per Pod with --selector]
     #[arg(long, value_name = "LINES")]
     tail: Option<u64>,
-    /// Only lines of the last seconds
+    /// Only print lines newer than this many seconds
     #[arg(long, value_name = "SECONDS")]
     since_seconds: Option<u64>,
-    /// Begin each line with its time
+    /// Prefix each line with its timestamp
     #[arg(long)]
     timestamps: bool,
-    /// Begin each line with the name of its pod
+    /// Prefix each line with the name of its Pod
     #[arg(long)]
     prefix: bool,
 }
@@ -54,7 +54,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         (None, selector) => selected(&session, selector.as_deref().unwrap_or_default()).await?,
     };
     if args.follow && pods.len() > FOLLOWED_MAX {
-        bail!("{} pods have these labels, and at most {FOLLOWED_MAX} can be followed at a time", pods.len());
+        bail!("{} pods match the selector, but at most {FOLLOWED_MAX} can be followed at a time", pods.len());
     }
     let query = query(&args);
     let mut logs = JoinSet::new();
@@ -69,7 +69,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         }
     }
     while let Some(ended) = logs.join_next().await {
-        ended.context("following a log broke off")??;
+        ended.context("following a log failed")??;
     }
     Ok(())
 }
@@ -104,12 +104,12 @@ async fn print(client: dhow_client::Client, path: String, prefix: String) -> any
     let status = response.status();
     let mut body = response.into_body();
     if !status.is_success() {
-        let bytes = body.collect().await.context("reading the server's answer")?.to_bytes();
+        let bytes = body.collect().await.context("reading the server's response")?.to_bytes();
         return Err(refusal(status.as_u16(), &bytes).into());
     }
     let mut lines = Lines { prefix, rest: BytesMut::new() };
     while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame.context("the log broke off")?.into_data() {
+        if let Ok(data) = frame.context("the log stream was interrupted")?.into_data() {
             output::write_all(&lines.add(&data));
         }
     }

@@ -20,19 +20,19 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Action {
-    /// List the members: a line each with its API address, its role, and how many entries it is behind
+    /// List the members with their API address, role and replication lag in log entries
     List,
-    /// Make a token for a new member, and print the command that starts it
+    /// Create a token for a new member and print the command that starts it
     Add {
         /// The new member's name
         name: String,
-        /// The new member only votes: it stores no objects
+        /// Add a witness, which votes but stores no objects
         #[arg(long)]
         witness: bool,
     },
-    /// Remove a member; its data directory can be deleted afterwards
+    /// Remove a member; its data directory can then be deleted
     Remove(Member),
-    /// Let a learner vote
+    /// Promote a learner to a voting member
     Promote(Member),
 }
 
@@ -64,13 +64,13 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 
 async fn add(session: &Session, name: &str, witness: bool) -> anyhow::Result<()> {
     let answer = session.client.create(MEMBERS, &json!({"name": name, "witness": witness})).await?;
-    let Some(token) = answer["token"].as_str() else { bail!("the server answered without a token") };
-    let token: dhow_pki::token::JoinToken = token.parse().context("the server's token")?;
+    let Some(token) = answer["token"].as_str() else { bail!("the server's response has no token") };
+    let token: dhow_pki::token::JoinToken = token.parse().context("parsing the server's token")?;
     let witness = if witness { " --witness" } else { "" };
     if answer["replaces"].is_u64() {
-        output::note(format!("it takes the place of the control node \"{name}\", which nobody reaches"));
+        output::note(format!("the new member replaces the unreachable control node \"{name}\""));
     }
-    output::note("start the new member with this command; on another machine name the address to listen on by --bind");
+    output::note("start the new member with this command; on another machine, set the listen address with --bind");
     output::line(format!("dhow server --join {} --token {token} --name {name}{witness}", session.client.server()));
     Ok(())
 }

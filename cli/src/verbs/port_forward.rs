@@ -1,4 +1,4 @@
-//! `dhow port-forward`: makes ports of a pod reachable on this machine.
+//! `dhow port-forward`: forwards local ports to a Pod.
 
 use crate::kube::{Discovery, Global, Session, checked_name, pod_name};
 use crate::{output, signals};
@@ -16,12 +16,12 @@ const CONNECTIONS_MAX: usize = 1024;
 /// Which ports, of which pod.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A pod, or TYPE/NAME of what has pods (`service/web`, `deployment/web`)
+    /// A Pod, or TYPE/NAME of an object that selects Pods (`service/web`, `deployment/web`)
     target: String,
-    /// [LOCAL:]REMOTE; the remote port may be a name, and an empty LOCAL takes any free port
+    /// [LOCAL:]REMOTE; the remote port may be a name, and an empty LOCAL picks a free port
     #[arg(required = true, value_name = "PORT")]
     ports: Vec<Mapping>,
-    /// Listen on this address of this machine
+    /// Listen on this local address
     #[arg(long, default_value = "127.0.0.1", value_name = "IP")]
     address: IpAddr,
 }
@@ -45,7 +45,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         let remote = pod_port(mapping, owner.as_ref(), &found)?;
         let wanted = SocketAddr::new(args.address, mapping.local);
         let listener = TcpListener::bind(wanted).await.with_context(|| format!("listening on {wanted}"))?;
-        let local = listener.local_addr().context("asking for the local port")?;
+        let local = listener.local_addr().context("getting the local port")?;
         output::line(format!("Forwarding from {local} -> {remote}"));
         forwards.push(Forward { listener, local, remote });
     }
@@ -56,7 +56,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     }
     tokio::select! {
         stopped = signals::stop_requested() => stopped.context("waiting for signals"),
-        Some(ended) = listeners.join_next() => ended.context("forwarding broke off")?,
+        Some(ended) = listeners.join_next() => ended.context("forwarding was interrupted")?,
     }
 }
 
@@ -83,7 +83,7 @@ async fn serve(forward: Forward, session: Arc<Session>, path: Arc<str>) -> anyho
                 output::line(format!("Handling connection for {}", local.port()));
                 connections.spawn(one(stream, session.clone(), path.clone(), remote));
             }
-            Some(ended) = connections.join_next() => match ended.context("forwarding broke off")? {
+            Some(ended) = connections.join_next() => match ended.context("forwarding was interrupted")? {
                 Ok(()) => {}
                 Err(err) if err.is(404) => bail!("lost connection to pod: {err}"),
                 // The next connection may be luckier.

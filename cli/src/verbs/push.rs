@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// Which file, under which name.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The Wasm component or module, or a directory with it and the files that it reads
+    /// A Wasm component or module, or a directory that contains one and the files it reads
     file: PathBuf,
     /// The image's name and tag, such as `hello:1.0`
     name: String,
@@ -26,7 +26,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let description = dhow_engine::describe(&upload.program);
     push(&global.session()?, (&args.file, upload), &args.name).await?;
     if let Some(warning) = description.ok().and_then(|description| warning(&description)) {
-        output::note(format!("warning: {warning}; `dhow inspect {}` shows more", args.name));
+        output::note(format!("warning: {warning}; see `dhow inspect {}`", args.name));
     }
     Ok(())
 }
@@ -37,7 +37,7 @@ fn warning(description: &Description) -> Option<String> {
         return Some("no pod can run it: it was built as a library".to_owned());
     }
     let missing = &description.missing;
-    (!missing.is_empty()).then(|| format!("no pod can run it: no node offers {}", missing.join(", ")))
+    (!missing.is_empty()).then(|| format!("no pod can run it: no node provides {}", missing.join(", ")))
 }
 
 /// The content of a program's file, which need not be one that ends.
@@ -46,14 +46,14 @@ pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let read = File::open(file).and_then(|file| file.take(IMAGE_BYTES_MAX + 1).read_to_end(&mut bytes));
     read.with_context(|| format!("reading `{}`", file.display()))?;
     if bytes.len() as u64 > IMAGE_BYTES_MAX {
-        bail!("`{}` is larger than a program may be, which is {} MiB", file.display(), IMAGE_BYTES_MAX >> 20);
+        bail!("`{}` exceeds the maximum program size of {} MiB", file.display(), IMAGE_BYTES_MAX >> 20);
     }
     Ok(bytes)
 }
 
 /// Pushes what was read from a file or a directory, and says what it became.
 pub(crate) async fn push(session: &Session, (file, upload): (&Path, Upload), name: &str) -> anyhow::Result<()> {
-    let reference: Reference = name.parse().with_context(|| format!("the image name `{name}`"))?;
+    let reference: Reference = name.parse().with_context(|| format!("parsing the image name `{name}`"))?;
     // What cannot run is said to whoever built it, not to whoever finds its pods waiting.
     match dhow_engine::check(&upload.program) {
         Err(LoadError::NotWasm { detail }) => bail!("`{}` is not a Wasm program: {detail}", file.display()),

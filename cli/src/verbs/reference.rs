@@ -1,5 +1,5 @@
-//! `dhow reference`: writes the reference of the command line, as Markdown or as manual pages. For the repository's own
-//! tasks and for packages; no verb of the command line.
+//! `dhow reference`: generates the command-line reference as Markdown or man pages. A hidden command for repository
+//! tasks and packaging.
 
 use crate::{Cli, command, output};
 use anyhow::Context as _;
@@ -17,9 +17,9 @@ const COMMON: [&str; 3] = ["kubeconfig", "namespace", "help"];
 pub(crate) enum Args {
     /// Print `docs/cli.md`
     Markdown,
-    /// Write manual pages into a directory
+    /// Write man pages to a directory
     Man {
-        /// The directory, which must be there
+        /// The output directory, which must exist
         dir: PathBuf,
     },
 }
@@ -29,7 +29,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     match args {
         Args::Markdown => output::write_all(markdown(&mut command).as_bytes()),
         Args::Man { dir } => clap_mangen::generate_to(command, dir)
-            .with_context(|| format!("writing manual pages into `{}`", dir.display()))?,
+            .with_context(|| format!("writing man pages to `{}`", dir.display()))?,
     }
     Ok(())
 }

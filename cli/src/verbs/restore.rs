@@ -1,4 +1,4 @@
-//! `dhow restore`: makes the data directory of a control node from a backup.
+//! `dhow restore`: restores a control node's data directory from a backup.
 
 use crate::output;
 use anyhow::{Context as _, bail};
@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 /// From what, and into what.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A file that `dhow backup` or a control node has written
+    /// A backup written by `dhow backup` or by a control node
     file: PathBuf,
-    /// The data directory to make; if it exists, it must be empty
+    /// The data directory to create; if it exists, it must be empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// The file that holds the key, if it is kept apart; it stays there
+    /// The encryption key file, if the key is stored separately; the key stays in that file
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
 }
@@ -29,7 +29,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     output::line(format!("restored: {what} from {}, {}", file.display(), members::bytes(size)));
     if !restored.missing_images.is_empty() {
         output::note(format!(
-            "these images are not in the backup: push them again, or copy the directory `server/registry` of the former data \
+            "these images are not in the backup: push them again, or copy `server/registry` from the old data \
              directory: {}",
             restored.missing_images.join(", ")
         ));
@@ -37,8 +37,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let dir = data_dir.display();
     let key = key_file.map(|file| format!(" --encryption-key-file {}", file.display())).unwrap_or_default();
     output::note(format!(
-        "start it with `dhow up --data-dir {dir}{key}`, or as a control node of several machines with `dhow server \
-         --data-dir {dir}{key}`; further control nodes join it anew"
+        "start it with `dhow up --data-dir {dir}{key}`, or as a control node of a multi-machine cluster with \
+         `dhow server --data-dir {dir}{key}`; other control nodes must join again"
     ));
     Ok(())
 }
@@ -49,7 +49,7 @@ fn check_empty(data_dir: &Path) -> anyhow::Result<()> {
     let half = dhow_server::unfinished(&super::server::state_dir(data_dir));
     match std::fs::read_dir(data_dir).map(|entries| entries.flatten().all(|entry| entry.path() == half)) {
         Ok(true) => Ok(()),
-        Ok(false) => bail!("`{}` is not empty: name a new directory, or move what is there away", data_dir.display()),
+        Ok(false) => bail!("`{}` is not empty: specify a new directory, or move its contents", data_dir.display()),
         Err(err) if err.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(err) => Err(err).with_context(|| format!("reading the directory `{}`", data_dir.display())),
     }

@@ -23,19 +23,19 @@ enum Action {
     Status(What),
     /// List the revisions
     History(What),
-    /// Go back to an earlier revision
+    /// Roll back to an earlier revision
     Undo {
         #[command(flatten)]
         what: What,
-        /// The revision; the one before the current by default
+        /// The revision to roll back to [default: the previous one]
         #[arg(long)]
         to_revision: Option<u64>,
     },
-    /// Replace all pods by new ones
+    /// Replace all Pods with new ones
     Restart(What),
-    /// Let later changes of the template wait
+    /// Pause the rollout of changes to the Pod template
     Pause(What),
-    /// Roll out the changes that have waited
+    /// Resume a paused rollout
     Resume(What),
 }
 
@@ -60,9 +60,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     for (word, name) in targets(&what.what)? {
         let resource = discovery.find(&word)?;
         if resource.plural != "deployments" {
-            bail!("rollouts of {} are not known: name a deployment", resource.plural);
+            bail!("rollouts of {} are not supported: specify a deployment", resource.plural);
         }
-        let name = name.context("name the deployment")?;
+        let name = name.context("specify the deployment")?;
         let path = resource.path(Some(&session.namespace), Some(&name));
         let label = resource.label(&name);
         match args.action {
@@ -158,7 +158,7 @@ async fn history(session: &Session, path: &str, label: &str) -> anyhow::Result<(
 /// Refuses what would not happen before the rollout is resumed.
 fn check_not_paused(deployment: &Tree, label: &str) -> anyhow::Result<()> {
     if deployment["spec"]["paused"] == true {
-        bail!("{label} is paused\nhint: `dhow rollout resume {label}` first");
+        bail!("{label} is paused\nhint: run `dhow rollout resume {label}` first");
     }
     Ok(())
 }

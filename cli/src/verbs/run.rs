@@ -1,7 +1,7 @@
 //! `dhow run`: runs an image or a Wasm file as a Deployment with a Service, waits for it, and prints its address.
 //!
-//! Run again, it updates both. A tag is pinned to the digest that it has now, so that a newer program under the same tag
-//! replaces the pods.
+//! Running it again updates both objects. A tag is pinned to its current digest, so that a newer program under the same
+//! tag replaces the Pods.
 
 use crate::kube::{Global, Session, escape, items};
 use crate::output;
@@ -35,16 +35,16 @@ pub(crate) struct Args {
     /// An image, or a path to a Wasm file such as `./hello.wasm`, which is pushed first
     #[arg(long)]
     image: String,
-    /// The port that the program listens on, and the Service offers [default: 8080]
+    /// The port that the program listens on and the Service exposes [default: 8080]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// The number of pods [default: 1]
+    /// The number of Pods [default: 1]
     #[arg(long)]
     replicas: Option<u32>,
-    /// Make the program reachable from inside the cluster only
+    /// Expose the program only inside the cluster
     #[arg(long)]
     internal: bool,
-    /// Return at once, without waiting for the pods
+    /// Do not wait for the Pods to become ready
     #[arg(long)]
     no_wait: bool,
 }
@@ -110,10 +110,7 @@ impl Program {
             return Ok(Self { is_pinned: reference.digest.is_some(), ..others });
         }
         let (bytes, digest) = inspect::from_cluster(session, &args.image).await.with_context(|| {
-            format!(
-                "the image `{}` cannot be had from the cluster's registry; `dhow images` lists what is there",
-                args.image
-            )
+            format!("cannot get image `{}` from the cluster's registry; list the images with `dhow images`", args.image)
         })?;
         let entry = runnable(&args.image, &bytes)?;
         let image = Reference { digest: Some(digest), ..reference }.to_string();
@@ -128,7 +125,7 @@ fn runnable(name: &str, bytes: &[u8]) -> anyhow::Result<Option<EntryPoint>> {
         bail!("`{name}` cannot run: it was built as a library\nhint: `dhow inspect {name}` shows what it exports");
     }
     if !description.missing.is_empty() {
-        bail!("`{name}` cannot run: no node offers {}", description.missing.join(", "));
+        bail!("`{name}` cannot run: no node provides {}", description.missing.join(", "));
     }
     Ok(description.entry)
 }
@@ -192,7 +189,8 @@ async fn failure(session: &Session, application: &Application) -> anyhow::Error 
                 Found::Failure(why) => {
                     let name = &application.name;
                     return anyhow::anyhow!(
-                        "{why}\nhint: mend it and run the same command again, or remove it by `dhow delete deployment/{name} service/{name}`"
+                        "{why}\nhint: fix the problem and run the same command again, or clean up with `dhow \
+                         delete deployment/{name} service/{name}`"
                     );
                 }
             }
@@ -207,7 +205,7 @@ async fn tell_address(session: &Session, args: &Args, entry: Option<EntryPoint>)
     let port = &service["spec"]["ports"][0];
     let Some(node_port) = port["nodePort"].as_u64().and_then(|port| u16::try_from(port).ok()) else {
         let port = port["port"].as_u64().unwrap_or(HTTP_PORT_DEFAULT.into());
-        output::line(format!("ready: {}.{}.svc:{port}, inside of the cluster", args.name, session.namespace));
+        output::line(format!("ready: {}.{}.svc:{port}, inside the cluster", args.name, session.namespace));
         output::note(format!("from this machine: dhow port-forward service/{} {port}", args.name));
         return Ok(());
     };
@@ -216,7 +214,10 @@ async fn tell_address(session: &Session, args: &Args, entry: Option<EntryPoint>)
         Some(ip) => output::line(format!("ready: {scheme}{}", SocketAddr::new(ip, node_port))),
         None => {
             output::line(format!("ready, on port {node_port} of every node"));
-            output::note(format!("this machine reaches no node; use `dhow port-forward service/{}`", args.name));
+            output::note(format!(
+                "no node is reachable from this machine; use `dhow port-forward service/{}`",
+                args.name
+            ));
         }
     }
     Ok(())

@@ -22,7 +22,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let discovery = Discovery::fetch(&session.client).await?;
     for (word, name) in targets(&args.what)? {
         let resource = discovery.find(&word)?;
-        let name = name.with_context(|| format!("name the {} to scale", resource.plural))?;
+        let name = name.with_context(|| format!("specify the {} to scale", resource.plural))?;
         let path = format!("{}/scale", resource.path(Some(&session.namespace), Some(&name)));
         session.client.patch(&path, PatchType::Merge, &json!({"spec": {"replicas": args.replicas}})).await?;
         output::line(format!("{} scaled", resource.label(&name)));

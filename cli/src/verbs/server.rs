@@ -27,36 +27,38 @@ pub(crate) struct Args {
     /// The directory for the state, certificates and images [default: $XDG_DATA_HOME/dhow or ~/.local/share/dhow]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Where the API listens; other control nodes must reach it
+    /// The address that the API listens on; it must be reachable from other control nodes
     #[arg(long, default_value = "127.0.0.1:6443", value_name = "IP:PORT")]
     bind: SocketAddr,
-    /// A further name or address for the API server's certificate; can be given several times
+    /// An additional name or address for the API server's certificate; can be repeated
     #[arg(long = "tls-san", value_name = "NAME")]
     tls_sans: Vec<String>,
-    /// Join the cluster of this control node, at the first start or when the data is lost; without it the first start
-    /// begins a cluster of its own
+    /// Join the cluster of this control node, on the first start or after losing the data; without this option, the
+    /// first start creates a new cluster
     #[arg(long, value_name = "https://HOST:PORT")]
     join: Option<String>,
-    /// A token from `dhow member add` or `dhow token create`; needed at the first start only
+    /// A token from `dhow member add` or `dhow token create`; required only on the first start
     #[arg(long, env = "DHOW_TOKEN", value_name = "TOKEN")]
     token: Option<String>,
-    /// The name among the control nodes [default: the host's name]
+    /// The name of this control node [default: the hostname]
     #[arg(long)]
     name: Option<String>,
-    /// Vote, but store no objects: for a third site beside two full control nodes
+    /// Run as a witness, which votes but stores no objects; for a third site in addition to two full control nodes
     #[arg(long)]
     witness: bool,
-    /// Addresses for Services of type LoadBalancer instead of those of the nodes: a network, a range (192.0.2.10-192.0.2.20) or
-    /// one, also of IPv6; can be given several times. The same on each control node
+    /// Addresses to assign to LoadBalancer Services instead of the nodes' addresses: a CIDR, a range
+    /// (192.0.2.10-192.0.2.20) or a single address, IPv4 or IPv6; can be repeated. Use the same value on every control
+    /// node
     #[arg(long = "load-balancer-pool", value_name = "ADDRESSES", value_parser = dhow_server::parse_pool)]
     load_balancer_pool: Vec<String>,
-    /// Make a backup in the data directory every so many hours; 0 makes none
+    /// Hours between automatic backups to the data directory; 0 disables them
     #[arg(long, default_value_t = 24, value_name = "HOURS")]
     backup_hours: u32,
-    /// How many of those backups are kept
+    /// Number of automatic backups to keep
     #[arg(long, default_value_t = 7, value_name = "NUMBER")]
     backups_kept: usize,
-    /// How pods are placed that name no scheduler: `spread` over the nodes, or `pack` into as few as possible
+    /// How to place Pods that do not specify a scheduler: `spread` them across nodes, or `pack` them onto as few as
+    /// possible
     #[arg(long, value_enum, default_value = "spread", value_name = "PROFILE")]
     scheduler_profile: SchedulerProfile,
     #[command(flatten)]
@@ -65,7 +67,7 @@ pub(crate) struct Args {
     access: access::AccessArgs,
     #[command(flatten)]
     spans: SpanArgs,
-    /// How long certificates are valid that this control node issues; for tests, which cannot wait for a year
+    /// Lifetime of the certificates that this control node issues; for tests, which cannot wait a year
     #[arg(long, hide = true, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(3..))]
     certificate_seconds: Option<u32>,
 }
@@ -122,7 +124,7 @@ async fn serve(server: &Server, kubeconfig: &Path) -> anyhow::Result<()> {
     let stop = signals::stop_requested();
     write_kubeconfig(server, kubeconfig)?;
     if let Some(aside) = server.set_aside() {
-        output::line(format!("former data: {} (delete it when nothing in it is needed)", aside.display()));
+        output::line(format!("previous data: {} (delete it when you no longer need it)", aside.display()));
     }
     output::line(format!("kubeconfig: {}", kubeconfig.display()));
     output::line(format!("ready: {}", server.url()));
@@ -145,7 +147,7 @@ pub(crate) async fn keep_kubeconfig(server: &Server, path: &Path) {
     while kubeconfigs.changed().await.is_ok() {
         let text = kubeconfigs.borrow_and_update().clone();
         if let Err(err) = tokio::task::block_in_place(|| kubeconfig::write(path, &text, Current::Keep)) {
-            tracing::warn!(err = format!("{err:#}"), "the kubeconfig could not be brought up to date");
+            tracing::warn!(err = format!("{err:#}"), "updating the kubeconfig failed");
         }
     }
     // The server ends first only when it is stopped, and whoever stops it has dropped this.
@@ -187,9 +189,11 @@ pub(crate) async fn start(mut config: Config, kubeconfig: &Path) -> anyhow::Resu
         match Server::start(config.clone()).await {
             Err(err) if err.is_in_use() && Instant::now() < deadline => {
                 if !std::mem::replace(&mut told, true) {
-                    tracing::debug!(err = %Chain(&err), "another process is in the way");
+                    tracing::debug!(err = %Chain(&err), "another process is blocking startup");
                     let patience = PREDECESSOR.as_secs();
-                    output::note(format!("another process is in the way; waiting up to {patience} s for it to end"));
+                    output::note(format!(
+                        "another process is blocking startup; waiting up to {patience} s for it to exit"
+                    ));
                 }
                 tokio::time::sleep(RETRY).await;
             }
@@ -208,14 +212,15 @@ async fn in_the_way(err: ServerError, config: &Config, kubeconfig: &Path) -> any
         let (kubeconfig, data_dir) =
             (kubeconfig.display(), config.data_dir.parent().unwrap_or(&config.data_dir).display());
         return anyhow::anyhow!(
-            "this cluster runs already, at {url}\nhint: export KUBECONFIG={kubeconfig}, or stop it by `dhow down --data-dir {data_dir}`"
+            "this cluster is already running at {url}\nhint: export KUBECONFIG={kubeconfig}, or stop it with \
+             `dhow down --data-dir {data_dir}`"
         );
     }
     let hint = match &err {
         ServerError::Bind { address, .. } => {
-            format!("another program listens on {address}: choose another address by --bind")
+            format!("another program is listening on {address}: choose another address with --bind")
         }
-        _ => "stop the other process, or choose another directory by --data-dir".to_owned(),
+        _ => "stop the other process, or choose another directory with --data-dir".to_owned(),
     };
     anyhow::anyhow!("starting the control node in `{}`: {}\nhint: {hint}", config.data_dir.display(), Chain(&err))
 }

@@ -1,4 +1,4 @@
-//! `dhow set`: changes single fields of objects.
+//! `dhow set`: updates individual fields of objects.
 
 use crate::kube::{Discovery, Global, targets};
 use crate::output;
@@ -16,7 +16,7 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum What {
-    /// Change the images of containers
+    /// Update container images
     Image {
         /// TYPE/NAME, or TYPE NAME, then CONTAINER=IMAGE…; `*` means all containers
         #[arg(required = true, num_args = 2.., value_name = "WORD")]
@@ -28,14 +28,14 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let What::Image { words } = args.what;
     let (changes, objects): (Vec<String>, Vec<String>) = words.into_iter().partition(|word| word.contains('='));
     if changes.is_empty() {
-        bail!("name the container and its new image: CONTAINER=IMAGE");
+        bail!("specify the container and its new image: CONTAINER=IMAGE");
     }
     let changes = changes.iter().map(|word| word.parse()).collect::<Result<Vec<Change>, _>>()?;
     let session = global.session()?;
     let discovery = Discovery::fetch(&session.client).await?;
     for (word, name) in targets(&objects)? {
         let resource = discovery.find(&word)?;
-        let name = name.with_context(|| format!("name the {} to change", resource.plural))?;
+        let name = name.with_context(|| format!("specify the {} to update", resource.plural))?;
         let path = resource.path(Some(&session.namespace), Some(&name));
         let current = session.client.get(&path).await?;
         let label = resource.label(&name);

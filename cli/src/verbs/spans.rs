@@ -1,4 +1,4 @@
-//! The option that sends spans of requests to a collector.
+//! The option for exporting request spans to a collector.
 
 use anyhow::Context as _;
 use dhow_spans::{Exporter, Settings, Tracer};
@@ -6,8 +6,8 @@ use dhow_spans::{Exporter, Settings, Tracer};
 /// The same for `dhow up`, `dhow server` and `dhow agent`.
 #[derive(clap::Args)]
 pub(crate) struct SpanArgs {
-    /// Send spans of requests to this OpenTelemetry collector by OTLP over HTTP, e.g. http://127.0.0.1:4318; the variables
-    /// OTEL_* can set it too
+    /// Export request spans to this OpenTelemetry collector with OTLP over HTTP, e.g. http://127.0.0.1:4318; can also
+    /// be set with the OTEL_* variables
     #[arg(long, value_name = "URL")]
     otlp_endpoint: Option<String>,
 }
@@ -21,7 +21,7 @@ pub(crate) struct Spans {
 impl SpanArgs {
     pub(crate) fn start(&self) -> anyhow::Result<Spans> {
         let settings = Settings::read(self.otlp_endpoint.as_deref(), |name| std::env::var(name).ok());
-        let (tracer, exporter) = settings.context("setting up the export of spans")?.map(Exporter::start).unzip();
+        let (tracer, exporter) = settings.context("setting up span export")?.map(Exporter::start).unzip();
         Ok(Spans { tracer: tracer.unwrap_or_default(), exporter })
     }
 }

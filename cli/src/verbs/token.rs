@@ -1,4 +1,4 @@
-//! `dhow token`: makes tokens with which agents and control nodes join.
+//! `dhow token`: creates join tokens for agents and control nodes.
 
 use crate::kube::Global;
 use crate::output;
@@ -20,12 +20,12 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Make a token for agents and control nodes, and print it
+    /// Create and print a join token for agents and control nodes
     Create {
-        /// How many hours the token is valid
+        /// Lifetime of the token in hours
         #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u32).range(1..))]
         hours: u32,
-        /// The token is for agents only: no control node joins with it
+        /// Restrict the token to agents; control nodes cannot join with it
         #[arg(long)]
         agent: bool,
     },

@@ -17,25 +17,25 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum What {
-    /// What nodes use, and how much that is of what pods may have
+    /// Show the usage of nodes, also as a percentage of their allocatable resources
     #[command(visible_aliases = ["nodes", "no"])]
     Node(Common),
-    /// What pods use
+    /// Show the usage of Pods
     #[command(visible_aliases = ["pods", "po"])]
     Pod(PodArgs),
 }
 
 #[derive(clap::Args)]
 struct Common {
-    /// Only this one
+    /// Show only the object with this name
     name: Option<String>,
-    /// Only those with these labels
+    /// Filter by label selector
     #[arg(short = 'l', long, default_value = "", conflicts_with = "name")]
     selector: String,
-    /// What comes first
+    /// The resource to sort by
     #[arg(long, value_enum)]
     sort_by: Option<SortBy>,
-    /// No heading
+    /// Do not print headers
     #[arg(long)]
     no_headers: bool,
 }
@@ -44,10 +44,10 @@ struct Common {
 struct PodArgs {
     #[command(flatten)]
     common: Common,
-    /// Pods of all namespaces
+    /// Include Pods in all namespaces
     #[arg(short = 'A', long, conflicts_with = "name")]
     all_namespaces: bool,
-    /// Each container by itself
+    /// Show each container separately
     #[arg(long)]
     containers: bool,
 }
@@ -122,7 +122,7 @@ async fn of_pods(args: &PodArgs, session: &Session) -> anyhow::Result<()> {
         return Ok(());
     }
     if !args.common.fetch(session, ("", "v1", "pods"), namespace).await?.is_empty() {
-        bail!("metrics not available yet: a node knows what a pod uses some seconds after its start");
+        bail!("metrics not available yet: a pod's usage is reported a few seconds after it starts");
     }
     match namespace {
         Some(namespace) => output::note(format!("No resources found in {namespace} namespace.")),

@@ -23,26 +23,27 @@ const NODES_MAX: u64 = 100;
 /// How large a cluster, and where.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Return once the cluster is ready, and leave it running; `dhow down` stops it
+    /// Run in the background and return when the cluster is ready; stop it with `dhow down`
     #[arg(short, long)]
     detach: bool,
     /// The directory for the state, certificates, images and logs [default: $XDG_DATA_HOME/dhow or ~/.local/share/dhow]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Where the API listens; node ports open on the same address
+    /// The address that the API listens on; node ports use the same IP address
     #[arg(long, default_value = "127.0.0.1:6443", value_name = "IP:PORT")]
     bind: SocketAddr,
-    /// The port for Ingresses in plain text, on the address of the node ports; 0 is any that is free [default: 80, else 8080]
+    /// HTTP port for Ingresses, on the same address as node ports; 0 picks a free port [default: 80, falling back to
+    /// 8080]
     #[arg(long, value_name = "PORT")]
     ingress_http_port: Option<u16>,
-    /// The port for Ingresses by TLS [default: 443, else 8443]
+    /// HTTPS port for Ingresses [default: 443, falling back to 8443]
     #[arg(long, value_name = "PORT")]
     ingress_https_port: Option<u16>,
-    /// Addresses for Services of type LoadBalancer instead of that of the node ports: a network, a range
-    /// (192.0.2.10-192.0.2.20) or one, also of IPv6; can be given several times
+    /// Addresses to assign to LoadBalancer Services instead of the node port address: a CIDR, a range
+    /// (192.0.2.10-192.0.2.20) or a single address, IPv4 or IPv6; can be repeated
     #[arg(long = "load-balancer-pool", value_name = "ADDRESSES", value_parser = dhow_server::parse_pool)]
     load_balancer_pool: Vec<String>,
-    /// A further name or address for the API server's certificate; can be given several times
+    /// An additional name or address for the API server's certificate; can be repeated
     #[arg(long = "tls-san", value_name = "NAME")]
     tls_sans: Vec<String>,
     #[command(flatten)]
@@ -51,25 +52,27 @@ pub(crate) struct Args {
     access: access::AccessArgs,
     #[command(flatten)]
     spans: SpanArgs,
-    /// How many node agents run in the process
+    /// Number of node agents to run in this process
     #[arg(long, default_value_t = 1, value_parser = RangedU64ValueParser::<u64>::new().range(1..=NODES_MAX))]
     nodes: u64,
-    /// How pods are placed that name no scheduler: `spread` over the nodes, or `pack` into as few as possible
+    /// How to place Pods that do not specify a scheduler: `spread` them across nodes, or `pack` them onto as few as
+    /// possible
     #[arg(long, value_enum, default_value = "spread", value_name = "PROFILE")]
     scheduler_profile: SchedulerProfile,
     /// Apply these manifests once the cluster is ready
     #[arg(long, value_name = "PATH")]
     apply: Vec<PathBuf>,
-    /// Serve a proxy (SOCKS5 and HTTP) here, for programs of this machine that call Services by name and pods by address
+    /// Serve a SOCKS5 and HTTP proxy on this address, so that local programs can reach Services by name and Pods by
+    /// address
     #[arg(long, value_name = "IP:PORT")]
     proxy_bind_address: Option<SocketAddr>,
-    /// Let pods mount what lies below this directory of this machine (hostPath); can be given several times
+    /// Allow Pods to mount paths under this directory (hostPath); can be repeated
     #[arg(long = "allow-host-path", value_name = "DIR")]
     allow_host_paths: Vec<PathBuf>,
-    /// How little memory and disk may be left before pods are evicted, e.g. memory.available<100Mi,nodefs.available<5%
+    /// Memory and disk thresholds that trigger Pod eviction, e.g. memory.available<100Mi,nodefs.available<5%
     #[arg(long, value_name = "THRESHOLDS", value_parser = Thresholds::parse)]
     eviction_hard: Option<Thresholds>,
-    /// Mirrors, authorities, credentials and keys of registries, and when images are removed (YAML)
+    /// YAML file that configures registry mirrors, CAs, credentials, signature keys and image garbage collection
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
 }

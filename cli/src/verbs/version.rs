@@ -1,4 +1,4 @@
-//! `dhow version`: the versions of this program and of the cluster.
+//! `dhow version`: prints the client and cluster versions.
 
 use crate::kube::Global;
 use crate::output;
@@ -10,7 +10,7 @@ const API: &str = "1.36";
 /// Which versions, and how they are shown.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Only this program's; asks no cluster
+    /// Show only the client version, without contacting a cluster
     #[arg(long)]
     client: bool,
     /// Print JSON

@@ -1,7 +1,7 @@
-//! What a node agent asks of a container runtime and what comes back: plain data.
+//! Plain data types exchanged between a node agent and a container runtime.
 //!
-//! Invariants: types only. Nothing here does I/O, reads a clock, or names an engine, so that the pure agent can speak
-//! about containers and the simulator can play the runtime.
+//! Invariants: types only. Nothing here does I/O, reads a clock or depends on an engine, so the pure agent can refer to
+//! containers and the simulator can stand in for the runtime.
 
 use dhow_types::{Time, Uid};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! From a file of WebAssembly to native code that is ready to run: inspect, adapt, compile, cache.
+//! Turns a WebAssembly file into runnable native code: inspect, adapt, compile, cache.
 
 #[cfg(feature = "compiler")]
 mod adapt;

@@ -89,7 +89,7 @@ pub(crate) struct Shared {
 
 /// Why somebody does not hear a container any more that runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the container waited too long for its output to be read; its log has all of it")]
+#[error("the container's output was not read in time; the full output is in its log")]
 pub struct NotHeard;
 
 /// The HTTP requests of one container.
@@ -388,7 +388,7 @@ pub(crate) fn start(
             sink.note(&end.message);
         }
         if tokio::time::timeout(FLUSH_MAX, sink.flushed()).await.is_err() {
-            tracing::warn!("the last output of a container did not reach its destination in time");
+            tracing::warn!("a container's remaining output was not delivered in time");
         }
         sink.close();
         for pump in pumps {
@@ -417,7 +417,7 @@ fn aside(
     match within {
         Some(Container { shared }) => {
             let aside = shared.aside.lock().clone();
-            aside.map(Some).ok_or_else(|| "the container has ended".to_owned())
+            aside.map(Some).ok_or_else(|| "the container has exited".to_owned())
         }
         None => {
             let dirs = spec.mounts.iter().map(|mount| mount.host.join(&mount.below)).collect();

@@ -1,4 +1,4 @@
-//! Shares the processors among containers: counts CPU time, enforces limits, and schedules guests that compute for long.
+//! Shares CPUs among containers: measures CPU time, enforces limits, and schedules CPU-bound guests.
 
 pub(crate) mod balance;
 pub(crate) mod fair_queue;

@@ -267,7 +267,7 @@ impl Engine {
             NotCompiled::Failed(why) => LoadError::NotCompiled { why },
         })?;
         let family = EngineFamily::of_suffix(&delivered.kind).ok_or_else(|| {
-            let detail = format!("it is of the kind `{}`, which is not known here", delivered.kind);
+            let detail = format!("its kind `{}` is unknown to this node", delivered.kind);
             LoadError::Unfit { detail }
         })?;
         self.blocking(&wasm, move || cache.install(&to, &digest, family)).await
@@ -288,7 +288,7 @@ impl Engine {
         let (cache, of) = (self.inner.cache.clone(), digest.to_owned());
         let removed = self.inner.handle.spawn_blocking(move || cache.remove(&of)).await;
         if let Err(error) = removed.unwrap_or_else(|error| Err(io::Error::other(error))) {
-            tracing::warn!(digest, %error, "compiled code could not be removed");
+            tracing::warn!(digest, %error, "removing compiled code failed");
         }
     }
 
@@ -341,7 +341,7 @@ impl Engine {
             }
         };
         if tokio::time::timeout(SHUTDOWN_MAX, ended).await.is_err() {
-            tracing::warn!(left = self.inner.containers.lock().len(), "containers did not end in time");
+            tracing::warn!(left = self.inner.containers.lock().len(), "containers did not exit in time");
         }
     }
 
@@ -360,7 +360,7 @@ impl Engine {
     ) -> Result<T, LoadError> {
         let done = self.inner.handle.spawn_blocking(work).await;
         done.unwrap_or_else(|error| {
-            let source = io::Error::other(format!("the compiler gave up: {error}"));
+            let source = io::Error::other(format!("the compiler aborted: {error}"));
             Err(LoadError::Io { path: wasm.to_owned(), source })
         })
     }

@@ -1,10 +1,10 @@
-//! Separate threads for the file operations of containers that mount directories of the machine.
+//! Dedicated threads for the file operations of containers that mount host directories.
 //!
-//! A file operation takes a thread until the kernel comes back with it, and nothing calls it off: opening a pipe that
-//! nobody writes to, or a disk that hangs, keep the thread though the container has long been killed. The node's own disk
-//! is shared by all containers, and with it the threads for it; a container that sees other directories (`hostPath`,
-//! `local`) gets a runtime of its own while it lives, so that it can hold up nobody else. What it leaves behind is counted
-//! by the directories: a container that is started again and again on a disk that hangs is refused in the end.
+//! A file operation occupies a thread until the kernel returns and cannot be canceled: opening a pipe without a writer,
+//! or accessing a hung disk, blocks the thread long after the container is killed. All containers share the node's own
+//! disk and the threads for it. A container that mounts other directories (`hostPath`, `local`) gets its own runtime
+//! for its lifetime, so it cannot block others. Leaked threads are counted per directory, so a container that keeps
+//! restarting on a hung disk is eventually rejected.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -54,8 +54,8 @@ impl FileThreadsByDirectory {
         let stuck: usize = left.map(|threads| threads.count.load(Ordering::Relaxed)).sum();
         if stuck >= STUCK_MAX {
             return Err(format!(
-                "{stuck} operations of former starts still hang on the files of the machine that the Pod mounts: look for \
-                 a pipe without a writer, or a disk that does not answer"
+                "{stuck} file operations from previous runs are still blocked on the host paths that the Pod \
+                 mounts: check for a pipe without a writer or an unresponsive disk"
             ));
         }
         let threads = Arc::new(Threads::default());
@@ -74,7 +74,7 @@ impl FileThreadsByDirectory {
             })
             .enable_all()
             .build()
-            .map_err(|error| format!("no threads can be had for the directories that the Pod mounts: {error}"))?;
+            .map_err(|error| format!("cannot start threads for the directories that the Pod mounts: {error}"))?;
         all.push((dirs, threads.clone()));
         Ok(FileThreads { runtime: Some(runtime), threads })
     }
@@ -83,7 +83,7 @@ impl FileThreadsByDirectory {
 impl FileThreads {
     /// What finds itself in this runtime has its blocking operations done here.
     pub(crate) fn handle(&self) -> &Handle {
-        self.runtime.as_ref().expect("it is there until it is dropped").handle()
+        self.runtime.as_ref().expect("the value is present until drop").handle()
     }
 }
 
@@ -127,7 +127,7 @@ mod tests {
         let _others: Vec<_> = (0..3).map(|_| asides.open(vec![PathBuf::from("/a")]).unwrap()).collect();
         let same = vec![PathBuf::from("/a"), PathBuf::from("/b")];
         let refused = asides.open(same.clone()).err().unwrap();
-        assert!(refused.contains("operations of former starts still hang"), "{refused}");
+        assert!(refused.contains("operations from previous runs are still blocked"), "{refused}");
         assert!(asides.open(vec![PathBuf::from("/a")]).is_ok());
         drop(release);
         while asides.open(same.clone()).is_err() {

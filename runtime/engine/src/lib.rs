@@ -1,26 +1,26 @@
 //! Runs containers: WebAssembly programs under Wasmtime.
 //!
-//! [`Engine::load`] turns a file into a [`Program`]: it tells components from preview 1 modules, names what is missing,
-//! compiles once a digest and keeps the native code on disk. [`Engine::start`] makes a [`Container`] of a program and a
-//! specification: a command is one instance that runs to its end, an HTTP program is a listener that makes a fresh
-//! instance for each request.
+//! [`Engine::load`] turns a file into a [`Program`]: it distinguishes components from preview 1 modules, reports
+//! missing imports, compiles each digest once and caches the native code on disk. [`Engine::start`] creates a
+//! [`Container`] from a program and a spec: a command is one instance that runs to completion, and an HTTP program is a
+//! listener that creates a fresh instance for each request.
 //!
-//! | folder | what it does |
+//! | folder | purpose |
 //! |---|---|
-//! | `compile` | inspect, adapt and compile a program, here or on another machine; cache its code |
-//! | `serve` | answer HTTP requests with instances |
+//! | `compile` | inspect, adapt and compile a program, locally or remotely; cache its code |
+//! | `serve` | serve HTTP requests with instances |
 //! | `cpu` | measure, limit and share CPU time |
 //! | `io` | standard streams and logs |
 //!
 //! Invariants:
-//! * Guests run on threads of their own, and those that compute at length on others again (`cpu/lane`), where containers
-//!   have turns by their CPU requests; a guest that spins, floods its log, or traps delays other guests by a tick, once,
-//!   and the rest of the node not at all.
-//! * A file operation that hangs holds up its own container alone, and not that one's end (`host_file_threads`).
+//! * Guests run on dedicated threads, and CPU-bound guests on a separate set (`cpu/lane`) that is shared according to
+//!   CPU requests. A guest that spins, floods its log or traps delays other guests by one tick, once, and does not
+//!   delay the rest of the node.
+//! * A hung file operation blocks only its own container, and does not prevent it from exiting (`host_file_threads`).
 //! * Every container ends with exactly one [`Exit`](dhow_runtime_contract::Exit), whatever happens to it.
-//! * Code is loaded only from files that this node wrote itself, of what its own compiler made or a control node that it has
-//!   reason to trust (`remote_compiler`). Without the feature `compiler` only the latter is possible.
-//! * Does not know about Pods' life cycle, restarts, images, or Kubernetes.
+//! * Code is loaded only from files that this node wrote, with output from its own compiler or from a trusted control
+//!   node (`remote_compiler`). Without the `compiler` feature only the latter is possible.
+//! * Does not know about the Pod lifecycle, restarts, images or Kubernetes.
 
 mod command;
 mod compile;

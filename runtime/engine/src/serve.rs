@@ -1,10 +1,10 @@
 //! HTTP server of containers: a listener per port, and a fresh instance per request unless the Pod allows reuse.
 //!
-//! While nothing is asked of it, such a container is its listeners and a few hundred bytes: no instance, no memory of a
-//! guest. An instance that traps costs its own request a 500 and nobody else anything.
+//! An idle container consists of its listeners and a few hundred bytes, with no instance and no guest memory. An
+//! instance that traps fails only its own request, with a 500.
 //!
-//! A port speaks HTTP/1 and, to who begins with it, HTTP/2 ([`http2`]). A container may have several programs, told apart by
-//! the paths of requests ([`routes`]).
+//! A port serves HTTP/1, and HTTP/2 to clients with prior knowledge ([`http2`]). A container may have several programs,
+//! selected by request path ([`routes`]).
 
 pub(crate) mod client_requests;
 mod concurrent_instances;
@@ -90,7 +90,9 @@ pub(crate) async fn run(
             let room = (claims.of_program(), pool.clone());
             Ok(Instances::new((number, pre), template, sink.clone(), serving, room, shared.clone()))
         }
-        Pre::Command(_) => Err(End::cannot_run("one of its programs is a command and answers no requests".to_owned())),
+        Pre::Command(_) => {
+            Err(End::cannot_run("one of its programs is a command and cannot serve requests".to_owned()))
+        }
     });
     let instances: Vec<Arc<Instances>> = match made.collect() {
         Ok(instances) => instances,
@@ -121,7 +123,7 @@ pub(crate) async fn run(
     // A wish ends the ports too, and may do so before it is seen above.
     let wish = *wishes.borrow();
     if wish == Wish::Run {
-        let message = "the Pod's network was taken away".to_owned();
+        let message = "the Pod's network was removed".to_owned();
         return End { reason: ExitReason::Error, message, ..End::wished(Wish::Kill) };
     }
     // Leaving this function drops the ports' tasks, and with them connections and guests.
@@ -184,7 +186,7 @@ async fn accept(server: Arc<Server>, listener: Listener, mut wishes: watch::Rece
                     connections.spawn(converse(server.clone(), stream, wishes.clone()));
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "an HTTP container's listener ended");
+                    tracing::debug!(%error, "an HTTP container's listener stopped");
                     break;
                 }
             },
@@ -222,13 +224,13 @@ async fn converse(server: Arc<Server>, stream: Stream, mut wishes: watch::Receiv
         Ok((stream, Protocol::Http1)) => http1::converse(server, stream, caller, wishes).await,
         // In a place of its own: it is large, and most connections shall not have room for it.
         Ok((stream, Protocol::Http2)) => Box::pin(http2::converse(server, stream, caller, wishes)).await,
-        Err(error) => tracing::debug!(%error, "an HTTP connection did not begin"),
+        Err(error) => tracing::debug!(%error, "setting up an HTTP connection failed"),
     }
 }
 
 fn note_end(result: hyper::Result<()>) {
     if let Err(error) = result {
-        tracing::debug!(%error, "an HTTP connection broke");
+        tracing::debug!(%error, "an HTTP connection failed");
     }
 }
 
@@ -361,7 +363,7 @@ impl Server {
             return page(StatusCode::BAD_REQUEST, "the request has no valid Host header\n");
         }
         if request.method() == Method::CONNECT {
-            return page(StatusCode::NOT_IMPLEMENTED, "this is no proxy\n");
+            return page(StatusCode::NOT_IMPLEMENTED, "this server is not a proxy\n");
         }
         let server = match self.responsible(&mut request, caller.addr) {
             Ok(server) => server,
@@ -381,17 +383,15 @@ impl Server {
         }
         let response = match answer {
             Ok(response) => response,
-            Err(Failure::Late) => page(StatusCode::GATEWAY_TIMEOUT, "the program did not answer in time\n"),
-            Err(Failure::NoRoom) => come_again("no room for another instance\n"),
-            Err(Failure::Busy) => come_again("the program works on as many requests as it may\n"),
+            Err(Failure::Late) => page(StatusCode::GATEWAY_TIMEOUT, "the program did not respond in time\n"),
+            Err(Failure::NoRoom) => come_again("no capacity for another instance\n"),
+            Err(Failure::Busy) => come_again("the program is at its limit of concurrent requests\n"),
             Err(Failure::NoAnswer | Failure::Again(_)) => {
                 page(StatusCode::INTERNAL_SERVER_ERROR, "the program failed; see its log\n")
             }
             Err(Failure::Refused(code)) => {
-                server
-                    .instances
-                    .note_fault(FaultReason::Refused, &format!("the program answered with the error {code}"));
-                page(StatusCode::INTERNAL_SERVER_ERROR, "the program answered with an error; see its log\n")
+                server.instances.note_fault(FaultReason::Refused, &format!("the program responded with error {code}"));
+                page(StatusCode::INTERNAL_SERVER_ERROR, "the program responded with an error; see its log\n")
             }
         };
         if caller.asker == Asker::Client && response.status().is_server_error() {
@@ -503,7 +503,7 @@ impl Server {
     }
 
     fn late(&self) -> Answer {
-        self.instances.note_fault(FaultReason::TimedOut, "the program did not answer in time, and was ended");
+        self.instances.note_fault(FaultReason::TimedOut, "the program did not respond in time and was terminated");
         Err(Failure::Late)
     }
 

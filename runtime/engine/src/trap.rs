@@ -24,7 +24,7 @@ const CORE_TURN_MAX: Duration = Duration::from_secs(10);
 /// Frames of a backtrace that are shown; the innermost ones tell the story.
 const FRAMES_MAX: usize = 20;
 /// Frames that are looked for: one more tells that there are more.
-pub(crate) const FRAMES_FOUND_MAX: NonZeroUsize = NonZeroUsize::new(FRAMES_MAX + 1).expect("it is one more");
+pub(crate) const FRAMES_FOUND_MAX: NonZeroUsize = NonZeroUsize::new(FRAMES_MAX + 1).expect("the sum is at least one");
 /// What stands for those that are not shown.
 const REST: &str = "\n  … and more";
 /// A container's status has room for 4 KiB of termination message, and others want some of it.
@@ -37,7 +37,7 @@ pub(crate) fn describe(error: &wasmtime::Error) -> String {
     let mut text = match error.downcast_ref::<Trap>() {
         // Async bindings before that version cancel operations in a way that the component model forbids since.
         Some(trap @ Trap::WaitableSyncAndAsync) => {
-            format!("{trap}; build the program again with `wit-bindgen` 0.59 or later, and its SDK with it")
+            format!("{trap}; rebuild the program and its SDK with `wit-bindgen` 0.59 or later")
         }
         Some(trap) => trap.to_string(),
         None => error.root_cause().to_string(),
@@ -68,13 +68,13 @@ pub(crate) fn leaves_core(error: &wasmtime::Error, held_bytes: u64) -> bool {
 /// Keeps what a guest that trapped left in memory for a debugger, and says so in its log.
 pub(crate) async fn keep_core(store: Store<Guest>, error: wasmtime::Error, path: PathBuf, sink: &Sink) {
     let Some(_turn) = core_turn().await else {
-        return sink.note("left out a core dump: those of other containers were being written");
+        return sink.note("skipped a core dump because other containers' core dumps were being written");
     };
     // Hundreds of MiB may have to be written.
     let written = tokio::task::spawn_blocking(move || write_core(store, &error, &path));
     match written.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())) {
         Ok(()) => sink.note("wrote a core dump"),
-        Err(why) => sink.note(&format!("a core dump could not be written: {why}")),
+        Err(why) => sink.note(&format!("writing a core dump failed: {why}")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Compiling in a process of its own. This test executes itself as that process, so it has its own `main`.
+//! Tests compilation in a subprocess. This test re-executes itself as that subprocess, so it has its own `main`.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "helpers of tests fail as tests do, and say what runs")]
 
 use std::path::{Path, PathBuf};
@@ -88,7 +88,7 @@ async fn what_a_child_refuses_is_told_as_by_the_engine() {
         (
             r#"(module (import "env" "f" (func)) (func (export "_start")))"#,
             "sha256:a",
-            "imports what no node offers: `env.f`",
+            "has imports that no node provides: `env.f`",
         ),
         ("(module)", "sha256:b", "exports no entry point"),
     ] {
@@ -111,7 +111,7 @@ async fn a_program_that_is_too_costly_ends_its_child_only() {
     let generous = CompileLimits::default();
     for (limits, needs) in [
         (CompileLimits { memory_bytes: 64 << 20, ..generous }, "64 MiB of memory"),
-        (CompileLimits { cpu_s: 1, ..generous }, "1 s of processor time"),
+        (CompileLimits { cpu_s: 1, ..generous }, "1 s of CPU time"),
         (CompileLimits { wall_s: 0, ..generous }, "0 s"),
     ] {
         let engine = engine(dir.path(), limits);

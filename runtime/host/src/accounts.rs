@@ -1,4 +1,4 @@
-//! What the instances of a container use together, and the limits of it: memory, files, volumes in memory.
+//! Accounting and limits shared by a container's instances: memory, files and memory-backed volumes.
 
 pub(crate) mod file_account;
 pub(crate) mod memory;

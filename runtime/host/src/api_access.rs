@@ -1,8 +1,8 @@
-//! The files by which programs call the API server: a token, the cluster's CA, the namespace.
+//! The files that programs use to call the API server: a token, the cluster's CA and the namespace.
 //!
-//! Nearly every container sees their directory, hardly a program looks into it, and a node runs thousands. So there is nothing
-//! behind it until a guest does something with it; then the node makes the files. It is asked again when a guest looks after
-//! the token has become old: a token that nobody reads is never renewed.
+//! Nearly every container mounts this directory, few programs read it, and a node runs thousands of containers. The
+//! files are therefore created on first access, and refreshed when a guest accesses them after the token has aged. A
+//! token that is never read is never renewed.
 
 use std::fmt;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Interface to the API server for guests that call it by `dhow:kubernetes`. The embedder implements it.
+//! Interface to the API server for guests that call it through `dhow:kubernetes`. The embedder implements it.
 
 use std::fmt;
 use std::pin::Pin;

@@ -1,6 +1,6 @@
-//! Interfaces of the device itself: what a program that has a node in it offers to its pods, as functions of simple values.
+//! Device interfaces: functions over simple values that a program embedding a node provides to its Pods.
 //!
-//! The types of parameters and results follow from what a program imports; there is no WIT at run time.
+//! Parameter and result types are derived from the program's imports; no WIT is needed at run time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -167,12 +167,12 @@ fn lift(value: &Val) -> wasmtime::Result<Value> {
         }
         Val::Option(None) => Value::None,
         Val::Option(Some(value)) => lift(value)?,
-        _ => return Err(wasmtime::Error::msg("the device's functions take no parameters of this type")),
+        _ => return Err(wasmtime::Error::msg("device functions do not support parameters of this type")),
     })
 }
 
 fn integer<T: TryFrom<i64>>(value: i64) -> wasmtime::Result<T> {
-    T::try_from(value).map_err(|_| wasmtime::Error::msg(format!("the device answered {value}, which is out of range")))
+    T::try_from(value).map_err(|_| wasmtime::Error::msg(format!("the device returned {value}, which is out of range")))
 }
 
 /// What the device answered, as the program wants it.
@@ -203,14 +203,14 @@ fn lower(value: Value, ty: &Type) -> wasmtime::Result<Val> {
         (Type::Record(record), Value::Record(mut values)) => {
             let field = |field: wasmtime::component::types::Field<'_>| {
                 let at = values.iter().position(|(name, _)| name == field.name);
-                let missing = || wasmtime::Error::msg(format!("the device answered no field `{}`", field.name));
+                let missing = || wasmtime::Error::msg(format!("the device's result has no field `{}`", field.name));
                 let (name, value) = values.swap_remove(at.ok_or_else(missing)?);
                 Ok((name, lower(value, &field.ty)?))
             };
             Val::Record(record.fields().map(field).collect::<wasmtime::Result<_>>()?)
         }
         (_, value) => {
-            return Err(wasmtime::Error::msg(format!("the device answered {value:?}, which has another type")));
+            return Err(wasmtime::Error::msg(format!("the device returned {value:?}, which has the wrong type")));
         }
     })
 }

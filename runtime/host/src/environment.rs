@@ -1,5 +1,5 @@
-//! `wasi:cli/environment`: arguments, variables and working directory. All instances of a container share them: an
-//! HTTP container may make thousands of instances a second, and a node may have thousands of containers.
+//! `wasi:cli/environment`: arguments, variables and working directory. All instances of a container share them, because
+//! an HTTP container may create thousands of instances a second and a node may have thousands of containers.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Opens the directories that a guest sees (preopens). Volumes are opened before it starts, so that a bad one is
-//! noticed; the container's own directories, which few programs use, when it first asks for them.
+//! Opens the directories that a guest sees (preopens). Volumes are opened before the guest starts, so that errors
+//! surface early. Scratch directories, which few programs use, are opened on first use.
 
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -93,7 +93,7 @@ impl Late {
     fn open(&self) -> Option<WasiFilesystemCtx> {
         for scratch in &self.scratch {
             if let Err(error) = make(scratch) {
-                tracing::warn!(path = %scratch.host.display(), %error, "a container goes without a directory");
+                tracing::warn!(path = %scratch.host.display(), %error, "a container's scratch directory is unavailable");
                 return None;
             }
         }
@@ -107,7 +107,7 @@ impl Late {
         match open(&self.scratch.iter().map(mount).collect::<Vec<_>>()) {
             Ok(opened) => Some(opened),
             Err(error) => {
-                tracing::warn!(%error, "a container goes without a directory");
+                tracing::warn!(%error, "a container's scratch directory is unavailable");
                 None
             }
         }
@@ -137,7 +137,7 @@ fn open(mounts: &[Mount]) -> Result<WasiFilesystemCtx, SetupError> {
     let mut builder = WasiCtxBuilder::new();
     for mount in mounts {
         let failed = |detail: String| {
-            tracing::debug!(host = %mount.host.display(), detail, "a mount cannot be opened");
+            tracing::debug!(host = %mount.host.display(), detail, "opening a mount failed");
             SetupError::Mount { guest: mount.guest.clone(), detail }
         };
         let found = Found::open(&mount.host, &mount.below).map_err(|e| failed(e.to_string()))?;

@@ -1,4 +1,4 @@
-//! Data of one Wasmtime store (`Guest`), and the template that each container makes it from.
+//! The data of one Wasmtime store (`Guest`), and the per-container template that creates it.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,6 +1,6 @@
-//! Outgoing `wasi:http`: sends requests through the Pod's network, on connections that are kept for the next ones.
+//! Outgoing `wasi:http`: sends requests through the Pod's network, on pooled connections.
 //!
-//! They speak HTTP/1, or HTTP/2 where a server chooses it over TLS, and for gRPC, which has nothing else.
+//! Connections use HTTP/1, or HTTP/2 if the server negotiates it over TLS or the request is gRPC, which requires it.
 
 mod connections;
 mod governed;

@@ -1,4 +1,4 @@
-//! `dhow:kubernetes`: a program calls the API of its cluster without a connection, TLS or a token of its own.
+//! `dhow:kubernetes`: lets a program call its cluster's API without managing a connection, TLS or a token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +72,7 @@ impl Caller {
             self.cluster.call(&self.pod, kind, call).await
         };
         let late = |_| {
-            let message = format!("the API has not answered within {} s", CALL_MAX.as_secs());
+            let message = format!("the API server did not respond within {} s", CALL_MAX.as_secs());
             Err(ApiFailure::new(504, "Timeout", message))
         };
         timeout(CALL_MAX, in_turn).await.unwrap_or_else(late)
@@ -80,7 +80,7 @@ impl Caller {
 
     fn watch(&self, kind: &ApiKind, selection: ApiSelection) -> Result<Watch, ApiFailure> {
         let place = self.watches.clone().try_acquire_owned().map_err(|_| {
-            let message = format!("the container has {WATCHES_MAX} watches, which is the most: close one");
+            let message = format!("the container has reached its limit of {WATCHES_MAX} watches: close one");
             ApiFailure::new(429, "TooManyRequests", message)
         })?;
         Ok(Watch { source: self.cluster.watch(&self.pod, kind, selection), next: None, _place: place })
@@ -89,8 +89,8 @@ impl Caller {
 
 /// What guests of containers hear that may not call the API.
 fn no_token() -> ApiFailure {
-    let message = "the container has no token of its Pod's service account: `automountServiceAccountToken` is false for \
-                   the Pod or the account, or the container mounts something else in the token's place";
+    let message = "the container has no service account token: `automountServiceAccountToken` is false for the Pod or \
+        the account, or another mount hides the token";
     ApiFailure::new(401, "Unauthorized", message)
 }
 
@@ -120,7 +120,7 @@ impl Pollable for Watch {
 impl Watch {
     async fn next(&mut self) -> Result<ApiEvent, ApiFailure> {
         self.ready().await;
-        let next = self.next.take().expect("something was heard");
+        let next = self.next.take().expect("a ready watch has an event");
         if next.is_err() {
             self.next = Some(next.clone());
         }
@@ -298,7 +298,7 @@ mod tests {
         let (caller, kind) = caller();
         let call = ApiCall::Get { namespace: None, name: "a".to_owned() };
         let failure = caller.call(&kind, call).await.unwrap_err();
-        assert_eq!((failure.code, &*failure.message), (504, "the API has not answered within 40 s"));
+        assert_eq!((failure.code, &*failure.message), (504, "the API server did not respond within 40 s"));
     }
 
     #[tokio::test]

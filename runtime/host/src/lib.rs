@@ -1,18 +1,20 @@
 //! Implements the imports of guests: the host side of `wit/`.
 //!
-//! A [`Template`] is made once per container from its [`Setup`]; it makes a [`Guest`], the data of one Store, for each
-//! instance. [`add_to_linker`] links every interface of WASI 0.2 by name, [`add_p3_to_linker`] those of 0.3 beside them:
-//! clocks, random, files (counted and bounded by `filesystem`), environment and stdio are `wasmtime-wasi`'s; sockets, name
-//! lookup and outgoing HTTP are ours and go through the Pod's network. Beside WASI there are drafts that guests of other hosts use, one module and cargo
-//! feature each (`config`, `logging`, `keyvalue`, `blobstore`), `dhow:pod` and `dhow:kubernetes`. A program with a node in it may offer interfaces
-//! of its own ([`HostInterface`]).
+//! A [`Template`] is built once per container from its [`Setup`], and creates a [`Guest`], the data of one Store, for
+//! each instance. [`add_to_linker`] links every WASI 0.2 interface by name, and [`add_p3_to_linker`] adds those of 0.3.
+//! Clocks, random, files (counted and limited by `filesystem`), environment and stdio come from `wasmtime-wasi`;
+//! sockets, name lookup and outgoing HTTP are implemented here and use the Pod's network. In addition to WASI there are
+//! the draft interfaces that guests of other hosts use, each with a module and a cargo feature (`config`, `logging`,
+//! `keyvalue`, `blobstore`), and `dhow:pod` and `dhow:kubernetes`. A program that embeds a node can provide its own
+//! interfaces ([`HostInterface`]).
 //!
 //! Invariants:
-//! * No guest ever gets a socket of the host: an interface that is not in the list of [`link`] is a missing import,
-//!   never a fallback.
-//! * Host-side memory of a guest is bounded: streams and tables have limits, linear memory and tables are counted in
-//!   the container's [`MemoryAccount`] and the node's [`NodeMemory`], open files in its [`FileAccount`]. No operation on a file takes for ever.
-//! * Nothing here decides when a guest runs; that is the engine's work.
+//! * No guest ever gets a host socket: an interface that is not listed in [`link`] is a missing import, never a
+//!   fallback.
+//! * A guest's host-side memory is bounded: streams and tables have limits, linear memory and tables are counted in the
+//!   container's [`MemoryAccount`] and the node's [`NodeMemory`], and open files in its [`FileAccount`]. Every file
+//!   operation has a timeout.
+//! * Nothing here decides when a guest runs; the engine does.
 
 mod accounts;
 mod api_access;

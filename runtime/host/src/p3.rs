@@ -1,4 +1,5 @@
-//! WASI 0.3, as far as `wasmtime-wasi` does not serve it. Sockets, name lookup and HTTP go through the Pod's network here too.
+//! The parts of WASI 0.3 that `wasmtime-wasi` does not provide. Sockets, name lookup and HTTP use the Pod's network, as
+//! in 0.2.
 
 mod directory;
 mod filesystem;

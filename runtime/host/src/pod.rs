@@ -1,4 +1,4 @@
-//! `dhow:pod`: tells a program about its Pod, and that the Pod is asked to stop.
+//! `dhow:pod`: gives a program information about its Pod, and notifies it of termination.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,7 +101,7 @@ impl files::Host for Guest {
         // The disk of the host may hang.
         Ok(match tokio::time::timeout(LOOK_MAX, self.files.clone().mode(path)).await {
             Ok(found) => found.map_err(|error| error.to_string()),
-            Err(_) => Err("the file system does not answer".to_owned()),
+            Err(_) => Err("the file system is not responding".to_owned()),
         })
     }
 }

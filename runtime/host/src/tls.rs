@@ -1,7 +1,7 @@
 //! TLS settings for outgoing HTTPS, with the trusted certificate authorities.
 //!
-//! A container trusts those of its node, or, if its environment has `SSL_CERT_FILE`, those in that file of its own. Either
-//! bundle is read again when it has changed, so that a rotation needs no restart.
+//! A container trusts its node's CAs or, if its environment sets `SSL_CERT_FILE`, the CAs in that file of the
+//! container. Either bundle is reloaded when it changes, so rotation needs no restart.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
@@ -98,8 +98,7 @@ impl Trust {
 
 fn of_node() -> Result<Arc<ClientConfig>, String> {
     let found = BUNDLES.iter().find_map(|path| Some((path, fs::metadata(path).ok()?)));
-    let (path, meta) =
-        found.ok_or("the node has no bundle of trusted certificate authorities (install `ca-certificates`)")?;
+    let (path, meta) = found.ok_or("the node has no CA bundle (install `ca-certificates`)")?;
     latest(&OF_NODE, FileId::of(&meta), || fs::read(path)).map_err(|error| format!("reading `{path}`: {error}"))
 }
 
@@ -116,12 +115,12 @@ impl OwnBundle {
         let found = Found::open(&root, &below)?;
         // Opening a pipe could take for ever.
         if !found.is_file()? {
-            return Err(io::Error::other("it is no file"));
+            return Err(io::Error::other("it is not a file"));
         }
         let file = File::open(found.path())?;
         let meta = file.metadata()?;
         if meta.len() > BUNDLE_BYTES_MAX {
-            return Err(io::Error::other(format!("it has more than {BUNDLE_BYTES_MAX} bytes")));
+            return Err(io::Error::other(format!("it is larger than {BUNDLE_BYTES_MAX} bytes")));
         }
         latest(&self.loaded, FileId::of(&meta), || {
             let mut pem = Vec::new();
@@ -144,7 +143,7 @@ fn latest(
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&read()?).flatten());
     if roots.is_empty() {
-        return Err(io::Error::other("there is no certificate in it"));
+        return Err(io::Error::other("it contains no certificate"));
     }
     let config = Arc::new(trusting(roots).map_err(io::Error::other)?);
     *kept = Some(Loaded { file, config: config.clone() });
@@ -189,7 +188,7 @@ mod tests {
             fs::rename(dir.path().join("new"), dir.path().join("ca.crt")).unwrap();
         };
         write("nothing");
-        assert!(failure(&own).await.ends_with("there is no certificate in it"));
+        assert!(failure(&own).await.ends_with("it contains no certificate"));
         let pem = || Ca::create("test", Time::from_secs(1)).unwrap().cert_pem().to_owned();
         write(&pem());
         let first = own.client_config().await.unwrap();

@@ -1,10 +1,10 @@
 //! Extracts the program, and the other files if there are any, from the layers of an image.
 //!
-//! Layers are read as streams: to learn what there is when all lie over each other, then to take it out. What they claim
-//! about sizes is not believed, and no path of theirs is: a file is written only into directories that were made for it,
-//! and links come last, so that nothing is ever written through one.
+//! Layers are streamed twice: first to compute the merged file tree, then to extract it. Neither their sizes nor their
+//! paths are trusted: files are written only into directories created for them, and links are created last, so nothing
+//! is ever written through a link.
 //!
-//! Modes and owners are not kept, for WASI shows neither to a guest; nor are devices and pipes.
+//! Modes and owners are dropped, because WASI does not expose them to guests. Devices and pipes are dropped too.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,7 +139,7 @@ impl Archive {
             // No more is read than an archive says that there is.
             let max = self.limits.program_bytes;
             if entry.size() > max {
-                return Err(ArchiveError::Image(format!("its program has more than {max} bytes")));
+                return Err(ArchiveError::Image(format!("its program is larger than {max} bytes")));
             }
             let path = dir.join("program");
             let (mut file, mut hash) = (NewFile::create(&path, Access::Public)?, Sha256::new());
@@ -271,13 +271,13 @@ fn visible(layers: &[PathBuf], limits: Limits) -> Result<BTreeMap<String, Node>,
             }
             names += entry.path_bytes().len() + entry.link_name_bytes().map_or(0, |target| target.len());
             if names > NAMES_BYTES_MAX {
-                return Err(ArchiveError::Image(format!(
-                    "the names of its files have more than {NAMES_BYTES_MAX} bytes"
-                )));
+                return Err(ArchiveError::Image(format!("its file names total more than {NAMES_BYTES_MAX} bytes")));
             }
             let path = name_of(&entry)?;
             if path.matches('/').count() > DEPTH_MAX {
-                return Err(ArchiveError::Image(format!("a file of it lies in more than {DEPTH_MAX} directories")));
+                return Err(ArchiveError::Image(format!(
+                    "it has a file nested more than {DEPTH_MAX} directories deep"
+                )));
             }
             let (parent, name) = path.rsplit_once('/').unwrap_or(("", &path));
             if name == OPAQUE {
@@ -336,16 +336,16 @@ fn ancestors(path: &str) -> impl Iterator<Item = &str> {
 fn only_program<'a>(nodes: &'a BTreeMap<String, Node>, wanted: Option<&str>) -> Result<&'a Source, ArchiveError> {
     let programs = nodes.iter().filter(|(path, _)| path.ends_with(".wasm"));
     let programs: Vec<_> = programs.filter_map(|(path, node)| Some((path, node.file()?))).collect();
-    let named =
-        wanted.map_or("no entry point".to_owned(), |path| format!("the entry point `/{path}`, which is no file of it"));
+    let named = wanted
+        .map_or("no entry point".to_owned(), |path| format!("the entry point `/{path}`, which it does not contain"));
     match (programs.as_slice(), wanted) {
         ([(_, one)], None) => Ok(one),
         ([], _) => Err(ArchiveError::Image(format!(
-            "it names {named}, and has no `.wasm` file; Linux container images do not run here"
+            "it specifies {named}, and has no `.wasm` file; Linux container images are not supported"
         ))),
         (some, _) => {
             let some = some.iter().take(5).map(|(path, _)| format!("`/{path}`")).collect::<Vec<_>>().join(", ");
-            Err(ArchiveError::Image(format!("it names {named}; its programs are {some}")))
+            Err(ArchiveError::Image(format!("it specifies {named}; its programs are {some}")))
         }
     }
 }
@@ -374,7 +374,7 @@ fn check_headers(layer: &Path, budget: &Budget) -> Result<(), ArchiveError> {
             || kind.is_pax_local_extensions()
             || kind.is_pax_global_extensions();
         if describes && entry.size() > HEADER_BYTES_MAX {
-            return Err(ArchiveError::Image(format!("a header of it has {} bytes", entry.size())));
+            return Err(ArchiveError::Image(format!("it has a header of {} bytes", entry.size())));
         }
         if kind.is_gnu_sparse() {
             // The list of its holes has no bound.
@@ -384,7 +384,7 @@ fn check_headers(layer: &Path, budget: &Budget) -> Result<(), ArchiveError> {
             stated = stated_size(&mut entry)?;
         } else if !describes && stated.take().is_some_and(|size| size != entry.size()) {
             // Who reads by that size finds other headers than those that are looked at here.
-            return Err(ArchiveError::Image("its headers give a file two sizes".to_owned()));
+            return Err(ArchiveError::Image("its headers specify two different sizes for a file".to_owned()));
         }
     }
     Ok(())
@@ -452,21 +452,21 @@ fn name_of<R: Read>(entry: &tar::Entry<'_, R>) -> Result<String, ArchiveError> {
 }
 
 fn missing(name: &str) -> ArchiveError {
-    ArchiveError::Image(format!("the file `{name}` is gone from its layer"))
+    ArchiveError::Image(format!("the file `{name}` is missing from its layer"))
 }
 
 /// Why a file cannot be made. For a name that no file can have, the image is to blame.
 fn unusable(error: io::Error) -> ArchiveError {
     match error.kind() {
         io::ErrorKind::InvalidFilename | io::ErrorKind::InvalidInput => {
-            ArchiveError::Image(format!("a file of it has a name that cannot be used: {error}"))
+            ArchiveError::Image(format!("it has a file with an invalid name: {error}"))
         }
         _ => ArchiveError::Io(error),
     }
 }
 
 fn broken(error: io::Error) -> ArchiveError {
-    ArchiveError::Image(format!("a layer cannot be unpacked: {error}"))
+    ArchiveError::Image(format!("unpacking a layer failed: {error}"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Parses `WWW-Authenticate`, by which a registry asks for credentials.
+//! Parses the `WWW-Authenticate` challenge of a registry.
 
 use http::{HeaderMap, header};
 

@@ -1,24 +1,25 @@
-//! The node's registry configuration: a YAML file, read once at the start.
+//! The node's registry configuration: a YAML file, read once at startup.
 //!
 //! ```yaml
 //! registries:
-//!   - prefix: registry.example.com          # a host, or a host and the beginning of a repository; the longest wins
-//!     mirrors: [https://mirror.example.com]  # asked first, in this order
-//!     proxy: http://proxy.example.com:3128   # or `direct`; without it the environment's `HTTPS_PROXY` holds
-//!     caFile: registry-ca.pem                # believed besides the system's authorities
+//!   - prefix: registry.example.com          # a host with an optional repository prefix; the longest wins
+//!     mirrors: [https://mirror.example.com]  # tried first, in this order
+//!     proxy: http://proxy.example.com:3128   # or `direct`; defaults to `HTTPS_PROXY`
+//!     caFile: registry-ca.pem                # trusted in addition to the system's CAs
 //!     username: node
 //!     passwordFile: registry-password
-//!     signatureKeys: [cosign.pub]            # images without a signature by one of them are refused
+//!     signatureKeys: [cosign.pub]            # images must be signed by one of these keys
 //!   - prefix: localhost:5000
 //!     plainHttp: true
 //! garbageCollection: { highPercent: 85, lowPercent: 80, minAgeSeconds: 120 }
 //! ```
 //!
-//! A mirror with a path is asked below that path: `https://a/v2/cache` for `/v2/cache/library/app/manifests/…`, and
-//! `https://a/cache`, which does not name the protocol's `v2`, for `/cache/v2/library/app/manifests/…`.
+//! A mirror's path is used as a prefix: `https://a/v2/cache` gives `/v2/cache/library/app/manifests/…`, and
+//! `https://a/cache`, which does not contain `v2`, gives `/cache/v2/library/app/manifests/…`.
 //!
-//! The prefix `cluster` means the cluster's own registry, `file` the files of the node, and `*` every image. Each setting
-//! is taken from the longest prefix that states it. Relative paths are those beside the file.
+//! The prefix `cluster` matches the cluster's own registry, `file` matches files on the node, and `*` matches every
+//! image. Each setting comes from the longest prefix that sets it. Relative paths are resolved against the file's
+//! directory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -67,7 +68,7 @@ pub enum ConfigError {
         why: String,
     },
     /// A setting has a value that cannot be.
-    #[error("the registry `{prefix}`: {why}")]
+    #[error("registry `{prefix}`: {why}")]
     Setting {
         /// The rule that it stands in.
         prefix: String,
@@ -181,7 +182,7 @@ impl Registries {
         let Document { registries, garbage_collection } = document;
         let Thresholds { high_percent, low_percent, min_age_seconds: _ } = garbage_collection;
         if !(low_percent < high_percent && high_percent <= 100) {
-            let why = format!("the threshold `lowPercent` {low_percent} is not below `highPercent` {high_percent}");
+            let why = format!("`lowPercent` ({low_percent}) must be less than `highPercent` ({high_percent})");
             return Err(ConfigError::Setting { prefix: "garbageCollection".to_owned(), why });
         }
         let mut rules = registries.into_iter().map(|entry| rule(entry, dir)).collect::<Result<Vec<_>, _>>()?;
@@ -237,7 +238,7 @@ impl Registries {
         let system = self.inner.system.get_or_init(|| {
             let found = rustls_native_certs::load_native_certs();
             for error in &found.errors {
-                tracing::warn!(error = %Chain(error), "a certificate authority of the system cannot be read");
+                tracing::warn!(error = %Chain(error), "reading a system CA certificate failed");
             }
             found.certs
         });
@@ -280,7 +281,7 @@ fn rule(entry: Entry, dir: &Path) -> Result<Rule, ConfigError> {
     let prefix = prefix.trim_end_matches('/').to_owned();
     let refuse = |why: String| ConfigError::Setting { prefix: prefix.clone(), why };
     if prefix.is_empty() {
-        return Err(refuse("an entry has a `prefix`: a registry's host, `cluster`, `file` or `*`".to_owned()));
+        return Err(refuse("each entry needs a `prefix`: a registry host, `cluster`, `file` or `*`".to_owned()));
     }
     let mirrors = mirrors.iter().map(|url| {
         let bad = || refuse(format!("the mirror `{url}` is not of the form https://host:port/path"));
@@ -294,16 +295,16 @@ fn rule(entry: Entry, dir: &Path) -> Result<Rule, ConfigError> {
     let proxy = proxy.transpose()?;
     let ca_pem = ca_file.map(|path| read(&dir.join(path))).transpose()?;
     if ca_pem.as_ref().is_some_and(|pem| CertificateDer::pem_slice_iter(pem).flatten().next().is_none()) {
-        return Err(refuse("the file `caFile` holds no certificate in PEM".to_owned()));
+        return Err(refuse("`caFile` contains no PEM certificate".to_owned()));
     }
     let credential = match (username, password_file) {
         (None, None) => None,
         (Some(username), Some(path)) => {
             let password = String::from_utf8(read(&dir.join(path))?)
-                .map_err(|_| refuse("the file `passwordFile` is not UTF-8".to_owned()))?;
+                .map_err(|_| refuse("`passwordFile` is not valid UTF-8".to_owned()))?;
             Some(Credential::Password { username, password: password.trim_end_matches(['\r', '\n']).to_owned() })
         }
-        _ => return Err(refuse("`username` and `passwordFile` belong together".to_owned())),
+        _ => return Err(refuse("`username` and `passwordFile` must be set together".to_owned())),
     };
     let key = |path: PathBuf| {
         let path = dir.join(path);
@@ -353,7 +354,7 @@ fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
     let failed = |source| ConfigError::Io { path: path.to_owned(), source };
     let len = fs::metadata(path).map_err(failed)?.len();
     if len > CONFIG_BYTES_MAX {
-        let why = format!("it has {len} bytes; at most {CONFIG_BYTES_MAX} are read");
+        let why = format!("it is {len} bytes; the limit is {CONFIG_BYTES_MAX}");
         return Err(ConfigError::Malformed { path: path.to_owned(), why });
     }
     fs::read(path).map_err(failed)
@@ -411,17 +412,17 @@ mod tests {
     fn what_cannot_be_meant_is_refused_by_name() {
         for (text, part) in [
             ("registry: []", "unknown field `registry`"),
-            ("registries: [{mirrors: []}]", "an entry has a `prefix`"),
+            ("registries: [{mirrors: []}]", "each entry needs a `prefix`"),
             ("registries: [{prefix: a, mirrors: ['m:5000']}]", "the mirror `m:5000`"),
             ("registries: [{prefix: a, mirrors: ['https://u@m']}]", "the mirror `https://u@m`"),
             ("registries: [{prefix: a, mirrors: ['https://m/x?y']}]", "the mirror `https://m/x?y`"),
             ("registries: [{prefix: a, proxy: 'socks5://p'}]", "`proxy`: the address of a proxy"),
-            ("registries: [{prefix: a, username: u}]", "belong together"),
+            ("registries: [{prefix: a, username: u}]", "must be set together"),
             ("registries: [{prefix: a}, {prefix: a/}]", "two entries"),
             ("registries: [{prefix: a, caFile: none.pem}]", "none.pem"),
-            ("registries: [{prefix: a, caFile: password}]", "no certificate"),
-            ("registries: [{prefix: a, signatureKeys: [password]}]", "no public key"),
-            ("garbageCollection: {highPercent: 50, lowPercent: 60}", "not below"),
+            ("registries: [{prefix: a, caFile: password}]", "no PEM certificate"),
+            ("registries: [{prefix: a, signatureKeys: [password]}]", "no PEM public key"),
+            ("garbageCollection: {highPercent: 50, lowPercent: 60}", "must be less than"),
         ] {
             let error = load(text).err().unwrap_or_default();
             assert!(error.contains(part), "{text}: {error}");

@@ -1,4 +1,4 @@
-//! Pull credentials, in the form of Docker's `config.json`.
+//! Pull credentials in the format of Docker's `config.json`.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +73,7 @@ struct Place {
 
 /// What cannot be used of a pull secret: all of it, or some entries.
 #[derive(Debug, thiserror::Error)]
-#[error("it is not of the form of Docker's `config.json`: {0}")]
+#[error("it is not in the format of Docker's `config.json`: {0}")]
 pub struct InvalidKeyring(String);
 
 #[derive(Deserialize)]
@@ -121,7 +121,7 @@ impl Keyring {
         if bad.is_empty() {
             return Ok(());
         }
-        Err(InvalidKeyring(format!("the `auth` of {} is not the base64 text of `user:password`", bad.join(", "))))
+        Err(InvalidKeyring(format!("the `auth` of {} is not base64-encoded `user:password`", bad.join(", "))))
     }
 
     /// Whether there are none.

@@ -1,18 +1,17 @@
-//! Images: names of programs, how they come into the cluster, and where a node keeps them.
+//! Image references, pushing and pulling, and the node's image store.
 //!
-//! [`Reference`] reads a name as Kubernetes users write it. [`Store::pull`] gives the file behind a name: from the
-//! node's store, from the cluster's own registry, from any other registry or a mirror of it, or, where that is allowed,
-//! from a file on the node. [`Registries`] is what a node was told about registries, [`Keyring`] what pull secrets hold.
-//! [`push`] puts a program into the cluster's registry, [`pack`] adds the files of its directory.
+//! [`Reference`] parses an image name as Kubernetes users write it. [`Store::pull`] resolves a name to a file: from the
+//! node's store, the cluster's own registry, any other registry or its mirrors, or, if allowed, a file on the node.
+//! [`Registries`] is the node's registry configuration, and [`Keyring`] holds the credentials from pull secrets.
+//! [`push`] uploads a program to the cluster's registry, and [`pack`] adds the files in its directory.
 //!
 //! Invariants:
-//! * What lies in the store under a digest has that digest: it was checked when it came and is checked again at its
-//!   first use after a start.
-//! * A file appears under its name when it is whole, and so do the files of an image beside its program, which nobody
-//!   writes to from then on.
-//! * Where the configuration wants a signature, it was checked before the program was fetched.
-//! * What had to be shown to a registry for an image has to be shown again by the next who wants it.
-//! * Does not know what is inside a program, nor how it is run.
+//! * Content in the store matches its digest: it is verified on download, and again on first use after a restart.
+//! * A file gets its final name only when it is complete. The same holds for an image's other files, which are never
+//!   modified afterward.
+//! * If the configuration requires a signature, it is verified before the program is fetched.
+//! * If pulling an image required credentials, each later user of the image must present credentials too.
+//! * Does not know what a program contains or how it is run.
 
 mod archive;
 mod challenge;

@@ -135,7 +135,7 @@ impl Manifest {
         match (bare.as_slice(), application) {
             ([], _) => {}
             (_, Some(_)) if self.layers.len() > SPIN_LAYERS_MAX => {
-                return Err(format!("it has {} layers; at most {SPIN_LAYERS_MAX} are read", self.layers.len()));
+                return Err(format!("it has {} layers; the limit is {SPIN_LAYERS_MAX}", self.layers.len()));
             }
             (programs, Some(application)) => {
                 let (programs, application) = (programs.to_vec(), application.clone());
@@ -149,9 +149,9 @@ impl Manifest {
         found.dedup();
         match files.len() {
             0 => Err(format!("its layers are {}", found.join(", "))),
-            n if n > LAYERS_MAX => Err(format!("it has {n} layers; at most {LAYERS_MAX} are read")),
+            n if n > LAYERS_MAX => Err(format!("it has {n} layers; the limit is {LAYERS_MAX}")),
             n if n < self.layers.len() => {
-                Err(format!("some of its layers cannot be read: they are {}", found.join(", ")))
+                Err(format!("some of its layers have unsupported types: {}", found.join(", ")))
             }
             _ => Ok(Content::Files(files)),
         }
@@ -220,7 +220,7 @@ impl ImageConfig {
     pub(crate) fn check(&self, layers: usize) -> Result<(), String> {
         match self.rootfs.diff_ids.len() {
             own if own == 0 || own == layers => Ok(()),
-            own => Err(format!("its manifest names {layers} layers, its configuration {own}")),
+            own => Err(format!("its manifest lists {layers} layers, but its configuration lists {own}")),
         }
     }
 
@@ -307,7 +307,7 @@ mod tests {
             (
                 OCI,
                 &[&[spin][..], &[SPIN_FILE; SPIN_LAYERS_MAX - 1], &[SPIN_APPLICATION]].concat(),
-                "has 501 layers; at most 500",
+                "has 501 layers; the limit is 500",
             ),
             (OCI, &["application/vnd.bytecodealliance.wasm.component.layer.v0+wasm"], "bare 0"),
             (OCI, &[spin], "bare 0"),
@@ -321,7 +321,7 @@ mod tests {
             (
                 OCI,
                 &[ARCHIVES[4], "application/x"],
-                "some of its layers cannot be read: they are `application/vnd.docker",
+                "some of its layers have unsupported types: `application/vnd.docker",
             ),
             (
                 OCI,

@@ -14,7 +14,7 @@ use crate::push::{Layer, Upload};
 #[derive(Debug, thiserror::Error)]
 pub enum PackError {
     /// It is not clear what is to run.
-    #[error("`{}` has {found} files `*.wasm`, not counting its directories; an image has one program", dir.display())]
+    #[error("`{}` has {found} top-level `*.wasm` files; an image needs exactly one program", dir.display())]
     Programs {
         /// The directory.
         dir: PathBuf,
@@ -22,13 +22,13 @@ pub enum PackError {
         found: usize,
     },
     /// Nodes would refuse it.
-    #[error("the files of `{}` have more than {} MiB together", dir.display(), IMAGE_BYTES_MAX >> 20)]
+    #[error("the files in `{}` total more than {} MiB", dir.display(), IMAGE_BYTES_MAX >> 20)]
     TooLarge {
         /// The directory.
         dir: PathBuf,
     },
     /// The disk said no.
-    #[error("`{}` cannot be read", path.display())]
+    #[error("reading `{}` failed", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,

@@ -74,7 +74,7 @@ pub enum PullError {
         name: String,
     },
     /// The registry does not let the node in.
-    #[error("the registry refused the node's request for image `{name}`: {detail}")]
+    #[error("the registry denied the node's request for image `{name}`: {detail}")]
     Unauthorized {
         /// The image.
         name: String,
@@ -96,7 +96,7 @@ pub enum PullError {
         registry: String,
     },
     /// The node's configuration wants a signature that the image does not have.
-    #[error("image `{name}` is refused by the node's signature policy: {detail}")]
+    #[error("image `{name}` was rejected by the node's signature policy: {detail}")]
     Unsigned {
         /// The image.
         name: String,
@@ -120,7 +120,7 @@ pub enum PullError {
         detail: String,
     },
     /// The image is something else than a program for WebAssembly.
-    #[error("image `{name}` holds no WebAssembly program: {found}")]
+    #[error("image `{name}` contains no WebAssembly program: {found}")]
     NotWasm {
         /// The image.
         name: String,
@@ -128,7 +128,7 @@ pub enum PullError {
         found: String,
     },
     /// The image is larger than a node takes.
-    #[error("image `{name}` has {size} bytes; at most {} are taken", IMAGE_BYTES_MAX)]
+    #[error("image `{name}` is {size} bytes; the limit is {}", IMAGE_BYTES_MAX)]
     TooLarge {
         /// The image.
         name: String,
@@ -225,7 +225,7 @@ pub(crate) async fn fetch(store: &Store, sources: Sources<'_>, reference: &Refer
     let keys = sources.registries.keys(&full);
     let pull = |from| Pull { store, name: &name, reference, repository: &repository, keys, from };
     let Some(registry) = &reference.registry else {
-        let nowhere = || PullError::Unreachable { name: name.clone(), detail: "there is no cluster to ask".to_owned() };
+        let nowhere = || PullError::Unreachable { name: name.clone(), detail: "no cluster is configured".to_owned() };
         return pull(Source::Cluster(sources.client.ok_or_else(nowhere)?)).run().await;
     };
     let places = sources.registries.endpoints(registry, &full);
@@ -241,12 +241,12 @@ pub(crate) async fn fetch(store: &Store, sources: Sources<'_>, reference: &Refer
                 return Err(error);
             }
             Err(error) => {
-                tracing::debug!(authority, error = chain(&error), "an image did not come from this place");
+                tracing::debug!(authority, error = chain(&error), "pulling an image from this endpoint failed");
                 last = Some(error);
             }
         }
     }
-    Err(last.expect("the registry itself is always asked"))
+    Err(last.expect("the registry itself is always tried"))
 }
 
 /// One image from one place.
@@ -319,21 +319,21 @@ impl Pull<'_> {
             let bytes = self.bytes(&format!("manifests/{wanted}"), MANIFEST_ACCEPT, MANIFEST_BYTES_MAX).await?;
             let digest = digest_of(&bytes);
             if asked.is_some_and(|asked| asked != digest) {
-                return Err(self.corrupt("its manifest does not have the digest that it was asked by"));
+                return Err(self.corrupt("its manifest does not match the requested digest"));
             }
             let digest = first.get_or_insert(digest);
             let document: Document = serde_json::from_slice(&bytes)
-                .map_err(|_| self.corrupt("its manifest is neither an image's nor an index"))?;
+                .map_err(|_| self.corrupt("its manifest is neither an image manifest nor an index"))?;
             let index = match document {
                 Document::Manifest(manifest) => return Ok((digest.clone(), manifest)),
                 Document::Index(index) => index,
             };
-            let entry = index.choose().ok_or_else(|| self.corrupt("its index names no image"))?;
+            let entry = index.choose().ok_or_else(|| self.corrupt("its index lists no image"))?;
             self.check_digest(&entry.digest)?;
             wanted = entry.digest.clone();
             asked = Some(entry.digest.clone());
         }
-        Err(self.corrupt(format!("its manifest lies behind more than {INDICES_MAX} indices")))
+        Err(self.corrupt(format!("its manifest is nested in more than {INDICES_MAX} indexes")))
     }
 
     /// The fingerprint of the key that signed the image.
@@ -366,7 +366,7 @@ impl Pull<'_> {
         }
         Err(unsigned(match tagged.is_none() && bundles.is_empty() {
             true => "it has no signature; sign it with `cosign sign --key`".to_owned(),
-            false => "none of its signatures is by one of the keys that the node accepts".to_owned(),
+            false => "none of its signatures matches a key that the node trusts".to_owned(),
         }))
     }
 
@@ -400,7 +400,7 @@ impl Pull<'_> {
             let next = next_page(answer.headers(), &path);
             let bytes = self.read(answer.into_body(), MANIFEST_BYTES_MAX).await?;
             let index: Index = serde_json::from_slice(&bytes)
-                .map_err(|err| self.unreachable(format!("the list of its referrers is malformed: {err}")))?;
+                .map_err(|err| self.unreachable(format!("its referrers list is malformed: {err}")))?;
             bundles.extend(signature::bundles(&index));
             match next {
                 Some(next) if bundles.len() < signature::SIGNATURES_MAX => path = next,
@@ -449,7 +449,11 @@ impl Pull<'_> {
     }
 
     fn check_digest(&self, digest: &str) -> Result<(), PullError> {
-        if is_digest(digest) { Ok(()) } else { Err(self.corrupt(format!("it names the digest `{digest}`"))) }
+        if is_digest(digest) {
+            Ok(())
+        } else {
+            Err(self.corrupt(format!("it refers to the invalid digest `{digest}`")))
+        }
     }
 
     fn corrupt(&self, detail: impl Into<String>) -> PullError {
@@ -468,8 +472,9 @@ impl Pull<'_> {
 
     async fn read(&self, body: Incoming, max: usize) -> Result<Vec<u8>, PullError> {
         let body = timeout(DOCUMENT_MAX, Limited::new(body, max).collect()).await;
-        let body = body.map_err(|_| self.unreachable("an answer does not end".to_owned()))?;
-        let body = body.map_err(|err| self.unreachable(format!("the answer broke off or is too long: {err}")))?;
+        let body = body.map_err(|_| self.unreachable("reading the response timed out".to_owned()))?;
+        let body =
+            body.map_err(|err| self.unreachable(format!("the response was interrupted or is too long: {err}")))?;
         Ok(body.to_bytes().to_vec())
     }
 
@@ -493,11 +498,13 @@ impl Pull<'_> {
         let mut broke = receiving.receive(first).await;
         for resumed in 0..RESUMED_MAX {
             let Err(Broken { why, may_go_on: true }) = &broke else { break };
-            tracing::debug!(why, layer = layer.digest, "a layer is gone on with");
+            tracing::debug!(why, layer = layer.digest, "resuming a layer download");
             sleep(Duration::from_secs(resumed.into())).await;
             broke = match self.open(&Wanted { offset: receiving.size, ..Wanted::new(&blob, "*/*") }).await {
                 Ok(answer) => receiving.receive(answer).await,
-                Err(error) => Err(Broken { why: format!("{why}, and then: {}", chain(&error)), may_go_on: true }),
+                Err(error) => {
+                    Err(Broken { why: format!("{why}, and resuming failed: {}", chain(&error)), may_go_on: true })
+                }
             };
         }
         let size = receiving.size;
@@ -509,7 +516,7 @@ impl Pull<'_> {
         if size != layer.size || digest != layer.digest {
             let (promised, bytes) = (&layer.digest, layer.size);
             let got = if size > bytes { "more".to_owned() } else { format!("{size} bytes with the digest `{digest}`") };
-            return Err(self.corrupt(format!("its layer `{promised}` of {bytes} bytes came as {got}")));
+            return Err(self.corrupt(format!("its layer `{promised}` should be {bytes} bytes, but got {got}")));
         }
         Ok(file)
     }
@@ -556,7 +563,7 @@ impl Pull<'_> {
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => {
                 PullError::Unauthorized { name, detail: said(&body) }
             }
-            (status, _) => self.unreachable(format!("the registry answered {status}{later}: {}", said(&body))),
+            (status, _) => self.unreachable(format!("the registry returned {status}{later}: {}", said(&body))),
         }
     }
 }
@@ -587,7 +594,7 @@ impl Receiving {
         loop {
             let elapsed = self.began.elapsed();
             if elapsed > SILENCE_MAX && self.size < elapsed.as_secs() * BYTES_PER_S_MIN {
-                let why = format!("a layer comes too slowly: {} bytes in {} s", self.size, elapsed.as_secs());
+                let why = format!("a layer download is too slow: {} bytes in {} s", self.size, elapsed.as_secs());
                 return Err(Broken { why, may_go_on: false });
             }
             let why = match timeout(SILENCE_MAX, body.frame()).await {
@@ -604,8 +611,10 @@ impl Receiving {
                     }
                     continue;
                 }
-                Ok(Some(Err(error))) => format!("a layer broke off after {} bytes: {}", self.size, chain(&error)),
-                Err(_) => format!("a layer stopped coming after {} bytes", self.size),
+                Ok(Some(Err(error))) => {
+                    format!("a layer download was interrupted after {} bytes: {}", self.size, chain(&error))
+                }
+                Err(_) => format!("a layer download stalled after {} bytes", self.size),
             };
             return Err(Broken { why, may_go_on: true });
         }

@@ -16,7 +16,7 @@ use crate::{IMAGE_BYTES_MAX, Reference};
 #[derive(Debug, thiserror::Error)]
 pub enum PushError {
     /// The name has a registry's host or a digest.
-    #[error("`{name}` cannot be pushed to: {why}")]
+    #[error("cannot push to `{name}`: {why}")]
     InvalidName {
         name: String,
         /// What is wrong with it.
@@ -29,7 +29,7 @@ pub enum PushError {
         why: String,
     },
     /// The registry said no.
-    #[error("the registry refused the {what} with status {status}: {detail}")]
+    #[error("the registry rejected the {what} with status {status}: {detail}")]
     Refused {
         /// What was sent: `upload`, `layer`, `configuration`, `manifest`.
         what: &'static str,
@@ -76,10 +76,10 @@ pub async fn push(client: &Client, upload: impl Into<Upload>, reference: &Refere
     let Upload { program, files } = upload.into();
     let refuse = |why| PushError::InvalidName { name: reference.to_string(), why };
     if reference.registry.is_some() {
-        return Err(refuse("only the cluster's own registry is supported; leave the host out"));
+        return Err(refuse("only the cluster's own registry is supported; omit the host"));
     }
     if reference.digest.is_some() {
-        return Err(refuse("a digest is the outcome of a push; name a tag"));
+        return Err(refuse("a digest is the result of a push; specify a tag"));
     }
     let os = system(&program)?;
     let (bytes, layer, config_type, config) = match files {
@@ -97,7 +97,7 @@ pub async fn push(client: &Client, upload: impl Into<Upload>, reference: &Refere
             (archive, layer, FILES_CONFIG, serde_json::to_vec(&config))
         }
     };
-    let config = config.expect("plain data is JSON");
+    let config = config.expect("plain data serializes to JSON");
     let manifest = Manifest {
         schema_version: 2,
         media_type: MANIFEST.to_owned(),
@@ -107,7 +107,7 @@ pub async fn push(client: &Client, upload: impl Into<Upload>, reference: &Refere
     let registry = Registry { client, repository: &reference.repository };
     registry.put_blob("layer", &layer.digest, bytes).await?;
     registry.put_blob("configuration", &manifest.config.digest, config.into()).await?;
-    let manifest = serde_json::to_vec(&manifest).expect("plain data is JSON");
+    let manifest = serde_json::to_vec(&manifest).expect("plain data serializes to JSON");
     let digest = digest_of(&manifest);
     let path = format!("/v2/{}/manifests/{}", reference.repository, reference.wanted());
     registry.send("manifest", Method::PUT, &path, Some((MANIFEST, manifest.into()))).await?;
@@ -117,12 +117,12 @@ pub async fn push(client: &Client, upload: impl Into<Upload>, reference: &Refere
 /// What the program calls its system: the WASI version of a component, or preview 1 for a bare module.
 fn system(wasm: &[u8]) -> Result<&'static str, PushError> {
     if wasm.len() as u64 > IMAGE_BYTES_MAX {
-        return Err(PushError::NotWasm { why: format!("it has {} bytes; at most {IMAGE_BYTES_MAX}", wasm.len()) });
+        return Err(PushError::NotWasm { why: format!("it is {} bytes; the limit is {IMAGE_BYTES_MAX}", wasm.len()) });
     }
     match wasm {
         [0, b'a', b's', b'm', _, _, 0, 0, ..] => Ok("wasip1"),
         [0, b'a', b's', b'm', _, _, 1, 0, ..] => Ok("wasip2"),
-        _ => Err(PushError::NotWasm { why: "it does not begin with a module's or a component's header".to_owned() }),
+        _ => Err(PushError::NotWasm { why: "it does not start with a module or component header".to_owned() }),
     }
 }
 
@@ -143,7 +143,7 @@ impl Registry<'_> {
         let location = location.ok_or_else(|| PushError::Refused {
             what: "upload",
             status: begun.status.as_u16(),
-            detail: "it names no place to upload to".to_owned(),
+            detail: "the response has no upload location".to_owned(),
         })?;
         let path = path_of(location);
         let separator = if path.contains('?') { '&' } else { '?' };

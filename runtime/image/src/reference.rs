@@ -1,4 +1,4 @@
-//! Names of images: `hello`, `team/hello:1.0`, `registry.example.com/hello@sha256:…`.
+//! Image references: `hello`, `team/hello:1.0`, `registry.example.com/hello@sha256:…`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -78,7 +78,7 @@ fn read(text: &str) -> Result<Reference, &'static str> {
         None => (text, None),
     };
     if digest.is_some_and(|digest| !is_digest(digest)) {
-        return Err("after `@` stands a digest, `sha256:` and 64 hexadecimal digits");
+        return Err("`@` must be followed by a digest: `sha256:` and 64 hexadecimal digits");
     }
     let (registry, rest) = match rest.split_once('/') {
         Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => (Some(host), rest),
@@ -92,16 +92,16 @@ fn read(text: &str) -> Result<Reference, &'static str> {
         None => (rest, None),
     };
     if tag.is_some_and(|tag| !is_tag(tag)) {
-        return Err("a tag has letters, digits, `_`, `.` and `-`, at most 128 of them");
+        return Err("a tag must consist of at most 128 letters, digits, `_`, `.` and `-`");
     }
     if repository.len() > REPOSITORY_BYTES_MAX {
         return Err("the repository is longer than 255 characters");
     }
     if repository.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        return Err("the repository must be in lower case");
+        return Err("the repository name must be lowercase");
     }
     if !repository.split('/').all(is_component) {
-        return Err("the parts of a repository are lower-case letters and digits, separated by `.`, `_` or `-`");
+        return Err("repository components must be lowercase letters and digits, separated by `.`, `_` or `-`");
     }
     Ok(Reference {
         registry: registry.map(str::to_owned),
@@ -173,18 +173,18 @@ mod tests {
     fn what_names_no_image_is_refused() {
         for (text, why) in [
             ("", "empty"),
-            ("Hello", "lower case"),
-            ("a b", "lower-case letters"),
-            ("-a", "lower-case letters"),
-            ("a/../b", "lower-case letters"),
-            ("a//b", "lower-case letters"),
-            ("/a", "lower-case letters"),
-            ("a:", "a tag has"),
-            ("a:.x", "a tag has"),
+            ("Hello", "name must be lowercase"),
+            ("a b", "lowercase letters"),
+            ("-a", "lowercase letters"),
+            ("a/../b", "lowercase letters"),
+            ("a//b", "lowercase letters"),
+            ("/a", "lowercase letters"),
+            ("a:", "a tag must"),
+            ("a:.x", "a tag must"),
             ("a:b/c", "neither a repository nor a host"),
             ("a@sha256:12", "a digest"),
             ("a@md5:x", "a digest"),
-            ("ü", "lower-case letters"),
+            ("ü", "lowercase letters"),
         ] {
             let error = Reference::parse(text).unwrap_err();
             assert!(error.why.contains(why), "{text}: {error}");

@@ -1,9 +1,8 @@
 //! Client for OCI registries over HTTP/1.1: TLS, authentication, proxies, redirects and retries.
 //!
-//! A [`Remote`] is one registry, or one mirror of it, for the time of one pull. It keeps one connection and, once it had
-//! to show who it is, what it showed. A secret is sent only after the registry asked for it, only to the registry or
-//! the token server that the registry names, and never without TLS unless the configuration allows that registry plain
-//! HTTP.
+//! A [`Remote`] represents one registry or mirror for the duration of one pull. It keeps one connection and, after
+//! authenticating, its authorization. A secret is sent only after the registry requests it, only to the registry or its
+//! token server, and never without TLS unless the configuration allows plain HTTP for that registry.
 
 use std::io;
 use std::time::{Duration, SystemTime};
@@ -149,7 +148,7 @@ impl<'a> Remote<'a> {
         let Wanted { path, accept, head, offset, patient } = *wanted;
         let Endpoint { authority, base, .. } = &self.endpoint;
         let url = format!("{}://{authority}{base}/{}/{path}", self.endpoint.scheme(), self.repository);
-        let url: Uri = url.parse().map_err(|err| self.unreachable(format!("the address `{url}`: {err}")))?;
+        let url: Uri = url.parse().map_err(|err| self.unreachable(format!("invalid URL `{url}`: {err}")))?;
         let method = if head { Method::HEAD } else { Method::GET };
         let authorization = self.authorization.clone();
         let mut question = Question { method, authorization, offset, patient, ..Question::new(accept) };
@@ -200,9 +199,9 @@ impl<'a> Remote<'a> {
             (Challenge::Basic, _) => return Ok(None),
             (Challenge::Bearer { realm, service, scope }, _) => (realm, service, scope),
         };
-        let url: Uri = realm.parse().map_err(|_| self.unreachable(format!("it names the token server `{realm}`")))?;
+        let url: Uri = realm.parse().map_err(|_| self.unreachable(format!("invalid token server URL `{realm}`")))?;
         if url.scheme() != Some(&Scheme::HTTPS) && !self.endpoint.plain {
-            return Err(self.unreachable(format!("its token server `{realm}` has no TLS")));
+            return Err(self.unreachable(format!("its token server `{realm}` does not use TLS")));
         }
         let scope =
             scope.clone().unwrap_or_else(|| format!("repository:{}:pull", self.endpoint.repository(self.repository)));
@@ -223,7 +222,7 @@ impl<'a> Remote<'a> {
                 let separator = if url.query().is_some() { '&' } else { '?' };
                 format!("{realm}{separator}{}", form(&fields))
                     .parse()
-                    .map_err(|_| self.unreachable(format!("it names the token server `{realm}`")))?
+                    .map_err(|_| self.unreachable(format!("invalid token server URL `{realm}`")))?
             }
         };
         let answer = self.follow(&url, &question).await?;
@@ -233,7 +232,7 @@ impl<'a> Remote<'a> {
         let body = self.small(answer.into_body()).await?;
         // The answer itself is not shown to anybody: it is a secret.
         let Ok(Token { token, access_token }) = serde_json::from_slice(&body) else {
-            return Err(self.unreachable(format!("the answer of the token server `{realm}` holds no token")));
+            return Err(self.unreachable(format!("the response from the token server `{realm}` contains no token")));
         };
         Ok(secret(&format!("Bearer {}", if token.is_empty() { access_token } else { token })))
     }
@@ -264,9 +263,9 @@ impl<'a> Remote<'a> {
             }
             let location = answer.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
             let next = location.and_then(|location| resolve(&url, location));
-            let next = next.ok_or_else(|| self.unreachable("it redirects to nowhere".to_owned()))?;
+            let next = next.ok_or_else(|| self.unreachable("it redirects without a valid location".to_owned()))?;
             if next.scheme() != Some(&Scheme::HTTPS) && !self.endpoint.plain {
-                return Err(self.unreachable(format!("it redirects to `{next}`, which has no TLS")));
+                return Err(self.unreachable(format!("it redirects to `{next}`, which does not use TLS")));
             }
             if next.authority() != url.authority() {
                 authorization = None;
@@ -286,7 +285,7 @@ impl<'a> Remote<'a> {
     ) -> Result<Response<Incoming>, PullError> {
         let authority = url.authority().map(|a| a.as_str().to_owned()).unwrap_or_default();
         let plain = url.scheme() != Some(&Scheme::HTTPS);
-        let place = Place::of(url).ok_or_else(|| self.unreachable(format!("`{authority}` is no host")))?;
+        let place = Place::of(url).ok_or_else(|| self.unreachable(format!("`{authority}` is not a valid host")))?;
         let proxy = self.registries.proxy(self.name, !plain, &place.host, place.port).cloned();
         let mut request = Request::builder()
             .method(question.method.clone())
@@ -323,7 +322,7 @@ impl<'a> Remote<'a> {
             None => self.connect((plain, authority), &place, proxy.as_ref()).await?,
         };
         let answer = timeout(HEAD_MAX, connection.sender.send_request(request)).await;
-        let answer = answer.map_err(|_| self.unreachable(format!("no answer in {} s", HEAD_MAX.as_secs())))?;
+        let answer = answer.map_err(|_| self.unreachable(format!("no response within {} s", HEAD_MAX.as_secs())))?;
         let answer = answer.map_err(|err| self.unreachable(chain(&err)))?;
         self.connection = Some(connection);
         Ok(answer)
@@ -339,7 +338,7 @@ impl<'a> Remote<'a> {
         let failed = |err: io::Error| {
             let via = proxy.map(|proxy| format!(" through the proxy `{}`", proxy.authority())).unwrap_or_default();
             let hint = if is_plain(&err) {
-                "; if it speaks plain HTTP, let the node allow that: `plainHttp: true`"
+                "; if it uses plain HTTP, set `plainHttp: true` in the node's registry configuration"
             } else {
                 ""
             };
@@ -369,7 +368,7 @@ impl<'a> Remote<'a> {
         let (sender, connection) = shake.map_err(|err| self.unreachable(chain(&err)))?;
         let driver = Driver(tokio::spawn(async move {
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection to a registry ended");
+                tracing::debug!(%error, "a registry connection failed");
             }
         }));
         Ok(Connection { origin, sender, _driver: driver })
@@ -377,14 +376,14 @@ impl<'a> Remote<'a> {
 
     async fn small(&self, body: Incoming) -> Result<Bytes, PullError> {
         let body = timeout(HEAD_MAX, Limited::new(body, SMALL_BYTES_MAX).collect()).await;
-        let body = body.map_err(|_| self.unreachable("an answer does not end".to_owned()))?;
-        Ok(body.map_err(|err| self.unreachable(format!("an answer broke off: {err}")))?.to_bytes())
+        let body = body.map_err(|_| self.unreachable("reading the response timed out".to_owned()))?;
+        Ok(body.map_err(|err| self.unreachable(format!("the response was interrupted: {err}")))?.to_bytes())
     }
 
     async fn refused(&self, answer: Response<Incoming>) -> PullError {
         let status = answer.status();
         let body = self.small(answer.into_body()).await.unwrap_or_default();
-        let detail = format!("`{}` answered {status}: {}", self.endpoint.authority, said(&body));
+        let detail = format!("`{}` returned {status}: {}", self.endpoint.authority, said(&body));
         PullError::Unauthorized { name: self.image.to_owned(), detail }
     }
 
@@ -438,7 +437,7 @@ fn asks(status: StatusCode) -> bool {
 pub(crate) fn said(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(&body[..body.len().min(300)]);
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    if text.is_empty() { "nothing more".to_owned() } else { text }
+    if text.is_empty() { "empty response".to_owned() } else { text }
 }
 
 fn basic(username: &str, password: &str) -> String {

@@ -1,8 +1,8 @@
-//! Signatures of images, as `cosign sign --key` makes them.
+//! Verifies image signatures created by `cosign sign --key`.
 //!
-//! Since its version 3 that is a Sigstore bundle, an artifact that refers to the image: a statement which names the image's
-//! digest, in an envelope (DSSE) with its signature. Before, and with `--new-bundle-format=false`, an artifact has the tag
-//! `sha256-<hex>.sig`; each of its layers is a small document that names the digest, and an annotation of the layer is a
+//! Since cosign 3, a signature is a Sigstore bundle, an artifact that refers to the image: a statement with the image's
+//! digest, in a signed DSSE envelope. In earlier versions, and with `--new-bundle-format=false`, it is an artifact
+//! tagged `sha256-<hex>.sig`; each layer is a small document with the digest, and a layer annotation holds the
 //! signature of exactly those bytes. Keys are ECDSA P-256 or Ed25519.
 //!
 //! Sources: `specs/BUNDLE_SPEC.md` of cosign, the DSSE protocol (secure-systems-lab/dsse), in-toto's Statement v1.
@@ -112,7 +112,7 @@ struct Subject {
 impl PublicKey {
     /// Reads a key in PEM.
     pub(crate) fn from_pem(pem: &[u8]) -> Result<Self, &'static str> {
-        let der = SubjectPublicKeyInfoDer::from_pem_slice(pem).map_err(|_| "the file holds no public key in PEM")?;
+        let der = SubjectPublicKeyInfoDer::from_pem_slice(pem).map_err(|_| "the file contains no PEM public key")?;
         let (_, info) = SubjectPublicKeyInfo::from_der(&der).map_err(|_| "the public key is malformed")?;
         let bytes = info.subject_public_key.data.to_vec();
         let algorithm = match info.algorithm.algorithm.to_id_string().as_str() {
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn other_files_are_no_keys() {
         for (text, part) in [
-            (&b"text"[..], "no public key"),
+            (&b"text"[..], "no PEM public key"),
             (&pem(b"\x30\x03\x01\x01\xff", b""), "malformed"),
             (&pem(b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x6e\x03\x21\x00", &[7; 32]), "neither"),
         ] {

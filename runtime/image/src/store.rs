@@ -1,4 +1,4 @@
-//! The node's image store: programs and files of images by digest, and which name stands for which image.
+//! The node's image store: programs and image files by digest, and the mapping from names to images.
 
 mod inventory;
 mod parts;
@@ -303,7 +303,7 @@ impl Store {
         });
         match kept {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                tracing::debug!(%error, "a layer is not kept for another attempt");
+                tracing::debug!(%error, "keeping a layer for the next attempt failed");
             }
             _ => {}
         }
@@ -318,7 +318,7 @@ impl Store {
     pub(crate) fn drop_layer(&self, digest: &str) {
         match fs::remove_file(self.inner.dir.join(LAYERS).join(hex(digest))) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(%error, digest, "a layer could not be removed");
+                tracing::warn!(%error, digest, "removing a layer failed");
             }
             _ => {}
         }
@@ -347,7 +347,7 @@ impl Store {
                 Ok(Some(size))
             }
             Some((false, _)) => {
-                tracing::warn!(path = %path.display(), "an image does not have its digest any more; fetching it again");
+                tracing::warn!(path = %path.display(), "an image no longer matches its digest; fetching it again");
                 fs::remove_file(&path).map_err(io_at(&path))?;
                 Ok(None)
             }
@@ -424,7 +424,7 @@ impl Store {
     async fn read_file(&self, name: &str, path: &str, sources: Sources<'_>) -> Result<Image, PullError> {
         let path = PathBuf::from(path);
         if !path.is_absolute() {
-            let why = "after `file://` stands an absolute path";
+            let why = "`file://` must be followed by an absolute path";
             return Err(PullError::InvalidName { name: name.to_owned(), why: why.to_owned() });
         }
         if !sources.allow_files {
@@ -492,7 +492,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "an unpacked image could not be removed");
+            tracing::warn!(path = %self.0.display(), %error, "removing an unpacked image failed");
         }
     }
 }

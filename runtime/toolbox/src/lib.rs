@@ -1,11 +1,11 @@
-//! The built-in toolbox image: a shell and the small programs that people expect beside it, as one WebAssembly
-//! component that every node has without a pull.
+//! The built-in toolbox image: a shell and common utilities in one WebAssembly component, available on every node
+//! without a pull.
 //!
-//! `guest/` is the program; `build.sh` builds it into `toolbox.wasm.gz`, which is committed with a record of the sources
-//! that it was built from. A container names it as the image [`IMAGE`]; a command that is executed in any container
-//! finds it by the names in [`APPLETS`].
+//! `guest/` holds the source. `build.sh` builds it into `toolbox.wasm.gz`, which is committed with the checksums of its
+//! sources. A container uses it through the image [`IMAGE`]; a command executed in any container resolves to it by the
+//! names in [`APPLETS`].
 //!
-//! Invariants: data only. Whoever starts the program gives it a sandbox; nothing here does.
+//! Invariants: data only. The caller that starts the program provides the sandbox.
 
 use std::io::Read;
 
@@ -20,7 +20,7 @@ static PACKED: &[u8] = include_bytes!("../toolbox.wasm.gz");
 /// The program. It is unpacked at each call.
 pub fn wasm() -> Vec<u8> {
     let mut wasm = Vec::new();
-    GzDecoder::new(PACKED).read_to_end(&mut wasm).expect("the build packs its program whole");
+    GzDecoder::new(PACKED).read_to_end(&mut wasm).expect("the embedded program is valid gzip");
     wasm
 }
 
@@ -39,7 +39,7 @@ const RECORD: &str = include_str!("../built.txt");
 /// The digest of [`wasm`], `sha256:…`.
 pub fn digest() -> String {
     let line = RECORD.lines().find(|line| line.ends_with("  toolbox.wasm"));
-    let hash = line.and_then(|line| line.split(' ').next()).expect("the build records its program");
+    let hash = line.and_then(|line| line.split(' ').next()).expect("`built.txt` records the program's digest");
     format!("sha256:{hash}")
 }
 

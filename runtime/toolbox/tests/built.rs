@@ -1,4 +1,4 @@
-//! The committed program belongs to the committed sources.
+//! Checks that the committed program was built from the committed sources.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 use std::collections::BTreeMap;

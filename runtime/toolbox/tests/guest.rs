@@ -1,4 +1,4 @@
-//! The toolbox's own sources, compiled natively: its unit tests, and scripts with what they must say.
+//! Compiles the toolbox's sources natively, and runs its unit tests and scripts with expected output.
 #![allow(
     missing_docs,
     unreachable_pub,

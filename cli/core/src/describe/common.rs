@@ -1,4 +1,4 @@
-//! Lines that several kinds have: names, labels, conditions, events, times.
+//! Sections shared by several kinds: names, labels, conditions, events and timestamps.
 
 use super::page::Page;
 use dhow_api::table::human_duration;

@@ -1,4 +1,4 @@
-//! Config maps, secrets, service accounts, namespaces.
+//! Describes ConfigMaps, Secrets, ServiceAccounts and Namespaces.
 
 use super::Object;
 use super::common::{annotations, labels, list, names, sorted, text, text_or_none};

@@ -1,4 +1,4 @@
-//! The containers of a pod, or of a pod's template.
+//! Describes the containers of a Pod or a Pod template.
 
 use super::common::{NONE, list, scalar, sorted, text, text_or_none, time, truth};
 use super::page::Page;

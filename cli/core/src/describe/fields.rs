@@ -1,4 +1,4 @@
-//! Describes kinds without a page of their own by their fields, with names as people read them.
+//! Describes kinds that have no custom describer, field by field with human-readable names.
 
 use super::common::{annotations, labels, names, scalar, sorted};
 use super::page::Page;

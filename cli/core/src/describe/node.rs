@@ -1,4 +1,4 @@
-//! Nodes.
+//! Describes Nodes.
 
 use super::Object;
 use super::common::{NONE, age, annotations, labels, list, names, scalar, sorted, text, time};

@@ -1,5 +1,5 @@
-//! Lines whose cells end in tabs, aligned as Go's `text/tabwriter` aligns them: a column is as wide as its widest cell
-//! among neighbouring lines that have it.
+//! Aligns tab-terminated cells like Go's `text/tabwriter`: a column is as wide as its widest cell among the adjacent
+//! lines that have that column.
 
 /// The blanks between a column's widest cell and the next column.
 const PADDING: usize = 2;

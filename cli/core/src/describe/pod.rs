@@ -1,4 +1,4 @@
-//! Pods, and the templates of pods.
+//! Describes Pods and Pod templates.
 
 use super::Object;
 use super::common::{NONE, annotations, controller, labels, list, names, scalar, text, text_or_none, time};

@@ -1,4 +1,4 @@
-//! Services.
+//! Describes Services.
 
 use super::Object;
 use super::common::{NONE, annotations, labels, list, names, scalar, sorted, text, text_or_none};

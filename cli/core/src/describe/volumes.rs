@@ -1,4 +1,4 @@
-//! The volumes of a pod, or of a pod's template.
+//! Describes the volumes of a Pod or a Pod template.
 
 use super::common::{NONE, list, scalar, text};
 use super::page::Page;

@@ -1,4 +1,4 @@
-//! Deployments and replica sets.
+//! Describes Deployments and ReplicaSets.
 
 use super::Object;
 use super::common::{NONE, annotations, controller, labels, list, names, scalar, text, time};

@@ -1,7 +1,7 @@
-//! Reads YAML as `kubectl` does, by the rules of YAML 1.1: `yes` without quotes is true, `0644` is octal, `<<` merges a
-//! map, and keys are always texts.
+//! Reads YAML as `kubectl` does, following YAML 1.1: an unquoted `yes` is true, `0644` is octal, `<<` merges a map, and
+//! keys are always strings.
 //!
-//! `cases.jsonl` holds what `sigs.k8s.io/yaml`, `kubectl`'s own reader, makes of the same texts.
+//! `cases.jsonl` records the output of `sigs.k8s.io/yaml`, the parser that `kubectl` uses, for the same inputs.
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 use serde_json::{Map, Number, Value as Tree};
@@ -94,13 +94,13 @@ impl Loader {
                 (scalar(text, style, tag.as_deref())?, anchor)
             }
             Event::Alias(anchor) => {
-                let value = self.anchors.get(&anchor).ok_or("an alias stands inside of what it names")?.clone();
+                let value = self.anchors.get(&anchor).ok_or("an alias refers to a node that contains it")?.clone();
                 self.aliased += values(&value);
                 if self.aliased > ALIASED_VALUES_MAX {
-                    return Err(format!("aliases make more than {ALIASED_VALUES_MAX} values of it"));
+                    return Err(format!("aliases expand to more than {ALIASED_VALUES_MAX} values"));
                 }
                 if self.expects_key() {
-                    let Tree::String(text) = value else { return Err("a key is not a text".to_owned()) };
+                    let Tree::String(text) = value else { return Err("a key is not a string".to_owned()) };
                     return self.set_key(Key::Text(text));
                 }
                 (value, 0)
@@ -127,7 +127,7 @@ impl Loader {
             return Err("a key is a map or a list".to_owned());
         }
         if self.open.len() == DEPTH_MAX {
-            return Err(format!("it is nested more than {DEPTH_MAX} levels deep"));
+            return Err(format!("the document is nested more than {DEPTH_MAX} levels deep"));
         }
         self.open.push(Open { anchor, kind });
         Ok(())
@@ -211,7 +211,7 @@ fn scalar(text: Cow<'_, str>, style: ScalarStyle, tag: Option<&Tag>) -> Result<T
         "int" => value.as_number().is_some_and(|number| !number.to_string().contains(['.', 'e'])),
         _ => return Ok(Tree::String(text.into_owned())),
     };
-    if fits { Ok(value) } else { Err(format!("`{text}` is not of the type `!!{wanted}`")) }
+    if fits { Ok(value) } else { Err(format!("`{text}` is not of type `!!{wanted}`")) }
 }
 
 fn binary(text: &str) -> Result<Tree, String> {
@@ -228,9 +228,9 @@ fn plain(text: &str) -> Result<Tree, String> {
         "" | "~" | "null" | "Null" | "NULL" => Tree::Null,
         "y" | "Y" | "yes" | "Yes" | "YES" | "true" | "True" | "TRUE" | "on" | "On" | "ON" => Tree::Bool(true),
         "n" | "N" | "no" | "No" | "NO" | "false" | "False" | "FALSE" | "off" | "Off" | "OFF" => Tree::Bool(false),
-        ".nan" | ".NaN" | ".NAN" => return Err(format!("`{text}` is a number that JSON does not have")),
+        ".nan" | ".NaN" | ".NAN" => return Err(format!("the number `{text}` cannot be represented in JSON")),
         ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" | "-.inf" | "-.Inf" | "-.INF" => {
-            return Err(format!("`{text}` is a number that JSON does not have"));
+            return Err(format!("the number `{text}` cannot be represented in JSON"));
         }
         text => number(text).map_or_else(|| Tree::String(text.to_owned()), Tree::Number),
     })

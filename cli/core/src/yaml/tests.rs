@@ -1,4 +1,4 @@
-//! Compares what is written and read with what `kubectl` writes and reads.
+//! Compares YAML reading and writing with `kubectl`.
 
 use super::*;
 
@@ -49,7 +49,7 @@ fn texts_mean_what_they_mean_to_kubectl() {
 fn a_small_text_cannot_become_large_or_deep() {
     let doubled: String = (1..40).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1)).collect();
     let err = read(&format!("a0: &a0 x\n{doubled}")).unwrap_err();
-    assert!(err.what.starts_with("aliases make more"), "{err}");
+    assert!(err.what.starts_with("aliases expand to more"), "{err}");
     let err = read(&format!("a: 1\n---\n{}", "[".repeat(100_000))).unwrap_err();
     assert_eq!((err.document, err.line), (2, 3), "{err}");
 }

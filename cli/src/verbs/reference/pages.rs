@@ -1,4 +1,4 @@
-//! Checks the documentation: its links lead somewhere, and the program takes the commands that it shows.
+//! Checks the documentation: links resolve, and the commands shown are accepted by the parser.
 
 use crate::{Cli, command};
 use clap::CommandFactory as _;

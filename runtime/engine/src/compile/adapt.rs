@@ -1,8 +1,8 @@
 //! Turns WASI preview 1 modules into components.
 //!
-//! The standard adapter turns preview 1 calls into WASI 0.2, but its `proc_exit` passes on no more than success or
-//! failure. A Pod's status shows the code, and scripts look at it, so that one import goes to an adapter of ours, which
-//! calls `exit-with-code`.
+//! The standard adapter translates preview 1 calls to WASI 0.2, but its `proc_exit` reports only success or failure. A
+//! Pod's status shows the exit code and scripts depend on it, so that import goes to a custom adapter that calls
+//! `exit-with-code`.
 
 use std::borrow::Cow;
 

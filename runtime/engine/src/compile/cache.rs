@@ -1,8 +1,9 @@
 //! Cache of compiled code on disk, one file per program digest, mapped into memory.
 //!
-//! A file's name tells everything about it: digest, the engine's settings, the code's own digest, the entry point, and for
-//! whom the code is. It is only ever written here, in a directory that only the node can write to, and appears under its name
-//! when it is complete and fits: a mapped file must never change. What a disk has damaged is not mapped, for it would be run.
+//! The file name encodes all metadata: the program's digest, the engine settings, the code's digest, the entry point
+//! and the target. Only this module writes the files, in a directory that only the node can write to. A file gets its
+//! final name once it is complete and compatible, because a mapped file must never change. Corrupt files are not
+//! mapped, since their contents would be executed.
 //!
 //! ```text
 //! <digest of the program>.<settings>.<digest of the code>.command.cwasm
@@ -151,15 +152,15 @@ impl Cache {
                 self.whole.lock().insert(name.to_owned());
                 self.open_compiled(&path, digest, family)
             }
-            Ok(_) => Err(LoadError::Unfit { detail: "the file is damaged".to_owned() }),
+            Ok(_) => Err(LoadError::Unfit { detail: "the file is corrupt".to_owned() }),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "compiled code cannot be read");
+                tracing::warn!(path = %path.display(), %error, "reading compiled code failed");
                 return None;
             }
         };
         opened
             .inspect_err(|error| {
-                tracing::warn!(path = %path.display(), %error, "compiled code is unusable and will be made again");
+                tracing::warn!(path = %path.display(), %error, "compiled code is unusable and will be recompiled");
                 // What cannot be removed is found again, and so is this.
                 let _removed = fs::remove_file(&path);
             })
@@ -225,7 +226,7 @@ impl Cache {
             .instantiate_pre(&component)
             .map_err(|e| LoadError::UnknownImport { names: vec![format!("{e:#}")] })?;
         let pre = Pre::new(pre, family).map_err(|error| {
-            tracing::debug!(%error, "the entry point has another type");
+            tracing::debug!(%error, "the entry point has the wrong type");
             LoadError::NoEntryPoint
         })?;
         Ok(Linked { digest: digest.to_owned(), pre })

@@ -1,4 +1,4 @@
-//! Describes a program without running it: imports, exports, the tools that made it, and what its Pod must provide.
+//! Describes a program without running it: imports, exports, producers, and what its Pod must provide.
 
 use dhow_runtime_contract::EntryPoint;
 use serde::Serialize;

@@ -1,9 +1,8 @@
 //! The Wasmtime engines of a node, each with a linker for the imports of its programs.
 //!
-//! Commands are allocated on demand, so that their memory comes back; HTTP programs from a pool, because an instance is
-//! made for each request. What WASI 0.3 needs costs each instantiation 15 %, so programs of 0.2 have engines without
-//! it, and those of 0.3 have theirs once the first such program comes; so do those that run another kind of code than the
-//! node's own.
+//! Commands are allocated on demand so that their memory is released; HTTP programs use a pool because each request
+//! gets an instance. WASI 0.3 support adds 15% to each instantiation, so 0.2 programs use engines without it. Engines
+//! for 0.3, and for targets other than the node's own, are created on first use.
 
 use std::sync::{Arc, OnceLock};
 

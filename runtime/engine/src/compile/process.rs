@@ -1,9 +1,9 @@
 //! Starts the compiler process: a child with limits, so that a hostile or huge program cannot take the node down.
 //!
-//! The binary executes itself again with a hidden verb (`translate`). The child gets the program as its standard
-//! input and a file of the cache as its standard output; it needs no other file, no socket and no secret. It bounds its
-//! memory and its time before it reads a byte, is the last that gets a processor, and ends when its parent does. What it
-//! found out is one line of JSON on its standard error. A library that has no such verb compiles in its own process.
+//! The binary re-executes itself with a hidden subcommand (`translate`). The child reads the program from standard
+//! input and writes to a cache file on standard output; it needs no other files, sockets or secrets. It limits its
+//! memory and time before reading any input, runs at the lowest priority, and exits with its parent. It reports its
+//! result as one line of JSON on standard error. An embedder without that subcommand compiles in-process.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -194,7 +194,7 @@ impl Worker {
             let rest = io::copy(&mut said, &mut io::sink());
             // A child whose words cannot be read is judged by its end.
             if let Err(error) = read.and(rest) {
-                tracing::debug!(%error, "the words of a compiler broke off");
+                tracing::debug!(%error, "reading the compiler's output failed");
             }
             sender.send(String::from_utf8_lossy(&text).into_owned()).ok();
         })?;
@@ -218,8 +218,9 @@ impl Worker {
         let memory = format!("{} MiB of memory", memory_bytes >> 20);
         let costly = |needs: String| Err(LoadError::TooCostly { needs });
         match (answer, status.code(), status.signal()) {
-            (Some(Answer::Done(suffix)), Some(0), _) => EngineFamily::of_suffix(&suffix)
-                .ok_or_else(|| LoadError::Compile { detail: format!("the compiler made `{suffix}`") }),
+            (Some(Answer::Done(suffix)), Some(0), _) => EngineFamily::of_suffix(&suffix).ok_or_else(|| {
+                LoadError::Compile { detail: format!("the compiler produced unknown output `{suffix}`") }
+            }),
             (Some(Answer::NotWasm(detail)), ..) => Err(LoadError::NotWasm { detail }),
             (Some(Answer::UnknownImport(names)), ..) => Err(LoadError::UnknownImport { names }),
             (Some(Answer::NoEntryPoint), ..) => Err(LoadError::NoEntryPoint),
@@ -227,15 +228,15 @@ impl Worker {
             (Some(Answer::Compile(detail)), ..) => Err(LoadError::Compile { detail }),
             (Some(Answer::Failed(why)), ..) => Err(LoadError::Failed { why }),
             (_, Some(CODE_TIME), _) => costly(format!("{wall_s} s")),
-            (_, _, Some(libc::SIGXCPU)) => costly(format!("{cpu_s} s of processor time")),
+            (_, _, Some(libc::SIGXCPU)) => costly(format!("{cpu_s} s of CPU time")),
             _ if out_of_memory(words) => costly(memory),
             (_, _, Some(libc::SIGKILL)) => {
-                let why = "the compiler was killed; the node may be short of memory".to_owned();
+                let why = "the compiler was killed; the node may be low on memory".to_owned();
                 Err(LoadError::Failed { why })
             }
             _ => {
-                tracing::warn!(%status, words = last_line(words), "the compiler broke down");
-                Err(LoadError::Compile { detail: format!("the compiler broke down: {status}") })
+                tracing::warn!(%status, words = last_line(words), "the compiler crashed");
+                Err(LoadError::Compile { detail: format!("the compiler crashed: {status}") })
             }
         }
     }
@@ -259,10 +260,10 @@ pub(crate) fn read_program(path: &Path) -> Result<Vec<u8>, LoadError> {
 
 /// Reads a program.
 pub(crate) fn read(from: &mut File) -> Result<Vec<u8>, LoadError> {
-    let failed = |error: io::Error| LoadError::Failed { why: format!("reading it: {error}") };
+    let failed = |error: io::Error| LoadError::Failed { why: format!("reading the program: {error}") };
     let len = from.metadata().map_err(failed)?.len();
     if len > WASM_BYTES_MAX {
-        let detail = format!("the program has {len} bytes; at most {WASM_BYTES_MAX} are read");
+        let detail = format!("the program is {len} bytes; the limit is {WASM_BYTES_MAX}");
         return Err(LoadError::NotWasm { detail });
     }
     let mut bytes = Vec::with_capacity(usize::try_from(len).unwrap_or(0));
@@ -291,10 +292,10 @@ mod tests {
         let answer = |answer: &Answer| format!("noise\n{ANSWER}{}\n", serde_json::to_string(answer).unwrap());
         for (raw, words, part) in [
             (0, answer(&Answer::Done("http.cwasm".to_owned())), "http.cwasm"),
-            (0, answer(&Answer::Done("other".to_owned())), "the compiler made `other`"),
-            (0, String::new(), "broke down: exit status: 0"),
+            (0, answer(&Answer::Done("other".to_owned())), "the compiler produced unknown output `other`"),
+            (0, String::new(), "crashed: exit status: 0"),
             (1 << 8, answer(&Answer::NoEntryPoint), "exports no entry point"),
-            (1 << 8, answer(&Answer::UnknownImport(vec!["a".to_owned()])), "imports what no node offers: `a`"),
+            (1 << 8, answer(&Answer::UnknownImport(vec!["a".to_owned()])), "has imports that no node provides: `a`"),
             (1 << 8, answer(&Answer::Compile("bad".to_owned())), "compiling the program failed: bad"),
             (1 << 8, answer(&Answer::Failed("full".to_owned())), "the program was not compiled: full"),
             (
@@ -303,11 +304,11 @@ mod tests {
                 "more than 64 MiB of memory to compile",
             ),
             (libc::SIGABRT, "memory allocation of 9 bytes failed".to_owned(), "more than 64 MiB of memory to compile"),
-            (libc::SIGXCPU, String::new(), "the module needs more than 3 s of processor time to compile"),
+            (libc::SIGXCPU, String::new(), "the module needs more than 3 s of CPU time to compile"),
             (CODE_TIME << 8, String::new(), "the module needs more than 9 s to compile"),
             (libc::SIGKILL, String::new(), "the program was not compiled: the compiler was killed"),
-            (libc::SIGSEGV, String::new(), "broke down: signal: 11"),
-            (101 << 8, "thread panicked".to_owned(), "broke down: exit status: 101"),
+            (libc::SIGSEGV, String::new(), "crashed: signal: 11"),
+            (101 << 8, "thread panicked".to_owned(), "crashed: exit status: 101"),
         ] {
             let said = judged(raw, &words);
             assert!(said.contains(part), "{words}: {said}");

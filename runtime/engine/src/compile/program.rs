@@ -110,8 +110,8 @@ pub enum LoadError {
     },
     /// The program needs what no node offers.
     #[error(
-        "the program imports what no node offers: {}; a container may import the interfaces of WASI 0.2 \
-         and 0.3 (or preview 1, as a core module)",
+        "the program has imports that no node provides: {}; a container may import the interfaces of WASI 0.2 and \
+         0.3 (or preview 1, as a core module)",
         list(.names)
     )]
     UnknownImport {
@@ -120,8 +120,8 @@ pub enum LoadError {
     },
     /// The program has no way in.
     #[error(
-        "the program exports no entry point: a container exports `wasi:cli/run`, `wasi:http/incoming-handler` (0.2) \
-         or `wasi:http/handler` (0.3), or is a preview 1 module with `_start`; was it built as a library?"
+        "the program exports no entry point: a container must export `wasi:cli/run`, `wasi:http/incoming-handler` \
+         (0.2) or `wasi:http/handler` (0.3), or be a preview 1 module with `_start`; was it built as a library?"
     )]
     NoEntryPoint,
     /// The program is invalid or uses a WebAssembly feature that is off.
@@ -144,24 +144,24 @@ pub enum LoadError {
     },
     /// The program has not been compiled, and this node cannot do it.
     #[error(
-        "the program has to be compiled, and this node has no compiler and nobody to ask for its code: build it with the \
-         feature `compiler`, or let its control node compile"
+        "the program must be compiled, but this node has no compiler and no remote compiler: build the node with \
+         the `compiler` feature, or let its control node compile"
     )]
     NoCompiler,
     /// Who compiles for this node has not done so.
-    #[error("the program has to be compiled, and this node has no compiler: {why}")]
+    #[error("the program must be compiled, but this node has no compiler: {why}")]
     NotCompiled {
         /// What went wrong, and what to do.
         why: String,
     },
     /// Code was compiled for another engine, for other settings, or for another processor.
-    #[error("the code that was compiled for this node does not fit it: {detail}")]
+    #[error("the code that was compiled for this node is incompatible with it: {detail}")]
     Unfit {
         /// What the engine said.
         detail: String,
     },
     /// Another compiler is needed for such code.
-    #[error("this compiler does not make the code of `{settings}`: {why}")]
+    #[error("this compiler cannot produce code for `{settings}`: {why}")]
     OtherSettings {
         /// What was asked for.
         settings: String,
@@ -265,22 +265,22 @@ pub(crate) fn foreign(wasm: &[u8]) -> Option<String> {
         [0, b'a', b's', b'm', ..] => return None,
         // Wasmtime's compiled code is an ELF file of an operating system that it has given a number of its own.
         [0x7f, b'E', b'L', b'F', _, _, _, 200, ..] => {
-            "it is code compiled ahead of time (`.cwasm`), which fits one engine and one processor; push the `.wasm` \
-             that it was made from"
+            "it is precompiled code (`.cwasm`), which is specific to one engine and processor; push the original \
+             `.wasm`"
                 .to_owned()
         }
         [0x7f, b'E', b'L', b'F', ..] => "it is a Linux executable; build it for the target `wasm32-wasip2`".to_owned(),
-        [0x1f, 0x8b, ..] => "it is a gzip archive; the layer of an image is the bare `.wasm` file".to_owned(),
+        [0x1f, 0x8b, ..] => "it is a gzip archive; an image layer must be the bare `.wasm` file".to_owned(),
         _ if text.starts_with("(module") || text.starts_with("(component") => {
-            "it is WebAssembly text; translate it to binary first (`wasm-tools parse`)".to_owned()
+            "it is WebAssembly text; convert it to binary first (`wasm-tools parse`)".to_owned()
         }
-        _ => format!("it begins with the bytes {:02x?} and not with `\\0asm`", &wasm[..wasm.len().min(8)]),
+        _ => format!("it starts with the bytes {:02x?} instead of `\\0asm`", &wasm[..wasm.len().min(8)]),
     })
 }
 
 fn damaged(error: &wasmparser::BinaryReaderError, len: usize) -> String {
     if error.message().starts_with("unexpected end") {
-        format!("the file is cut off after {len} bytes; build or push it again")
+        format!("the file is truncated after {len} bytes; build or push it again")
     } else {
         format!("{error}")
     }
@@ -392,8 +392,8 @@ mod tests {
             (b"\x7fELF\x02\x01", "wasm32-wasip2"),
             (b"\x1f\x8b\x08", "gzip"),
             (b"  (module)", "wasm-tools parse"),
-            (b"<!doctype html>", "begins with the bytes [3c, 21"),
-            (&whole[..whole.len() - 3], "cut off after"),
+            (b"<!doctype html>", "starts with the bytes [3c, 21"),
+            (&whole[..whole.len() - 3], "truncated after"),
             (b"\0asm\x09\0\0\0", "unknown binary version"),
         ] {
             let message = refusal(bytes);

@@ -1,5 +1,6 @@
-//! Remembers for ten minutes which programs the compiler refused. A container whose program cannot be compiled is tried again every few minutes, and a
-//! hostile one would take the node's only compiler each time for as long as that may work.
+//! Caches compiler rejections for ten minutes. A container whose program cannot be compiled is retried every few
+//! minutes, and a hostile program would otherwise occupy the node's only compiler for the full time limit on each
+//! retry.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

@@ -99,7 +99,7 @@ impl FromStr for Target {
             PULLEY_32 => Ok(Self::Pulley(32)),
             _ => {
                 let here = std::env::consts::ARCH;
-                Err(format!("`{text}` is none of `host`, `{here}`, `{PULLEY_64}` and `{PULLEY_32}`"))
+                Err(format!("`{text}` is not one of `host`, `{here}`, `{PULLEY_64}` or `{PULLEY_32}`"))
             }
         }
     }
@@ -124,7 +124,8 @@ impl CodeSettings {
         if self.version != own {
             let wanted = &self.version;
             return Err(format!(
-                "it is of the version `{own}`, and `{wanted}` is asked for: run one version of dhow on both"
+                "its version is `{own}`, but `{wanted}` was requested: run the same version of dhow on both \
+                 machines"
             ));
         }
         match self.target.parse() {
@@ -171,7 +172,7 @@ mod tests {
         }
         let own = version();
         for (text, part) in [
-            ("1.2.3-1-pulley64".to_owned(), "`1.2.3-1` is asked for"),
+            ("1.2.3-1-pulley64".to_owned(), "`1.2.3-1` was requested"),
             (format!("{own}-vax"), "not for `vax`"),
             (format!("{own}-host"), "not for `host`"),
         ] {

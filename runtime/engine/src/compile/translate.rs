@@ -37,14 +37,14 @@ fn refused(error: wasmtime::Error) -> LoadError {
 /// The child's side: compiles what its standard input holds. Gives its exit code.
 pub fn compile_worker(limits: CompileLimits, target: &Target) -> u8 {
     let answer = match bound(limits) {
-        Err(error) => Answer::Failed(format!("bounding the compiler: {error}")),
+        Err(error) => Answer::Failed(format!("setting the compiler's limits: {error}")),
         Ok(()) => match standard_files().map_err(|error| error.to_string()) {
             Err(why) => Answer::Failed(format!("opening the compiler's files: {why}")),
             Ok((from, to)) => work(from, to, target),
         },
     };
     let done = matches!(answer, Answer::Done(_));
-    let text = serde_json::to_string(&answer).expect("plain data is JSON");
+    let text = serde_json::to_string(&answer).expect("plain data serializes to JSON");
     let mut stderr = io::stderr().lock();
     // Whoever does not hear it sees the exit code.
     let said = writeln!(stderr, "\n{ANSWER}{text}").and_then(|()| stderr.flush());

@@ -1,11 +1,12 @@
 //! Enforces CPU requests between all containers under CPU pressure, not only between those in the
 //! [slow lane](crate::cpu::lane).
 //!
-//! A guest whose polls are short is polled as soon as it has something to do. That makes it quick, but nobody asks whether
-//! its container has had its part. So this looks at the parts each [`LOOK`] while guests compute. When all together want
-//! more than there is, a container that had more than its request is worth gets a passing limit, on the way to what is its
-//! due. When there is enough again, the limit grows until it holds nothing back. What a container wants that answers
-//! quickly is not known but by trying: if nobody takes what a limit has left, the limit goes.
+//! A guest with short polls is polled as soon as it is ready. That keeps latency low, but bypasses its container's fair
+//! share. This module therefore checks usage every [`LOOK`] while guests are running. When total demand exceeds
+//! capacity, a container that used more than its request entitles it to gets a temporary limit that moves toward its
+//! fair share. When capacity is available again, the limit grows until it has no effect. The demand of a container with
+//! short polls can only be found by probing: if no other container uses the time that a limit frees, the limit is
+//! removed.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,9 @@
-//! Weighted fair queue of containers that compute for long: the one that has used least of its share is next.
+//! Weighted fair queue of CPU-bound containers: the one that has used the least of its share runs next.
 //!
-//! Each container has a weight, from its CPU request, and a virtual time that grows by what it uses divided by its
-//! weight. The waiting guest of the container with the least virtual time goes first, so that over time containers that
-//! all want more than there is get it in proportion to their weights. A container that was idle starts where the others
-//! are: it has no claim on what it did not use.
+//! Each container has a weight, derived from its CPU request, and a virtual time that advances by its usage divided by
+//! its weight. The waiting guest of the container with the lowest virtual time runs first, so under contention
+//! containers get CPU time in proportion to their weights. A container that was idle starts at the others' virtual
+//! time: unused time earns no credit.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -1,9 +1,9 @@
-//! The slow lane: threads of low priority for guests that compute for long.
+//! The slow lane: low-priority threads for CPU-bound guests.
 //!
-//! A guest that answers quickly is polled where it is, on the guests' runtime. One that computes on and on is handed over
-//! to this lane for as long as it does, so that it never stands before a neighbour in a worker's queue, nor keeps a
-//! worker from its timers and sockets. The lane's threads take slices in turn, by the containers' [`CpuShare`]s, and have a
-//! lower priority than the workers: a neighbour that wakes up takes the processor from them at once.
+//! A guest that yields quickly is polled in place on the guest runtime. A CPU-bound guest moves to this lane while it
+//! keeps computing, so that it neither delays a neighbor in a worker's queue nor keeps a worker from its timers and
+//! sockets. The lane's threads run time slices according to the containers' [`CpuShare`]s, and have a lower priority
+//! than the workers, so a neighbor that wakes up preempts them immediately.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};

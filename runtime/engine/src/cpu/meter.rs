@@ -1,5 +1,5 @@
-//! Measures the CPU time of a container's guests, throttles them at its limit, and moves guests that compute for long
-//! to the slow lane.
+//! Measures the CPU time of a container's guests, throttles them at its limit, and moves CPU-bound guests to the slow
+//! lane.
 
 use std::cell::Cell;
 use std::panic::resume_unwind;

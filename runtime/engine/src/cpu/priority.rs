@@ -1,6 +1,7 @@
-//! Sets the kernel's scheduling priorities of threads: high for those that answer requests, low for those that compute.
+//! Sets kernel scheduling priorities: high for threads that serve requests, low for CPU-bound threads.
 //!
-//! All are wishes: a kernel that does not know them, or refuses, changes nothing but the latency of neighbours.
+//! All settings are best effort: if the kernel does not support or rejects them, only the latency of neighbors is
+//! affected.
 
 use std::cell::Cell;
 use std::thread;
@@ -27,7 +28,7 @@ pub(crate) fn be_nice() {
     // No process means the calling thread.
     let lowered = getpriority_process(None).and_then(|now| setpriority_process(None, now.saturating_add(NICER)));
     if lowered.is_err() {
-        tracing::debug!("the priority of a thread for computing guests could not be lowered");
+        tracing::debug!("lowering the priority of a slow lane thread failed");
     }
 }
 
@@ -64,7 +65,7 @@ pub(crate) fn be_quick() {
     // SAFETY: `wanted` is as large as it says and outlives the call, which only reads it; 0 is the calling thread.
     let failed = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const wanted, 0) } != 0;
     if failed {
-        tracing::debug!("the kernel does not take a thread's wish for short turns");
+        tracing::debug!("the kernel rejected a thread's request for short time slices");
     }
 }
 

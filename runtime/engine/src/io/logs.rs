@@ -1,10 +1,10 @@
 //! Container logs on disk, in the line format of the container runtime interface:
 //! `2026-01-02T15:04:05.123456789Z stdout F text`.
 //!
-//! One thread writes the logs of all containers. A container's pipe stands in its queue at most once, however much waits
-//! in the pipe, and few files are open at a time, so that ten thousand quiet containers cost neither threads nor file
-//! handles. A slow disk makes guests that write wait; it never makes the node wait. A container that floods its log
-//! waits too: it has a rate, so that it takes neither this thread nor the disk from its neighbours.
+//! One thread writes the logs of all containers. A container's pipe is queued at most once, regardless of how much it
+//! holds, and few files are open at a time, so ten thousand quiet containers cost neither threads nor file handles. A
+//! slow disk blocks guests that write, but never the node. Each container's log is rate-limited, so a flood cannot take
+//! this thread or the disk from its neighbors.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -256,7 +256,7 @@ fn write(pipe: Arc<LogPipe>, files: &mut OpenFiles, text: &mut Vec<u8>) -> Optio
     if let Err(error) = written
         && !std::mem::replace(&mut pipe.state.lock().failed, true)
     {
-        tracing::warn!(path = %pipe.config.path.display(), %error, "lost lines of a container's log");
+        tracing::warn!(path = %pipe.config.path.display(), %error, "container log lines were lost");
     }
     let held = chunks.iter().map(|chunk| chunk.bytes.len()).sum();
     let now = Instant::now();

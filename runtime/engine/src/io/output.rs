@@ -1,7 +1,7 @@
-//! Standard output and standard error of guests, on their way to a log, a buffer, or a stream.
+//! Routes the standard output and standard error of guests to a log, a buffer or a stream.
 //!
-//! Everything that a guest writes passes a bounded buffer; when it is full the guest waits, so that nothing is lost and
-//! nothing grows.
+//! All guest output passes through a bounded buffer. When it is full the guest blocks, so no output is lost and memory
+//! stays bounded.
 
 use std::future::poll_fn;
 use std::io;

@@ -1,4 +1,4 @@
-//! Copies what a running container writes to those who are attached to it.
+//! Copies a running container's output to attached clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Counts the requests of a container's clients, and how many are worked on at a time.
+//! Counts a container's client requests, in total and in flight.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

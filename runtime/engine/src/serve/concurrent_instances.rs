@@ -1,9 +1,9 @@
-//! Instances that answer several requests at a time, for programs of WASI 0.3.
+//! Instances that handle several requests concurrently, for WASI 0.3 programs.
 //!
-//! Each is a task of its own with a queue. A request goes to the first that has room for it and has not served its time;
-//! a new one is made if there is none. A trap costs all requests that the instance works on, and nobody else anything:
-//! those that still wait for it are given to another. A client that goes leaves its request behind, for nothing ends one
-//! without the others; an instance that works on for nobody is ended.
+//! Each instance is a task with a queue. A request goes to the first instance that has capacity and has not reached the
+//! end of its lifetime; if there is none, a new one is created. A trap fails only the instance's in-flight requests;
+//! queued requests move to another instance. A request keeps running when its client disconnects, because it cannot be
+//! canceled on its own; an instance that keeps running without any client is terminated.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,8 +1,8 @@
-//! Timeouts of HTTP connections: a client must send its first bytes in time and go on reading, or it would hold its
-//! instance for ever.
+//! HTTP connection timeouts: a client must send its first bytes in time and keep reading, or it would hold its instance
+//! forever.
 //!
-//! Where many connections have something to say, they say it together: a client that sleeps is woken once and finds all
-//! answers, and not once for each.
+//! Writes are batched when many connections have output, so a sleeping client is woken once for all responses instead
+//! of once for each.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice};

@@ -1,7 +1,7 @@
-//! HTTP/2 for HTTP containers, without TLS, as gRPC has it inside of a cluster.
+//! Cleartext HTTP/2 for HTTP containers, as used by gRPC inside a cluster.
 //!
-//! Each stream is a task, and a client of its own: it has guests as a connection of HTTP/1 has them, and neither waits for
-//! other streams nor ends with them.
+//! Each stream is a separate task and counts as a separate client: it gets guests like an HTTP/1 connection does, and
+//! neither waits for other streams nor ends with them.
 
 use std::convert::Infallible;
 use std::pin::{Pin, pin};

@@ -1,9 +1,9 @@
-//! Slots for instances on the node, and how HTTP containers share them.
+//! Shares the node's instance slots among HTTP containers.
 //!
-//! A request may last as long as its client likes, so containers whose clients send slowly hold slots for minutes. Each
-//! container therefore has a few without competing, as long as not too many are that busy; beyond those all compete, and for
-//! no more than three quarters. Requests of the node itself have slots of their own: a container whose clients hold all
-//! others would fail its probes and be restarted.
+//! A request can last as long as its client wants, so containers with slow clients hold slots for minutes. Each
+//! container therefore gets a few slots without competing, unless too many containers are that busy; beyond those,
+//! containers compete for at most three quarters of the slots. The node's own requests have reserved slots; otherwise a
+//! container whose clients hold all slots would fail its probes and be restarted.
 
 use std::sync::Arc;
 use std::time::Duration;

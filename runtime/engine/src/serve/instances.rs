@@ -1,7 +1,7 @@
-//! Makes the instances of an HTTP container, and reuses them if its Pod allows it.
+//! Creates the instances of an HTTP container, and reuses them if its Pod allows it.
 //!
-//! A program of WASI 0.2 answers one request at a time in an instance, because its calls run to their end. One of 0.3 may
-//! answer several; see [`crate::serve::concurrent_instances`].
+//! A WASI 0.2 instance handles one request at a time, because its calls run to completion. A 0.3 instance can handle
+//! several; see [`crate::serve::concurrent_instances`].
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -185,8 +185,8 @@ impl Instances {
     pub(crate) fn note_busy(&self) -> Failure {
         let requests = self.serving.requests;
         let why = format!(
-            "it waited for {QUEUE_MAX:?} while the program worked on {requests} others; the annotation \
-             `dhow.dev/http-requests` sets how many it may"
+            "it was queued for {QUEUE_MAX:?} while the program handled {requests} other requests; the annotation \
+             `dhow.dev/http-requests` sets the limit"
         );
         self.note_fault(FaultReason::NoRoom, &why);
         Failure::Busy
@@ -206,7 +206,7 @@ impl Instances {
         match result {
             Ok(()) => {
                 if let Some(unanswered) = reply.take() {
-                    self.note_fault(FaultReason::NoAnswer, "the program returned without an answer");
+                    self.note_fault(FaultReason::NoAnswer, "the program returned without a response");
                     unanswered.send(Err(Failure::NoAnswer)).ok();
                 }
                 if let Some(instance) = self.keep(instance) {
@@ -240,7 +240,7 @@ impl Instances {
     }
 
     pub(crate) fn note_aftermath(&self) {
-        self.sink.note("ended an instance that went on long after its clients had gone");
+        self.sink.note("terminated an instance that kept running long after its clients disconnected");
     }
 
     /// Gives back an instance that failed, after keeping what a debugger may want of it.
@@ -303,7 +303,7 @@ impl Instances {
         &self,
         (memory, place): (dhow_host::MemoryMeter, Option<InstanceSlot>),
     ) -> wasmtime::Result<Instance> {
-        let place = place.ok_or_else(|| wasmtime::Error::msg("the node has as many instances as it takes"))?;
+        let place = place.ok_or_else(|| wasmtime::Error::msg("the node has reached its instance limit"))?;
         let (stdout, stderr) = self.sink.outputs();
         let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
         let engine = match &self.pre {

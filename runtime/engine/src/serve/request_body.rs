@@ -1,9 +1,9 @@
-//! Reads away what a program leaves unread of a request's body, so that an HTTP/1 connection can take its next request.
+//! Drains the unread part of a request body, so that an HTTP/1 connection can be reused.
 //!
-//! hyper closes a connection whose request was not read to its end, though the response may have said that it stays open:
-//! a client that trusts in that loses its next request. A program may drop the body long after its response has begun, so
-//! the decision falls when the response does: a large rest costs the connection and the response says so, a small one is
-//! read and forgotten.
+//! hyper closes a connection whose request was not fully read, even if the response announced keep-alive, and a client
+//! that relies on it loses its next request. A program may drop the body long after its response has started, so the
+//! decision is made when the response starts: a large remainder closes the connection, which the response announces,
+//! and a small one is read and discarded.
 
 use std::convert::Infallible;
 use std::future::poll_fn;

@@ -1,7 +1,7 @@
 //! Routes requests by path to the programs of a container, as Spin does for the components of an application.
 //!
-//! A route is a path, of which `:name` stands for any one segment, and `/...` at its end for whatever follows. Of those that
-//! fit a path, the one counts that says more of it, looked at from its beginning.
+//! A route is a path in which `:name` matches any one segment and a trailing `/...` matches the rest. The most specific
+//! matching route wins, comparing segments from left to right.
 
 use std::net::SocketAddr;
 
@@ -61,7 +61,7 @@ impl Routes {
         client: SocketAddr,
     ) -> Result<usize, (StatusCode, &'static str)> {
         let path = request.uri().path();
-        let nowhere = (StatusCode::NOT_FOUND, "no route of the application leads there\n");
+        let nowhere = (StatusCode::NOT_FOUND, "no route of the application matches the path\n");
         if path.starts_with(RESERVED) {
             return Err(if path == HEALTH { (StatusCode::OK, "OK") } else { nowhere });
         }

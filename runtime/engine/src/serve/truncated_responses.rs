@@ -1,7 +1,7 @@
-//! Breaks off responses whose instance ended before they were complete.
+//! Aborts responses whose instance ended before they were complete.
 //!
-//! To who reads an answer, Wasmtime ends it alike when its guest has said all and when its instance goes. Where no length was
-//! told, the client would take the half for the whole.
+//! Wasmtime ends a response body in the same way whether the guest finished it or the instance was dropped. Without a
+//! content length, the client would mistake a truncated response for a complete one.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Interfaces that a machine offers to its containers by itself.
+//! Tests host interfaces that a device provides to its containers.
 
 use std::sync::{Arc, Mutex};
 
@@ -32,7 +32,7 @@ async fn a_program_asks_the_machine_and_hears_of_its_faults() {
     for (answer, reason, message) in [
         (Ok(Value::from(21.0)), ExitReason::Completed, ""),
         (Err("the sensor is dry".to_owned()), ExitReason::Error, "the sensor is dry"),
-        (Ok(Value::from(true)), ExitReason::Error, "the device answered Bool(true), which has another type"),
+        (Ok(Value::from(true)), ExitReason::Error, "the device returned Bool(true), which has the wrong type"),
     ] {
         let seen = opened.clone();
         let climate = HostInterface::new("example:greenhouse/climate@0.1.3")

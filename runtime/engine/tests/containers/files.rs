@@ -1,4 +1,4 @@
-//! Files of both WASIs: how many, how long, how much; and on whose account.
+//! Tests file limits and accounting in WASI 0.2 and 0.3.
 
 use std::ffi::CString;
 use std::os::unix::ffi::OsStrExt;

@@ -1,4 +1,4 @@
-//! HTTP/2, which gRPC needs, on the ports of HTTP containers, and from them to others.
+//! Tests incoming and outgoing HTTP/2, which gRPC needs, in HTTP containers.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Containers from their start to their exit.
+//! Tests the container lifecycle, from start to exit.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;

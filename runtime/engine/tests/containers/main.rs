@@ -1,5 +1,4 @@
-//! What a container may be, what it may reach, and what its neighbours notice of it: real guests on a real engine and a
-//! real Pod network.
+//! Tests the behavior, access and isolation of containers, with real guests on a real engine and Pod network.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod device;

@@ -1,4 +1,4 @@
-//! Guests that misbehave, and what their neighbours notice of it.
+//! Tests that misbehaving guests do not affect their neighbors.
 
 use std::time::Instant;
 
@@ -93,7 +93,7 @@ async fn half_a_program_and_compiled_code_are_refused_by_name() {
     let mut compiled = b"\x7fELF\x02\x01\x01\xc8".to_vec();
     compiled.resize(4096, 0);
     for (name, bytes, message) in
-        [("half", &whole[..whole.len() / 2], "cut off after"), ("compiled", &compiled, "compiled ahead of time")]
+        [("half", &whole[..whole.len() / 2], "truncated after"), ("compiled", &compiled, "precompiled code")]
     {
         let error = node.rig.load_bytes(bytes).await.map(|_| ()).unwrap_err();
         assert!(error.to_string().contains(message), "{name}: {error}");

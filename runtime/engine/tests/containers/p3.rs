@@ -1,4 +1,4 @@
-//! Programs of WASI 0.3.
+//! Tests WASI 0.3 programs.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ async fn http_programs_of_0_3_answer_from_a_fresh_instance_each_time() {
         ("/count", "", 200, "1"),
         ("/upper", "some text", 200, "SOME TEXT"),
         ("/panic", "", 500, failed),
-        ("/refuse", "", 500, "the program answered with an error; see its log\n"),
+        ("/refuse", "", 500, "the program responded with an error; see its log\n"),
         ("/fetch?10.64.0.2:8080/count", "", 200, "200 1"),
         ("/fetch?10.64.0.2:1/", "", 200, "ErrorCode::ConnectionRefused"),
         ("/", "", 200, "hello\n"),

@@ -1,4 +1,4 @@
-//! Programs that somebody else has compiled, on engines that compile nothing.
+//! Tests remotely compiled programs on engines without a compiler.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -136,7 +136,7 @@ async fn where_the_compiler_is_of_another_processor_programs_run_under_pulley() 
     let again = engine(dir.path(), Code::Native, silent);
     assert!(said(&again).await.contains("arg env\n"));
     let error = again.load(&guest("tool"), "sha256:new").await.err().unwrap();
-    assert_eq!(error.to_string(), "the program has to be compiled, and this node has no compiler: nobody answers");
+    assert_eq!(error.to_string(), "the program must be compiled, but this node has no compiler: nobody answers");
 }
 
 #[tokio::test]
@@ -177,8 +177,8 @@ async fn code_that_does_not_fit_is_refused_by_name_and_not_kept() {
         (native.clone(), "command-pulley.cwasm", "compiled for architecture"),
         (native.clone(), "http.cwasm", "entry point"),
         (native.clone(), "other.cwasm", "of the kind `other.cwasm`"),
-        (native[..native.len() / 2].to_vec(), "command.cwasm", "does not fit"),
-        (b"text".to_vec(), "command.cwasm", "does not fit"),
+        (native[..native.len() / 2].to_vec(), "command.cwasm", "is incompatible"),
+        (b"text".to_vec(), "command.cwasm", "is incompatible"),
     ] {
         let cache = dir.path().join("cache");
         let fetch = move |wanted: &CodeRequest| {

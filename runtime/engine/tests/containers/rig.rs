@@ -1,4 +1,4 @@
-//! What the tests share: an engine, a Pod network, and containers on both.
+//! Shared test fixtures: an engine, a Pod network, and containers that use both.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};

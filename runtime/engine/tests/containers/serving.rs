@@ -1,4 +1,4 @@
-//! HTTP instances that are used again, that answer several requests at a time, and that end with their clients.
+//! Tests HTTP instance reuse, concurrent requests, and termination when clients disconnect.
 
 use std::time::Duration;
 
@@ -88,7 +88,7 @@ async fn who_does_not_answer_says_why() {
         ("http3", 1, "/panic", FaultReason::Trapped, "wasm trap: wasm `unreachable` instruction executed"),
         ("http3", 4, "/panic", FaultReason::Trapped, "wasm trap: wasm `unreachable` instruction executed"),
         ("http", 1, "/hog?30", FaultReason::OomKilled, "memory limit of 20971520 bytes reached"),
-        ("http", 1, "/silent", FaultReason::NoAnswer, "the program returned without an answer"),
+        ("http", 1, "/silent", FaultReason::NoAnswer, "the program returned without a response"),
     ] {
         let net = Net::new();
         let http = HttpServing { reuse: 10, concurrency, ..HttpServing::default() };
@@ -532,7 +532,7 @@ async fn the_programs_of_an_application_answer_by_their_routes() {
             ("/a/x", 200, "visit 1\n"),
             ("/a", 200, "visit 2\n"),
             ("/b/7", 200, "visit 1\n"),
-            ("/b/7/8", 404, "no route of the application leads there\n"),
+            ("/b/7/8", 404, "no route of the application matches the path\n"),
             ("/.well-known/spin/health", 200, "OK"),
         ] {
             let answer = net.request(&format!("10.64.0.{last}:8080"), path, "").await;

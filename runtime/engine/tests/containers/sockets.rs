@@ -1,4 +1,4 @@
-//! Sockets of both WASIs, over the Pod's network.
+//! Tests WASI 0.2 and 0.3 sockets over the Pod's network.
 
 use dhow_mesh::Update;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! What a container may import beside WASI: configuration, logging, stores, and its Pod.
+//! Tests imports other than core WASI: configuration, logging, stores and Pod information.
 
 use std::path::Path;
 use std::time::Duration;
@@ -80,7 +80,7 @@ async fn objects_are_there_once_they_are_finished() {
         assert_eq!(output.lines().collect::<Vec<_>>(), expected, "{name}");
     }
     let nothing = said(with(root.path(), "data", true, &["x", "blob", "data", "nothing"])).await;
-    assert_eq!(nothing, "Err(\"there is no object `nothing` in `data`\")\n");
+    assert_eq!(nothing, "Err(\"object `nothing` does not exist in `data`\")\n");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! The toolbox as a pod has it: its own tests run its sources natively, without WASI between it and the files.
+//! Tests the toolbox inside a Pod. Its own tests run its sources natively, without WASI.
 
 use dhow_runtime_contract::ExitReason;
 

@@ -1,5 +1,5 @@
-//! Guests of other languages, built here where their toolchain is installed; where it is not, the test says so.
-//! `tests/guests/README.md` tells how to get them.
+//! Tests guests written in other languages. Each is built if its toolchain is installed, and reported as skipped
+//! otherwise. `tests/guests/README.md` explains how to install the toolchains.
 
 use std::io::Write;
 use std::process::Command;

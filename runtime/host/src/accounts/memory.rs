@@ -29,7 +29,7 @@ const TABLES_MAX: usize = 256;
 /// A guest wanted more memory than its container may have. It traps with this, as a process meets the OOM killer: a
 /// refusal that the guest could catch would leave many programs running in a state that nobody has tested.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("memory limit of {limit} bytes reached: {held} bytes held, {wanted} more wanted")]
+#[error("memory limit of {limit} bytes reached: {held} bytes in use, {wanted} more requested")]
 pub struct OutOfMemory {
     /// The container's limit.
     pub limit: u64,
@@ -41,7 +41,7 @@ pub struct OutOfMemory {
 
 /// The node has not enough memory for all, and this container has to end for the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node ran out of memory: the container held {held} bytes and requests {request}")]
+#[error("the node ran out of memory: the container was using {held} bytes, and its request is {request}")]
 pub struct NodeOutOfMemory {
     /// What its instances held, with what they waited for.
     pub held: u64,

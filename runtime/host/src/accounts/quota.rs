@@ -1,7 +1,7 @@
-//! Quotas of volumes that are kept in memory.
+//! Quotas for memory-backed volumes.
 //!
-//! Memory is what all share: whoever writes more there than the volume is for takes it from the neighbours, and faster than
-//! somebody who looks every few seconds would notice. So the write fails, as on a full disk.
+//! Memory is shared by all containers, so writing past a volume's size takes it from the neighbors faster than a
+//! periodic check could detect. The write therefore fails, as on a full disk.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -116,7 +116,7 @@ impl Quota {
                 // Nobody takes any while it is counted: what is not yet written would be free for all.
                 self.room.store(0, Ordering::Relaxed);
                 let held = self.count().unwrap_or_else(|error| {
-                    tracing::debug!(%error, "a volume in memory is full, because it cannot be counted");
+                    tracing::debug!(%error, "measuring a memory-backed volume failed; treating it as full");
                     u64::MAX
                 });
                 self.room.store(self.max.load(Ordering::Relaxed).saturating_sub(held), Ordering::Relaxed);

@@ -1,8 +1,8 @@
 //! `wasi:blobstore`, the draft `0.2.0-draft`: containers of objects on volumes.
 //!
-//! A container is the volume that the Pod mounts under its name; any other name is a container in the volume `default`,
-//! or, without one, among the files of this start of the container. An object's content is on disk before its `finish`
-//! returns; one that is not finished never was.
+//! A blob container is the volume that the Pod mounts under that name. Any other name refers to a container in the
+//! `default` volume or, without one, in the scratch directory of the current run. An object's content is on disk before
+//! `finish` returns; unfinished objects are discarded.
 
 use std::fs::File;
 use std::future::poll_fn;
@@ -108,28 +108,28 @@ impl Container {
             let dir = place.dir(&["blobs"]).map_err(prose)?;
             return Ok(Some(of(place, dir)));
         }
-        let place = stores.default().ok_or("the container has no place for it")?;
+        let place = stores.default().ok_or("the container has no storage for it")?;
         let Some(all) = place.dir(&[CONTAINERS]).map_err(prose)? else { return Ok(None) };
         let dir = all.enter(&encode(name).map_err(prose)?, make && !place.read_only).map_err(prose)?;
         Ok(dir.map(|dir| of(place, Some(dir))))
     }
 
     fn existing(stores: &Stores, name: &str) -> Result<Self> {
-        Self::open(stores, name, false)?.ok_or_else(|| format!("there is no container `{name}`"))
+        Self::open(stores, name, false)?.ok_or_else(|| format!("container `{name}` does not exist"))
     }
 
     fn create(stores: &Stores, name: &str) -> Result<Self> {
         if Self::open(stores, name, false)?.is_some() {
-            return Err(format!("the container `{name}` is already there"));
+            return Err(format!("container `{name}` already exists"));
         }
-        Self::open(stores, name, true)?.ok_or_else(|| "it may only be read".to_owned())
+        Self::open(stores, name, true)?.ok_or_else(|| "it is read-only".to_owned())
     }
 
     fn delete(stores: &Stores, name: &str) -> Result<()> {
         if stores.volume(name).is_some() {
-            return Err(format!("the container `{name}` is a volume, which is not the program's to delete"));
+            return Err(format!("container `{name}` is a volume and cannot be deleted by the program"));
         }
-        let place = stores.default().filter(|place| !place.read_only).ok_or("it may only be read")?;
+        let place = stores.default().filter(|place| !place.read_only).ok_or("it is read-only")?;
         match place.dir(&[CONTAINERS]).map_err(prose)? {
             Some(all) => all.remove_dir(&encode(name).map_err(prose)?).map_err(prose),
             None => Ok(()),
@@ -141,7 +141,7 @@ impl Container {
     }
 
     fn existing_object(&self, name: &str) -> Result<File> {
-        self.object(name)?.ok_or_else(|| format!("there is no object `{name}` in `{}`", self.name))
+        self.object(name)?.ok_or_else(|| format!("object `{name}` does not exist in `{}`", self.name))
     }
 
     fn names(&self) -> Result<Vec<String>> {
@@ -149,7 +149,7 @@ impl Container {
     }
 
     fn writable(&self) -> Result<&Arc<Dir>> {
-        self.dir.as_ref().filter(|_| !self.read_only).ok_or_else(|| format!("`{}` may only be read", self.name))
+        self.dir.as_ref().filter(|_| !self.read_only).ok_or_else(|| format!("`{}` is read-only", self.name))
     }
 
     async fn write(&self, name: String, content: impl Read + Send + 'static) -> Result<()> {
@@ -180,7 +180,7 @@ impl Container {
 impl IncomingValue {
     fn read(mut self) -> Result<Vec<u8>> {
         if self.len > PIECE_BYTES_MAX {
-            return Err(format!("it has {} bytes; more than {PIECE_BYTES_MAX} are read as a stream", self.len));
+            return Err(format!("it is {} bytes; use a stream to read more than {PIECE_BYTES_MAX}", self.len));
         }
         let mut bytes = Vec::with_capacity(self.len as usize);
         self.file.seek(io::SeekFrom::Start(self.begin)).map_err(prose)?;
@@ -222,7 +222,7 @@ impl Body {
     /// Everything that has been written, from its begin; `None` is nothing.
     async fn finish(self) -> Result<Option<File>> {
         poll_fn(|cx| self.poll_settled(cx)).await;
-        match std::mem::replace(&mut *self.lock(), Spool::Failed("it is finished".to_owned())) {
+        match std::mem::replace(&mut *self.lock(), Spool::Failed("it is already finished".to_owned())) {
             Spool::Empty => Ok(None),
             Spool::Idle(file, _) => Ok(Some(file)),
             Spool::Writing(_) => Err("it is still being written".to_owned()),
@@ -238,7 +238,7 @@ fn append(spooled: Option<(File, u64)>, stores: &Stores, bytes: &[u8]) -> io::Re
     };
     let len = len + bytes.len() as u64;
     if len > OBJECT_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it has more than {OBJECT_BYTES_MAX} bytes")));
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {OBJECT_BYTES_MAX} bytes")));
     }
     file.write_all(bytes)?;
     Ok((file, len))
@@ -253,12 +253,12 @@ struct BodyStream {
 impl OutputStream for BodyStream {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
         let mut spool = self.body.lock();
-        let spooled = match std::mem::replace(&mut *spool, Spool::Failed("a write broke off".to_owned())) {
+        let spooled = match std::mem::replace(&mut *spool, Spool::Failed("a write was interrupted".to_owned())) {
             Spool::Empty => None,
             Spool::Idle(file, len) => Some((file, len)),
             other => {
                 *spool = other;
-                return Err(StreamError::trap("write of more bytes than `check-write` allowed"));
+                return Err(StreamError::trap("write exceeds the size permitted by `check-write`"));
             }
         };
         let stores = self.stores.clone();

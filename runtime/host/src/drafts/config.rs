@@ -1,5 +1,5 @@
-//! `wasi:config`: serves the container's environment variables as configuration. So values come from where the
-//! Pod takes variables from: written down, ConfigMaps, Secrets, its own fields.
+//! `wasi:config`: serves the container's environment variables as configuration. Values can therefore come from any
+//! source of variables: literals, ConfigMaps, Secrets and Pod fields.
 
 use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Linker, Lower};
@@ -18,7 +18,7 @@ pub(crate) const INTERFACES: &[&str] = &[
 /// A failure that the guest sees; the environment has none.
 #[derive(ComponentType, Lower)]
 #[component(variant)]
-#[expect(dead_code, reason = "the interface has it")]
+#[expect(dead_code, reason = "the interface defines it")]
 enum Error {
     #[component(name = "upstream")]
     Upstream(String),

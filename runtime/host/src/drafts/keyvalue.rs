@@ -1,9 +1,9 @@
 //! `wasi:keyvalue`: buckets of keys and values, on volumes or kept by the cluster.
 //!
-//! A bucket is the volume that the container mounts under its name; any other one is the cluster's, if the Pod wants that, and
-//! else there is but `default`. Two drafts are offered, `0.2.0-draft2` (Spin) and `0.2.0-draft` (wasmCloud): they differ in
-//! numbers, cursors and one list. Changes of one key follow one another, whichever containers make them that see the
-//! bucket.
+//! A bucket is the volume that the container mounts under that name. Other buckets are stored by the cluster if the Pod
+//! opts in; otherwise only `default` exists. Two drafts are supported, `0.2.0-draft2` (Spin) and `0.2.0-draft`
+//! (wasmCloud), which differ in number types, cursors and one list. Writes to a key are serialized across all
+//! containers that share the bucket.
 
 mod bucket;
 mod shared;

@@ -1,4 +1,4 @@
-//! `wasi:logging`: lines with a level and a context, to where the container's errors go.
+//! `wasi:logging`: writes lines with a level and a context to the container's standard error.
 
 use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Lift, Linker};
@@ -13,7 +13,7 @@ pub(crate) const INTERFACES: &[&str] = &["wasi:logging/logging", "wasi:logging/l
 #[derive(Clone, ComponentType, Copy, Debug, Lift)]
 #[component(enum)]
 #[repr(u8)]
-#[allow(dead_code, reason = "guests make them")]
+#[allow(dead_code, reason = "guests construct the variants")]
 enum Level {
     #[component(name = "trace")]
     Trace,

@@ -1,8 +1,9 @@
-//! Directories for `wasi:keyvalue` and `wasi:blobstore`: a file per name, on volumes or among a container's own files.
+//! Directories for `wasi:keyvalue` and `wasi:blobstore`: one file per name, on a volume or in a container's scratch
+//! directory.
 //!
-//! A name is one file, so that what is stored can be looked at and copied with ordinary tools; what is written is there
-//! whole or not at all, also after a power cut. A guest that sees the same volume as files may put anything there, links
-//! too: none is ever followed.
+//! One file per name means that stored data can be inspected and copied with ordinary tools. Writes are atomic, even
+//! across a power failure. A guest that also mounts the volume can put anything there, including symlinks, so links are
+//! never followed.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -94,7 +95,7 @@ impl Stores {
 impl Stores {
     /// A file without a name, for what is on its way into a store.
     pub(crate) fn nameless(&self) -> io::Result<File> {
-        let no_place = || io::Error::other("the container has no place for files of its own");
+        let no_place = || io::Error::other("the container has no scratch directory");
         let own = self.own.as_ref().ok_or_else(no_place)?;
         std::fs::create_dir_all(own)?;
         let flags = OFlags::RDWR | OFlags::TMPFILE | OFlags::CLOEXEC;
@@ -133,7 +134,7 @@ pub(crate) struct Dir {
 }
 
 /// While this lives, nobody else changes the directory, on this node.
-pub(crate) struct Locked(#[expect(dead_code, reason = "its end is the lock's")] OwnedFd);
+pub(crate) struct Locked(#[expect(dead_code, reason = "dropping it releases the lock")] OwnedFd);
 
 const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
@@ -198,7 +199,7 @@ impl Dir {
         let mut bytes = Vec::new();
         file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
         if bytes.len() > bytes_max {
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it has more than {bytes_max} bytes")));
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {bytes_max} bytes")));
         }
         Ok(Some(bytes))
     }
@@ -323,7 +324,7 @@ pub(crate) fn encode(name: &str) -> io::Result<String> {
         file.push('%');
     }
     if file.len() > NAME_BYTES_MAX {
-        let why = format!("a name has at most {NAME_BYTES_MAX} bytes, special characters count three");
+        let why = format!("a name may be at most {NAME_BYTES_MAX} bytes, and special characters count as three");
         return Err(io::Error::new(io::ErrorKind::InvalidFilename, why));
     }
     Ok(file)
@@ -369,7 +370,7 @@ pub(crate) async fn change<T: Send + 'static>(
             Err(work) => work,
         };
         if Instant::now() >= deadline {
-            let why = format!("others have been changing it for {} s", LOCK_MAX.as_secs());
+            let why = format!("timed out after {} s waiting for other writers", LOCK_MAX.as_secs());
             return Err(io::Error::new(io::ErrorKind::TimedOut, why));
         }
         sleep(pause).await;
@@ -470,7 +471,7 @@ mod tests {
             let locked = dir.try_lock().unwrap().unwrap();
             let write = |dir: &Dir, locked: &Locked| dir.write("a", &b"1"[..], locked).unwrap();
             let late = change(&dir, write).await.unwrap_err();
-            assert_eq!(late.to_string(), "others have been changing it for 30 s");
+            assert_eq!(late.to_string(), "timed out after 30 s waiting for other writers");
             let of = dir.clone();
             let waits = tokio::spawn(async move { change(&of, write).await });
             sleep(PAUSES[0]).await;

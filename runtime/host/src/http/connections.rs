@@ -1,6 +1,6 @@
 //! Keeps connections of outgoing HTTP open for the next request, one pool for each container.
 //!
-//! A container never uses a connection of another pod: servers and policies know pods by their connections.
+//! A container never uses another Pod's connection, because servers and policies identify Pods by their connections.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -181,7 +181,7 @@ impl Connections {
         self.spawn(async move {
             // The guest learns of a broken connection from the answer that it reads.
             if let Err(error) = driver.await {
-                tracing::debug!(%error, "a guest's connection broke");
+                tracing::debug!(%error, "a guest's connection was interrupted");
             }
         });
     }

@@ -1,4 +1,4 @@
-//! Requests to services that ask something of their callers: time limits, retries, a number of requests at a time.
+//! Applies a Service's traffic policy to outgoing requests: timeouts, retries and concurrency limits.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -83,7 +83,7 @@ pub(super) async fn send(
             };
             return sent.map(|(response, finish)| (response.map(holding), finish));
         };
-        tracing::debug!(?outcome, service = %service.service, "a request is sent again");
+        tracing::debug!(?outcome, service = %service.service, "retrying a request");
         drop(sent);
         sleep(wait).await;
         request = again;

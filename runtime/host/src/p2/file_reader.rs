@@ -1,5 +1,6 @@
-//! Reads a file as a stream that can go on after the end of the file. The stream of `wasmtime-wasi` is closed for good when it has come to the file's end;
-//! but a libc keeps the stream of an open file, and a program that follows a log reads on by it. This one looks again.
+//! A file stream that can be read again after reaching the end of the file. The stream of `wasmtime-wasi` closes
+//! permanently at the end, but libc keeps one stream per open file, and a program that follows a log continues to read
+//! from it.
 
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};

@@ -61,7 +61,7 @@ async fn bounded<T>(operation: impl Future<Output = FsResult<T>>) -> FsResult<T>
 /// Ends a comparison that hangs. It has no error that a guest could be told, and a wrong answer may cost it a file: so it
 /// is a trap.
 pub(crate) async fn compared(comparison: impl Future<Output = wasmtime::Result<bool>>) -> wasmtime::Result<bool> {
-    let hangs = |_| wasmtime::Error::msg(format!("`is-same-object` has not ended within {OPERATION_MAX:?}"));
+    let hangs = |_| wasmtime::Error::msg(format!("`is-same-object` did not finish within {OPERATION_MAX:?}"));
     timeout(OPERATION_MAX, comparison).await.map_err(hangs)?
 }
 

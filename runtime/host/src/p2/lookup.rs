@@ -1,4 +1,4 @@
-//! `wasi:sockets/ip-name-lookup` by the Pod's network.
+//! `wasi:sockets/ip-name-lookup` over the Pod's network.
 
 use std::future::poll_fn;
 use std::net::IpAddr;

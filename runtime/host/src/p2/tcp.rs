@@ -386,7 +386,7 @@ impl OutputStream for Outgoing {
             return Ok(());
         }
         if bytes.len() > self.stream.writable_bytes() {
-            return Err(StreamError::trap("write of more bytes than `check-write` allowed"));
+            return Err(StreamError::trap("write exceeds the size permitted by `check-write`"));
         }
         self.stream.try_write(bytes).map_err(|_| connection_reset())
     }

@@ -142,7 +142,7 @@ impl HostUdpSocket for SocketsView<'_> {
     ) -> SocketResult<(Resource<IncomingDatagrams>, Resource<OutgoingDatagrams>)> {
         let open = self.table.iter_children(&this)?.any(|c| c.is::<IncomingDatagrams>() || c.is::<OutgoingDatagrams>());
         if open {
-            return Err(SocketError::trap(wasmtime::Error::msg("the former datagram streams are still open")));
+            return Err(SocketError::trap(wasmtime::Error::msg("the previous datagram streams are still open")));
         }
         let socket = self.table.get_mut(&this)?;
         let family = socket.tunables.family;

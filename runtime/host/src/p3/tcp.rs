@@ -1,7 +1,7 @@
 //! `wasi:sockets/types.tcp-socket` of 0.3 over the Pod's network.
 //!
-//! A stream that the guest hands over or takes is a producer or consumer on a [`Stream`]: nothing lies in between, so
-//! that whoever does not read holds up whoever writes.
+//! Each guest stream is a producer or consumer directly on a [`Stream`], with no intermediate buffer, so a slow reader
+//! applies backpressure to the writer.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;

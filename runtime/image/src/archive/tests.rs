@@ -1,4 +1,4 @@
-//! What is taken out of layers, and what is refused.
+//! Tests layer extraction and the rejection of invalid layers.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -54,8 +54,8 @@ fn the_file_that_is_seen_from_above_is_taken() {
         (&[&[("x/app.wasm", a)], &[("x/.wh..wh..opq", b"")]], None, Err("has no `.wasm` file")),
         (&[&[("x/app.wasm", a)], &[("x/.wh..wh..opq", b""), ("x/b.wasm", b)]], None, Ok(b)),
         (&[&[("a.wasm", a), ("b.wasm", b)]], None, Err("names no entry point; its programs are `/a.wasm`, `/b.wasm`")),
-        (&[&[("a.wasm", a)]], Some("bin/sh"), Err("the entry point `/bin/sh`, which is no file of it")),
-        (&[&[("bin/sh", a)]], None, Err("Linux container images do not run here")),
+        (&[&[("a.wasm", a)]], Some("bin/sh"), Err("the entry point `/bin/sh`, which it does not contain")),
+        (&[&[("bin/sh", a)]], None, Err("Linux container images are not supported")),
     ] {
         let found = program(layers, wanted);
         match expected {
@@ -79,7 +79,7 @@ fn bombs_and_other_archives_are_refused() {
     assert!(std::fs::metadata(&bomb).unwrap().len() < 100 << 10);
     let limits = |program_bytes, unpacked_bytes| Limits { program_bytes, unpacked_bytes };
     for (limits, part) in [
-        (limits(1 << 20, 4 << 20), "its program has more than 1048576 bytes"),
+        (limits(1 << 20, 4 << 20), "its program is larger than 1048576 bytes"),
         (limits(4 << 20, 1 << 20), "unpacks to more than 1048576 bytes"),
     ] {
         let why = why(&bomb, limits);
@@ -93,7 +93,7 @@ fn bombs_and_other_archives_are_refused() {
     let name = vec![b'x'; HEADER_BYTES_MAX as usize + 1];
     archive.append_data(&mut header, "././@LongLink", &name[..]).unwrap();
     archive.into_inner().unwrap();
-    assert_eq!(why(&named, LIMITS), "a header of it has 1048577 bytes");
+    assert_eq!(why(&named, LIMITS), "it has a header of 1048577 bytes");
     // What one reading takes for the content of a file is a header to the other.
     let two = dir.path().join("two");
     let mut archive = tar::Builder::new(File::create(&two).unwrap());
@@ -102,7 +102,7 @@ fn bombs_and_other_archives_are_refused() {
     header.set_size(512);
     archive.append_data(&mut header, "app.wasm", &[0; 512][..]).unwrap();
     archive.into_inner().unwrap();
-    assert_eq!(why(&two, LIMITS), "its headers give a file two sizes");
+    assert_eq!(why(&two, LIMITS), "its headers specify two different sizes for a file");
     let sparse = dir.path().join("sparse");
     let mut archive = tar::Builder::new(File::create(&sparse).unwrap());
     let mut header = tar::Header::new_gnu();
@@ -119,7 +119,7 @@ fn bombs_and_other_archives_are_refused() {
     assert!(why(&zstd, LIMITS).contains("too much memory"), "{}", why(&zstd, LIMITS));
     let text = dir.path().join("text");
     std::fs::write(&text, vec![b'x'; 2000]).unwrap();
-    assert!(why(&text, LIMITS).contains("cannot be unpacked"));
+    assert!(why(&text, LIMITS).contains("unpacking a layer failed"));
 }
 
 /// A layer of files `name=text`, directories `name/`, links `name->target`, hard links `name=>file` and pipes `name|`. Names
@@ -252,11 +252,11 @@ fn files_that_cannot_be_made_are_the_images_fault() {
     let names: Vec<_> = (10..30).map(|n| format!("{n}{}", "x".repeat(HEADER_BYTES_MAX as usize - 3))).collect();
     let names: Vec<(&str, &[u8])> = names.iter().map(|name| (name.as_str(), &b""[..])).collect();
     for (number, layer, part) in [
-        (0, named(0, &deep), "a file of it lies in more than 128 directories"),
-        (1, named(1, &long), "a file of it has a name that cannot be used"),
-        (2, written(dir.path(), 2, &["app.wasm=x", "h=>none"]), "the file `none` is gone from its layer"),
+        (0, named(0, &deep), "it has a file nested more than 128 directories deep"),
+        (1, named(1, &long), "it has a file with an invalid name"),
+        (2, written(dir.path(), 2, &["app.wasm=x", "h=>none"]), "the file `none` is missing from its layer"),
         (3, layer(dir.path(), 3, &[&many[..], &[("app.wasm", b"x")]].concat()), "it has more than 100000 directories"),
-        (4, layer(dir.path(), 4, &names), "the names of its files have more than 16777216 bytes"),
+        (4, layer(dir.path(), 4, &names), "its file names total more than 16777216 bytes"),
     ] {
         let root = dir.path().join(format!("root{number}"));
         let unpacked = Archive::open(vec![layer], LIMITS).and_then(|mut archive| {

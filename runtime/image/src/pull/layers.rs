@@ -40,7 +40,7 @@ impl Pull<'_> {
         self.check(config)?;
         let bytes = self.bytes(&format!("blobs/{}", config.digest), "*/*", MANIFEST_BYTES_MAX).await?;
         if digest_of(&bytes) != config.digest {
-            return Err(self.corrupt("its configuration does not have its digest"));
+            return Err(self.corrupt("its configuration does not match its digest"));
         }
         serde_json::from_slice(&bytes).map_err(|err| self.corrupt(format!("its configuration: {err}")))
     }

@@ -1,5 +1,5 @@
-//! Pulls Spin applications. One layer says which program serves which routes, and which of them sees which file. The files
-//! are layers too, or lie in archives.
+//! Pulls Spin applications. One layer maps routes to programs and programs to files. The files are separate layers, or
+//! are stored in archives.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -99,7 +99,7 @@ impl Pull<'_> {
         if bytes > LIMITS.unpacked_bytes {
             let max = LIMITS.unpacked_bytes;
             return Err(refused(format!(
-                "the programs of its Spin application have {bytes} bytes; at most {max} are taken"
+                "the programs of its Spin application total {bytes} bytes; the limit is {max}"
             )));
         }
         let (mut all, mut files) = (Vec::new(), Vec::new());
@@ -126,7 +126,7 @@ impl Pull<'_> {
             }
         }
         let mut all = all.into_iter();
-        let first = all.next().expect("an application without a program that is asked has been refused");
+        let first = all.next().expect("an application without a routed program was rejected earlier");
         Ok(Parts { others: all.collect(), ..first })
     }
 }
@@ -142,21 +142,21 @@ fn served(triggers: &[Trigger], mut components: Vec<Component>) -> Result<Vec<(C
     for Trigger { id, trigger_type, trigger_config: config } in triggers {
         let refused = |why: &str| format!("the trigger `{id}` of its Spin application {why}");
         if trigger_type != "http" {
-            return Err(refused(&format!("is of the type `{trigger_type}`, which no node serves")));
+            return Err(refused(&format!("has the unsupported type `{trigger_type}`")));
         }
         if config["executor"]["type"] == "wagi" {
             return Err(refused("is for Wagi: build its component for `wasi:http`"));
         }
         let component = config["component"]
             .as_str()
-            .ok_or_else(|| refused("has no component: a `static_response` is not served"))?;
+            .ok_or_else(|| refused("has no component: `static_response` is not supported"))?;
         // One that is private has no text.
         if let Some(route) = config["route"].as_str() {
             routes.insert(route, component);
         }
     }
     if routes.len() > ROUTES_MAX {
-        return Err(format!("its Spin application has {} routes; at most {ROUTES_MAX} are served", routes.len()));
+        return Err(format!("its Spin application has {} routes; the limit is {ROUTES_MAX}", routes.len()));
     }
     let mut by_component: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (route, component) in routes {
@@ -165,7 +165,7 @@ fn served(triggers: &[Trigger], mut components: Vec<Component>) -> Result<Vec<(C
     // What is private could be asked by the others alone, and those that want to are refused.
     components.retain(|component| by_component.contains_key(component.id.as_str()));
     if components.is_empty() {
-        return Err("no route leads to a component of its Spin application".to_owned());
+        return Err("its Spin application has no route to a component".to_owned());
     }
     let with_routes = components.into_iter().map(|component| {
         component.check()?;
@@ -181,11 +181,11 @@ impl Component {
         let Self { id, dependencies, trigger_dependencies, host_requirements, .. } = self;
         if let Some(name) = dependencies.keys().chain(trigger_dependencies.keys()).next() {
             return Err(format!(
-                "its component `{id}` is not composed with `{name}`, as `spin registry push` can do it"
+                "its component `{id}` is not composed with `{name}`; `spin registry push` can compose them"
             ));
         }
         match host_requirements.iter().find(|(what, how)| *how != "optional" && *what != MIDDLEWARE) {
-            Some((what, _)) => Err(format!("its component `{id}` needs `{what}` of Spin, which no node offers")),
+            Some((what, _)) => Err(format!("its component `{id}` needs Spin's `{what}`, which no node provides")),
             None => Ok(()),
         }
     }
@@ -196,7 +196,7 @@ impl Component {
             [only] => Some(only),
             _ => programs.iter().find(|layer| self.source.digest.as_ref() == Some(&layer.digest)),
         };
-        found.cloned().ok_or_else(|| format!("the program of its component `{}` is none of its layers", self.id))
+        found.cloned().ok_or_else(|| format!("the program of its component `{}` is not among its layers", self.id))
     }
 
     /// Its environment, and its variables, which `wasi:config` tells from there. One whose value somebody else has to give is
@@ -276,11 +276,11 @@ fn pack(
         let refused = |why: &str| ArchiveError::Image(format!("its file `{}` {why}", path.escape_debug()));
         let path = clean(path);
         if path.is_empty() || path.contains('\0') {
-            return Err(refused("has a name that cannot be used"));
+            return Err(refused("has an invalid name"));
         }
         let path = format!("{number}/{path}");
         if let Some(text) = inline {
-            fs::write(&inlined, STANDARD_NO_PAD.decode(text).map_err(|_| refused("is not in base64"))?)?;
+            fs::write(&inlined, STANDARD_NO_PAD.decode(text).map_err(|_| refused("is not valid base64"))?)?;
             archive.append_file(path, &mut File::open(&inlined)?)?;
         } else if let Some(content) = digest.as_ref().and_then(|digest| contents.get_mut(digest)) {
             // One layer may be many files, which are not to take more of the disk.
@@ -294,7 +294,7 @@ fn pack(
                 content.seen = Some(path);
             }
         } else {
-            return Err(refused("is none of its layers"));
+            return Err(refused("is not among its layers"));
         }
     }
     archive.into_inner()?;

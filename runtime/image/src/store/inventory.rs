@@ -1,4 +1,4 @@
-//! Lists and removes what the store has.
+//! Lists and removes stored images.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

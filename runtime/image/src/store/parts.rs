@@ -1,4 +1,4 @@
-//! The record that the store keeps of an image.
+//! The store's record of an image.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Registries that are busy, far away, behind a proxy, or that answer in their own way.
+//! Tests registries that are busy, slow, behind a proxy or nonstandard.
 
 use std::sync::{Arc, Mutex};
 
@@ -134,7 +134,7 @@ async fn whole_layers_are_not_fetched_again_for_the_next_attempt() {
     let wrong = registry.blob("x", "application/vnd.oci.image.config.v1+json", wrong.as_bytes()).await;
     registry.manifest("x", "2", MANIFEST, &json!({"config": wrong, "layers": layers})).await;
     let refusal = node.refusal(&format!("{}/x:2", registry.authority)).await;
-    assert!(refusal.contains("its manifest names 2 layers, its configuration 1"), "{refusal}");
+    assert!(refusal.contains("its manifest lists 2 layers, but its configuration lists 1"), "{refusal}");
 }
 
 #[tokio::test]

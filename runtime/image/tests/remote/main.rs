@@ -1,5 +1,5 @@
-//! Pulls from registries outside of the cluster: our own one, in this process, and Debian's `docker-registry`, if it is
-//! installed or `DOCKER_REGISTRY` names it.
+//! Tests pulls from external registries: Dhow's own, in this process, and Debian's `docker-registry`, if it is
+//! installed or `DOCKER_REGISTRY` points to it.
 #![allow(
     clippy::unwrap_used,
     clippy::print_stderr,
@@ -104,7 +104,7 @@ async fn plain_http_is_spoken_only_where_it_is_allowed_and_tags_and_digests_are_
         let name = format!("{host}/team/hello:1.0");
         let refusal = node.refusal(&name).await;
         assert!(refusal.contains(&format!("the registry `{host}`: connecting")), "{refusal}");
-        assert!(refusal.contains("if it speaks plain HTTP"), "{refusal}");
+        assert!(refusal.contains("if it uses plain HTTP"), "{refusal}");
         node.told(&json!([{"prefix": host, "plainHttp": true}]));
         let image = node.pull(&name).await.unwrap();
         assert_eq!((&image.manifest, image.digest.as_str()), (&digest, digest_of(WASM).as_str()));
@@ -167,7 +167,7 @@ async fn a_token_server_is_asked_with_the_password_and_its_token_is_shown() {
     let ca = node.file("ca.pem", registry::ca().cert_pem());
     node.told(&json!([{"prefix": host, "caFile": ca}]));
     let refused = node.refusal(&name).await;
-    assert!(refused.contains("refused the node's request"), "{refused}");
+    assert!(refused.contains("denied the node's request"), "{refused}");
     node.pull_with(&name, PullPolicy::IfNotPresent, &secret(host, PASSWORD)).await.unwrap();
     let mut identity = Keyring::default();
     let text = json!({"auths": {host: {"identitytoken": PASSWORD}}}).to_string();
@@ -234,7 +234,7 @@ async fn images_of_files_and_indices_give_their_program() {
         assert!(node.pull(&format!("{host}/app@{wasm}")).await.is_ok());
         assert_eq!(std::fs::read_dir(node.store.dir().join("unpacking")).unwrap().count(), 0);
         let other = node.refusal(&format!("{host}/app:linux")).await;
-        assert!(other.contains("holds no WebAssembly program: its layers are `application/x-other`"), "{other}");
+        assert!(other.contains("contains no WebAssembly program: its layers are `application/x-other`"), "{other}");
     })
     .await;
 }
@@ -329,10 +329,10 @@ async fn what_is_not_as_promised_is_refused() {
         layer
     };
     for (tag, layer, part) in [
-        ("huge", with("size", json!(1_u64 << 40)), "1099511627776 bytes; at most"),
+        ("huge", with("size", json!(1_u64 << 40)), "1099511627776 bytes; the limit is"),
         ("short", with("size", json!(3)), "came as more"),
         ("long", with("size", json!(1000)), "came as 17 bytes"),
-        ("digest", with("digest", json!("sha256:../../etc")), "it names the digest"),
+        ("digest", with("digest", json!("sha256:../../etc")), "it refers to the invalid digest"),
         ("gone", with("digest", json!(digest_of(b"never pushed"))), "the registry does not have its `blobs/sha256:"),
     ] {
         registry.raw_manifest("x", tag, MANIFEST, &json!({"schemaVersion": 2, "config": config, "layers": [layer]}));

@@ -1,4 +1,4 @@
-//! A registry for one test: ours in this process, or `docker-registry` as a process of its own.
+//! A per-test registry: Dhow's own in this process, or `docker-registry` as a subprocess.
 
 use std::convert::Infallible;
 use std::io::{BufRead, BufReader};

@@ -1,4 +1,4 @@
-//! Applications of Spin, as its registry client pushes them.
+//! Tests Spin applications, in the layout that Spin's registry client pushes.
 
 use dhow_image::Image;
 use serde_json::{Value, json};
@@ -56,8 +56,8 @@ async fn a_component_has_its_files_where_its_application_says() {
         (&[&archive], one(&[short("a"), packed.clone()]), Ok(&[("a", "a"), ("css/main", "b{")])),
         (&[&page], one(&[short("../../up"), long("/etc/x")]), Ok(&[("up", "a"), ("etc/x", "a page")])),
         (&[], one(&[]), Ok(&[])),
-        (&[&page], one(&[packed]), Err("its file `css/main` is none of its layers")),
-        (&[], one(&[short("/")]), Err("its file `/` has a name that cannot be used")),
+        (&[&page], one(&[packed]), Err("its file `css/main` is not among its layers")),
+        (&[], one(&[short("/")]), Err("its file `/` has an invalid name")),
     ]
     .into_iter()
     .enumerate()
@@ -168,23 +168,23 @@ async fn an_application_that_would_run_in_part_is_refused() {
     let (all, trigger) =
         (json!("/..."), |fields: Value| json!({"id": "t", "trigger_type": "http", "trigger_config": fields}));
     for (number, (triggers, more, part)) in [
-        (vec![], json!({}), "no route leads to a component"),
-        (vec![http("a", &json!({"private": true}))], json!({}), "no route leads to a component"),
+        (vec![], json!({}), "has no route to a component"),
+        (vec![http("a", &json!({"private": true}))], json!({}), "has no route to a component"),
         (
             vec![http("a", &all), json!({"id": "r", "trigger_type": "redis", "trigger_config": {"component": "b"}})],
             json!({}),
-            "the trigger `r` of its Spin application is of the type `redis`",
+            "the trigger `r` of its Spin application has the unsupported type `redis`",
         ),
         (
             vec![trigger(json!({"component": "a", "route": "/", "executor": {"type": "wagi"}}))],
             json!({}),
             "the trigger `t` of its Spin application is for Wagi",
         ),
-        (vec![trigger(json!({"static_response": {}, "route": "/"}))], json!({}), "a `static_response` is not served"),
+        (vec![trigger(json!({"static_response": {}, "route": "/"}))], json!({}), "`static_response` is not supported"),
         (
             vec![http("a", &all)],
             json!({"host_requirements": {"local_service_chaining": "required"}}),
-            "its component `a` needs `local_service_chaining` of Spin",
+            "its component `a` needs Spin's `local_service_chaining`",
         ),
         (vec![http("a", &all)], json!({"dependencies": {"x:y": {}}}), "its component `a` is not composed with `x:y`"),
         (
@@ -195,12 +195,12 @@ async fn an_application_that_would_run_in_part_is_refused() {
         (
             vec![http("a", &all)],
             json!({"source": {"digest": "sha256:0"}}),
-            "the program of its component `a` is none of",
+            "the program of its component `a` is not among",
         ),
         (
             (0..501).map(|number| http("a", &json!(format!("/{number}")))).collect(),
             json!({}),
-            "its Spin application has 501 routes; at most 500",
+            "its Spin application has 501 routes; the limit is 500",
         ),
     ]
     .into_iter()
@@ -230,5 +230,5 @@ async fn the_programs_of_an_application_are_not_larger_together_than_other_image
     let layers = json!([program, large, large, large, large, application]);
     registry.manifest("app", "1", MANIFEST, &json!({"config": config, "layers": layers})).await;
     let refusal = node.refusal(&format!("{}/app:1", registry.authority)).await;
-    assert!(refusal.contains("the programs of its Spin application have 1073741"), "{refusal}");
+    assert!(refusal.contains("the programs of its Spin application total 1073741"), "{refusal}");
 }

@@ -1,4 +1,4 @@
-//! Guests that take memory, beside each other and for each other.
+//! Tests memory accounting for guests that share limits and compete for memory.
 
 use super::*;
 

@@ -167,7 +167,7 @@ impl Bucket {
         let increment = move |old: Option<Vec<u8>>| {
             let old = old.unwrap_or_else(|| b"0".to_vec());
             let sum = std::str::from_utf8(&old).ok().and_then(|old| add(old.trim().parse().ok()?));
-            let sum = sum.ok_or_else(|| Error::Other(format!("`{name}` holds no number, or one that is too large")))?;
+            let sum = sum.ok_or_else(|| Error::Other(format!("`{name}` is not a number, or is too large")))?;
             Ok((Some(sum.to_string().into()), sum))
         };
         self.update(key, 0, increment).await
@@ -196,7 +196,7 @@ impl Found {
         self.bytes += value.as_ref().map_or(0, Vec::len);
         if self.bytes > VALUE_BYTES_MAX {
             return Err(io::Error::other(format!(
-                "these values have more than {VALUE_BYTES_MAX} bytes together: ask for fewer at a time"
+                "these values total more than {VALUE_BYTES_MAX} bytes: request fewer at a time"
             )));
         }
         self.pairs.push((key, value));
@@ -228,7 +228,7 @@ impl LocalBucket {
 
 fn set(dir: &Dir, key: &str, value: &[u8], locked: &Locked) -> Result<(), Error> {
     if value.len() > VALUE_BYTES_MAX {
-        return Err(Error::Other(format!("a value has at most {VALUE_BYTES_MAX} bytes, this has {}", value.len())));
+        return Err(Error::Other(format!("a value may be at most {VALUE_BYTES_MAX} bytes, got {}", value.len())));
     }
     Ok(dir.write(key, value, locked)?)
 }
@@ -375,7 +375,7 @@ mod tests {
         bucket.set_many(vec![("large".into(), vec![1; VALUE_BYTES_MAX])]).await.unwrap();
         assert!(bucket.get("large".into()).await.is_ok_and(|value| value.is_some()));
         let together = bucket.get_many(vec!["large".into(), "a".into()]).await;
-        assert!(matches!(&together, Err(Error::Other(why)) if why.contains("ask for fewer")), "too much to hold");
+        assert!(matches!(&together, Err(Error::Other(why)) if why.contains("request fewer")), "too much to hold");
     }
 
     #[tokio::test]
@@ -438,7 +438,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_cluster_that_does_not_answer_is_an_error_for_all_who_wait() {
-        let late = || Error::Other("the cluster has not answered within 10 s".to_owned());
+        let late = || Error::Other("the cluster did not respond within 10 s".to_owned());
         for mood in [Mood::Away, Mood::Contended] {
             let bucket = Cluster::new(mood, 1).open("a", &["x"]).await.remove(0);
             let mut tasks = JoinSet::new();

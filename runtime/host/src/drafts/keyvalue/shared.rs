@@ -54,7 +54,7 @@ impl SharedBucket {
             let _turn = self.of.turns.acquire().await.expect("the semaphore is never closed");
             work.await
         };
-        let late = |_| Err(Error::Other(format!("the cluster has not answered within {} s", CALL_MAX.as_secs())));
+        let late = |_| Err(Error::Other(format!("the cluster did not respond within {} s", CALL_MAX.as_secs())));
         timeout(CALL_MAX, in_turn).await.unwrap_or_else(late)
     }
 
