@@ -100,6 +100,8 @@ impl Drop for FileThreads {
 
 #[cfg(test)]
 mod tests {
+    use dhow_testing::Deadline;
+
     use std::sync::mpsc;
 
     use super::*;
@@ -130,7 +132,9 @@ mod tests {
         assert!(refused.contains("operations from previous runs are still blocked"), "{refused}");
         assert!(asides.open(vec![PathBuf::from("/a")]).is_ok());
         drop(release);
+        let deadline = Deadline::new("the blocked operations to finish");
         while asides.open(same.clone()).is_err() {
+            deadline.check();
             std::thread::yield_now();
         }
     }

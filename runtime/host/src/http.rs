@@ -544,7 +544,9 @@ mod tests {
     }
 
     async fn until(mut holds: impl FnMut() -> bool) {
+        let deadline = dhow_testing::Deadline::new("the condition to hold");
         while !holds() {
+            deadline.check();
             tokio::task::yield_now().await;
         }
     }

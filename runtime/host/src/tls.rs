@@ -18,13 +18,6 @@ use rustls_pki_types::pem::PemObject;
 
 use crate::api_access::AccessDir;
 
-/// Where Linux distributions keep the bundle of trusted authorities; the first that exists is read.
-const BUNDLES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 /// The environment variable by which programs everywhere name a bundle of their own.
 const VARIABLE: &str = "SSL_CERT_FILE";
 /// The size of a container's bundle. That of Debian has 220 KB; a larger one than this is refused.
@@ -97,9 +90,9 @@ impl Trust {
 }
 
 fn of_node() -> Result<Arc<ClientConfig>, String> {
-    let found = BUNDLES.iter().find_map(|path| Some((path, fs::metadata(path).ok()?)));
-    let (path, meta) = found.ok_or("the node has no CA bundle (install `ca-certificates`)")?;
-    latest(&OF_NODE, FileId::of(&meta), || fs::read(path)).map_err(|error| format!("reading `{path}`: {error}"))
+    let (path, meta) = dhow_http::system_bundle().ok_or("the node has no CA bundle (install `ca-certificates`)")?;
+    latest(&OF_NODE, FileId::of(&meta), || fs::read(path))
+        .map_err(|error| format!("reading `{}`: {error}", path.display()))
 }
 
 impl OwnBundle {

@@ -28,7 +28,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use dhow_outbound::{Proxies, Proxy};
-use dhow_types::Chain;
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
@@ -235,13 +234,7 @@ impl Registries {
             return Ok(tls.clone());
         }
         let mut roots = RootCertStore::empty();
-        let system = self.inner.system.get_or_init(|| {
-            let found = rustls_native_certs::load_native_certs();
-            for error in &found.errors {
-                tracing::warn!(error = %Chain(error), "reading a system CA certificate failed");
-            }
-            found.certs
-        });
+        let system = self.inner.system.get_or_init(dhow_http::system_roots);
         roots.add_parsable_certificates(system.iter().cloned());
         let own = rule.and_then(|at| rules[at].ca_pem.as_deref()).unwrap_or_default();
         roots.add_parsable_certificates(CertificateDer::pem_slice_iter(own).flatten());
@@ -362,6 +355,8 @@ fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
 
 #[cfg(test)]
 mod tests {
+    use dhow_types::Chain;
+
     use super::*;
 
     fn load(text: &str) -> Result<Registries, String> {

@@ -11,12 +11,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dhow_outbound::Proxy;
+use dhow_types::Backoff;
 use http::uri::Scheme;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
 use rustls::InvalidMessage;
 use rustls_pki_types::ServerName;
 use serde::Deserialize;
@@ -39,6 +38,8 @@ const REDIRECTS_MAX: usize = 5;
 /// How often a request is repeated that a busy registry has turned away, and how long it may ask to wait for that. If it
 /// asks for more, the pull fails, and the pod's own pauses between pulls are the waiting.
 const REPEATS_MAX: u32 = 2;
+/// Delays between retries when a busy registry sends no `Retry-After`.
+const BUSY_RETRY: Backoff = Backoff::new(Duration::from_secs(1), WAIT_MAX);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// What a token server, or a refusal, may be long.
 const SMALL_BYTES_MAX: usize = 1 << 20;
@@ -82,7 +83,7 @@ impl<'a> Wanted<'a> {
 /// An open connection.
 struct Connection {
     origin: (bool, String),
-    sender: SendRequest<Full<Bytes>>,
+    sender: dhow_http::Sender<Full<Bytes>>,
     _driver: Driver,
 }
 
@@ -364,7 +365,7 @@ impl<'a> Remote<'a> {
             })
         };
         let stream = timeout(CONNECT_MAX, dial).await.map_err(|_| failed(io::ErrorKind::TimedOut.into()))?;
-        let shake = http1::handshake(TokioIo::new(stream.map_err(failed)?)).await;
+        let shake = dhow_http::handshake(stream.map_err(failed)?).await;
         let (sender, connection) = shake.map_err(|err| self.unreachable(chain(&err)))?;
         let driver = Driver(tokio::spawn(async move {
             if let Err(error) = connection.await {
@@ -414,7 +415,7 @@ fn pause(status: StatusCode, headers: &HeaderMap, repeats: u32) -> Option<Durati
         return None;
     }
     let Some(text) = headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()) else {
-        return Some(Duration::from_secs(1 << repeats));
+        return Some(Duration::from_millis(BUSY_RETRY.delay_ms(repeats)));
     };
     let wait = match text.trim().parse() {
         Ok(secs) => Duration::from_secs(secs),

@@ -381,6 +381,8 @@ fn rotate(path: &Path, max_files: u32) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use dhow_testing::Deadline;
+
     use super::*;
     use crate::io::output::{Channel, Sink};
     use bytes::Bytes;
@@ -506,7 +508,9 @@ mod tests {
         let mut out = sink_of(pipe.clone()).open(Channel::Stdout);
         let line = Bytes::from(format!("{}\n", "x".repeat(4095)));
         let (mut written, mut waits) = (0, 0);
+        let deadline = Deadline::new("the log to exceed its burst");
         while pipe.written_bytes() < BURST_BYTES + BURST_BYTES / 8 {
+            deadline.check();
             while out.check_write().unwrap() < line.len() {
                 waits += 1;
                 poll_fn(|cx| pipe.poll_space(cx)).await;

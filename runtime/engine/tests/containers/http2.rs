@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dhow_runtime_contract::{ContainerSpec, HttpServing};
+use dhow_testing::Deadline;
 use futures_util::future::join_all;
 use futures_util::stream::{iter, poll_fn};
 use http::{HeaderMap, HeaderValue, Request};
@@ -92,7 +93,9 @@ async fn many_streams_are_answered_at_a_time_and_to_their_end() {
         join_all(calls.into_iter().map(Echo::end)).await;
         // Who has begun may end, although nobody else is let in.
         container.stop(Duration::from_secs(60));
+        let deadline = Deadline::new("the listener to close");
         while net.switch.dial(AT.parse().unwrap()).await.is_ok() {
+            deadline.check();
             yield_now().await;
         }
         last.say("more").await;

@@ -3,6 +3,7 @@
 
 mod device;
 mod files;
+mod guests;
 mod http2;
 mod life;
 mod neighbours;

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use dhow_engine::{Container, Io};
 use dhow_runtime_contract::{Bounds, ContainerSpec, Exit, ExitReason, HttpServing, LogConfig};
+use dhow_testing::Deadline;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -68,7 +69,9 @@ async fn when_the_node_runs_out_of_memory_who_is_most_over_its_request_ends() {
     // It takes more and more, without a limit of its own.
     let bad = node.start("allocations.wat", 3, spec(&[])).await;
     let neighbour = async {
+        let deadline = Deadline::new("the allocating container to be killed");
         loop {
+            deadline.check();
             assert_eq!(node.ask(2, "/").await, 200);
         }
     };

@@ -8,6 +8,7 @@ use std::time::Duration;
 use dhow_engine::{Config, Container, Engine, Io, LoadError, Program};
 use dhow_runtime_contract::{Bounds, ContainerSpec, Exit, HttpServing, Mount, PodLimits};
 use dhow_switch::{PodIdentity, PodNet, Switch};
+use dhow_testing::Deadline;
 use dhow_types::{NodeName, Uid};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::SendRequest;
@@ -201,7 +202,9 @@ pub(crate) async fn idle(container: &Container) {
 
 /// Waits for what no event tells, without keeping a processor busy that the guests need.
 pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
+    let deadline = Deadline::new("the condition to hold");
     while !holds() {
+        deadline.check();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use dhow_engine::{Io, Program};
 use dhow_runtime_contract::{Bounds, ContainerSpec, FaultReason, HttpServing, PodLimits};
 use dhow_switch::Stream;
+use dhow_testing::Deadline;
 use dhow_types::Uid;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -251,7 +252,10 @@ async fn a_request_that_nobody_waits_for_any_more_has_an_end() {
     idle(&container).await;
     // Others that keep the instance busy do not keep it for ever: at some time there is a new one.
     leave().await;
-    while net.request("10.64.0.2:8080", "/count", "").await.1 != "1" {}
+    let deadline = Deadline::new("a new instance");
+    while net.request("10.64.0.2:8080", "/count", "").await.1 != "1" {
+        deadline.check();
+    }
     idle(&container).await;
     container.kill();
     container.wait().await;

@@ -1,7 +1,6 @@
 //! Tests guests written in other languages. Each is built if its toolchain is installed, and reported as skipped
 //! otherwise. `tests/guests/README.md` explains how to install the toolchains.
 
-use std::io::Write;
 use std::process::Command;
 
 use dhow_engine::{Io, Program};
@@ -27,7 +26,7 @@ impl Built {
     }
 }
 
-/// Builds a language's guests; `None`, and a word about it, where that cannot be done here.
+/// Builds a language's guests, or reports a skip and returns `None` if its toolchain is missing.
 fn build(language: &'static str) -> Option<Built> {
     let dir = tempfile::tempdir().unwrap();
     let built = Command::new(guests().join(language).join("build.sh")).arg(dir.path()).output();
@@ -39,9 +38,7 @@ fn build(language: &'static str) -> Option<Built> {
         }
         Err(error) => error.to_string(),
     };
-    // Not by the macro, whose output a test that passes does not show.
-    let words = format!("SKIPPED: guests in `{language}` were not tested: {}\n", why.trim());
-    std::io::stderr().write_all(words.as_bytes()).unwrap();
+    dhow_testing::skip(format!("guests in `{language}` were not tested: {}", why.trim()));
     None
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use dhow_files::Found;
 use dhow_runtime_contract::Mount;
+use dhow_types::Backoff;
 use rustix::fs::{self as sys, AtFlags, FileType, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 use tokio::time::{Instant, sleep};
@@ -35,8 +36,8 @@ const LOCK: &str = ".lock";
 /// How long a change waits for the others of its directory. A hundred on a slow disk take less; the guest hears of it
 /// when one of them hangs.
 const LOCK_MAX: Duration = Duration::from_secs(30);
-/// How soon somebody who waits looks again at first, and how seldom in the end.
-pub(crate) const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(64)];
+/// Delays between attempts of a write that competes with other writers.
+pub(crate) const WRITE_RETRY: Backoff = Backoff::from_ms(1, 64);
 /// What begins the name of a file that is being written.
 const UNFINISHED: &str = ".new.";
 
@@ -357,7 +358,7 @@ pub(crate) async fn change<T: Send + 'static>(
     dir: &Arc<Dir>,
     mut work: impl FnOnce(&Dir, &Locked) -> T + Send + 'static,
 ) -> io::Result<T> {
-    let (deadline, [mut pause, pause_max]) = (Instant::now() + LOCK_MAX, PAUSES);
+    let (deadline, mut backoff) = (Instant::now() + LOCK_MAX, WRITE_RETRY);
     loop {
         let dir = dir.clone();
         let tried = blocking(move || match dir.try_lock() {
@@ -373,8 +374,7 @@ pub(crate) async fn change<T: Send + 'static>(
             let why = format!("timed out after {} s waiting for other writers", LOCK_MAX.as_secs());
             return Err(io::Error::new(io::ErrorKind::TimedOut, why));
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(pause_max);
+        sleep(backoff.next_delay()).await;
     }
 }
 
@@ -474,7 +474,7 @@ mod tests {
             assert_eq!(late.to_string(), "timed out after 30 s waiting for other writers");
             let of = dir.clone();
             let waits = tokio::spawn(async move { change(&of, write).await });
-            sleep(PAUSES[0]).await;
+            sleep(Duration::from_millis(WRITE_RETRY.delay_ms(0))).await;
             let of = dir.clone();
             assert_eq!(blocking(move || of.read("a", 1)).await.unwrap(), None);
             drop(locked);

@@ -471,6 +471,7 @@ mod tests {
         let (far, mut links) = ("x".repeat(1000), 0);
         while view.symlink_at(dir(0), far.clone(), links.to_string()).await.is_ok() {
             links += 1;
+            assert!(links < 1 << 20, "a volume of 1 MiB cannot hold this many links");
         }
         let entries = std::fs::read_dir(root.path().join("a")).unwrap().map(|entry| entry.unwrap().metadata().unwrap());
         let held: u64 = entries.filter(|meta| meta.is_symlink()).map(|meta| 1024 + meta.blocks() * 512).sum();

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Error, Next};
 use crate::cluster::{BucketId, Change, ClusterBuckets, Entry};
-use crate::drafts::stores::PAUSES;
+use crate::drafts::stores::WRITE_RETRY;
 
 /// What a container asks of the cluster at a time; its other guests wait. The control nodes have others to serve.
 pub(super) const CALLS_MAX: usize = 4;
@@ -108,16 +108,15 @@ impl SharedBucket {
         }
     }
 
-    /// Does something until nobody else was faster.
+    /// Retries `once` until it does not conflict with another writer.
     async fn insist<T, F: Future<Output = Result<Option<T>, Error>>>(&self, once: impl Fn() -> F) -> Result<T, Error> {
         let work = async {
-            let [mut pause, pause_max] = PAUSES;
+            let mut backoff = WRITE_RETRY;
             loop {
                 if let Some(done) = once().await? {
                     return Ok(done);
                 }
-                sleep(pause).await;
-                pause = (pause * 2).min(pause_max);
+                sleep(backoff.next_delay()).await;
             }
         };
         self.call(work).await

@@ -191,7 +191,7 @@ impl TestRegistry {
         } else {
             Box::new(tcp)
         };
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
+        let (mut sender, connection) = dhow_http::handshake(stream).await.unwrap();
         tokio::spawn(connection);
         let request = Request::builder()
             .method(method)

@@ -1,5 +1,4 @@
 //! Checks that the committed test guests were built from the committed sources.
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 use std::path::Path;
 

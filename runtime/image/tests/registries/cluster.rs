@@ -1,5 +1,4 @@
 //! Pushes to and pulls from the cluster's registry, over TLS as in production.
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 use std::collections::BTreeSet;
 use std::path::Path;

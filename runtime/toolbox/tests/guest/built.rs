@@ -1,5 +1,4 @@
 //! Checks that the committed program was built from the committed sources.
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,11 +1,9 @@
 //! Tests pulls from external registries: Dhow's own, in this process, and Debian's `docker-registry`, if it is
 //! installed or `DOCKER_REGISTRY` points to it.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stderr,
-    reason = "helpers of tests fail as tests do, and say what they skip"
-)]
+//! The tests in `cluster` use the cluster's own registry.
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
+mod cluster;
 mod faults;
 mod registry;
 mod spin;
@@ -91,7 +89,7 @@ async fn each(door: Door, test: impl AsyncFn(&TestRegistry)) {
     for kind in [Kind::Own, Kind::Docker] {
         match TestRegistry::start(kind, door).await {
             Some(registry) => test(&registry).await,
-            None => eprintln!("SKIPPED: `docker-registry` is not installed and DOCKER_REGISTRY does not name it"),
+            None => dhow_testing::skip("`docker-registry` is not installed and DOCKER_REGISTRY does not point to it"),
         }
     }
 }

@@ -9,16 +9,18 @@
     clippy::mod_module_files
 )]
 
-#[path = "../guest/src/applets/mod.rs"]
+#[path = "../../guest/src/applets/mod.rs"]
 pub mod applets;
-#[path = "../guest/src/files.rs"]
+#[path = "../../guest/src/files.rs"]
 pub mod files;
-#[path = "../guest/src/io.rs"]
+#[path = "../../guest/src/io.rs"]
 pub mod io;
-#[path = "../guest/src/platform/mod.rs"]
+#[path = "../../guest/src/platform/mod.rs"]
 pub mod platform;
-#[path = "../guest/src/shell/mod.rs"]
+#[path = "../../guest/src/shell/mod.rs"]
 pub mod shell;
+
+mod built;
 
 use applets::Cx;
 use bytes::Bytes;
