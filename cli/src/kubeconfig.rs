@@ -15,8 +15,9 @@ const LOCK_AGE_MAX: Duration = Duration::from_secs(2);
 /// The time between two attempts to take it.
 const LOCK_RETRY: Duration = Duration::from_millis(10);
 
-/// The file that `--kubeconfig` names, else that of the data directory. Fails if it is there and holds something else.
-pub(crate) fn chosen(named: Option<&PathBuf>, data_dir: &Path) -> anyhow::Result<PathBuf> {
+/// Returns the `--kubeconfig` path, or the default in the data directory. Fails if the file exists and is not a
+/// kubeconfig.
+pub(crate) fn checked_path(named: Option<&PathBuf>, data_dir: &Path) -> anyhow::Result<PathBuf> {
     let path = named.cloned().unwrap_or_else(|| paths::kubeconfig(data_dir));
     check(&read(&path)?).map_err(|err| untouched(&path, &err))?;
     Ok(path)
@@ -94,7 +95,7 @@ mod tests {
         let (real, link) = (dir.path().join("real"), dir.path().join("config"));
         fs::write(&real, "clusters: [{name: prod, cluster: {server: 'https://p:1'}}]\n").unwrap();
         std::os::unix::fs::symlink(&real, &link).unwrap();
-        assert_eq!(chosen(Some(&link), dir.path()).unwrap(), link);
+        assert_eq!(checked_path(Some(&link), dir.path()).unwrap(), link);
         write(&link, OWN, Current::Switch).unwrap();
         let text = fs::read_to_string(&real).unwrap();
         assert!(text.contains("https://p:1") && text.contains("https://a:1") && link.is_symlink(), "{text}");
@@ -107,7 +108,9 @@ mod tests {
         let path = dir.path().join("notes");
         for bytes in [&b"a: b: c\n"[..], b"shopping: [milk\n", b"\xff\xfe", b"just words"] {
             fs::write(&path, bytes).unwrap();
-            for err in [chosen(Some(&path), dir.path()).unwrap_err(), write(&path, OWN, Current::Keep).unwrap_err()] {
+            for err in
+                [checked_path(Some(&path), dir.path()).unwrap_err(), write(&path, OWN, Current::Keep).unwrap_err()]
+            {
                 assert!(err.to_string().contains("was not modified"), "{err}");
             }
             assert_eq!(fs::read(&path).unwrap(), bytes);

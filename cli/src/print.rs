@@ -13,18 +13,18 @@ use serde_json::{Value as Tree, json};
 const KNOWN: &str = "wide, yaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=TEMPLATE, jsonpath-file=FILE, \
                      custom-columns=HEADER:PATH,…, custom-columns-file=FILE";
 
-/// What `-o` asks for.
+/// The value of `-o`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Form {
+pub(crate) enum OutputFormat {
     /// The server's table with all its columns.
     Wide,
     /// The objects themselves.
-    Objects(ObjectForm),
+    Objects(ObjectFormat),
 }
 
-/// A form that is made of whole objects.
+/// An output format that is rendered from whole objects.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum ObjectForm {
+pub(crate) enum ObjectFormat {
     /// YAML.
     Yaml,
     /// JSON.
@@ -39,7 +39,7 @@ pub(crate) enum ObjectForm {
     Columns(Columns),
 }
 
-impl Form {
+impl OutputFormat {
     /// Reads the value of `-o`; a file that it names is read at once.
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         let (name, argument) = text.split_once('=').unwrap_or((text, ""));
@@ -53,14 +53,14 @@ impl Form {
         };
         Ok(Self::Objects(match name {
             "wide" => return Ok(Self::Wide),
-            "yaml" => ObjectForm::Yaml,
-            "json" => ObjectForm::Json,
-            "name" => ObjectForm::Name,
-            "jsonpath" => ObjectForm::JsonPath(Template::parse(argument()?)?),
-            "jsonpath-file" => ObjectForm::JsonPath(Template::parse(&file()?)?),
-            "jsonpath-as-json" => ObjectForm::JsonPathAsJson(Template::parse(argument()?)?),
-            "custom-columns" => ObjectForm::Columns(Columns::parse(argument()?)?),
-            "custom-columns-file" => ObjectForm::Columns(Columns::parse_file(&file()?)?),
+            "yaml" => ObjectFormat::Yaml,
+            "json" => ObjectFormat::Json,
+            "name" => ObjectFormat::Name,
+            "jsonpath" => ObjectFormat::JsonPath(Template::parse(argument()?)?),
+            "jsonpath-file" => ObjectFormat::JsonPath(Template::parse(&file()?)?),
+            "jsonpath-as-json" => ObjectFormat::JsonPathAsJson(Template::parse(argument()?)?),
+            "custom-columns" => ObjectFormat::Columns(Columns::parse(argument()?)?),
+            "custom-columns-file" => ObjectFormat::Columns(Columns::parse_file(&file()?)?),
             _ => bail!("unknown output format `{text}`: expected one of {KNOWN}"),
         }))
     }
@@ -75,20 +75,20 @@ pub(crate) enum Heading {
     Hidden,
 }
 
-/// What is shown of the objects that were found.
+/// Whether to print a single object or a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Whole {
+pub(crate) enum PrintScope {
     /// The one object that was asked for by its name.
     Object,
     /// A `List` of them.
     List,
 }
 
-impl ObjectForm {
+impl ObjectFormat {
     /// Shows what was found.
-    pub(crate) fn show(&self, found: &[(&Resource, Tree)], whole: Whole, heading: Heading) -> anyhow::Result<()> {
+    pub(crate) fn show(&self, found: &[(&Resource, Tree)], whole: PrintScope, heading: Heading) -> anyhow::Result<()> {
         let tree = || match found {
-            [(_, object)] if whole == Whole::Object => object.clone(),
+            [(_, object)] if whole == PrintScope::Object => object.clone(),
             found => {
                 let items: Vec<_> = found.iter().map(|(_, object)| object).collect();
                 json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}, "items": items})
@@ -140,12 +140,12 @@ mod tests {
 
     #[test]
     fn forms_are_known_by_name() {
-        let objects = |form| Form::Objects(form);
-        assert_eq!(Form::parse("wide").unwrap(), Form::Wide);
-        assert_eq!(Form::parse("json").unwrap(), objects(ObjectForm::Json));
+        let objects = |form| OutputFormat::Objects(form);
+        assert_eq!(OutputFormat::parse("wide").unwrap(), OutputFormat::Wide);
+        assert_eq!(OutputFormat::parse("json").unwrap(), objects(ObjectFormat::Json));
         assert_eq!(
-            Form::parse("jsonpath={.a}=").unwrap(),
-            objects(ObjectForm::JsonPath(Template::parse("{.a}=").unwrap()))
+            OutputFormat::parse("jsonpath={.a}=").unwrap(),
+            objects(ObjectFormat::JsonPath(Template::parse("{.a}=").unwrap()))
         );
         for (text, expected) in [
             ("toml", "unknown output format `toml`: expected one of wide, yaml"),
@@ -154,7 +154,7 @@ mod tests {
             ("jsonpath-file=/nowhere/at/all", "reading `/nowhere/at/all`"),
             ("custom-columns=A", "expected HEADER:PATH, got `A`"),
         ] {
-            let err = format!("{:#}", Form::parse(text).unwrap_err());
+            let err = format!("{:#}", OutputFormat::parse(text).unwrap_err());
             assert!(err.starts_with(expected), "{err}");
         }
     }

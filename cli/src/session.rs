@@ -44,8 +44,8 @@ impl Command<'_> {
     }
 }
 
-/// What goes to a command.
-pub(crate) enum Typed {
+/// Input for a running command.
+pub(crate) enum CommandInput {
     /// Something to read.
     Bytes(Bytes),
     /// The size of the terminal: columns, then lines.
@@ -54,18 +54,18 @@ pub(crate) enum Typed {
     End,
 }
 
-/// Carries what is typed to a command, and its output to `out` and our standard error, until it ends. Gives its exit code.
-pub(crate) async fn carry(
+/// Forwards input to a command, and its output to `out` and standard error, until it exits. Returns its exit code.
+pub(crate) async fn relay(
     (mut input, mut output): (SessionInput, SessionOutput),
-    mut typed: mpsc::Receiver<Typed>,
+    mut typed: mpsc::Receiver<CommandInput>,
     mut out: impl AsyncFnMut(Bytes),
 ) -> anyhow::Result<i32> {
     let feed = async {
         while let Some(typed) = typed.recv().await {
             let sent = match typed {
-                Typed::Bytes(bytes) => input.write(&bytes).await,
-                Typed::Size(width, height) => input.resize(width, height).await,
-                Typed::End => input.end().await,
+                CommandInput::Bytes(bytes) => input.write(&bytes).await,
+                CommandInput::Size(width, height) => input.resize(width, height).await,
+                CommandInput::End => input.end().await,
             };
             // The other direction tells why.
             if sent.is_err() {
@@ -91,17 +91,17 @@ pub(crate) async fn carry(
     }
 }
 
-/// Reads until the end, on a thread of its own: one that waits for a person does not keep this process from ending.
-pub(crate) fn read_aloud(mut from: impl Read + Send + 'static, to: mpsc::Sender<Typed>) {
+/// Reads to the end on a separate thread, so that a read blocked on the user does not keep the process from exiting.
+pub(crate) fn read_in_background(mut from: impl Read + Send + 'static, to: mpsc::Sender<CommandInput>) {
     std::thread::spawn(move || {
         let mut buffer = vec![0; PIECE_BYTES];
         loop {
             let typed = match from.read(&mut buffer) {
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
-                Ok(count @ 1..) => Typed::Bytes(Bytes::copy_from_slice(&buffer[..count])),
-                Ok(0) | Err(_) => Typed::End,
+                Ok(count @ 1..) => CommandInput::Bytes(Bytes::copy_from_slice(&buffer[..count])),
+                Ok(0) | Err(_) => CommandInput::End,
             };
-            let is_end = matches!(typed, Typed::End);
+            let is_end = matches!(typed, CommandInput::End);
             // Nobody listens any more once the command has ended.
             if to.blocking_send(typed).is_err() || is_end {
                 return;

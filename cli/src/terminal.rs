@@ -4,8 +4,8 @@ use anyhow::Context as _;
 use rustix::termios::{OptionalActions, Termios, isatty, tcgetattr, tcgetwinsize, tcsetattr};
 use std::io::{stdin, stdout};
 
-/// Whether what is typed comes from a terminal.
-pub(crate) fn is_there() -> bool {
+/// Whether standard input is a terminal.
+pub(crate) fn is_interactive() -> bool {
     isatty(stdin())
 }
 

@@ -74,13 +74,13 @@ fn describer_of(object: &Tree) -> Option<&'static Describer> {
 }
 
 /// The paths of the lists of other objects that an object's description speaks of. Their order is that of the lists
-/// in [`Around::related`].
+/// in [`RelatedObjects::related`].
 pub fn related(object: &Tree) -> Vec<String> {
     describer_of(object).map_or_else(Vec::new, |own| (own.related)(object))
 }
 
-/// What stands around an object.
-pub struct Around {
+/// Objects that are shown together with the described object.
+pub struct RelatedObjects {
     /// The items of the lists that [`related`] has named.
     pub related: Vec<Vec<Tree>>,
     /// The object's events, if they are to be told.
@@ -90,7 +90,7 @@ pub struct Around {
 }
 
 /// The description of an object that says its own kind.
-pub fn describe(object: &Tree, around: &Around) -> String {
+pub fn describe(object: &Tree, around: &RelatedObjects) -> String {
     let mut page = Page::default();
     let own = Object { tree: object, related: &around.related, now: around.now };
     let describer = describer_of(object);

@@ -12,9 +12,9 @@ const NAME_BYTES_MAX: usize = 63;
 /// The annotation of `rollout restart`: another value replaces the pods.
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
-/// What the user has asked for; the rest is as an earlier run left it.
+/// Options given by the user. Unset options keep the values of an earlier run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Shape {
+pub struct RunOptions {
     /// The port of the program and the Service.
     pub port: Option<u16>,
     /// The number of pods.
@@ -31,7 +31,7 @@ pub struct Application {
     /// The image of its container.
     pub image: String,
     /// What else the user asked for.
-    pub shape: Shape,
+    pub shape: RunOptions,
     /// The time of this run, if the pods have to be replaced to get the image's present content.
     pub restarted_at: Option<String>,
 }
@@ -50,9 +50,9 @@ pub enum RunError {
     Foreign(String),
 }
 
-/// What a pod's status says.
+/// A Pod's startup progress, according to its status.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum StartupState {
     /// It is on its way, or runs, or belongs to an earlier version.
     Nothing,
     /// It waits for something that may still come.
@@ -159,29 +159,32 @@ impl Application {
         patch
     }
 
-    /// What a pod's status says about the start of this version.
-    pub fn look(&self, pod: &Tree) -> Found {
+    /// Returns the startup progress of a Pod of this version.
+    pub fn startup_state(&self, pod: &Tree) -> StartupState {
         let annotation = pod["metadata"]["annotations"][RESTARTED_AT].as_str();
         let is_current = pod["spec"]["containers"][0]["image"] == *self.image
             && (self.restarted_at.is_none() || annotation == self.restarted_at.as_deref());
         if !is_current || !pod["metadata"]["deletionTimestamp"].is_null() {
-            return Found::Nothing;
+            return StartupState::Nothing;
         }
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
         if let Some(unscheduled) = conditions.into_iter().find(|condition| condition["reason"] == "Unschedulable") {
-            return Found::Waiting(format!("pod {name}: {}", unscheduled["message"].as_str().unwrap_or_default()));
+            return StartupState::Waiting(format!(
+                "pod {name}: {}",
+                unscheduled["message"].as_str().unwrap_or_default()
+            ));
         }
         let status = &pod["status"]["containerStatuses"][0];
         if status["state"]["terminated"].is_object() {
-            return Found::Failure(ended(name, &status["state"]["terminated"]));
+            return StartupState::Failure(ended(name, &status["state"]["terminated"]));
         }
         let waiting = &status["state"]["waiting"];
         let message = waiting["message"].as_str().unwrap_or_default();
         match waiting["reason"].as_str().unwrap_or_default() {
-            "" | "ContainerCreating" | "PodInitializing" => Found::Nothing,
-            "CrashLoopBackOff" => Found::Failure(ended(name, &status["lastState"]["terminated"])),
-            reason => Found::Failure(format!("pod {name} cannot start: {reason}: {message}")),
+            "" | "ContainerCreating" | "PodInitializing" => StartupState::Nothing,
+            "CrashLoopBackOff" => StartupState::Failure(ended(name, &status["lastState"]["terminated"])),
+            reason => StartupState::Failure(format!("pod {name} cannot start: {reason}: {message}")),
         }
     }
 }
@@ -205,7 +208,7 @@ fn ended(pod: &str, terminated: &Tree) -> String {
 mod tests {
     use super::*;
 
-    fn application(shape: Shape) -> Application {
+    fn application(shape: RunOptions) -> Application {
         Application { name: "web".to_owned(), image: "web:2".to_owned(), shape, restarted_at: None }
     }
 
@@ -227,13 +230,13 @@ mod tests {
 
     #[test]
     fn a_second_run_changes_only_what_it_names() {
-        let first = application(Shape::default());
+        let first = application(RunOptions::default());
         let patch = first.deployment_patch(&first.deployment()).unwrap();
         let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": "web:2"}]}});
         assert_eq!(patch, json!({"spec": {"template": template}}));
         assert_eq!(first.service_patch(&first.service())["spec"].get("ports"), None);
 
-        let next = application(Shape { port: Some(9), replicas: Some(3), is_internal: false });
+        let next = application(RunOptions { port: Some(9), replicas: Some(3), is_internal: false });
         assert_eq!(next.deployment_patch(&first.deployment()).unwrap()["spec"]["replicas"], 3);
         let mut service = first.service();
         service["spec"]["ports"][0]["nodePort"] = json!(30001);
@@ -243,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_deployment_of_somebody_else_is_left_alone() {
-        let own = application(Shape::default());
+        let own = application(RunOptions::default());
         for (path, value) in [
             ("/spec/selector/matchLabels", json!({"app": "shop"})),
             ("/spec/template/spec/containers/0/name", json!("nginx")),
@@ -262,7 +265,7 @@ mod tests {
             json!({"containerStatuses": [{"state": {"waiting": {"reason": reason, "message": message}},
                 "lastState": {"terminated": {"exitCode": 3, "reason": "Error"}}}]})
         };
-        let own = application(Shape::default());
+        let own = application(RunOptions::default());
         let unschedulable = json!({"conditions": [{"reason": "Unschedulable", "message": "no room"}]});
         for (pod, expected) in [
             (
@@ -279,9 +282,9 @@ mod tests {
             (pod("web:1", waiting("ImagePullBackOff", "old")), ""),
             (pod("web:2", json!({})), ""),
         ] {
-            let found = match own.look(&pod) {
-                Found::Nothing => String::new(),
-                Found::Waiting(why) | Found::Failure(why) => why,
+            let found = match own.startup_state(&pod) {
+                StartupState::Nothing => String::new(),
+                StartupState::Waiting(why) | StartupState::Failure(why) => why,
             };
             assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{found}");
         }

@@ -114,7 +114,7 @@ async fn apply_one(
                 session.client.create(&path, &wanted).await.map(|_| "created")
             }
             Err(err) => Err(err),
-            Ok(current) => update(session, resource, &path, Wish { wanted: &wanted, dry_run }, &current).await,
+            Ok(current) => update(session, resource, &path, DesiredObject { wanted: &wanted, dry_run }, &current).await,
         };
         match answer {
             // Somebody was faster: created it (409 AlreadyExists) or changed it (409 Conflict).
@@ -124,9 +124,9 @@ async fn apply_one(
     }
 }
 
-/// What an object is to become.
+/// The desired state of an object.
 #[derive(Clone, Copy)]
-struct Wish<'a> {
+struct DesiredObject<'a> {
     wanted: &'a Tree,
     dry_run: DryRun,
 }
@@ -136,7 +136,7 @@ async fn update(
     session: &Session,
     resource: &Resource,
     path: &str,
-    Wish { wanted, dry_run }: Wish<'_>,
+    DesiredObject { wanted, dry_run }: DesiredObject<'_>,
     current: &Tree,
 ) -> Result<&'static str, ClientError> {
     let last_applied = current["metadata"]["annotations"][LAST_APPLIED].as_str();

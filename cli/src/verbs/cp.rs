@@ -2,7 +2,7 @@
 
 use crate::kube::{Global, Session, checked_name};
 use crate::output;
-use crate::session::{Command, PIECES_MAX, Typed, carry};
+use crate::session::{Command, CommandInput, PIECES_MAX, relay};
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use dhow_cli_core::copy::{Copy, Remote, below, target};
@@ -56,7 +56,7 @@ impl Place<'_> {
     async fn run(
         &self,
         words: &[&str],
-        typed: Option<mpsc::Receiver<Typed>>,
+        typed: Option<mpsc::Receiver<CommandInput>>,
         out: impl AsyncFnMut(Bytes),
     ) -> anyhow::Result<i32> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
@@ -64,7 +64,7 @@ impl Place<'_> {
         let command =
             Command { namespace, pod, container: self.container, words: &words, stdin: typed.is_some(), tty: false };
         let streams = command.start(self.session).await?;
-        carry(streams, typed.unwrap_or_else(|| mpsc::channel(1).1), out).await
+        relay(streams, typed.unwrap_or_else(|| mpsc::channel(1).1), out).await
     }
 
     async fn put(&self, from: PathBuf, path: &str) -> anyhow::Result<()> {
@@ -129,18 +129,18 @@ fn pack(from: &Path, name: &str, to: Pieces) -> anyhow::Result<()> {
 const PACKED_BYTES: usize = 32 << 10;
 
 /// An archive on its way to a command.
-struct Pieces(mpsc::Sender<Typed>);
+struct Pieces(mpsc::Sender<CommandInput>);
 
 impl Pieces {
     fn end(self) {
         // A command that has ended needs no end.
-        let _ended = self.0.blocking_send(Typed::End);
+        let _ended = self.0.blocking_send(CommandInput::End);
     }
 }
 
 impl Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Typed::Bytes(Bytes::copy_from_slice(bytes)));
+        let sent = self.0.blocking_send(CommandInput::Bytes(Bytes::copy_from_slice(bytes)));
         sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
@@ -222,7 +222,7 @@ mod tests {
         let (from, name) = (from.to_owned(), name.to_owned());
         let packing = std::thread::spawn(move || pack(&from, &name, Pieces(sender)));
         let mut archive = Vec::new();
-        while let Some(Typed::Bytes(bytes)) = typed.blocking_recv() {
+        while let Some(CommandInput::Bytes(bytes)) = typed.blocking_recv() {
             archive.extend_from_slice(&bytes);
         }
         packing.join().unwrap()?;

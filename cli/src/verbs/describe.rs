@@ -2,7 +2,7 @@
 
 use crate::kube::{Discovery, Global, Resource, Session, escape, items, name_of, targets};
 use crate::{clock, output};
-use dhow_cli_core::describe::{Around, describe, related};
+use dhow_cli_core::describe::{RelatedObjects, describe, related};
 use dhow_client::ClientError;
 use serde_json::Value as Tree;
 
@@ -61,13 +61,13 @@ async fn around(
     resource: &Resource,
     object: &Tree,
     show_events: bool,
-) -> Result<Around, ClientError> {
+) -> Result<RelatedObjects, ClientError> {
     let mut lists = Vec::new();
     for path in related(object) {
         lists.push(list(session, &path).await?);
     }
     let events = if show_events { Some(events(session, resource, object).await?) } else { None };
-    Ok(Around { related: lists, events, now: clock::now() })
+    Ok(RelatedObjects { related: lists, events, now: clock::now() })
 }
 
 async fn events(session: &Session, resource: &Resource, object: &Tree) -> Result<Vec<Tree>, ClientError> {

@@ -1,7 +1,7 @@
 //! `dhow exec`: runs a command in a container.
 
 use crate::kube::{Global, pod_name};
-use crate::session::{Command, PIECES_MAX, Terminated, Typed, carry, read_aloud};
+use crate::session::{Command, CommandInput, PIECES_MAX, Terminated, read_in_background, relay};
 use crate::terminal::{self, Raw};
 use crate::{output, signals};
 use anyhow::Context as _;
@@ -30,7 +30,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     let pod = pod_name(&session, &args.pod).await?;
-    let is_person = terminal::is_there();
+    let is_person = terminal::is_interactive();
     if args.tty && args.stdin && !is_person {
         output::note("Unable to use a TTY - input is not a terminal or the right kind of file");
     }
@@ -49,13 +49,13 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let raw = (tty && args.stdin).then(Raw::enter).transpose()?;
     if tty && let Some((width, height)) = terminal::size() {
         // Nothing waits there yet.
-        let _told = to.send(Typed::Size(width, height)).await;
+        let _told = to.send(CommandInput::Size(width, height)).await;
     }
     if args.stdin {
-        read_aloud(std::io::stdin(), to.clone());
+        read_in_background(std::io::stdin(), to.clone());
     }
     let told = tell_sizes(tty, to);
-    let ended = carry(streams, typed, async |bytes| output::write_all(&bytes));
+    let ended = relay(streams, typed, async |bytes| output::write_all(&bytes));
     let code = tokio::select! {
         code = ended => code,
         told = told => told,
@@ -75,14 +75,14 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 const CODE_TERMINATED: i32 = 128 + 15;
 
 /// Tells each new size of the terminal; ends only if that is not possible.
-async fn tell_sizes(tty: bool, to: mpsc::Sender<Typed>) -> anyhow::Result<i32> {
+async fn tell_sizes(tty: bool, to: mpsc::Sender<CommandInput>) -> anyhow::Result<i32> {
     if !tty {
         return std::future::pending().await;
     }
     let mut changes = signal(SignalKind::window_change()).context("watching for terminal size changes")?;
     while changes.recv().await.is_some() {
         if let Some((width, height)) = terminal::size()
-            && to.send(Typed::Size(width, height)).await.is_err()
+            && to.send(CommandInput::Size(width, height)).await.is_err()
         {
             break;
         }

@@ -2,7 +2,7 @@
 
 use crate::kube::{Discovery, Global, Resource, Session, escape, items, targets};
 use crate::output;
-use crate::print::{Form, Heading, ObjectForm, Whole};
+use crate::print::{Heading, ObjectFormat, OutputFormat, PrintScope};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::jsonpath::{Template, TemplateError};
 use dhow_cli_core::sort;
@@ -22,7 +22,7 @@ pub(crate) struct Args {
     /// Output format; the default is a table. One of wide, yaml, json, name, jsonpath=TEMPLATE,
     /// jsonpath-as-json=TEMPLATE, jsonpath-file=FILE, custom-columns=HEADER:PATH,…, custom-columns-file=FILE
     #[arg(short, long, value_name = "FORM", value_parser = form)]
-    output: Option<Form>,
+    output: Option<OutputFormat>,
     /// Include objects in all namespaces
     #[arg(short = 'A', long)]
     all_namespaces: bool,
@@ -53,8 +53,8 @@ fn path_of(text: &str) -> Result<Template, TemplateError> {
     Template::parse_relaxed(text)
 }
 
-fn form(text: &str) -> Result<Form, String> {
-    Form::parse(text).map_err(|err| format!("{err:#}"))
+fn form(text: &str) -> Result<OutputFormat, String> {
+    OutputFormat::parse(text).map_err(|err| format!("{err:#}"))
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
@@ -67,9 +67,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         }
     }
     match &args.output {
-        None | Some(Form::Wide) => tables(&args, &session, &queries).await,
-        Some(Form::Objects(form)) if args.watch => watch_objects(form, &args, &session, &queries).await,
-        Some(Form::Objects(form)) => objects(form, &args, &session, &queries).await,
+        None | Some(OutputFormat::Wide) => tables(&args, &session, &queries).await,
+        Some(OutputFormat::Objects(form)) if args.watch => watch_objects(form, &args, &session, &queries).await,
+        Some(OutputFormat::Objects(form)) => objects(form, &args, &session, &queries).await,
     }
 }
 
@@ -168,7 +168,7 @@ fn tell(mut refused: Vec<ClientError>) -> anyhow::Result<()> {
 }
 
 fn is_shown(args: &Args, column: &Tree) -> bool {
-    args.output == Some(Form::Wide) || column["priority"].as_i64().unwrap_or(0) == 0
+    args.output == Some(OutputFormat::Wide) || column["priority"].as_i64().unwrap_or(0) == 0
 }
 
 fn columns(table: &Tree) -> &[Tree] {
@@ -251,7 +251,7 @@ async fn watch(args: &Args, session: &Session, resource: &Resource, name: Option
 }
 
 async fn objects(
-    form: &ObjectForm,
+    form: &ObjectFormat,
     args: &Args,
     session: &Session,
     queries: &[(&Resource, Option<String>)],
@@ -274,31 +274,31 @@ async fn objects(
         let objects: Vec<&Tree> = all.iter().map(|(_, object)| object).collect();
         all = sort::order(&objects, path)?.into_iter().map(|place| all[place].clone()).collect();
     }
-    form.show(&all, if one { Whole::Object } else { Whole::List }, heading_wish(args))?;
+    form.show(&all, if one { PrintScope::Object } else { PrintScope::List }, heading_option(args))?;
     tell(refused)
 }
 
-fn heading_wish(args: &Args) -> Heading {
+fn heading_option(args: &Args) -> Heading {
     if args.no_headers { Heading::Hidden } else { Heading::Shown }
 }
 
 /// Shows each object as it is, and again after each change.
 async fn watch_objects(
-    form: &ObjectForm,
+    form: &ObjectFormat,
     args: &Args,
     session: &Session,
     queries: &[(&Resource, Option<String>)],
 ) -> anyhow::Result<()> {
     let (resource, name) = watched(queries)?;
     let mut watcher = session.client.watch(&path(args, session, resource, name));
-    let mut heading = heading_wish(args);
+    let mut heading = heading_option(args);
     loop {
         let objects = match watcher.next().await {
             Event::Restarted(objects) => objects,
             Event::Applied(object) | Event::Deleted(object) => vec![object],
         };
         for object in objects {
-            form.show(&[(resource, object)], Whole::Object, heading)?;
+            form.show(&[(resource, object)], PrintScope::Object, heading)?;
             heading = Heading::Hidden;
         }
     }

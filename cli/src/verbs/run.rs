@@ -7,7 +7,7 @@ use crate::kube::{Global, Session, escape, items};
 use crate::output;
 use crate::verbs::{inspect, push, rollout};
 use anyhow::{Context as _, bail};
-use dhow_cli_core::run::{Application, Found, Shape};
+use dhow_cli_core::run::{Application, RunOptions, StartupState};
 use dhow_client::{ClientError, Event, PatchType, resource_path};
 use dhow_image::Reference;
 use dhow_runtime_contract::{EntryPoint, HTTP_PORT_DEFAULT};
@@ -51,7 +51,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     check_image(&args.image)?;
-    let shape = Shape { port: args.port, replicas: args.replicas, is_internal: args.internal };
+    let shape = RunOptions { port: args.port, replicas: args.replicas, is_internal: args.internal };
     // A name that the server would refuse is refused before anything is pushed.
     Application::check_name(&args.name)?;
     let session = global.session()?;
@@ -178,15 +178,15 @@ async fn failure(session: &Session, application: &Application) -> anyhow::Error 
             Event::Deleted(_) => continue,
         };
         for pod in pods {
-            match application.look(&pod) {
-                Found::Nothing => {}
-                Found::Waiting(why) => {
+            match application.startup_state(&pod) {
+                StartupState::Nothing => {}
+                StartupState::Waiting(why) => {
                     if pending != why {
                         output::note(format!("waiting: {why}"));
                         pending = why;
                     }
                 }
-                Found::Failure(why) => {
+                StartupState::Failure(why) => {
                     let name = &application.name;
                     return anyhow::anyhow!(
                         "{why}\nhint: fix the problem and run the same command again, or clean up with `dhow \

@@ -84,7 +84,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let Args { certificate_seconds, load_balancer_pool, scheduler_profile, acme, access, spans, .. } = args;
     let spans = spans.start()?;
     let data_dir = data_dir.map_or_else(paths::data_dir, Ok)?;
-    let kubeconfig = kubeconfig::chosen(global.kubeconfig.as_ref(), &data_dir)?;
+    let kubeconfig = kubeconfig::checked_path(global.kubeconfig.as_ref(), &data_dir)?;
     let mut config = Config::new(state_dir(&data_dir), bind);
     config.name = name;
     config.tls_sans = tls_sans;

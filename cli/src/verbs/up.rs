@@ -79,7 +79,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let data_dir = args.data_dir.clone().map_or_else(paths::data_dir, Ok)?;
-    let kubeconfig = kubeconfig::chosen(global.kubeconfig.as_ref(), &data_dir)?;
+    let kubeconfig = kubeconfig::checked_path(global.kubeconfig.as_ref(), &data_dir)?;
     if args.detach && std::env::var_os(paths::FOREGROUND_ENV).is_none() {
         return background::start(&data_dir).await;
     }

@@ -9,7 +9,7 @@ use tokio::time::sleep_until;
 use wasmtime::{Store, UpdateDeadline};
 
 use crate::compile::program::{Command, CommandPre};
-use crate::container::{End, Shared, Wish, wished};
+use crate::container::{DesiredState, End, Shared, stop_requested};
 use crate::cpu::meter::{Metered, is_turn_over};
 use crate::engine::Engine;
 use crate::io::input::Input;
@@ -22,7 +22,7 @@ const DROP_INLINE_BYTES_MAX: u64 = 8 << 20;
 
 pub(crate) async fn run(
     engine: &Engine,
-    Command { pre, hears_of_its_end }: &Command,
+    Command { pre, imports_lifecycle }: &Command,
     template: &Template,
     input: Input,
     sink: &Sink,
@@ -32,7 +32,7 @@ pub(crate) async fn run(
     let (stdout, stderr) = sink.outputs();
     let guest = template.guest(memory, input, stdout, stderr);
     let mut store = new_store(pre.engine(), guest);
-    let mut wishes = shared.wishes();
+    let mut desired_state = shared.desired_state();
     let began = Arc::new(AtomicBool::new(false));
     // It owns all that it works with: it may be polled by the threads of the slow lane.
     let guest = {
@@ -52,9 +52,9 @@ pub(crate) async fn run(
     let mut guest = Metered::new(guest, shared.cpu().clone(), engine.ticker().clone(), engine.lane().clone());
     tokio::select! {
         biased;
-        wish = its_end(&mut wishes, hears_of_its_end.then(|| template.stop_notice())) => {
+        desired = its_end(&mut desired_state, imports_lifecycle.then(|| template.stop_notice())) => {
             discard(guest, template.memory().held()).await;
-            End::wished(wish)
+            End::requested(desired)
         }
         (result, store) = &mut guest => {
             let held = store.data().memory.held();
@@ -64,8 +64,8 @@ pub(crate) async fn run(
                 Err(error) => End::failed(error, began.load(Ordering::Relaxed)),
             };
             match (result, shared.core_dump()) {
-                (Err(error), Some(path)) if trap::leaves_core(&error, held) => {
-                    trap::keep_core(store, error, path.clone(), sink).await;
+                (Err(error), Some(path)) if trap::should_dump_core(&error, held) => {
+                    trap::write_core_dump(store, error, path.clone(), sink).await;
                 }
                 _ => discard(store, held).await,
             }
@@ -76,17 +76,17 @@ pub(crate) async fn run(
 
 /// Waits until the program is to be ended: when it is killed, or asked to stop; if it wants to hear of that, when its
 /// grace is over.
-async fn its_end(wishes: &mut watch::Receiver<Wish>, hears: Option<&Arc<StopNotice>>) -> Wish {
-    let Some(notice) = hears else { return wished(wishes).await };
-    let mut wish = wished(wishes).await;
-    while let Wish::Stop(deadline) = wish {
+async fn its_end(desired_state: &mut watch::Receiver<DesiredState>, hears: Option<&Arc<StopNotice>>) -> DesiredState {
+    let Some(notice) = hears else { return stop_requested(desired_state).await };
+    let mut desired = stop_requested(desired_state).await;
+    while let DesiredState::Stop(deadline) = desired {
         notice.give(deadline);
         tokio::select! {
-            () = sleep_until(deadline) => return Wish::Kill,
-            Ok(()) = wishes.changed() => wish = *wishes.borrow_and_update(),
+            () = sleep_until(deadline) => return DesiredState::Kill,
+            Ok(()) = desired_state.changed() => desired = *desired_state.borrow_and_update(),
         }
     }
-    wish
+    desired
 }
 
 /// Makes the instance, says so, and runs it.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dhow_host::{Accounts, FileAccount, MemoryTerms, PodInfo, Setup, SetupError, Template};
+use dhow_host::{Accounts, FileAccount, MemoryBounds, PodInfo, Setup, SetupError, Template};
 use dhow_runtime_contract::{
     Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, HttpServing, MemoryInUse, RequestFault, Usage,
 };
@@ -33,7 +33,7 @@ use crate::io::pipe::BytePipe;
 use crate::io::tee::Tee;
 use crate::serve::client_requests::ClientMeter;
 use crate::{command, serve};
-use connect::{Ends, InputSource, connect};
+use connect::{InputSource, StdioEnds, connect};
 use end::CODE_KILLED;
 
 pub use connect::Io;
@@ -44,9 +44,9 @@ const FLUSH_MAX: Duration = Duration::from_secs(5);
 /// What is kept of the reason why a request failed; its log has all of it.
 const FAULT_BYTES_MAX: usize = 256;
 
-/// What is wished of a container. Later wishes are never weaker than earlier ones.
+/// The state requested for a container. A later request is never weaker than an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Wish {
+pub(crate) enum DesiredState {
     Run,
     /// End in order, until then.
     Stop(Instant),
@@ -71,7 +71,7 @@ pub(crate) struct Shared {
     env: Arc<[(String, String)]>,
     started_at: Time,
     phase: watch::Sender<Phase>,
-    wish: watch::Sender<Wish>,
+    desired: watch::Sender<DesiredState>,
     cpu: Arc<Cpu>,
     accounts: Accounts,
     /// Threads of its own, while it runs.
@@ -87,10 +87,10 @@ pub(crate) struct Shared {
     stdin: tokio::sync::Mutex<Option<DuplexStream>>,
 }
 
-/// Why somebody does not hear a container any more that runs on.
+/// An attached client was disconnected from a running container because it read too slowly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the container's output was not read in time; the full output is in its log")]
-pub struct NotHeard;
+pub struct AttachLagged;
 
 /// The HTTP requests of one container.
 #[derive(Default)]
@@ -135,11 +135,11 @@ impl Container {
     /// command that imports `dhow:pod/lifecycle` to end by itself. Any other has no way to hear of it and ends at once.
     pub fn stop(&self, grace: Duration) {
         let deadline = Instant::now() + grace;
-        self.shared.wish.send_if_modified(|wish| match *wish {
-            Wish::Kill => false,
-            Wish::Stop(earlier) if earlier <= deadline => false,
+        self.shared.desired.send_if_modified(|desired| match *desired {
+            DesiredState::Kill => false,
+            DesiredState::Stop(earlier) if earlier <= deadline => false,
             _ => {
-                *wish = Wish::Stop(deadline);
+                *desired = DesiredState::Stop(deadline);
                 true
             }
         });
@@ -193,7 +193,7 @@ impl Container {
     /// Gives it other bounds while it runs. If it has more memory than it would be allowed, nothing changes.
     pub fn resize(&self, bounds: &Bounds) -> Result<(), MemoryInUse> {
         let Shared { cpu, accounts, .. } = &*self.shared;
-        accounts.memory.set_terms(memory_terms(bounds))?;
+        accounts.memory.set_bounds(memory_terms(bounds))?;
         cpu.resize(bounds.cpu_request_m, bounds.cpu_limit_m);
         Ok(())
     }
@@ -209,15 +209,15 @@ impl Container {
         &self,
         stdout: Box<dyn AsyncWrite + Send + Unpin>,
         stderr: Box<dyn AsyncWrite + Send + Unpin>,
-    ) -> Result<(), NotHeard> {
+    ) -> Result<(), AttachLagged> {
         let Some(tee) = &self.shared.tee else { return Ok(()) };
         let pipes = [Channel::Stdout, Channel::Stderr].map(|channel| Listening(tee.listen(channel)));
         let [out, err] = &pipes;
         let pumps = async { tokio::join!(out.0.clone().pump(stdout), err.0.clone().pump(stderr)) };
         tokio::select! {
             _ended = pumps => Ok(()),
-            () = out.0.stuck() => Err(NotHeard),
-            () = err.0.stuck() => Err(NotHeard),
+            () = out.0.stuck() => Err(AttachLagged),
+            () = err.0.stuck() => Err(AttachLagged),
         }
     }
 
@@ -249,12 +249,12 @@ impl Shared {
     }
 
     fn kill(&self) {
-        self.wish.send_if_modified(|wish| std::mem::replace(wish, Wish::Kill) != Wish::Kill);
+        self.desired.send_if_modified(|desired| std::mem::replace(desired, DesiredState::Kill) != DesiredState::Kill);
     }
 
     /// Ends the container at once if its node runs out of memory and it is the one to go.
     async fn kill_when_doomed(&self) -> Infallible {
-        self.accounts.memory.doomed().await;
+        self.accounts.memory.wait_for_oom_kill().await;
         self.kill();
         std::future::pending().await
     }
@@ -263,8 +263,8 @@ impl Shared {
         self.phase.send_replace(Phase::Running);
     }
 
-    pub(crate) fn wishes(&self) -> watch::Receiver<Wish> {
-        self.wish.subscribe()
+    pub(crate) fn desired_state(&self) -> watch::Receiver<DesiredState> {
+        self.desired.subscribe()
     }
 
     pub(crate) fn requests(&self) -> &Requests {
@@ -295,20 +295,20 @@ impl Shared {
     }
 }
 
-/// Waits until something other than running is wished.
-pub(crate) async fn wished(wishes: &mut watch::Receiver<Wish>) -> Wish {
+/// Waits until the desired state is no longer running.
+pub(crate) async fn stop_requested(desired_state: &mut watch::Receiver<DesiredState>) -> DesiredState {
     // The reference that the wait gives holds a lock and must be gone before the next wait.
-    let wish = wishes.wait_for(|wish| *wish != Wish::Run).await.map(|wish| *wish);
-    match wish {
-        Ok(wish) => wish,
+    let desired = desired_state.wait_for(|desired| *desired != DesiredState::Run).await.map(|desired| *desired);
+    match desired {
+        Ok(desired) => desired,
         // Nobody is left who could wish anything.
         Err(_) => std::future::pending().await,
     }
 }
 
 /// Waits until the container is to end at once.
-pub(crate) async fn killed(wishes: &mut watch::Receiver<Wish>) {
-    let gone = wishes.wait_for(|wish| *wish == Wish::Kill).await.is_err();
+pub(crate) async fn killed(desired_state: &mut watch::Receiver<DesiredState>) {
+    let gone = desired_state.wait_for(|desired| *desired == DesiredState::Kill).await.is_err();
     if gone {
         std::future::pending().await
     }
@@ -328,7 +328,7 @@ pub(crate) fn start(
     net: PodNet,
     within: Option<&Container>,
 ) -> Container {
-    let Ends { sink, input, pumps, capture, tee, stdin } = connect(io, engine.logs(), (spec.stdin, spec.tty));
+    let StdioEnds { sink, input, pumps, capture, tee, stdin } = connect(io, engine.logs(), (spec.stdin, spec.tty));
     let aside = aside(engine, &spec, within);
     let (cpu, accounts) = match within {
         Some(Container { shared }) => (shared.cpu.clone(), shared.accounts.clone()),
@@ -346,7 +346,7 @@ pub(crate) fn start(
         env: spec.env.clone(),
         started_at: now(),
         phase: watch::Sender::new(Phase::Starting),
-        wish: watch::Sender::new(Wish::Run),
+        desired: watch::Sender::new(DesiredState::Run),
         cpu,
         accounts,
         aside: Mutex::new(aside.clone().ok().flatten()),
@@ -401,8 +401,8 @@ pub(crate) fn start(
     container
 }
 
-fn memory_terms(bounds: &Bounds) -> MemoryTerms {
-    MemoryTerms { request: bounds.memory_request, limit: bounds.memory_limit }
+fn memory_terms(bounds: &Bounds) -> MemoryBounds {
+    MemoryBounds { request: bounds.memory_request, limit: bounds.memory_limit }
 }
 
 /// Threads of its own for a container that needs them; a command in it shares them.
@@ -421,7 +421,7 @@ fn aside(
         }
         None => {
             let dirs = spec.mounts.iter().map(|mount| mount.host.join(&mount.below)).collect();
-            engine.asides().open(dirs).map(|aside| Some(Arc::new(aside)))
+            engine.file_threads().open(dirs).map(|aside| Some(Arc::new(aside)))
         }
     }
 }
@@ -446,9 +446,9 @@ async fn run(
         } => end,
         never = shared.kill_when_doomed() => match never {},
     };
-    match shared.accounts.memory.doom() {
-        Some(doom) if end.reason == ExitReason::Killed => {
-            End { code: CODE_KILLED, reason: ExitReason::OomKilled, message: doom.to_string() }
+    match shared.accounts.memory.oom_kill() {
+        Some(oom_kill) if end.reason == ExitReason::Killed => {
+            End { code: CODE_KILLED, reason: ExitReason::OomKilled, message: oom_kill.to_string() }
         }
         _ => end,
     }
@@ -485,9 +485,9 @@ async fn templates(setups: Vec<Setup>, aside: Option<&FileThreads>, shared: &Sha
         open(setups)
     } else {
         let threads = aside.map_or_else(Handle::current, |aside| aside.handle().clone());
-        let mut wishes = shared.wishes();
+        let mut desired_state = shared.desired_state();
         tokio::select! {
-            wish = wished(&mut wishes) => return Err(End::wished(wish)),
+            desired = stop_requested(&mut desired_state) => return Err(End::requested(desired)),
             opened = threads.spawn_blocking(move || open(setups)) => {
                 opened.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
             }

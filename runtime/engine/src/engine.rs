@@ -26,7 +26,7 @@ use crate::container::{self, Container, Io};
 use crate::cpu::balance::Balance;
 use crate::cpu::lane::Lane;
 use crate::cpu::pods::Pods;
-use crate::cpu::priority::be_quick;
+use crate::cpu::priority::request_short_slices;
 use crate::cpu::ticker::Ticker;
 use crate::host_file_threads::FileThreadsByDirectory;
 use crate::io::logs::LogWriter;
@@ -37,8 +37,8 @@ use crate::serve::instance_slots::InstanceSlots;
 const COMPILERS_MAX: usize = 1;
 /// Threads for guests' file operations. A slow disk fills them and then makes guests wait, not the node.
 const FILE_THREADS_MAX: usize = 32;
-/// See [`Config::aftermath_max`]. A program that writes its log or tells others has done so by then.
-const AFTERMATH_MAX: Duration = Duration::from_secs(30);
+/// Default of [`Config::linger_max`]: enough for a program to write its log or notify other services.
+const LINGER_MAX: Duration = Duration::from_secs(30);
 /// How long containers have to end at shutdown after they were killed.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
 
@@ -53,8 +53,8 @@ pub struct Config {
     pub compiler: Compiler,
     /// What they are compiled to. Code of Pulley is taken in any case from somebody else who can make no other.
     pub code: Code,
-    /// How long an instance of an HTTP program may go on working when its clients have gone.
-    pub aftermath_max: Duration,
+    /// Maximum time that an HTTP instance may keep running after its clients have disconnected.
+    pub linger_max: Duration,
     /// Who keeps the buckets of containers whose specification says that they are the cluster's.
     pub buckets: Option<Arc<dyn ClusterBuckets>>,
     /// Who makes the files by which containers call the API server.
@@ -75,7 +75,7 @@ impl Config {
             workers: None,
             compiler: Compiler::default(),
             code: Code::default(),
-            aftermath_max: AFTERMATH_MAX,
+            linger_max: LINGER_MAX,
             buckets: None,
             api_access: None,
             cluster_api: None,
@@ -117,12 +117,12 @@ struct Inner {
     programs: Mutex<BTreeMap<String, Slot>>,
     containers: Mutex<BTreeMap<u64, Container>>,
     next_id: AtomicU64,
-    places: InstanceSlots,
-    asides: FileThreadsByDirectory,
+    instance_slots: InstanceSlots,
+    file_threads: FileThreadsByDirectory,
     memory: Arc<NodeMemory>,
     pods: Pods,
     quotas: Quotas,
-    aftermath_max: Duration,
+    linger_max: Duration,
     buckets: Option<Arc<dyn ClusterBuckets>>,
     api_access: Option<Arc<dyn ApiAccess>>,
     cluster_api: Option<Arc<dyn ClusterApi>>,
@@ -145,7 +145,7 @@ impl Engine {
             workers,
             compiler,
             code,
-            aftermath_max,
+            linger_max,
             buckets,
             api_access,
             cluster_api,
@@ -161,7 +161,7 @@ impl Engine {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(workers)
             .thread_name("dhow-guests")
-            .on_thread_start(be_quick)
+            .on_thread_start(request_short_slices)
             .on_thread_unpark(begin_turn)
             .max_blocking_threads(FILE_THREADS_MAX)
             .enable_all()
@@ -174,12 +174,12 @@ impl Engine {
                 programs: Mutex::default(),
                 containers: Mutex::default(),
                 next_id: AtomicU64::new(0),
-                places: InstanceSlots::new(HTTP_INSTANCES_MAX),
-                asides: FileThreadsByDirectory::default(),
+                instance_slots: InstanceSlots::new(HTTP_INSTANCES_MAX),
+                file_threads: FileThreadsByDirectory::default(),
                 memory: Arc::default(),
                 pods: Pods::default(),
                 quotas: Quotas::default(),
-                aftermath_max,
+                linger_max,
                 buckets,
                 api_access,
                 cluster_api,
@@ -403,12 +403,12 @@ impl Engine {
         &self.inner.lane
     }
 
-    pub(crate) fn places(&self) -> &InstanceSlots {
-        &self.inner.places
+    pub(crate) fn instance_slots(&self) -> &InstanceSlots {
+        &self.inner.instance_slots
     }
 
-    pub(crate) fn asides(&self) -> &FileThreadsByDirectory {
-        &self.inner.asides
+    pub(crate) fn file_threads(&self) -> &FileThreadsByDirectory {
+        &self.inner.file_threads
     }
 
     pub(crate) fn pods(&self) -> &Pods {
@@ -419,8 +419,8 @@ impl Engine {
         &self.inner.quotas
     }
 
-    pub(crate) fn aftermath_max(&self) -> Duration {
-        self.inner.aftermath_max
+    pub(crate) fn linger_max(&self) -> Duration {
+        self.inner.linger_max
     }
 
     pub(crate) fn logs(&self) -> &LogWriter {
@@ -443,7 +443,7 @@ impl Drop for Inner {
 async fn keep_balance(engine: Weak<Inner>, ticker: Arc<Ticker>) {
     let mut balance = Balance::default();
     loop {
-        ticker.looks().await;
+        ticker.balance_due().await;
         let Some(engine) = engine.upgrade() else { return };
         let containers = || {
             // Commands of `exec` have the account of their container.

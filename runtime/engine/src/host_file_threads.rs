@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use crate::cpu::priority::be_quick;
+use crate::cpu::priority::request_short_slices;
 
 /// Threads for the file operations of one start of such a container; more operations wait for these.
 const THREADS_MAX: usize = 8;
@@ -67,7 +67,7 @@ impl FileThreadsByDirectory {
             .thread_name("dhow-aside")
             .on_thread_start(move || {
                 begun.count.fetch_add(1, Ordering::Relaxed);
-                be_quick();
+                request_short_slices();
             })
             .on_thread_stop(move || {
                 ended.count.fetch_sub(1, Ordering::Relaxed);
@@ -108,12 +108,13 @@ mod tests {
 
     #[test]
     fn threads_that_do_not_come_back_count_against_their_directories_only() {
-        let (asides, dirs) = (FileThreadsByDirectory::default(), || vec![PathBuf::from("/b"), PathBuf::from("/a")]);
+        let (file_threads, dirs) =
+            (FileThreadsByDirectory::default(), || vec![PathBuf::from("/b"), PathBuf::from("/a")]);
         let (release, held) = mpsc::channel::<()>();
         let held = Arc::new(Mutex::new(held));
         let (stuck, told) = mpsc::channel();
         for _ in 0..STUCK_MAX / THREADS_MAX {
-            let aside = asides.open(dirs()).unwrap();
+            let aside = file_threads.open(dirs()).unwrap();
             for _ in 0..THREADS_MAX {
                 let (held, stuck) = (held.clone(), stuck.clone());
                 aside.handle().spawn_blocking(move || {
@@ -126,14 +127,14 @@ mod tests {
             (0..THREADS_MAX).for_each(|_| told.recv().unwrap());
         }
         // Those that live are no matter.
-        let _others: Vec<_> = (0..3).map(|_| asides.open(vec![PathBuf::from("/a")]).unwrap()).collect();
+        let _others: Vec<_> = (0..3).map(|_| file_threads.open(vec![PathBuf::from("/a")]).unwrap()).collect();
         let same = vec![PathBuf::from("/a"), PathBuf::from("/b")];
-        let refused = asides.open(same.clone()).err().unwrap();
+        let refused = file_threads.open(same.clone()).err().unwrap();
         assert!(refused.contains("operations from previous runs are still blocked"), "{refused}");
-        assert!(asides.open(vec![PathBuf::from("/a")]).is_ok());
+        assert!(file_threads.open(vec![PathBuf::from("/a")]).is_ok());
         drop(release);
         let deadline = Deadline::new("the blocked operations to finish");
-        while asides.open(same.clone()).is_err() {
+        while file_threads.open(same.clone()).is_err() {
             deadline.check();
             std::thread::yield_now();
         }

@@ -37,7 +37,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use wasmtime_wasi_http::WasiBody;
 
 use crate::compile::program::Pre;
-use crate::container::{End, Routed, Shared, Wish, killed, wished};
+use crate::container::{DesiredState, End, Routed, Shared, killed, stop_requested};
 use crate::cpu::lane::Lane;
 use crate::cpu::meter::Metered;
 use crate::cpu::ticker::Ticker;
@@ -46,7 +46,7 @@ use crate::io::output::Sink;
 use client_requests::OpenRequest;
 use concurrent_instances::{ConcurrentInstances, InstanceClient};
 use connection_timeouts::{Protocol, TimedStream};
-use instance_slots::Asker;
+use instance_slots::Requester;
 use instances::{Answer, Failure, IdlePool, Instances, Reply};
 use request_body::RequestBody;
 use routes::Routes;
@@ -83,7 +83,7 @@ pub(crate) async fn run(
         Ok(listeners) => listeners,
         Err(end) => return end,
     };
-    let (claims, pool) = (engine.places().claims(serving.requests), Arc::<IdlePool>::default());
+    let (claims, pool) = (engine.instance_slots().claims(serving.requests), Arc::<IdlePool>::default());
     let numbered = programs.iter().zip(templates).enumerate();
     let made = numbered.map(|(number, (Routed { program, .. }, template))| match &program.inner.pre {
         Pre::Http(pre) => {
@@ -110,35 +110,35 @@ pub(crate) async fn run(
     }
     let mut ports = JoinSet::new();
     for listener in listeners {
-        ports.spawn(accept(server.clone(), listener, shared.wishes()));
+        ports.spawn(accept(server.clone(), listener, shared.desired_state()));
     }
     shared.set_running();
     drop(server);
 
-    let mut wishes = shared.wishes();
+    let mut desired_state = shared.desired_state();
     tokio::select! {
-        _ = wished(&mut wishes) => {}
+        _ = stop_requested(&mut desired_state) => {}
         () = all(&mut ports) => {}
     }
     // A wish ends the ports too, and may do so before it is seen above.
-    let wish = *wishes.borrow();
-    if wish == Wish::Run {
+    let desired = *desired_state.borrow();
+    if desired == DesiredState::Run {
         let message = "the Pod's network was removed".to_owned();
-        return End { reason: ExitReason::Error, message, ..End::wished(Wish::Kill) };
+        return End { reason: ExitReason::Error, message, ..End::requested(DesiredState::Kill) };
     }
     // Leaving this function drops the ports' tasks, and with them connections and guests.
-    match wish {
-        Wish::Stop(deadline) => {
+    match desired {
+        DesiredState::Stop(deadline) => {
             instances.iter().for_each(|instances| instances.stop_notice().give(deadline));
             tokio::select! {
                 drained = timeout_at(deadline, all(&mut ports)) => match drained {
                     Ok(()) => End::completed(),
-                    Err(_) => End::wished(Wish::Kill),
+                    Err(_) => End::requested(DesiredState::Kill),
                 },
-                () = killed(&mut wishes) => End::wished(Wish::Kill),
+                () = killed(&mut desired_state) => End::requested(DesiredState::Kill),
             }
         }
-        _ => End::wished(Wish::Kill),
+        _ => End::requested(DesiredState::Kill),
     }
 }
 
@@ -173,17 +173,17 @@ fn report_panic(ended: Result<(), tokio::task::JoinError>) {
 }
 
 /// Takes connections until something else is wished, then waits for those it has.
-async fn accept(server: Arc<Server>, listener: Listener, mut wishes: watch::Receiver<Wish>) {
+async fn accept(server: Arc<Server>, listener: Listener, mut desired_state: watch::Receiver<DesiredState>) {
     let mut connections = JoinSet::new();
     loop {
         let full = connections.len() >= CONNECTIONS_MAX;
         tokio::select! {
             biased;
-            _ = wished(&mut wishes) => break,
+            _ = stop_requested(&mut desired_state) => break,
             Some(ended) = connections.join_next() => report_panic(ended),
             accepted = listener.accept(), if !full => match accepted {
                 Ok(stream) => {
-                    connections.spawn(converse(server.clone(), stream, wishes.clone()));
+                    connections.spawn(serve_connection(server.clone(), stream, desired_state.clone()));
                 }
                 Err(error) => {
                     tracing::debug!(%error, "an HTTP container's listener stopped");
@@ -195,7 +195,9 @@ async fn accept(server: Arc<Server>, listener: Listener, mut wishes: watch::Rece
     // Who has connected before that may have asked already.
     while connections.len() < CONNECTIONS_MAX && !listener.end_if_idle() {
         match listener.try_accept() {
-            Some(Ok(stream)) => drop(connections.spawn(converse(server.clone(), stream, wishes.clone()))),
+            Some(Ok(stream)) => {
+                drop(connections.spawn(serve_connection(server.clone(), stream, desired_state.clone())))
+            }
             Some(Err(_)) => break,
             // It was no use to anybody.
             None => {}
@@ -205,14 +207,14 @@ async fn accept(server: Arc<Server>, listener: Listener, mut wishes: watch::Rece
     all(&mut connections).await;
 }
 
-/// Answers the requests of one connection. Dropping this future ends its guests.
-async fn converse(server: Arc<Server>, stream: Stream, mut wishes: watch::Receiver<Wish>) {
-    let asker = if server.instances.net().is_from_node(&stream) { Asker::Node } else { Asker::Client };
+/// Serves the requests of one connection. Dropping this future terminates its guests.
+async fn serve_connection(server: Arc<Server>, stream: Stream, mut desired_state: watch::Receiver<DesiredState>) {
+    let requester = if server.instances.net().is_from_node(&stream) { Requester::Node } else { Requester::Client };
     let wants_identity = server.instances.serving().client_identity;
     let identity = if wants_identity { identity_of(server.instances.net(), &stream).await } else { None };
-    let caller = Caller { addr: stream.peer_addr(), asker, identity, edge: stream.edge() };
+    let caller = Caller { addr: stream.peer_addr(), requester, identity, edge: stream.edge() };
     let late = async {
-        wished(&mut wishes).await;
+        stop_requested(&mut desired_state).await;
         sleep(FIRST_MAX).await;
     };
     let opened = tokio::select! {
@@ -221,9 +223,9 @@ async fn converse(server: Arc<Server>, stream: Stream, mut wishes: watch::Receiv
         () = late => return,
     };
     match opened {
-        Ok((stream, Protocol::Http1)) => http1::converse(server, stream, caller, wishes).await,
+        Ok((stream, Protocol::Http1)) => http1::serve_connection(server, stream, caller, desired_state).await,
         // In a place of its own: it is large, and most connections shall not have room for it.
-        Ok((stream, Protocol::Http2)) => Box::pin(http2::converse(server, stream, caller, wishes)).await,
+        Ok((stream, Protocol::Http2)) => Box::pin(http2::serve_connection(server, stream, caller, desired_state)).await,
         Err(error) => tracing::debug!(%error, "setting up an HTTP connection failed"),
     }
 }
@@ -238,7 +240,7 @@ fn note_end(result: hyper::Result<()>) {
 #[derive(Clone, Debug)]
 struct Caller {
     addr: SocketAddr,
-    asker: Asker,
+    requester: Requester,
     /// What [`CLIENT_IDENTITY`] says of it.
     identity: Option<HeaderValue>,
     /// Its counters.
@@ -267,7 +269,7 @@ struct Server {
     crowd: ConcurrentInstances,
     /// What the first program of an application has to know of the others.
     application: Option<Box<Application>>,
-    aftermath_max: Duration,
+    linger_max: Duration,
     shared: Arc<Shared>,
     spans: Tracer,
     ticker: Arc<Ticker>,
@@ -292,9 +294,9 @@ impl Server {
     ) -> Arc<Self> {
         Arc::new(Self {
             instances: instances.clone(),
-            crowd: ConcurrentInstances::new(engine.aftermath_max()),
+            crowd: ConcurrentInstances::new(engine.linger_max()),
             application,
-            aftermath_max: engine.aftermath_max(),
+            linger_max: engine.linger_max(),
             shared: shared.clone(),
             spans: engine.spans().clone(),
             ticker: engine.ticker().clone(),
@@ -317,7 +319,7 @@ impl Server {
         }
         let (begun, edge) = (Instant::now(), caller.edge.clone());
         // Probes would be most of all.
-        let span = if caller.asker == Asker::Client { self.spans.begin(&mut request) } else { None };
+        let span = if caller.requester == Requester::Client { self.spans.begin(&mut request) } else { None };
         let address = caller.addr.ip();
         let response = self.reply(request, caller, guests).await;
         if let Some(span) = span {
@@ -370,13 +372,13 @@ impl Server {
             Err((status, text)) => return page(status, text),
         };
         self.shared.requests().asked.fetch_add(1, Ordering::Relaxed);
-        let open = (caller.asker == Asker::Client).then(|| OpenRequest::new(&self.shared));
+        let open = (caller.requester == Requester::Client).then(|| OpenRequest::new(&self.shared));
         let answer = if server.instances.are_shared() {
-            let answer = server.answer_shared(request, caller.asker, guests).await;
+            let answer = server.answer_shared(request, caller.requester, guests).await;
             drop(open);
             answer
         } else {
-            server.answer_alone(request, caller.asker, guests, open).await
+            server.answer_alone(request, caller.requester, guests, open).await
         };
         if answer.is_err() {
             self.shared.requests().failed.fetch_add(1, Ordering::Relaxed);
@@ -394,7 +396,7 @@ impl Server {
                 page(StatusCode::INTERNAL_SERVER_ERROR, "the program responded with an error; see its log\n")
             }
         };
-        if caller.asker == Asker::Client && response.status().is_server_error() {
+        if caller.requester == Requester::Client && response.status().is_server_error() {
             self.shared.requests().clients.fail();
         }
         response
@@ -417,12 +419,12 @@ impl Server {
     async fn answer_alone(
         self: &Arc<Self>,
         request: Request<RequestBody>,
-        asker: Asker,
+        requester: Requester,
         guests: &Mutex<Guests>,
         open: Option<OpenRequest>,
     ) -> Answer {
         let (reply, mut answer) = Reply::new();
-        let work = self.instances.clone().work(request, asker, reply);
+        let work = self.instances.clone().work(request, requester, reply);
         let mut guest = self.metered(async move {
             work.await;
             // Its body may have been longer on its way than its head.
@@ -455,14 +457,14 @@ impl Server {
     async fn answer_shared(
         self: &Arc<Self>,
         mut request: Request<RequestBody>,
-        asker: Asker,
+        requester: Requester,
         guests: &Mutex<Guests>,
     ) -> Answer {
-        let Some(_slot) = self.instances.slot(asker).await else { return Err(self.instances.note_busy()) };
+        let Some(_slot) = self.instances.slot(requester).await else { return Err(self.instances.note_busy()) };
         let deadline = Instant::now() + ANSWER_MAX;
         loop {
             let (reply, answer) = Reply::new();
-            let client = self.crowd.give(&self.instances, (request, asker), reply, |work| self.metered(work));
+            let client = self.crowd.give(&self.instances, (request, requester), reply, |work| self.metered(work));
             match timeout_at(deadline, answer).await {
                 Ok(Ok(Err(Failure::Again(again)))) => request = *again,
                 Ok(answer) => {
@@ -486,7 +488,7 @@ impl Server {
         loop {
             let before = writes.load(Ordering::Relaxed);
             // Who lets guests go on for less than that without a client does not want them to go on longer here.
-            sleep(self.aftermath_max.min(SILENCE_MAX)).await;
+            sleep(self.linger_max.min(SILENCE_MAX)).await;
             if before.is_multiple_of(2) && writes.load(Ordering::Relaxed) == before {
                 return;
             }
@@ -497,8 +499,8 @@ impl Server {
     async fn see_off(&self, guests: &Mutex<Guests>) {
         let Guests { mut own, shared } = std::mem::take(&mut *guests.lock());
         drop(shared);
-        if timeout(self.aftermath_max, all(&mut own)).await.is_err() {
-            self.instances.note_aftermath();
+        if timeout(self.linger_max, all(&mut own)).await.is_err() {
+            self.instances.note_linger_timeout();
         }
     }
 

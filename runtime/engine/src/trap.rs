@@ -60,13 +60,13 @@ pub(crate) fn describe(error: &wasmtime::Error) -> String {
     text
 }
 
-/// Whether an instance that ended like this, with so much memory, leaves something to dump.
-pub(crate) fn leaves_core(error: &wasmtime::Error, held_bytes: u64) -> bool {
+/// Whether an instance that failed with this error and memory size should get a core dump.
+pub(crate) fn should_dump_core(error: &wasmtime::Error, held_bytes: u64) -> bool {
     held_bytes <= CORE_BYTES_MAX && error.is::<WasmCoreDump>()
 }
 
-/// Keeps what a guest that trapped left in memory for a debugger, and says so in its log.
-pub(crate) async fn keep_core(store: Store<Guest>, error: wasmtime::Error, path: PathBuf, sink: &Sink) {
+/// Writes a core dump of a guest that trapped, and notes it in the container's log.
+pub(crate) async fn write_core_dump(store: Store<Guest>, error: wasmtime::Error, path: PathBuf, sink: &Sink) {
     let Some(_turn) = core_turn().await else {
         return sink.note("skipped a core dump because other containers' core dumps were being written");
     };

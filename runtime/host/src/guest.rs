@@ -19,7 +19,7 @@ use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use crate::accounts::file_account::FileAccount;
-use crate::accounts::memory::{MemoryAccount, MemoryMeter, MemoryTally, MemoryTerms, NodeMemory};
+use crate::accounts::memory::{MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory};
 use crate::api_access::{AccessDir, ApiAccess};
 use crate::cluster::ClusterBuckets;
 use crate::cluster_api::ClusterApi;
@@ -77,7 +77,12 @@ pub struct Accounts {
 
 impl Accounts {
     /// Of a new container, whose pod may have a limit of its own.
-    pub fn new(node: &Arc<NodeMemory>, memory: MemoryTerms, pod: Option<Arc<MemoryTally>>, files: FileAccount) -> Self {
+    pub fn new(
+        node: &Arc<NodeMemory>,
+        memory: MemoryBounds,
+        pod: Option<Arc<MemoryTally>>,
+        files: FileAccount,
+    ) -> Self {
         Self { memory: MemoryAccount::new(node, memory, pod), files: Arc::new(files) }
     }
 }

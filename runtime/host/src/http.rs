@@ -25,7 +25,7 @@ use wasmtime_wasi_http::p3::bindings::http::types::ErrorCode as ErrorCodeP3;
 use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use crate::tls::{self, Trust};
-use connections::{Connections, Destination, Duplex, Lease, Unanswered, repeated};
+use connections::{Connections, Destination, Duplex, Lease, SendFailure, repeated};
 
 /// How long a connection may take when the guest names no limit.
 const CONNECT_DEFAULT: Duration = Duration::from_secs(60);
@@ -159,9 +159,9 @@ async fn attempt(
         };
         // The server may have closed the connection in this moment.
         request = match (unanswered, again) {
-            (Unanswered { unsent: Some(unsent), .. }, _) => unsent,
-            (Unanswered { error: Error::Hyper(error), .. }, Some(again)) if is_closed(&error) => again,
-            (Unanswered { error, .. }, _) => return Err(error),
+            (SendFailure { unsent: Some(unsent), .. }, _) => unsent,
+            (SendFailure { error: Error::Hyper(error), .. }, Some(again)) if is_closed(&error) => again,
+            (SendFailure { error, .. }, _) => return Err(error),
         };
         way.reached = None;
     }
@@ -181,10 +181,10 @@ async fn exchange(
     request: Request<WasiBody>,
     options: &RequestOptions,
     end: Option<Instant>,
-) -> Result<(Response<WasiBody>, Finish), Unanswered> {
+) -> Result<(Response<WasiBody>, Finish), SendFailure> {
     let answer_max = options.first_byte_timeout.unwrap_or(ANSWER_DEFAULT);
     let part_max = options.between_bytes_timeout.unwrap_or(ANSWER_DEFAULT);
-    let late = |_| Unanswered { error: Error::ConnectionReadTimeout, unsent: None };
+    let late = |_| SendFailure { error: Error::ConnectionReadTimeout, unsent: None };
     let response = timeout(answer_max, lease.send(request)).await.map_err(late)??;
     let response = response.map(|incoming| AnswerBody::new(incoming, lease, (part_max, end)).boxed_unsync());
     // The connection has a task of its own, which goes on without the guest.

@@ -36,7 +36,7 @@ mod tls;
 
 pub use accounts::file_account::{FileAccount, FileUse};
 pub use accounts::memory::{
-    MemoryAccount, MemoryMeter, MemoryTally, MemoryTerms, NodeMemory, NodeOutOfMemory, OutOfMemory,
+    MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory, NodeOutOfMemory, OutOfMemory,
 };
 pub use accounts::quota::Quotas;
 pub use api_access::{ApiAccess, ApiFiles};
@@ -44,6 +44,6 @@ pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
 pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart, ApiSelection, ApiWatch, ClusterApi};
 pub use device::{HostInterface, Value};
 pub use guest::{Accounts, Guest, Setup, SetupError, Template};
-pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, hears_of_its_end, is_known_import};
+pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, imports_lifecycle, is_known_import};
 pub use p3::add_to_linker as add_p3_to_linker;
 pub use pod::{PodInfo, StopNotice};

@@ -115,8 +115,8 @@ fn drafts() -> impl Iterator<Item = &'static str> {
     all.into_iter().flatten().copied()
 }
 
-/// Whether a program that imports these interfaces wants to be told of its end, and not just ended.
-pub fn hears_of_its_end<'a>(mut imports: impl Iterator<Item = &'a str>) -> bool {
+/// Whether a program with these imports expects to be notified before it is terminated.
+pub fn imports_lifecycle<'a>(mut imports: impl Iterator<Item = &'a str>) -> bool {
     imports.any(|name| name.starts_with(pod::LIFECYCLE))
 }
 

@@ -26,21 +26,21 @@ pub(crate) enum SocketFamily {
 
 impl SocketFamily {
     /// All addresses of the Pod, and any port.
-    pub(crate) fn anywhere(self) -> SocketAddr {
+    pub(crate) fn unspecified(self) -> SocketAddr {
         match self {
             Self::V4 => (Ipv4Addr::UNSPECIFIED, 0).into(),
             Self::V6 => (Ipv6Addr::UNSPECIFIED, 0).into(),
         }
     }
 
-    /// An address that the guest names, as the network knows it. `None` if it is of the other family.
-    pub(crate) fn inward(self, address: SocketAddr) -> Option<SocketAddr> {
+    /// Converts a guest's address to a network address. Returns `None` if the address family differs.
+    pub(crate) fn to_network(self, address: SocketAddr) -> Option<SocketAddr> {
         let is_of_it = address.is_ipv6() == matches!(self, Self::V6);
         is_of_it.then(|| SocketAddr::new(address.ip().to_canonical(), address.port()))
     }
 
-    /// An address of the network as the guest sees it.
-    pub(crate) fn outward(self, address: SocketAddr) -> SocketAddr {
+    /// Converts a network address to the form that the guest sees.
+    pub(crate) fn to_guest(self, address: SocketAddr) -> SocketAddr {
         match (self, address) {
             (Self::V6, SocketAddr::V4(v4)) => (v4.ip().to_ipv6_mapped(), v4.port()).into(),
             (Self::V4, SocketAddr::V6(v6)) => (pseudo_ipv4(*v6.ip()), v6.port()).into(),
@@ -50,7 +50,7 @@ impl SocketFamily {
 
     /// Where something goes that the guest sends. `None` if nothing can be sent to such an address.
     pub(crate) fn destination(self, to: SocketAddr) -> Option<SocketAddr> {
-        let to = self.inward(to)?;
+        let to = self.to_network(to)?;
         let multicast = match to.ip() {
             IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
             IpAddr::V6(ip) => ip.is_multicast(),
@@ -232,10 +232,10 @@ mod tests {
             (SocketFamily::V6, "192.0.2.1:9", "[::ffff:192.0.2.1]:9"),
             (SocketFamily::V6, "[2001:db8::1]:9", "[2001:db8::1]:9"),
         ] {
-            assert_eq!(family.outward(peer.parse().unwrap()), expected.parse().unwrap(), "{family:?} {peer}");
+            assert_eq!(family.to_guest(peer.parse().unwrap()), expected.parse().unwrap(), "{family:?} {peer}");
         }
         let shown = ["[2001:db8::1]:9", "[2001:db8::1]:9", "[2001:db8::2]:9", "[2001:db8:1::1]:9"]
-            .map(|peer| SocketFamily::V4.outward(peer.parse().unwrap()));
+            .map(|peer| SocketFamily::V4.to_guest(peer.parse().unwrap()));
         assert!(shown.iter().all(|shown| matches!(shown.ip(), IpAddr::V4(ip) if ip.octets()[0] >= 240)), "{shown:?}");
         assert!(shown[0] == shown[1] && shown[1] != shown[2] && shown[1] != shown[3], "{shown:?}");
     }

@@ -26,7 +26,7 @@ use crate::manifest::{
     Content, Descriptor, INDEX, Index, MANIFEST_ACCEPT, MANIFEST_BYTES_MAX, Manifest, digest_of, hex_of,
 };
 use crate::reference::{InvalidReference, is_digest};
-use crate::remote::{Remote, Wanted, said};
+use crate::remote::{Remote, Resource, body_excerpt};
 use crate::signature::{self, PAYLOAD_BYTES_MAX, PublicKey};
 use crate::store::{Image, Parts, Record, Store, io_at};
 use crate::{IMAGE_BYTES_MAX, Reference};
@@ -185,9 +185,9 @@ impl Sources<'_> {
         secrets.chain(own).cloned().collect()
     }
 
-    /// Whether who asks may have the image that is on the node: it is signed as it must be, and if somebody had to show
-    /// something to get it, then the same is shown now.
-    pub(crate) fn may_have(&self, reference: &Reference, record: &Record) -> bool {
+    /// Whether the caller may use the stored image: it has the required signature, and if the pull needed credentials,
+    /// the caller presents the same ones.
+    pub(crate) fn is_authorized(&self, reference: &Reference, record: &Record) -> bool {
         if !is_signed(self.registries.keys(&full_name(reference)), record) {
             return false;
         }
@@ -299,7 +299,7 @@ impl Pull<'_> {
             return Ok(None);
         }
         let path = format!("manifests/{}", self.reference.wanted());
-        let answer = remote.ask(&Wanted { head: true, ..Wanted::new(&path, MANIFEST_ACCEPT) }).await?;
+        let answer = remote.ask(&Resource { head: true, ..Resource::new(&path, MANIFEST_ACCEPT) }).await?;
         let digest = answer.headers().get(CONTENT_DIGEST).map(|value| value.as_bytes());
         if answer.status() != StatusCode::OK || digest != Some(record.manifest.as_bytes()) {
             return Ok(None);
@@ -390,7 +390,7 @@ impl Pull<'_> {
         let mut path = format!("referrers/{digest}");
         let mut bundles = Vec::new();
         for page in 0..REFERRERS_PAGES_MAX {
-            let answer = self.ask(&Wanted { patient: false, ..Wanted::new(&path, INDEX) }).await?;
+            let answer = self.ask(&Resource { patient: false, ..Resource::new(&path, INDEX) }).await?;
             let kind = answer.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
             let is_index = kind.is_some_and(|kind| kind.split(';').next().unwrap_or_default().trim() == INDEX);
             let unknown = matches!(answer.status().as_u16(), 200 | 400 | 404 | 405 | 406);
@@ -466,7 +466,7 @@ impl Pull<'_> {
 
     /// A small document.
     async fn bytes(&mut self, path: &str, accept: &str, max: usize) -> Result<Vec<u8>, PullError> {
-        let answer = self.open(&Wanted::new(path, accept)).await?;
+        let answer = self.open(&Resource::new(path, accept)).await?;
         self.read(answer.into_body(), max).await
     }
 
@@ -481,7 +481,7 @@ impl Pull<'_> {
     /// A blob in a file that has not yet its name, with the digest that it should have.
     async fn download(&mut self, layer: &Descriptor, path: &Path) -> Result<NewFile, PullError> {
         let blob = format!("blobs/{}", layer.digest);
-        let first = self.open(&Wanted::new(&blob, "*/*")).await?;
+        let first = self.open(&Resource::new(&blob, "*/*")).await?;
         let (pieces, mut queue) = mpsc::channel::<Bytes>(PIECES_MAX);
         let target = path.to_owned();
         // Hashing and writing are work for a thread that may block.
@@ -500,7 +500,7 @@ impl Pull<'_> {
             let Err(Broken { why, may_go_on: true }) = &broke else { break };
             tracing::debug!(why, layer = layer.digest, "resuming a layer download");
             sleep(Duration::from_secs(resumed.into())).await;
-            broke = match self.open(&Wanted { offset: receiving.size, ..Wanted::new(&blob, "*/*") }).await {
+            broke = match self.open(&Resource { offset: receiving.size, ..Resource::new(&blob, "*/*") }).await {
                 Ok(answer) => receiving.receive(answer).await,
                 Err(error) => {
                     Err(Broken { why: format!("{why}, and resuming failed: {}", chain(&error)), may_go_on: true })
@@ -522,7 +522,7 @@ impl Pull<'_> {
     }
 
     /// An answer that holds what was asked for.
-    async fn open(&mut self, wanted: &Wanted<'_>) -> Result<Response<Incoming>, PullError> {
+    async fn open(&mut self, wanted: &Resource<'_>) -> Result<Response<Incoming>, PullError> {
         let answer = self.ask(wanted).await?;
         match answer.status() {
             StatusCode::OK => Ok(answer),
@@ -532,7 +532,7 @@ impl Pull<'_> {
     }
 
     /// The answer for what lies under a path of the repository.
-    async fn ask(&mut self, wanted: &Wanted<'_>) -> Result<Response<Incoming>, PullError> {
+    async fn ask(&mut self, wanted: &Resource<'_>) -> Result<Response<Incoming>, PullError> {
         match &mut self.from {
             Source::Remote(remote) => remote.ask(wanted).await,
             Source::Cluster(client) => {
@@ -561,9 +561,9 @@ impl Pull<'_> {
                 PullError::NotFoundThere { name, registry: remote.authority().to_owned() }
             }
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => {
-                PullError::Unauthorized { name, detail: said(&body) }
+                PullError::Unauthorized { name, detail: body_excerpt(&body) }
             }
-            (status, _) => self.unreachable(format!("the registry returned {status}{later}: {}", said(&body))),
+            (status, _) => self.unreachable(format!("the registry returned {status}{later}: {}", body_excerpt(&body))),
         }
     }
 }

@@ -61,9 +61,9 @@ pub(crate) struct Remote<'a> {
     connection: Option<Connection>,
 }
 
-/// What is asked for below a repository.
+/// A resource to request from a repository.
 #[derive(Clone, Copy)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct Resource<'a> {
     pub(crate) path: &'a str,
     pub(crate) accept: &'a str,
     /// Whether only what is there is to be told, not what it is.
@@ -74,7 +74,7 @@ pub(crate) struct Wanted<'a> {
     pub(crate) patient: bool,
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> Resource<'a> {
     pub(crate) fn new(path: &'a str, accept: &'a str) -> Self {
         Self { path, accept, head: false, offset: 0, patient: true }
     }
@@ -99,8 +99,8 @@ impl Drop for Driver {
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// A request, without who sends it.
-struct Question<'q> {
+/// A request without credentials.
+struct RegistryRequest<'q> {
     method: Method,
     accept: &'q str,
     authorization: Option<HeaderValue>,
@@ -109,7 +109,7 @@ struct Question<'q> {
     patient: bool,
 }
 
-impl<'q> Question<'q> {
+impl<'q> RegistryRequest<'q> {
     fn new(accept: &'q str) -> Self {
         Self { method: Method::GET, accept, authorization: None, form: None, offset: 0, patient: true }
     }
@@ -145,14 +145,14 @@ impl<'a> Remote<'a> {
     }
 
     /// Asks for something below the repository; any status but a refusal that a credential could turn is an answer.
-    pub(crate) async fn ask(&mut self, wanted: &Wanted<'_>) -> Result<Response<Incoming>, PullError> {
-        let Wanted { path, accept, head, offset, patient } = *wanted;
+    pub(crate) async fn ask(&mut self, wanted: &Resource<'_>) -> Result<Response<Incoming>, PullError> {
+        let Resource { path, accept, head, offset, patient } = *wanted;
         let Endpoint { authority, base, .. } = &self.endpoint;
         let url = format!("{}://{authority}{base}/{}/{path}", self.endpoint.scheme(), self.repository);
         let url: Uri = url.parse().map_err(|err| self.unreachable(format!("invalid URL `{url}`: {err}")))?;
         let method = if head { Method::HEAD } else { Method::GET };
         let authorization = self.authorization.clone();
-        let mut question = Question { method, authorization, offset, patient, ..Question::new(accept) };
+        let mut question = RegistryRequest { method, authorization, offset, patient, ..RegistryRequest::new(accept) };
         let answer = self.follow(&url, &question).await?;
         if !asks(answer.status()) {
             return Ok(answer);
@@ -208,7 +208,7 @@ impl<'a> Remote<'a> {
             scope.clone().unwrap_or_else(|| format!("repository:{}:pull", self.endpoint.repository(self.repository)));
         let mut fields = vec![("scope", scope.as_str())];
         fields.extend(service.as_deref().map(|service| ("service", service)));
-        let mut question = Question::new("application/json");
+        let mut question = RegistryRequest::new("application/json");
         let url = match credential {
             Some(Credential::Identity(token)) => {
                 fields.extend([("grant_type", "refresh_token"), ("client_id", "dhow"), ("refresh_token", token)]);
@@ -239,7 +239,7 @@ impl<'a> Remote<'a> {
     }
 
     /// Sends a request, and again if the registry is too busy for it.
-    async fn follow(&mut self, url: &Uri, question: &Question<'_>) -> Result<Response<Incoming>, PullError> {
+    async fn follow(&mut self, url: &Uri, question: &RegistryRequest<'_>) -> Result<Response<Incoming>, PullError> {
         let mut repeats = 0;
         loop {
             let answer = self.follow_once(url, question).await?;
@@ -253,7 +253,11 @@ impl<'a> Remote<'a> {
     }
 
     /// Sends a request, and sends it again to where the answer says that the thing is.
-    async fn follow_once(&mut self, url: &Uri, question: &Question<'_>) -> Result<Response<Incoming>, PullError> {
+    async fn follow_once(
+        &mut self,
+        url: &Uri,
+        question: &RegistryRequest<'_>,
+    ) -> Result<Response<Incoming>, PullError> {
         let mut url = url.clone();
         let mut authorization = question.authorization.clone();
         for _ in 0..=REDIRECTS_MAX {
@@ -281,7 +285,7 @@ impl<'a> Remote<'a> {
     async fn send(
         &mut self,
         url: &Uri,
-        question: &Question<'_>,
+        question: &RegistryRequest<'_>,
         authorization: Option<HeaderValue>,
     ) -> Result<Response<Incoming>, PullError> {
         let authority = url.authority().map(|a| a.as_str().to_owned()).unwrap_or_default();
@@ -384,7 +388,7 @@ impl<'a> Remote<'a> {
     async fn refused(&self, answer: Response<Incoming>) -> PullError {
         let status = answer.status();
         let body = self.small(answer.into_body()).await.unwrap_or_default();
-        let detail = format!("`{}` returned {status}: {}", self.endpoint.authority, said(&body));
+        let detail = format!("`{}` returned {status}: {}", self.endpoint.authority, body_excerpt(&body));
         PullError::Unauthorized { name: self.image.to_owned(), detail }
     }
 
@@ -434,8 +438,8 @@ fn asks(status: StatusCode) -> bool {
     matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
 }
 
-/// The beginning of what a registry said, on one line.
-pub(crate) fn said(body: &[u8]) -> String {
+/// Returns the start of a registry's response body, on one line.
+pub(crate) fn body_excerpt(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(&body[..body.len().min(300)]);
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if text.is_empty() { "empty response".to_owned() } else { text }

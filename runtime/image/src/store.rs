@@ -21,7 +21,7 @@ use crate::manifest::{Defaults, digest_of};
 use crate::pull::{self, PullError, Sources};
 use crate::{IMAGE_BYTES_MAX, Reference};
 
-pub use inventory::{Kept, Named};
+pub use inventory::{Kept, NamedImage};
 pub use parts::Files;
 pub(crate) use parts::{Parts, Record};
 
@@ -139,7 +139,9 @@ impl Store {
             Err(error) => return Err(io_at(&names)(error)),
         };
         let files = dir.join(FILES);
-        fs::create_dir_all(&files).and_then(|()| inventory::remove_nameless(&files, &names)).map_err(io_at(&files))?;
+        fs::create_dir_all(&files)
+            .and_then(|()| inventory::remove_unreferenced(&files, &names))
+            .map_err(io_at(&files))?;
         let state = Mutex::new(State { names, ..State::default() });
         Ok(Self { inner: Arc::new(Inner { dir, state, changes: AtomicU64::new(0), fetching: Mutex::default() }) })
     }
@@ -199,7 +201,7 @@ impl Store {
         sources: Sources<'_>,
     ) -> Result<Option<Image>, PullError> {
         let Some(record) = self.record(name) else { return Ok(None) };
-        if !sources.may_have(reference, &record) {
+        if !sources.is_authorized(reference, &record) {
             return Ok(None);
         }
         Ok(self.has(&record.parts).await?.then(|| self.image(name, &record, true)))

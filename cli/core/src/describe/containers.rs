@@ -5,26 +5,26 @@ use super::page::Page;
 use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta};
 
-/// Where containers stand.
+/// The object that a list of containers belongs to.
 #[derive(Clone, Copy)]
-pub(super) enum Place<'a> {
+pub(super) enum ContainerContext<'a> {
     /// In this pod: they have a status, and fields of the pod have values.
     Pod(&'a Tree),
     /// In a template, a little further in.
     Template,
 }
 
-pub(super) fn write(page: &mut Page, title: &str, containers: &Tree, place: Place<'_>) {
+pub(super) fn write(page: &mut Page, title: &str, containers: &Tree, place: ContainerContext<'_>) {
     let (indent, name_indent) = match place {
-        Place::Pod(_) => ("", ""),
-        Place::Template => ("  ", " "),
+        ContainerContext::Pod(_) => ("", ""),
+        ContainerContext::Template => ("  ", " "),
     };
     page.line(0, format!("{indent}{title}:{}", if list(containers).is_empty() { " <none>" } else { "" }));
     for container in list(containers) {
         let name = text(&container["name"]);
         let status = match place {
-            Place::Pod(pod) => status_of(pod, name),
-            Place::Template => None,
+            ContainerContext::Pod(pod) => status_of(pod, name),
+            ContainerContext::Template => None,
         };
         page.line(1, format!("{name_indent}{name}:"));
         basics(page, container, status);
@@ -156,7 +156,7 @@ fn probe(probe: &Tree) -> String {
     format!("unknown {often}")
 }
 
-fn environment(page: &mut Page, container: &Tree, place: Place<'_>) {
+fn environment(page: &mut Page, container: &Tree, place: ContainerContext<'_>) {
     let from = list(&container["envFrom"]);
     if !from.is_empty() {
         page.line(2, "Environment Variables from:");
@@ -185,15 +185,15 @@ fn environment(page: &mut Page, container: &Tree, place: Place<'_>) {
 }
 
 /// What a variable is set to, or from what.
-fn value(variable: &Tree, container: &Tree, place: Place<'_>) -> String {
+fn value(variable: &Tree, container: &Tree, place: ContainerContext<'_>) -> String {
     let from = &variable["valueFrom"];
     let [field, resource, secret, config, file] =
         ["fieldRef", "resourceFieldRef", "secretKeyRef", "configMapKeyRef", "fileKeyRef"].map(|name| &from[name]);
     if field.is_object() {
         let path = text(&field["fieldPath"]);
         let value = match place {
-            Place::Pod(pod) => pod_field(pod, path),
-            Place::Template => String::new(),
+            ContainerContext::Pod(pod) => pod_field(pod, path),
+            ContainerContext::Template => String::new(),
         };
         return format!("{value} ({}:{path})", text(&field["apiVersion"]));
     }

@@ -2,7 +2,7 @@
 
 use super::Object;
 use super::common::{NONE, annotations, controller, labels, list, names, scalar, text, text_or_none, time};
-use super::containers::{self, Place};
+use super::containers::{self, ContainerContext};
 use super::page::Page;
 use super::volumes;
 use dhow_api::{Tree, meta};
@@ -36,7 +36,7 @@ pub(super) fn pod(page: &mut Page, object: &Object<'_>) {
     page.line(0, if ips.is_empty() { format!("IPs:\t{NONE}") } else { "IPs:".to_owned() });
     ips.iter().for_each(|ip| page.line(1, format!("IP:\t{}", text(&ip["ip"]))));
     controller(page, tree);
-    let place = Place::Pod(tree);
+    let place = ContainerContext::Pod(tree);
     if !list(&spec["initContainers"]).is_empty() {
         containers::write(page, "Init Containers", &spec["initContainers"], place);
     }
@@ -88,9 +88,9 @@ pub(super) fn template(page: &mut Page, template: &Tree) {
         page.line(0, format!("  Service Account:\t{}", text(&spec["serviceAccountName"])));
     }
     if !list(&spec["initContainers"]).is_empty() {
-        containers::write(page, "Init Containers", &spec["initContainers"], Place::Template);
+        containers::write(page, "Init Containers", &spec["initContainers"], ContainerContext::Template);
     }
-    containers::write(page, "Containers", &spec["containers"], Place::Template);
+    containers::write(page, "Containers", &spec["containers"], ContainerContext::Template);
     volumes::write(page, &spec["volumes"], "  ");
     labels(page, "  Node-Selectors", &spec["nodeSelector"]);
     tolerations(page, "  Tolerations", &spec["tolerations"]);

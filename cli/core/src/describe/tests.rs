@@ -24,7 +24,8 @@ fn descriptions_are_those_of_kubectl() {
         let given: Tree = serde_json::from_str(given).unwrap();
         let lists = given["related"].as_array().unwrap().iter().map(|list| list.as_array().unwrap().clone()).collect();
         let events = given["events"].as_array().cloned();
-        let around = Around { related: lists, events, now: Time::parse(given["now"].as_str().unwrap()).unwrap() };
+        let around =
+            RelatedObjects { related: lists, events, now: Time::parse(given["now"].as_str().unwrap()).unwrap() };
         assert_eq!(related(&given["object"]).len(), around.related.len(), "{name}");
         assert_eq!(&describe(&given["object"], &around), expected, "{name}");
     }
@@ -32,7 +33,7 @@ fn descriptions_are_those_of_kubectl() {
 
 #[test]
 fn whatever_is_missing_or_of_another_type_is_left_out() {
-    let around = || Around { related: Vec::new(), events: Some(Vec::new()), now: Time::from_secs(0) };
+    let around = || RelatedObjects { related: Vec::new(), events: Some(Vec::new()), now: Time::from_secs(0) };
     for own in DESCRIBERS {
         let bare = serde_json::json!({"apiVersion": own.api_version, "kind": own.kind, "metadata": {"name": "x"}});
         assert!(describe(&bare, &around()).starts_with("Name:"), "{}", own.kind);

@@ -64,7 +64,7 @@ impl Cache {
             let family = EngineFamily::ALL.into_iter().find(|family| name.ends_with(&format!(".{}", family.suffix())));
             let outdated = match family {
                 // Engines that come late are not made for this.
-                Some(family) if self.linkers.is_late(family) => false,
+                Some(family) if self.linkers.is_lazy(family) => false,
                 Some(family) => self.linker(family).is_ok_and(|linker| {
                     let digest = name.split('.').next().unwrap_or_default();
                     code_of(&name, &beginning(digest, family, linker), family).is_none()

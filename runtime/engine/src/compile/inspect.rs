@@ -4,7 +4,7 @@ use dhow_runtime_contract::EntryPoint;
 use serde::Serialize;
 use wasmparser::{Encoding, KnownCustom, Parser, Payload, Validator, WasmFeatures};
 
-use crate::compile::program::{self, LoadError, Outside};
+use crate::compile::program::{self, ImportsExports, LoadError};
 
 /// Bytes of one page of memory, unless the module says otherwise.
 const PAGE_BYTES_LOG2: u32 = 16;
@@ -41,7 +41,7 @@ pub struct Description {
 
 /// Describes a program. One that cannot run is described as well, if only it is WebAssembly.
 pub fn describe(wasm: &[u8]) -> Result<Description, LoadError> {
-    let outside = Outside::read_program(wasm)?;
+    let outside = ImportsExports::read_program(wasm)?;
     let component = outside.encoding == Encoding::Component;
     let (of_devices, missing) = program::missing(&outside).into_iter().partition(|import| may_be_of_a_device(import));
     let mut description = Description {
@@ -76,7 +76,7 @@ fn may_be_of_a_device(import: &str) -> bool {
 /// Finds out whether a file is a whole and valid program, before it is shipped. Every feature of WebAssembly is taken for
 /// allowed, since other nodes may have another version.
 pub fn check(wasm: &[u8]) -> Result<(), LoadError> {
-    if let Some(detail) = program::foreign(wasm) {
+    if let Some(detail) = program::non_wasm_reason(wasm) {
         return Err(LoadError::NotWasm { detail });
     }
     let checked = Validator::new_with_features(WasmFeatures::all()).validate_all(wasm);

@@ -91,7 +91,7 @@ impl Linkers {
     pub(crate) fn new(ticker: Arc<Ticker>, code: Code, interfaces: Vec<HostInterface>) -> wasmtime::Result<Self> {
         let linkers = Self { made: Default::default(), ticker, code, interfaces };
         for (family, made) in EngineFamily::ALL.into_iter().zip(&linkers.made) {
-            if !linkers.is_late(family) {
+            if !linkers.is_lazy(family) {
                 let linker = make(family, &linkers.ticker, &linkers.interfaces)?;
                 made.get_or_init(|| Ok(linker));
             }
@@ -99,8 +99,8 @@ impl Linkers {
         Ok(linkers)
     }
 
-    /// Whether it is made only when it is needed.
-    pub(crate) fn is_late(&self, family: EngineFamily) -> bool {
+    /// Whether the engine is created on first use.
+    pub(crate) fn is_lazy(&self, family: EngineFamily) -> bool {
         family.wasi != Wasi::P2 || family.code != self.code
     }
 

@@ -31,8 +31,8 @@ const WASM_BYTES_MAX: u64 = 256 << 20;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// What a child may say; the rest is thrown away.
 const WORDS_BYTES_MAX: u64 = 256 << 10;
-/// The line on standard error that is the child's answer begins so.
-pub(crate) const ANSWER: &str = "dhow-compile-worker: ";
+/// Prefix of the line on standard error that carries the child's report.
+pub(crate) const REPORT_PREFIX: &str = "dhow-compile-worker: ";
 /// The child's exit code when its time is over.
 pub(crate) const CODE_TIME: i32 = 75;
 
@@ -107,9 +107,9 @@ impl std::str::FromStr for CompileLimits {
     }
 }
 
-/// What a child found out.
+/// The result that the compiler process reports.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum CompileReport {
     /// The code is complete; the suffix of its [`EngineFamily`].
     Done(String),
     NotWasm(String),
@@ -213,20 +213,20 @@ impl Worker {
 
     fn judge(&self, status: ExitStatus, words: &str) -> Result<EngineFamily, LoadError> {
         let CompileLimits { memory_bytes, cpu_s, wall_s } = self.limits;
-        let answer = words.lines().rev().find_map(|line| line.strip_prefix(ANSWER));
+        let answer = words.lines().rev().find_map(|line| line.strip_prefix(REPORT_PREFIX));
         let answer = answer.and_then(|text| serde_json::from_str(text).ok());
         let memory = format!("{} MiB of memory", memory_bytes >> 20);
         let costly = |needs: String| Err(LoadError::TooCostly { needs });
         match (answer, status.code(), status.signal()) {
-            (Some(Answer::Done(suffix)), Some(0), _) => EngineFamily::of_suffix(&suffix).ok_or_else(|| {
+            (Some(CompileReport::Done(suffix)), Some(0), _) => EngineFamily::of_suffix(&suffix).ok_or_else(|| {
                 LoadError::Compile { detail: format!("the compiler produced unknown output `{suffix}`") }
             }),
-            (Some(Answer::NotWasm(detail)), ..) => Err(LoadError::NotWasm { detail }),
-            (Some(Answer::UnknownImport(names)), ..) => Err(LoadError::UnknownImport { names }),
-            (Some(Answer::NoEntryPoint), ..) => Err(LoadError::NoEntryPoint),
-            (Some(Answer::Compile(detail)), ..) if out_of_memory(&detail) => costly(memory),
-            (Some(Answer::Compile(detail)), ..) => Err(LoadError::Compile { detail }),
-            (Some(Answer::Failed(why)), ..) => Err(LoadError::Failed { why }),
+            (Some(CompileReport::NotWasm(detail)), ..) => Err(LoadError::NotWasm { detail }),
+            (Some(CompileReport::UnknownImport(names)), ..) => Err(LoadError::UnknownImport { names }),
+            (Some(CompileReport::NoEntryPoint), ..) => Err(LoadError::NoEntryPoint),
+            (Some(CompileReport::Compile(detail)), ..) if out_of_memory(&detail) => costly(memory),
+            (Some(CompileReport::Compile(detail)), ..) => Err(LoadError::Compile { detail }),
+            (Some(CompileReport::Failed(why)), ..) => Err(LoadError::Failed { why }),
             (_, Some(CODE_TIME), _) => costly(format!("{wall_s} s")),
             (_, _, Some(libc::SIGXCPU)) => costly(format!("{cpu_s} s of CPU time")),
             _ if out_of_memory(words) => costly(memory),
@@ -289,18 +289,23 @@ mod tests {
 
     #[test]
     fn the_end_of_a_child_says_why() {
-        let answer = |answer: &Answer| format!("noise\n{ANSWER}{}\n", serde_json::to_string(answer).unwrap());
+        let answer =
+            |answer: &CompileReport| format!("noise\n{REPORT_PREFIX}{}\n", serde_json::to_string(answer).unwrap());
         for (raw, words, part) in [
-            (0, answer(&Answer::Done("http.cwasm".to_owned())), "http.cwasm"),
-            (0, answer(&Answer::Done("other".to_owned())), "the compiler produced unknown output `other`"),
+            (0, answer(&CompileReport::Done("http.cwasm".to_owned())), "http.cwasm"),
+            (0, answer(&CompileReport::Done("other".to_owned())), "the compiler produced unknown output `other`"),
             (0, String::new(), "crashed: exit status: 0"),
-            (1 << 8, answer(&Answer::NoEntryPoint), "exports no entry point"),
-            (1 << 8, answer(&Answer::UnknownImport(vec!["a".to_owned()])), "has imports that no node provides: `a`"),
-            (1 << 8, answer(&Answer::Compile("bad".to_owned())), "compiling the program failed: bad"),
-            (1 << 8, answer(&Answer::Failed("full".to_owned())), "the program was not compiled: full"),
+            (1 << 8, answer(&CompileReport::NoEntryPoint), "exports no entry point"),
             (
                 1 << 8,
-                answer(&Answer::Compile("mmap (os error 12)".to_owned())),
+                answer(&CompileReport::UnknownImport(vec!["a".to_owned()])),
+                "has imports that no node provides: `a`",
+            ),
+            (1 << 8, answer(&CompileReport::Compile("bad".to_owned())), "compiling the program failed: bad"),
+            (1 << 8, answer(&CompileReport::Failed("full".to_owned())), "the program was not compiled: full"),
+            (
+                1 << 8,
+                answer(&CompileReport::Compile("mmap (os error 12)".to_owned())),
                 "more than 64 MiB of memory to compile",
             ),
             (libc::SIGABRT, "memory allocation of 9 bytes failed".to_owned(), "more than 64 MiB of memory to compile"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
-use dhow_host::{Guest, HostInterface, Wasi, hears_of_its_end, is_known_import};
+use dhow_host::{Guest, HostInterface, Wasi, imports_lifecycle, is_known_import};
 use dhow_runtime_contract::EntryPoint;
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER,
@@ -43,7 +43,7 @@ pub(crate) enum Pre {
 /// A command, and whether it wants to be told of its end.
 pub(crate) struct Command {
     pub(crate) pre: CommandPre,
-    pub(crate) hears_of_its_end: bool,
+    pub(crate) imports_lifecycle: bool,
 }
 
 /// A command of either WASI.
@@ -66,8 +66,8 @@ impl Pre {
     /// Fails if the entry point is of another type than its name says.
     pub(crate) fn new(pre: InstancePre<Guest>, family: EngineFamily) -> wasmtime::Result<Self> {
         let ty = pre.component().component_type();
-        let hears_of_its_end = hears_of_its_end(ty.imports(pre.engine()).map(|(name, _)| name));
-        let command = |pre| Self::Command(Command { pre, hears_of_its_end });
+        let imports_lifecycle = imports_lifecycle(ty.imports(pre.engine()).map(|(name, _)| name));
+        let command = |pre| Self::Command(Command { pre, imports_lifecycle });
         Ok(match (family.entry, family.wasi) {
             (EntryPoint::Command, Wasi::P2) => command(CommandPre::P2(p2::CommandPre::new(pre)?)),
             // What imports something of 0.3 may still be entered as of 0.2.
@@ -179,8 +179,8 @@ pub enum LoadError {
 }
 
 impl LoadError {
-    /// The same again if it lies in the program, so that another attempt would come to it too.
-    pub(crate) fn lasting(&self) -> Option<Self> {
+    /// Returns a copy if the error is caused by the program itself, so that a retry would fail in the same way.
+    pub(crate) fn clone_if_permanent(&self) -> Option<Self> {
         Some(match self {
             Self::NotWasm { detail } => Self::NotWasm { detail: detail.clone() },
             Self::UnknownImport { names } => Self::UnknownImport { names: names.clone() },
@@ -222,7 +222,7 @@ pub(crate) fn inspect_for_others(wasm: &[u8]) -> Result<Shape, LoadError> {
 }
 
 fn shape_of(wasm: &[u8], offers: impl Fn(&str) -> bool) -> Result<Shape, LoadError> {
-    let outside = Outside::read_program(wasm)?;
+    let outside = ImportsExports::read_program(wasm)?;
     let mut names = missing(&outside);
     names.retain(|name| outside.encoding == Encoding::Module || !offers(name));
     if !names.is_empty() {
@@ -233,7 +233,7 @@ fn shape_of(wasm: &[u8], offers: impl Fn(&str) -> bool) -> Result<Shape, LoadErr
 }
 
 /// The imports that no node offers, sorted.
-pub(crate) fn missing(outside: &Outside) -> Vec<String> {
+pub(crate) fn missing(outside: &ImportsExports) -> Vec<String> {
     let known = |name: &str| match outside.encoding {
         Encoding::Component => is_known_import(name),
         Encoding::Module => preview1_functions().contains(name),
@@ -241,7 +241,7 @@ pub(crate) fn missing(outside: &Outside) -> Vec<String> {
     outside.imports.iter().filter(|name| !known(name)).cloned().collect()
 }
 
-fn family_of(outside: &Outside) -> Option<EngineFamily> {
+fn family_of(outside: &ImportsExports) -> Option<EngineFamily> {
     match outside.encoding {
         Encoding::Component => outside.family(),
         Encoding::Module => {
@@ -252,12 +252,12 @@ fn family_of(outside: &Outside) -> Option<EngineFamily> {
 }
 
 /// How the program is entered, if it can be.
-pub(crate) fn entry_of(outside: &Outside) -> Option<EntryPoint> {
+pub(crate) fn entry_of(outside: &ImportsExports) -> Option<EntryPoint> {
     family_of(outside).map(|family| family.entry)
 }
 
-/// What the file is instead of WebAssembly, if it is something else.
-pub(crate) fn foreign(wasm: &[u8]) -> Option<String> {
+/// Describes the file's actual format if it is not WebAssembly.
+pub(crate) fn non_wasm_reason(wasm: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(&wasm[..wasm.len().min(64)]);
     let text = text.trim_start();
     Some(match wasm {
@@ -286,14 +286,14 @@ fn damaged(error: &wasmparser::BinaryReaderError, len: usize) -> String {
     }
 }
 
-/// The names on the outermost level of a module or component. Imports of a module are `module.name`.
-pub(crate) struct Outside {
+/// The top-level import and export names of a module or component. Imports of a module are `module.name`.
+pub(crate) struct ImportsExports {
     pub(crate) encoding: Encoding,
     pub(crate) imports: BTreeSet<String>,
     pub(crate) exports: BTreeSet<String>,
 }
 
-impl Outside {
+impl ImportsExports {
     /// How a component is entered, and what it must be linked with: WASI 0.3 as soon as anything of it is mentioned. One
     /// that can be entered in several ways is an HTTP program before a command, and of 0.3 before 0.2.
     fn family(&self) -> Option<EngineFamily> {
@@ -314,7 +314,7 @@ impl Outside {
 
     /// Reads a file that may be anything.
     pub(crate) fn read_program(wasm: &[u8]) -> Result<Self, LoadError> {
-        match foreign(wasm) {
+        match non_wasm_reason(wasm) {
             Some(detail) => Err(LoadError::NotWasm { detail }),
             None => Self::read(wasm).map_err(|e| LoadError::NotWasm { detail: damaged(&e, wasm.len()) }),
         }
@@ -359,7 +359,7 @@ impl Outside {
 /// What a preview 1 module may import, as the adapter itself says.
 fn preview1_functions() -> &'static BTreeSet<String> {
     static NAMES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
-        let adapter = Outside::read(ADAPTER).expect("the adapter is a valid module");
+        let adapter = ImportsExports::read(ADAPTER).expect("the adapter is a valid module");
         adapter.exports.iter().map(|name| format!("{PREVIEW1}.{name}")).collect()
     });
     &NAMES

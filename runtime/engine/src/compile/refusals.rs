@@ -32,12 +32,12 @@ impl Refusals {
     pub fn find(&self, what: &str, now: Instant) -> Option<LoadError> {
         let refusals = self.0.lock();
         let stands = |refusal: &&Refusal| refusal.what == what && now.duration_since(refusal.at) < STANDS;
-        refusals.iter().find(stands)?.error.lasting()
+        refusals.iter().find(stands)?.error.clone_if_permanent()
     }
 
     /// Remembers why this was not compiled, if that lies in the program.
     pub fn note(&self, what: &str, error: &LoadError, now: Instant) {
-        let Some(error) = error.lasting() else { return };
+        let Some(error) = error.clone_if_permanent() else { return };
         let mut refusals = self.0.lock();
         refusals.retain(|refusal| refusal.what != what);
         if refusals.len() == REFUSALS_MAX {

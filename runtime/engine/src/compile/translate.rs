@@ -9,7 +9,7 @@ use rustix::process::{Resource, Rlimit, setpriority_process, setrlimit};
 
 use crate::compile::adapt;
 use crate::compile::linkers::{EngineFamily, settings};
-use crate::compile::process::{ANSWER, Answer, CODE_TIME, CompileLimits, read};
+use crate::compile::process::{CODE_TIME, CompileLimits, CompileReport, REPORT_PREFIX, read};
 use crate::compile::program::{self, LoadError};
 use crate::compile::target::Target;
 
@@ -37,33 +37,33 @@ fn refused(error: wasmtime::Error) -> LoadError {
 /// The child's side: compiles what its standard input holds. Gives its exit code.
 pub fn compile_worker(limits: CompileLimits, target: &Target) -> u8 {
     let answer = match bound(limits) {
-        Err(error) => Answer::Failed(format!("setting the compiler's limits: {error}")),
+        Err(error) => CompileReport::Failed(format!("setting the compiler's limits: {error}")),
         Ok(()) => match standard_files().map_err(|error| error.to_string()) {
-            Err(why) => Answer::Failed(format!("opening the compiler's files: {why}")),
+            Err(why) => CompileReport::Failed(format!("opening the compiler's files: {why}")),
             Ok((from, to)) => work(from, to, target),
         },
     };
-    let done = matches!(answer, Answer::Done(_));
+    let done = matches!(answer, CompileReport::Done(_));
     let text = serde_json::to_string(&answer).expect("plain data serializes to JSON");
     let mut stderr = io::stderr().lock();
     // Whoever does not hear it sees the exit code.
-    let said = writeln!(stderr, "\n{ANSWER}{text}").and_then(|()| stderr.flush());
+    let said = writeln!(stderr, "\n{REPORT_PREFIX}{text}").and_then(|()| stderr.flush());
     u8::from(!done || said.is_err())
 }
 
-fn work(mut from: File, mut to: File, target: &Target) -> Answer {
+fn work(mut from: File, mut to: File, target: &Target) -> CompileReport {
     let done = translate(&mut from, target);
     match done {
         Ok((family, code)) => match to.write_all(&code) {
-            Ok(()) => Answer::Done(family.suffix().to_owned()),
-            Err(error) => Answer::Failed(format!("writing the code: {error}")),
+            Ok(()) => CompileReport::Done(family.suffix().to_owned()),
+            Err(error) => CompileReport::Failed(format!("writing the code: {error}")),
         },
-        Err(LoadError::NotWasm { detail }) => Answer::NotWasm(detail),
-        Err(LoadError::UnknownImport { names }) => Answer::UnknownImport(names),
-        Err(LoadError::NoEntryPoint) => Answer::NoEntryPoint,
-        Err(LoadError::Compile { detail }) => Answer::Compile(detail),
-        Err(LoadError::Failed { why }) => Answer::Failed(why),
-        Err(other) => Answer::Failed(other.to_string()),
+        Err(LoadError::NotWasm { detail }) => CompileReport::NotWasm(detail),
+        Err(LoadError::UnknownImport { names }) => CompileReport::UnknownImport(names),
+        Err(LoadError::NoEntryPoint) => CompileReport::NoEntryPoint,
+        Err(LoadError::Compile { detail }) => CompileReport::Compile(detail),
+        Err(LoadError::Failed { why }) => CompileReport::Failed(why),
+        Err(other) => CompileReport::Failed(other.to_string()),
     }
 }
 

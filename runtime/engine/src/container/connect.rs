@@ -50,8 +50,8 @@ impl InputSource {
 
 pub(super) type Pump = (Arc<BytePipe>, Box<dyn AsyncWrite + Send + Unpin>);
 
-/// What a container's output and input are connected with.
-pub(super) struct Ends {
+/// The endpoints of a container's input and output.
+pub(super) struct StdioEnds {
     pub(super) sink: Sink,
     pub(super) input: InputSource,
     pub(super) pumps: Vec<Pump>,
@@ -60,18 +60,18 @@ pub(super) struct Ends {
     pub(super) stdin: Option<DuplexStream>,
 }
 
-impl Ends {
+impl StdioEnds {
     fn of(sink: Sink) -> Self {
         let input = InputSource { reader: None, tty: false };
         Self { sink, input, pumps: Vec::new(), capture: None, tee: None, stdin: None }
     }
 }
 
-pub(super) fn connect(io: Io, logs: &LogWriter, (stdin, tty): (bool, bool)) -> Ends {
+pub(super) fn connect(io: Io, logs: &LogWriter, (stdin, tty): (bool, bool)) -> StdioEnds {
     match io {
         Io::Log(config) => {
             let (pipe, tee) = (logs.pipe(config), Arc::new(Tee::default()));
-            let mut ends = Ends::of(Sink::Log { pipe, tee: tee.clone(), tty });
+            let mut ends = StdioEnds::of(Sink::Log { pipe, tee: tee.clone(), tty });
             ends.tee = Some(tee);
             ends.input.tty = tty;
             if stdin {
@@ -83,13 +83,13 @@ pub(super) fn connect(io: Io, logs: &LogWriter, (stdin, tty): (bool, bool)) -> E
         }
         Io::Capture { max_bytes } => {
             let capture = Capture::new(max_bytes);
-            Ends { capture: Some(capture.clone()), ..Ends::of(Sink::Capture(capture)) }
+            StdioEnds { capture: Some(capture.clone()), ..StdioEnds::of(Sink::Capture(capture)) }
         }
         Io::Streams { stdin, stdout, stderr, tty } => {
             let (out, err) = (BytePipe::new(), BytePipe::new());
             let sink = Sink::Streams { stdout: out.clone(), stderr: err.clone(), tty };
             let input = InputSource { reader: stdin, tty };
-            Ends { input, pumps: vec![(out, stdout), (err, stderr)], ..Ends::of(sink) }
+            StdioEnds { input, pumps: vec![(out, stdout), (err, stderr)], ..StdioEnds::of(sink) }
         }
     }
 }

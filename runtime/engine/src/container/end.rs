@@ -5,7 +5,7 @@ use dhow_runtime_contract::ExitReason;
 use wasmtime::Trap;
 use wasmtime_wasi::I32Exit;
 
-use super::Wish;
+use super::DesiredState;
 use crate::trap::describe;
 
 /// The exit code of a container that was stopped: 128 + SIGTERM.
@@ -43,9 +43,9 @@ impl End {
         }
     }
 
-    /// The end that a wish brought about.
-    pub(crate) fn wished(wish: Wish) -> Self {
-        let code = if wish == Wish::Kill { CODE_KILLED } else { CODE_STOPPED };
+    /// The exit caused by a request to stop or kill the container.
+    pub(crate) fn requested(desired: DesiredState) -> Self {
+        let code = if desired == DesiredState::Kill { CODE_KILLED } else { CODE_STOPPED };
         Self { code, reason: ExitReason::Killed, message: String::new() }
     }
 

@@ -2,7 +2,7 @@
 //! [slow lane](crate::cpu::lane).
 //!
 //! A guest with short polls is polled as soon as it is ready. That keeps latency low, but bypasses its container's fair
-//! share. This module therefore checks usage every [`LOOK`] while guests are running. When total demand exceeds
+//! share. This module therefore checks usage every [`BALANCE_INTERVAL`] while guests are running. When total demand exceeds
 //! capacity, a container that used more than its request entitles it to gets a temporary limit that moves toward its
 //! fair share. When capacity is available again, the limit grows until it has no effect. The demand of a container with
 //! short polls can only be found by probing: if no other container uses the time that a limit frees, the limit is
@@ -16,8 +16,8 @@ use tokio::runtime::RuntimeMetrics;
 use crate::cpu::lane::Lane;
 use crate::cpu::meter::{Cpu, clock_ns};
 
-/// How often the parts are looked at.
-pub(crate) const LOOK: Duration = Duration::from_millis(100);
+/// Interval between checks of the containers' CPU shares.
+pub(crate) const BALANCE_INTERVAL: Duration = Duration::from_millis(100);
 /// Who uses less, in thousandths of a CPU, is not held back whatever it requests: a neighbour that answers now and then is
 /// not who the others wait for.
 const FREE_M: u64 = 125;
@@ -135,7 +135,7 @@ impl Balance {
     pub(crate) fn look(&mut self, workers: &RuntimeMetrics, lane: &Lane, containers: impl FnOnce() -> Vec<Arc<Cpu>>) {
         let now_ns = clock_ns();
         let elapsed_ns = now_ns - self.at_ns;
-        if elapsed_ns < LOOK.as_nanos() as u64 / 2 {
+        if elapsed_ns < BALANCE_INTERVAL.as_nanos() as u64 / 2 {
             // The last look was late: so little time tells nothing.
             return;
         }
@@ -171,16 +171,16 @@ impl Balance {
 mod tests {
     use super::*;
 
-    /// Of a container: its weight, what it wants, and how eager it is, by which it gets it where nothing weighs.
-    type Wish = (u64, u64, u64);
+    /// A container's weight, CPU demand, and eagerness, which determines its share when weights are not enforced.
+    type Demand = (u64, u64, u64);
 
     /// How much each gets in the end of `there` thousandths of a CPU; with `others` on the machine, processors are always short.
-    fn settle(there: u64, others: bool, containers: &[Wish]) -> Vec<u64> {
+    fn settle(there: u64, others: bool, containers: &[Demand]) -> Vec<u64> {
         const LOOKS: usize = 400;
         let (mut scales, mut held, mut sums) =
             (Scales::default(), vec![None; containers.len()], vec![0; containers.len()]);
         for look in 0..2 * LOOKS {
-            let may = |(&(_, wants, _), held): (&Wish, &Option<u64>)| wants.min(held.unwrap_or(u64::MAX));
+            let may = |(&(_, wants, _), held): (&Demand, &Option<u64>)| wants.min(held.unwrap_or(u64::MAX));
             let wants: Vec<u64> = containers.iter().zip(&held).map(may).collect();
             let (mut used, mut left) = (vec![0; containers.len()], there);
             while left > 0 && used != wants {
@@ -190,7 +190,7 @@ mod tests {
                     left -= more;
                 }
             }
-            let part = |((&(weight, ..), &used_m), &held_m): ((&Wish, &u64), &Option<u64>)| Part {
+            let part = |((&(weight, ..), &used_m), &held_m): ((&Demand, &u64), &Option<u64>)| Part {
                 weight,
                 used_m,
                 wanted_m: 2 * used_m,
@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn what_is_short_is_shared_by_requests_and_nothing_of_it_is_wasted() {
         const ALL: u64 = 100_000;
-        let small = |first: Wish, count, wants| [vec![first], vec![(100, wants, 1); count]].concat();
+        let small = |first: Demand, count, wants| [vec![first], vec![(100, wants, 1); count]].concat();
         for (there, containers, wanted) in [
             (2000, vec![(1024, ALL, 5), (1024, ALL, 1)], vec![1000, 1000]),
             (2000, vec![(1024, ALL, 5), (3072, ALL, 1)], vec![500, 1500]),

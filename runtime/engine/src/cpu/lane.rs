@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use crate::cpu::fair_queue::{CpuShare, FairQueue, Ticket};
 use crate::cpu::meter::{Cpu, LANE_TURN_NS, Slice, slice};
-use crate::cpu::priority::be_nice;
+use crate::cpu::priority::lower_priority;
 use crate::cpu::ticker::Ticker;
 
 /// What wakes a guest that is or was in the lane.
@@ -79,8 +79,8 @@ trait Job: Send {
     fn run(self: Box<Self>, lane: &Lane) -> Option<Box<dyn Job>>;
 }
 
-/// A guest's way back from the lane.
-pub(crate) enum Back<F: Future> {
+/// The outcome with which a guest leaves the lane.
+pub(crate) enum LaneReturn<F: Future> {
     /// It has come to its end.
     Done(F::Output),
     /// It waits for something, and wakes by this signal; or it has to pause for its limit.
@@ -96,7 +96,7 @@ impl Lane {
         for number in 0..threads.max(1) {
             let (lane, handle) = (lane.clone(), handle.clone());
             thread::Builder::new().name(format!("dhow-slow-{number}")).spawn(move || {
-                be_nice();
+                lower_priority();
                 let _entered = handle.enter();
                 lane.run();
             })?;
@@ -122,7 +122,7 @@ impl Lane {
         cpu: &Arc<Cpu>,
         ticker: &Arc<Ticker>,
         cx: &Context<'_>,
-    ) -> Away<F>
+    ) -> LaneTask<F>
     where
         F: Future + Send + 'static,
         F::Output: Send,
@@ -141,7 +141,7 @@ impl Lane {
         };
         self.work.notify_one();
         cpu.share().join();
-        Away { lane: self.clone(), share: cpu.share().clone(), ticket, reply }
+        LaneTask { lane: self.clone(), share: cpu.share().clone(), ticket, reply }
     }
 
     /// For how long its threads have waited for processors since this was asked last.
@@ -174,23 +174,23 @@ impl Lane {
     }
 }
 
-/// A guest that is in the lane. Dropping this ends it: at once if it waits for its turn, else with its slice.
-pub(crate) struct Away<F: Future> {
+/// A guest in the lane. Dropping this cancels it: immediately if it is queued, otherwise at the end of its slice.
+pub(crate) struct LaneTask<F: Future> {
     lane: Arc<Lane>,
     share: Arc<CpuShare>,
     ticket: Ticket,
-    reply: oneshot::Receiver<Back<F>>,
+    reply: oneshot::Receiver<LaneReturn<F>>,
 }
 
-impl<F: Future> Away<F> {
-    /// Waits until the guest comes back.
-    pub(crate) fn poll_back(&mut self, cx: &mut Context<'_>) -> Poll<Option<Back<F>>> {
+impl<F: Future> LaneTask<F> {
+    /// Waits until the guest leaves the lane.
+    pub(crate) fn poll_return(&mut self, cx: &mut Context<'_>) -> Poll<Option<LaneReturn<F>>> {
         // An error means that the lane has been stopped.
         Pin::new(&mut self.reply).poll(cx).map(Result::ok)
     }
 }
 
-impl<F: Future> Drop for Away<F> {
+impl<F: Future> Drop for LaneTask<F> {
     fn drop(&mut self) {
         self.share.leave();
         let left = self.lane.state.lock().queue.remove(self.ticket);
@@ -204,7 +204,7 @@ struct Guest<F: Future> {
     cpu: Arc<Cpu>,
     ticker: Arc<Ticker>,
     signal: Arc<Signal>,
-    back: oneshot::Sender<Back<F>>,
+    back: oneshot::Sender<LaneReturn<F>>,
 }
 
 impl<F> Job for Guest<F>
@@ -237,11 +237,11 @@ where
                 self.signal.in_lane.store(false, Ordering::SeqCst);
                 let Self { guest, back, signal, .. } = *self;
                 // Who does not want it back any more has dropped it with the channel.
-                back.send(Back::Again(guest, signal, pause)).ok();
+                back.send(LaneReturn::Again(guest, signal, pause)).ok();
                 return None;
             }
-            Ok(Slice { result: Poll::Ready(output), .. }) => Back::Done(output),
-            Err(panic) => Back::Panicked(panic),
+            Ok(Slice { result: Poll::Ready(output), .. }) => LaneReturn::Done(output),
+            Err(panic) => LaneReturn::Panicked(panic),
         };
         self.back.send(back).ok();
         None

@@ -14,12 +14,12 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use crate::cpu::balance::{LOOK, Part};
+use crate::cpu::balance::{BALANCE_INTERVAL, Part};
 use crate::cpu::fair_queue::CpuShare;
-use crate::cpu::lane::{Away, Back, Lane};
+use crate::cpu::lane::{Lane, LaneReturn, LaneTask};
 use crate::cpu::limit::{CpuLimit, PAUSE_MAX, Throttling};
-use crate::cpu::pods::PodUse;
-use crate::cpu::priority::give_way;
+use crate::cpu::pods::PodUsage;
+use crate::cpu::priority::yield_to_workers;
 use crate::cpu::ticker::Ticker;
 
 /// What it costs to let a guest go on after a pause: a timer, some threads that wake each other, the first tick. The
@@ -56,7 +56,7 @@ pub(crate) struct Cpu {
     /// Set when it first has one.
     limit: OnceLock<CpuLimit>,
     /// What all containers of its pod draw on, if that has limits as a whole.
-    pod: Option<Arc<PodUse>>,
+    pod: Option<Arc<PodUsage>>,
     /// What it may use for the time being, as others want their part; set when it first has to leave them something.
     held: OnceLock<Box<CpuLimit>>,
     /// What it had used at the last [look](Self::part).
@@ -71,7 +71,7 @@ pub(crate) struct Cpu {
 impl Cpu {
     pub(crate) fn new(
         (request_m, limit_m): (Option<u32>, Option<u32>),
-        pod: Option<Arc<PodUse>>,
+        pod: Option<Arc<PodUsage>>,
         aside: Option<Handle>,
     ) -> Arc<Self> {
         // As in Kubernetes, who states a limit only requests as much.
@@ -163,7 +163,8 @@ impl Cpu {
         }
         let pause = self.stated_limits().filter_map(|limit| limit.charge(spent_ns, now_ns)).max();
         // At the next look, it may be held no more.
-        let held = self.held.get().and_then(|held| held.charge(spent_ns, now_ns)).map(|pause| pause.min(LOOK));
+        let held =
+            self.held.get().and_then(|held| held.charge(spent_ns, now_ns)).map(|pause| pause.min(BALANCE_INTERVAL));
         pause.max(held)
     }
 
@@ -261,13 +262,13 @@ impl Reading {
     }
 }
 
-/// Whether the guest that this thread polls has to let other guests go on. Each tick asks, and [gives way](give_way) to
+/// Whether the guest that this thread polls has to let other guests go on. Each tick asks, and [gives way](yield_to_workers) to
 /// more important threads in any case.
 pub(crate) fn is_turn_over() -> bool {
     let (end_ns, _) = TURN.get();
     let over = clock_ns() >= end_ns;
     TURN.set((end_ns, over));
-    give_way();
+    yield_to_workers();
     over
 }
 
@@ -325,7 +326,7 @@ enum Place<F: Future> {
     /// It is polled where this future is.
     Here(Pin<Box<F>>),
     /// It computes in the slow lane.
-    Lane(Away<F>),
+    Lane(LaneTask<F>),
     /// It has come to its end.
     Gone,
 }
@@ -370,14 +371,14 @@ where
             match std::mem::replace(&mut this.place, Place::Gone) {
                 Place::Gone => return Poll::Pending,
                 Place::Lane(mut away) => {
-                    let Poll::Ready(back) = away.poll_back(cx) else {
+                    let Poll::Ready(back) = away.poll_return(cx) else {
                         this.place = Place::Lane(away);
                         return Poll::Pending;
                     };
                     match back {
-                        Some(Back::Done(output)) => return Poll::Ready(output),
-                        Some(Back::Panicked(panic)) => resume_unwind(panic),
-                        Some(Back::Again(guest, signal, pause)) => {
+                        Some(LaneReturn::Done(output)) => return Poll::Ready(output),
+                        Some(LaneReturn::Panicked(panic)) => resume_unwind(panic),
+                        Some(LaneReturn::Again(guest, signal, pause)) => {
                             this.place = Place::Here(guest);
                             if pause.is_none() && signal.is_quiet(cx) {
                                 return Poll::Pending;
@@ -464,7 +465,7 @@ mod tests {
 
     #[test]
     fn containers_of_a_pod_share_its_limit() {
-        let pod = Arc::new(PodUse { memory: Arc::new(MemoryTally::new(None)), cpu: Some(CpuLimit::at(100, MS)) });
+        let pod = Arc::new(PodUsage { memory: Arc::new(MemoryTally::new(None)), cpu: Some(CpuLimit::at(100, MS)) });
         let container = |limit| Cpu::new((None, limit), Some(pod.clone()), None);
         let (one, other) = (container(None), container(None));
         assert_eq!(one.charge(10 * MS, MS), None, "the burst is one for both");

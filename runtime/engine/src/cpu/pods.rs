@@ -10,19 +10,19 @@ use parking_lot::Mutex;
 
 use crate::cpu::limit::CpuLimit;
 
-/// What is counted of one pod.
-pub(crate) struct PodUse {
+/// Usage counters of one Pod.
+pub(crate) struct PodUsage {
     pub(crate) memory: Arc<MemoryTally>,
     pub(crate) cpu: Option<CpuLimit>,
 }
 
 /// The pods with such limits. Each is there from its first container that runs until its last one has ended.
 #[derive(Default)]
-pub(crate) struct Pods(Mutex<HashMap<Uid, Weak<PodUse>>>);
+pub(crate) struct Pods(Mutex<HashMap<Uid, Weak<PodUsage>>>);
 
 impl Pods {
     /// What a container of this pod draws on beside its own; nothing if the pod has no limits.
-    pub(crate) fn open(&self, uid: &Uid, limits: PodLimits) -> Option<Arc<PodUse>> {
+    pub(crate) fn open(&self, uid: &Uid, limits: PodLimits) -> Option<Arc<PodUsage>> {
         if limits == PodLimits::default() {
             return None;
         }
@@ -35,7 +35,7 @@ impl Pods {
             pods.retain(|_, pod| pod.strong_count() > 0);
         }
         let (memory, cpu) = (Arc::new(MemoryTally::new(limits.memory)), limits.cpu_m.map(CpuLimit::new));
-        let pod = Arc::new(PodUse { memory, cpu });
+        let pod = Arc::new(PodUsage { memory, cpu });
         pods.insert(uid.clone(), Arc::downgrade(&pod));
         Some(pod)
     }

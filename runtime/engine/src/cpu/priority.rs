@@ -8,7 +8,7 @@ use std::thread;
 
 use rustix::process::{getpriority_process, setpriority_process};
 
-/// How much nicer than the rest of the process the slow lane's threads are: at 5, and as they [give way](give_way), Linux
+/// How much nicer than the rest of the process the slow lane's threads are: at 5, and as they [give way](yield_to_workers), Linux
 /// gives them a fifth of what it gives workers that compete for the same processors. Less, and a neighbour waits for a slice
 /// to end; more, and a node whose workers are busy would let computing containers starve.
 const NICER: i32 = 5;
@@ -23,7 +23,7 @@ thread_local! {
 }
 
 /// Lowers the priority of the calling thread, and of no other: on Linux each thread has its own.
-pub(crate) fn be_nice() {
+pub(crate) fn lower_priority() {
     NICE.set(true);
     // No process means the calling thread.
     let lowered = getpriority_process(None).and_then(|now| setpriority_process(None, now.saturating_add(NICER)));
@@ -36,15 +36,15 @@ pub(crate) fn be_nice() {
 ///
 /// The kernel does so by itself when the other one wakes up, mostly: after a few dozen times it finds that this one has
 /// been put off enough, and then looks again only at its own next tick, 4 ms later on most machines.
-pub(crate) fn give_way() {
+pub(crate) fn yield_to_workers() {
     if NICE.get() {
         thread::yield_now();
     }
 }
 
-/// Asks for short turns for the calling thread.
+/// Requests short time slices for the calling thread.
 #[cfg(target_os = "linux")]
-pub(crate) fn be_quick() {
+pub(crate) fn request_short_slices() {
     /// `struct sched_attr` of the kernel, in its first version.
     #[repr(C)]
     #[derive(Default)]
@@ -69,6 +69,6 @@ pub(crate) fn be_quick() {
     }
 }
 
-/// Other systems have no such wish.
+/// Other systems do not support this request.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn be_quick() {}
+pub(crate) fn request_short_slices() {}

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use wasmtime::EngineWeak;
 
-use crate::cpu::balance::LOOK;
+use crate::cpu::balance::BALANCE_INTERVAL;
 
 /// How often guests look whether their turn is over. It costs 0.1 % of a core.
 const TICK: Duration = Duration::from_millis(5);
@@ -67,8 +67,8 @@ impl Ticker {
         InLane(self)
     }
 
-    /// Waits until guests compute at the end of another [`LOOK`].
-    pub(crate) async fn looks(&self) {
+    /// Waits for the end of the next [`BALANCE_INTERVAL`] at which guests are running.
+    pub(crate) async fn balance_due(&self) {
         self.look.notified().await;
     }
 
@@ -95,7 +95,7 @@ impl Ticker {
                 engine.is_some()
             });
             if next >= look {
-                look = next + LOOK;
+                look = next + BALANCE_INTERVAL;
                 self.look.notify_one();
             }
             next += if self.in_lane.load(Ordering::Relaxed) > 0 { LANE_TICK } else { TICK };

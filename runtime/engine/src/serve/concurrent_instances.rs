@@ -19,20 +19,20 @@ use tokio::time::{Instant, sleep};
 use wasmtime_wasi_http::handler::Proxy;
 
 use crate::command::discard;
-use crate::serve::instance_slots::Asker;
+use crate::serve::instance_slots::Requester;
 use crate::serve::instances::{Failure, IDLE_MAX, Instances, Reply, done, respond};
 use crate::serve::request_body::RequestBody;
 use crate::serve::truncated_responses::OpenResponses;
 
 /// For how many aftermaths an instance takes new requests: ten minutes. What hangs in it for a client that has gone ends
 /// with it, however many others come.
-const OPEN_AFTERMATHS: u32 = 20;
+const OPEN_LINGERS: u32 = 20;
 
 /// The shared instances of one container. Dropping it ends them.
 pub(crate) struct ConcurrentInstances {
     workers: Mutex<Workers>,
-    /// How long an instance may work on without any client.
-    aftermath_max: Duration,
+    /// Maximum time that an instance may keep running without any client.
+    linger_max: Duration,
 }
 
 #[derive(Default)]
@@ -109,8 +109,8 @@ impl Drop for Busy {
 }
 
 impl ConcurrentInstances {
-    pub(crate) fn new(aftermath_max: Duration) -> Self {
-        Self { workers: Mutex::default(), aftermath_max }
+    pub(crate) fn new(linger_max: Duration) -> Self {
+        Self { workers: Mutex::default(), linger_max }
     }
 
     /// Gives a request to an instance. What comes back is kept until the client has its response, or has gone. `meter`
@@ -118,7 +118,7 @@ impl ConcurrentInstances {
     pub(crate) fn give<F: Future<Output = ()> + Send + 'static>(
         &self,
         instances: &Arc<Instances>,
-        (mut request, asker): (Request<RequestBody>, Asker),
+        (mut request, requester): (Request<RequestBody>, Requester),
         reply: Reply,
         meter: impl FnOnce(Work) -> F,
     ) -> InstanceClient {
@@ -126,7 +126,7 @@ impl ConcurrentInstances {
         let mut workers = self.workers.lock();
         let Workers { open, tasks } = &mut *workers;
         while tasks.try_join_next().is_some() {}
-        let open_max = self.aftermath_max * OPEN_AFTERMATHS;
+        let open_max = self.linger_max * OPEN_LINGERS;
         open.retain(|worker| !worker.jobs.is_closed() && worker.since.elapsed() < open_max);
         let has_room = |worker: &Worker| worker.load.busy.load(Ordering::Relaxed) < serving.concurrency;
         while let Some(at) = open.iter().position(has_room) {
@@ -153,8 +153,8 @@ impl ConcurrentInstances {
         let first = Job { request, reply, _busy: Busy::new(&load) };
         // No more are ever given than may be worked on at a time.
         let (jobs, queue) = mpsc::channel(serving.concurrency.min(serving.reuse) as usize);
-        let deserted = deserted(load.clone(), self.aftermath_max);
-        let task = tasks.spawn(meter(Box::pin(work(instances.clone(), (first, asker), queue, deserted))));
+        let deserted = deserted(load.clone(), self.linger_max);
+        let task = tasks.spawn(meter(Box::pin(work(instances.clone(), (first, requester), queue, deserted))));
         let client = InstanceClient::new(&load, task.clone());
         if serving.reuse > 1 {
             open.push(Worker { jobs, since: Instant::now(), load, task });
@@ -168,17 +168,17 @@ pub(crate) type Work = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
 async fn work(
     instances: Arc<Instances>,
-    (first, asker): (Job, Asker),
+    (first, requester): (Job, Requester),
     mut queue: mpsc::Receiver<Job>,
     deserted: impl Future<Output = ()>,
 ) {
-    let mut instance = match instances.obtain(asker).await {
+    let mut instance = match instances.obtain(requester).await {
         Ok(instance) => instance,
         Err(error) => {
-            instances.note_no_start(&error, &first.reply);
+            instances.note_start_failure(&error, &first.reply);
             queue.close();
             while let Some(job) = queue.recv().await {
-                instances.note_no_start(&error, &job.reply);
+                instances.note_start_failure(&error, &job.reply);
             }
             return;
         }
@@ -210,7 +210,7 @@ async fn work(
         biased;
         ended = ended => ended.and_then(|result| result),
         () = deserted => {
-            instances.note_aftermath();
+            instances.note_linger_timeout();
             Ok(())
         }
     };

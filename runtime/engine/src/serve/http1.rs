@@ -19,18 +19,18 @@ use tokio::time::sleep;
 use super::connection_timeouts::{HEAD_MAX, HeadTimer, TimedStream};
 use super::request_body::Unread;
 use super::{Caller, Guests, KEPT_BYTES_MAX, Server, note_end};
-use crate::container::{Wish, wished};
+use crate::container::{DesiredState, stop_requested};
 
 /// How long a connection that is kept open is silent before a container that stops closes it. Its client may have sent the
 /// next request already, which is answered with `connection: close`: closing at once would lose it.
 const LAST_REQUEST_MAX: Duration = Duration::from_millis(250);
 
-/// Answers the requests of one connection. Dropping this future ends its guests.
-pub(super) async fn converse(
+/// Serves the requests of one connection. Dropping this future terminates its guests.
+pub(super) async fn serve_connection(
     server: Arc<Server>,
     stream: TimedStream<Stream>,
     caller: Caller,
-    mut wishes: watch::Receiver<Wish>,
+    mut desired_state: watch::Receiver<DesiredState>,
 ) {
     let guests = Arc::<Mutex<Guests>>::default();
     let (sends, unread) = (stream.sends().clone(), Unread::new(stream.sends().clone()));
@@ -63,7 +63,7 @@ pub(super) async fn converse(
                 // A request that is there when the container is to stop is still answered.
                 biased;
                 result = &mut connection => return result,
-                _ = wished(&mut wishes) => {}
+                _ = stop_requested(&mut desired_state) => {}
             }
             stops.store(true, Ordering::Relaxed);
             tokio::select! {
@@ -80,7 +80,7 @@ pub(super) async fn converse(
             biased;
             result = served => note_end(result),
             () = server.forsaken(ended, &writes) => {}
-            never = unread.read_away() => match never {},
+            never = unread.drain() => match never {},
         }
         // The connection goes here, and with it the guests that nobody waits for any more.
     }

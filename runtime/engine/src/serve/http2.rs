@@ -27,7 +27,7 @@ use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::request_body::RequestBody;
 use super::{Caller, Guests, KEPT_BYTES_MAX, Server, all, note_end, page, report_panic};
-use crate::container::{Wish, wished};
+use crate::container::{DesiredState, stop_requested};
 use crate::serve::connection_timeouts::{HEAD_MAX, STALL_MAX, TimedStream};
 
 /// Streams of one container that wait for their answer, or for their client to take it: as many as it may have
@@ -52,12 +52,12 @@ tokio::task_local! {
     static EXCHANGE: Arc<Exchange>;
 }
 
-/// Answers the requests of one connection. Dropping this future ends its guests.
-pub(super) async fn converse(
+/// Serves the requests of one connection. Dropping this future terminates its guests.
+pub(super) async fn serve_connection(
     server: Arc<Server>,
     stream: TimedStream<Stream>,
     caller: Caller,
-    mut wishes: watch::Receiver<Wish>,
+    mut desired_state: watch::Receiver<DesiredState>,
 ) {
     let streams = Arc::new(Streams {
         server: server.clone(),
@@ -79,7 +79,7 @@ pub(super) async fn converse(
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         let leaving = async {
             tokio::select! {
-                _ = wished(&mut wishes) => {}
+                _ = stop_requested(&mut desired_state) => {}
                 () = streams.unused(HEAD_MAX) => {}
             }
         };

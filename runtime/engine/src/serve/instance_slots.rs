@@ -58,9 +58,9 @@ pub(crate) struct InstanceSlot {
     _share: Option<OwnedSemaphorePermit>,
 }
 
-/// Who asks.
+/// The origin of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
+pub(crate) enum Requester {
     /// A client of the container.
     Client,
     /// The node: a probe, or a hook.
@@ -108,7 +108,7 @@ impl SlotClaims {
     }
 
     /// Waits until the program may work on one more request. `None` if it takes longer than [`QUEUE_MAX`].
-    pub(crate) async fn request(&self, asker: Asker) -> Option<SemaphorePermit<'_>> {
+    pub(crate) async fn request(&self, requester: Requester) -> Option<SemaphorePermit<'_>> {
         // The sleep of a time limit is made only when there is something to wait for.
         if let Ok(request) = self.own_requests.try_acquire() {
             return Some(request);
@@ -118,14 +118,14 @@ impl SlotClaims {
                 biased;
                 request = self.own_requests.acquire() => request,
                 request = self.requests.acquire() => request,
-                request = self.node_requests.acquire(), if asker == Asker::Node => request,
+                request = self.node_requests.acquire(), if requester == Requester::Node => request,
             }
         };
         timeout(QUEUE_MAX, request).await.ok()?.ok()
     }
 
     /// Waits for a slot. `None` if it takes longer than [`QUEUE_MAX`].
-    pub(crate) async fn take(&self, asker: Asker) -> Option<InstanceSlot> {
+    pub(crate) async fn take(&self, requester: Requester) -> Option<InstanceSlot> {
         let client = async {
             let (sure, contested) = (self.sure.clone(), self.slots.contested.clone());
             let share = tokio::select! {
@@ -144,7 +144,7 @@ impl SlotClaims {
             tokio::select! {
                 biased;
                 slot = client => slot,
-                slot = node, if asker == Asker::Node => slot,
+                slot = node, if requester == Requester::Node => slot,
             }
         };
         timeout(QUEUE_MAX, taken).await.ok()?
@@ -168,14 +168,14 @@ mod tests {
     async fn who_wants_a_few_gets_them_whatever_others_hold() {
         let slots = InstanceSlots::new(136);
         let greedy: Vec<SlotClaims> = (0..2).map(|_| slots.claims(REQUESTS_MAX)).collect();
-        let take = |claims: &SlotClaims| unconstrained(claims.take(Asker::Client)).now_or_never().flatten();
+        let take = |claims: &SlotClaims| unconstrained(claims.take(Requester::Client)).now_or_never().flatten();
         let mut held: Vec<InstanceSlot> =
             greedy.iter().flat_map(|claims| std::iter::from_fn(|| take(claims))).collect();
         assert_eq!(held.len(), 102 + 2 * SURE, "the second one finds nothing but what it is sure of");
         let modest = slots.claims(REQUESTS_MAX);
         held.extend((0..SURE).map(|_| take(&modest).unwrap()));
         assert!(take(&modest).is_none());
-        assert!(modest.take(Asker::Node).now_or_never().flatten().is_some(), "a probe finds a slot");
+        assert!(modest.take(Requester::Node).now_or_never().flatten().is_some(), "a probe finds a slot");
         held.truncate(1);
         assert!(take(&modest).is_some());
     }
@@ -185,12 +185,12 @@ mod tests {
         for limit in [1, 8, 9, REQUESTS_MAX] {
             let callee = InstanceSlots::new(128).claims(limit);
             let caller = callee.of_program();
-            let ask = |asker| unconstrained(caller.request(asker)).now_or_never().flatten();
-            let held: Vec<_> = std::iter::from_fn(|| ask(Asker::Client)).collect();
+            let ask = |requester| unconstrained(caller.request(requester)).now_or_never().flatten();
+            let held: Vec<_> = std::iter::from_fn(|| ask(Requester::Client)).collect();
             assert_eq!(held.len(), limit as usize);
-            assert!(callee.request(Asker::Client).now_or_never().flatten().is_some());
-            assert!(ask(Asker::Node).is_some(), "a probe is answered");
-            assert!(caller.request(Asker::Client).await.is_none(), "nobody waits for ever");
+            assert!(callee.request(Requester::Client).now_or_never().flatten().is_some());
+            assert!(ask(Requester::Node).is_some(), "a probe is answered");
+            assert!(caller.request(Requester::Client).await.is_none(), "nobody waits for ever");
         }
     }
 }

@@ -30,10 +30,10 @@ use crate::command::{discard, new_store};
 use crate::container::Shared;
 use crate::io::input::Input;
 use crate::io::output::Sink;
-use crate::serve::instance_slots::{Asker, InstanceSlot, QUEUE_MAX, SlotClaims};
+use crate::serve::instance_slots::{InstanceSlot, QUEUE_MAX, Requester, SlotClaims};
 use crate::serve::request_body::RequestBody;
 use crate::serve::truncated_responses::OpenResponses;
-use crate::trap::{describe, keep_core, leaves_core};
+use crate::trap::{describe, should_dump_core, write_core_dump};
 
 /// How long an instance is kept for a next request. A client that pauses to think finds it still there; a container
 /// that nobody asks any more is soon as small as one that never was.
@@ -122,7 +122,7 @@ pub(crate) struct Instances {
     template: Template,
     sink: Sink,
     serving: HttpServing,
-    places: SlotClaims,
+    slot_claims: SlotClaims,
     /// The most memory that one instance has held: what the next one is expected to need.
     largest: AtomicU64,
     shared: Arc<Shared>,
@@ -137,7 +137,7 @@ impl Instances {
         template: Template,
         sink: Sink,
         serving: HttpServing,
-        (places, pool): (SlotClaims, Arc<IdlePool>),
+        (slot_claims, pool): (SlotClaims, Arc<IdlePool>),
         shared: Arc<Shared>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -149,7 +149,7 @@ impl Instances {
             template,
             sink,
             serving,
-            places,
+            slot_claims,
             largest: AtomicU64::new(0),
             shared,
             cored: Mutex::default(),
@@ -177,8 +177,8 @@ impl Instances {
     }
 
     /// Waits until the program may work on one more request; not for ever.
-    pub(crate) async fn slot(&self, asker: Asker) -> Option<SemaphorePermit<'_>> {
-        self.places.request(asker).await
+    pub(crate) async fn slot(&self, requester: Requester) -> Option<SemaphorePermit<'_>> {
+        self.slot_claims.request(requester).await
     }
 
     /// Says why a request found no slot.
@@ -193,11 +193,11 @@ impl Instances {
     }
 
     /// Works on one request, from before its instance is there until that is given back.
-    pub(crate) async fn work(self: Arc<Self>, request: Request<RequestBody>, asker: Asker, reply: Reply) {
-        let Some(_slot) = self.slot(asker).await else { return reply.send(Err(self.note_busy())) };
-        let mut instance = match self.obtain(asker).await {
+    pub(crate) async fn work(self: Arc<Self>, request: Request<RequestBody>, requester: Requester, reply: Reply) {
+        let Some(_slot) = self.slot(requester).await else { return reply.send(Err(self.note_busy())) };
+        let mut instance = match self.obtain(requester).await {
             Ok(instance) => instance,
-            Err(error) => return self.note_no_start(&error, &reply),
+            Err(error) => return self.note_start_failure(&error, &reply),
         };
         instance.served += 1;
         let result = instance.call(request, &reply).await;
@@ -221,7 +221,7 @@ impl Instances {
         }
     }
 
-    pub(crate) fn note_no_start(&self, error: &wasmtime::Error, reply: &Reply) {
+    pub(crate) fn note_start_failure(&self, error: &wasmtime::Error, reply: &Reply) {
         let why = describe(error);
         self.sink.note(&format!("starting an instance failed: {why}"));
         self.shared.requests().note_fault(reason(error, FaultReason::NoRoom), &why);
@@ -239,7 +239,7 @@ impl Instances {
         self.shared.requests().note_fault(reason, why);
     }
 
-    pub(crate) fn note_aftermath(&self) {
+    pub(crate) fn note_linger_timeout(&self) {
         self.sink.note("terminated an instance that kept running long after its clients disconnected");
     }
 
@@ -247,8 +247,8 @@ impl Instances {
     pub(crate) async fn give_back(&self, instance: Instance, error: wasmtime::Error) {
         let held = instance.store.data().memory.held();
         match self.shared.core_dump() {
-            Some(path) if leaves_core(&error, held) && self.may_core() => {
-                keep_core(instance.store, error, path.clone(), &self.sink).await;
+            Some(path) if should_dump_core(&error, held) && self.may_core() => {
+                write_core_dump(instance.store, error, path.clone(), &self.sink).await;
             }
             _ => discard(instance, held).await,
         }
@@ -265,9 +265,9 @@ impl Instances {
     }
 
     /// An instance: one that waits, or a new one as soon as there is room.
-    pub(crate) async fn obtain(&self, asker: Asker) -> wasmtime::Result<Instance> {
+    pub(crate) async fn obtain(&self, requester: Requester) -> wasmtime::Result<Instance> {
         if self.serving.reuse <= 1 {
-            return self.make_in(self.room(asker).await).await;
+            return self.make_in(self.room(requester).await).await;
         }
         if let Some(instance) = self.pool.take(self.program) {
             return Ok(instance);
@@ -287,16 +287,16 @@ impl Instances {
             // Who waits for memory or a place also waits for others of this container that hold theirs.
             tokio::select! {
                 biased;
-                room = self.room(asker) => return self.make_in(room).await,
+                room = self.room(requester) => return self.make_in(room).await,
                 Some(other) = async { self.pool.take_other(self.program) } => other.end().await,
                 () = one_more => {}
             }
         }
     }
 
-    async fn room(&self, asker: Asker) -> (dhow_host::MemoryMeter, Option<InstanceSlot>) {
+    async fn room(&self, requester: Requester) -> (dhow_host::MemoryMeter, Option<InstanceSlot>) {
         let memory = self.template.memory().meter(self.largest.load(Ordering::Relaxed)).await;
-        (memory, self.places.take(asker).await)
+        (memory, self.slot_claims.take(requester).await)
     }
 
     async fn make_in(
@@ -321,7 +321,7 @@ impl Instances {
             return Some(instance);
         }
         if instance.warm.is_none() {
-            instance.warm = self.places.take_warm();
+            instance.warm = self.slot_claims.take_warm();
         }
         if instance.warm.is_none() {
             return Some(instance);

@@ -92,8 +92,8 @@ impl Unread {
         self.is_costly.load(Ordering::Relaxed) && self.sends.load(Ordering::Relaxed)
     }
 
-    /// Reads away what guests leave. To be polled by the task of the connection, after it.
-    pub(crate) async fn read_away(&self) -> Infallible {
+    /// Discards what guests leave unread. Must be polled by the connection's task, after the connection.
+    pub(crate) async fn drain(&self) -> Infallible {
         loop {
             let (mut body, request) = poll_fn(|cx| self.poll_left(cx)).await;
             // hyper tells the end of some bodies only when the next request begins.

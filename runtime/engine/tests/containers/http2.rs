@@ -191,7 +191,7 @@ async fn guests_call_other_containers_by_grpc() {
 #[tokio::test]
 async fn a_guest_ends_with_its_stream_and_all_with_their_connection() {
     let net = Net::new();
-    let rig = Rig::with(|config| config.aftermath_max = Duration::from_millis(20));
+    let rig = Rig::with(|config| config.linger_max = Duration::from_millis(20));
     let container = rig.start(&rig.load("http").await, spec(&[]), net.pod(2));
     container.running().await.unwrap();
     let callee = net.pod(3);

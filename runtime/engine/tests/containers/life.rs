@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use dhow_engine::{Config, Container, Engine, Io, LoadError, NotHeard, Program};
+use dhow_engine::{AttachLagged, Config, Container, Engine, Io, LoadError, Program};
 use dhow_mesh::Update;
 use dhow_runtime_contract::{Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, LogConfig, PodLimits, Scratch};
 use dhow_switch::{NodePortEvent, NodePorts};
@@ -396,7 +396,7 @@ async fn who_attaches_misses_nothing_and_holds_nobody_up_for_ever() {
     // Time passes as soon as nothing else happens here.
     tokio::time::pause();
     let (attached, ()) = tokio::join!(container.attach(Box::new(out), Box::new(err)), say(&container));
-    assert_eq!(attached, Err(NotHeard));
+    assert_eq!(attached, Err(AttachLagged));
     assert_eq!(container.wait().await.code, 0);
     let log = std::fs::read_to_string(dir.path().join("deaf")).unwrap();
     assert_eq!(log.lines().filter(|line| line.ends_with("SOME WORDS")).count(), LINES);

@@ -235,7 +235,7 @@ async fn a_program_that_is_too_large_for_the_pool_runs_without_it() {
 #[tokio::test]
 async fn a_request_that_nobody_waits_for_any_more_has_an_end() {
     let net = Net::new();
-    let rig = Rig::with(|config| config.aftermath_max = Duration::from_millis(20));
+    let rig = Rig::with(|config| config.linger_max = Duration::from_millis(20));
     let silent = serve(&load("tool").await, &["tool", "stall", "7000"], net.pod(3)).await;
     let spec =
         ContainerSpec { http: HttpServing { reuse: u32::MAX, concurrency: 4, ..HttpServing::default() }, ..spec(&[]) };
@@ -297,7 +297,7 @@ async fn a_client_that_has_ended_its_side_is_still_answered_but_not_waited_for_w
     assert!(answer.ends_with("200 hi"), "{answer}");
     container.kill();
     container.wait().await;
-    let rig = Rig::with(|config| config.aftermath_max = Duration::from_millis(20));
+    let rig = Rig::with(|config| config.linger_max = Duration::from_millis(20));
     let container = rig.start(&rig.load("http").await, spec(&[]), net.pod(2));
     container.running().await.unwrap();
     assert_eq!(rest(begin("GET /spin HTTP/1.1\r\nhost: test\r\n\r\n").await).await, "");

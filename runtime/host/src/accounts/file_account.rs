@@ -96,7 +96,7 @@ impl FileAccount {
     }
 
     /// Room for one more open file; `None` if there are too many.
-    pub(crate) fn room(self: &Arc<Self>) -> Option<Room> {
+    pub(crate) fn room(self: &Arc<Self>) -> Option<FilePermit> {
         let mut open = self.open();
         if open.files.len() + open.coming >= OPEN_FILES_MAX {
             open.files.retain(|file| file.strong_count() > 0);
@@ -106,22 +106,22 @@ impl FileAccount {
             return None;
         }
         open.coming += 1;
-        Some(Room(self.clone()))
+        Some(FilePermit(self.clone()))
     }
 }
 
-/// Room for a file that is being opened.
+/// A reserved slot for a file that is being opened.
 #[derive(Debug)]
-pub(crate) struct Room(Arc<FileAccount>);
+pub(crate) struct FilePermit(Arc<FileAccount>);
 
-impl Room {
+impl FilePermit {
     /// The file is open, for as long as somebody holds it.
     pub(crate) fn take(self, opened: &Descriptor) {
         self.0.open().files.push(Arc::downgrade(file_of(opened)));
     }
 }
 
-impl Drop for Room {
+impl Drop for FilePermit {
     fn drop(&mut self) {
         self.0.open().coming -= 1;
     }

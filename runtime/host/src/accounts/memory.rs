@@ -134,15 +134,15 @@ impl NodeMemory {
     fn reclaim(&self, missing: u64) {
         let accounts = self.accounts.lock();
         let holders = accounts.iter().filter_map(Weak::upgrade).filter(|account| account.held() > 0);
-        let (ending, going_on): (Vec<_>, Vec<_>) = holders.partition(|account| account.doom.initialized());
+        let (ending, going_on): (Vec<_>, Vec<_>) = holders.partition(|account| account.oom_kill.initialized());
         if ending.iter().map(|account| account.held()).sum::<u64>() >= missing {
             return;
         }
         let beyond = |account: &Arc<MemoryAccount>| i128::from(account.held()) - i128::from(account.request());
         if let Some(account) = going_on.iter().max_by_key(|account| beyond(account)) {
-            let doom = NodeOutOfMemory { held: account.held(), request: account.request() };
+            let oom_kill = NodeOutOfMemory { held: account.held(), request: account.request() };
             // Nobody else sets it: the accounts are locked.
-            account.doom.set(doom).ok();
+            account.oom_kill.set(oom_kill).ok();
         }
     }
 }
@@ -207,19 +207,19 @@ pub struct MemoryAccount {
     own: MemoryTally,
     /// What all containers of its pod draw on, if that has a limit as a whole.
     pod: Option<Arc<MemoryTally>>,
-    doom: SetOnce<NodeOutOfMemory>,
+    oom_kill: SetOnce<NodeOutOfMemory>,
 }
 
-/// What a container asks for, and the most that it may have.
+/// A container's memory request and limit.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct MemoryTerms {
+pub struct MemoryBounds {
     /// Who states only a limit requests as much.
     pub request: Option<u64>,
     /// The most that it may have, if that is not what the node has.
     pub limit: Option<u64>,
 }
 
-impl MemoryTerms {
+impl MemoryBounds {
     fn request(self) -> u64 {
         self.request.or(self.limit).unwrap_or(0)
     }
@@ -227,31 +227,31 @@ impl MemoryTerms {
 
 impl MemoryAccount {
     /// An empty account of a container of this node.
-    pub fn new(node: &Arc<NodeMemory>, terms: MemoryTerms, pod: Option<Arc<MemoryTally>>) -> Arc<Self> {
+    pub fn new(node: &Arc<NodeMemory>, terms: MemoryBounds, pod: Option<Arc<MemoryTally>>) -> Arc<Self> {
         let account = Arc::new(Self {
             node: node.clone(),
             request: AtomicU64::new(terms.request()),
             own: MemoryTally::new(terms.limit),
             pod,
-            doom: SetOnce::new(),
+            oom_kill: SetOnce::new(),
         });
         node.open(&account);
         account
     }
 
-    /// Waits until the container has to end because the node has too little memory.
-    pub async fn doomed(&self) {
-        self.doom.wait().await;
+    /// Waits until the container must be killed because the node is out of memory.
+    pub async fn wait_for_oom_kill(&self) {
+        self.oom_kill.wait().await;
     }
 
-    /// Why it has to end, if it has to.
-    pub fn doom(&self) -> Option<NodeOutOfMemory> {
-        self.doom.get().copied()
+    /// Returns the reason if the container must be killed.
+    pub fn oom_kill(&self) -> Option<NodeOutOfMemory> {
+        self.oom_kill.get().copied()
     }
 
-    /// Changes the terms for what is taken from now on. A limit below what is held is refused, and then nothing changes;
-    /// what a guest takes at this very moment is not seen, and the container has it.
-    pub fn set_terms(&self, terms: MemoryTerms) -> Result<(), MemoryInUse> {
+    /// Sets the bounds for future allocations. A limit below current usage is rejected and nothing changes. A
+    /// concurrent allocation is not taken into account, and the container keeps it.
+    pub fn set_bounds(&self, terms: MemoryBounds) -> Result<(), MemoryInUse> {
         let (limit, used) = (terms.limit.unwrap_or(UNLIMITED), self.held());
         if limit < used {
             return Err(MemoryInUse { limit, used });

@@ -51,9 +51,9 @@ impl Quotas {
     }
 }
 
-/// What takes room.
+/// An operation that takes space in a volume.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Need {
+pub(crate) enum SpaceNeeded {
     /// So many bytes in a file.
     Bytes(usize),
     /// A file or directory, or another name of one.
@@ -94,7 +94,7 @@ impl Quota {
     }
 
     /// Takes room; `false` if there is none.
-    pub(crate) async fn take(self: Arc<Self>, need: Need) -> bool {
+    pub(crate) async fn take(self: Arc<Self>, need: SpaceNeeded) -> bool {
         if self.take_known(need) {
             return true;
         }
@@ -108,7 +108,7 @@ impl Quota {
     }
 
     /// The same. Blocks while it counts, which takes as long as there are files.
-    pub(crate) fn take_counted(&self, need: Need) -> bool {
+    pub(crate) fn take_counted(&self, need: SpaceNeeded) -> bool {
         self.take_known(need) || {
             let _counting = self.counting.lock();
             // Somebody else may have counted meanwhile.
@@ -126,11 +126,11 @@ impl Quota {
     }
 
     /// Takes room that is known to be there.
-    fn take_known(&self, need: Need) -> bool {
+    fn take_known(&self, need: SpaceNeeded) -> bool {
         let bytes = match need {
-            Need::Bytes(bytes) => (bytes as u64).next_multiple_of(PAGE_BYTES),
-            Need::Name => NAME_BYTES,
-            Need::Link => NAME_BYTES + PAGE_BYTES,
+            SpaceNeeded::Bytes(bytes) => (bytes as u64).next_multiple_of(PAGE_BYTES),
+            SpaceNeeded::Name => NAME_BYTES,
+            SpaceNeeded::Link => NAME_BYTES + PAGE_BYTES,
         };
         let left = |room: u64| room.checked_sub(bytes);
         self.room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
@@ -206,7 +206,7 @@ impl OutputStream for Bounded {
             return Err(StreamError::trap("write not permitted: check_write not called first"));
         }
         self.check()?;
-        let need = Need::Bytes(bytes.len());
+        let need = SpaceNeeded::Bytes(bytes.len());
         if self.quota.take_known(need) {
             return self.inner.write(bytes);
         }
@@ -228,7 +228,7 @@ impl OutputStream for Bounded {
     async fn blocking_write_and_flush(&mut self, bytes: Bytes) -> StreamResult<()> {
         self.ready().await;
         self.check()?;
-        if !self.quota.clone().take(Need::Bytes(bytes.len())).await {
+        if !self.quota.clone().take(SpaceNeeded::Bytes(bytes.len())).await {
             return Err(full());
         }
         self.inner.blocking_write_and_flush(bytes).await
@@ -262,7 +262,7 @@ mod tests {
     }
 
     fn takes(quota: &Quota, pages: usize) -> bool {
-        quota.take_counted(Need::Bytes(pages * PAGE))
+        quota.take_counted(SpaceNeeded::Bytes(pages * PAGE))
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
         let (file, _, quota) = volume(dir.path());
         // The first is for what was there.
         for (bytes, fits) in [(9 * PAGE, false), (4 * PAGE, true), (1, true), (3 * PAGE, true), (8 * PAGE + 1, false)] {
-            assert_eq!(quota.take_counted(Need::Bytes(bytes)), fits, "{bytes}");
+            assert_eq!(quota.take_counted(SpaceNeeded::Bytes(bytes)), fits, "{bytes}");
         }
         std::fs::write(&file, "").unwrap();
         assert!(takes(&quota, 16) && !takes(&quota, 17));
@@ -307,7 +307,8 @@ mod tests {
     fn files_without_content_fill_a_volume_as_well() {
         let dir = tempfile::tempdir().unwrap();
         let quota = Quotas::default().join(dir.path(), 4 * NAME_BYTES, &Arc::default());
-        let make = |name: &str| quota.take_counted(Need::Name) && std::fs::write(dir.path().join(name), "").is_ok();
+        let make =
+            |name: &str| quota.take_counted(SpaceNeeded::Name) && std::fs::write(dir.path().join(name), "").is_ok();
         assert_eq!(["a", "b", "c", "d", "e"].map(make), [true, true, true, true, false]);
         std::fs::remove_file(dir.path().join("a")).unwrap();
         assert_eq!(["e", "f"].map(make), [true, false]);
@@ -326,7 +327,7 @@ mod tests {
         assert!(takes(&one, 10));
         std::fs::write(shared.join("f"), [1; 10 * PAGE]).unwrap();
         assert!(!takes(&two, 7), "six are left, but for the file's name");
-        assert!(takes(&two, 5) && !one.take_known(Need::Bytes(PAGE)));
+        assert!(takes(&two, 5) && !one.take_known(SpaceNeeded::Bytes(PAGE)));
         assert!(takes(&quotas.join(&other, max, &open[2]), 16));
         // What one has removed and holds open is not free for the other.
         let held = Arc::new(File::open(shared.join("f")).unwrap());

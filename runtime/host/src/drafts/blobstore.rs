@@ -19,7 +19,7 @@ use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower, Re
 use wasmtime_wasi::p2::pipe::AsyncReadStream;
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, OutputStream, Pollable, StreamError, StreamResult};
 
-use crate::drafts::stores::{Dir, Locked, StorePlace, Stores, blocking, change, encode, modified_s};
+use crate::drafts::stores::{Dir, Locked, StoreLocation, Stores, blocking, change, encode, modified_s};
 use crate::guest::Guest;
 
 /// Every interface that is offered.
@@ -99,7 +99,7 @@ const CONTAINERS: &str = "containers";
 impl Container {
     /// `make`: it is made if it is not there.
     fn open(stores: &Stores, name: &str, make: bool) -> Result<Option<Self>> {
-        let of = |place: StorePlace, dir: Option<Dir>| Self {
+        let of = |place: StoreLocation, dir: Option<Dir>| Self {
             name: name.to_owned(),
             dir: dir.map(Arc::new),
             read_only: place.read_only,
@@ -234,7 +234,7 @@ impl Body {
 fn append(spooled: Option<(File, u64)>, stores: &Stores, bytes: &[u8]) -> io::Result<(File, u64)> {
     let (mut file, len) = match spooled {
         Some(spooled) => spooled,
-        None => (stores.nameless()?, 0),
+        None => (stores.anonymous_file()?, 0),
     };
     let len = len + bytes.len() as u64;
     if len > OBJECT_BYTES_MAX {

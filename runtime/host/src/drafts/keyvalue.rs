@@ -15,7 +15,7 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Linker, LinkerInstance, Lower, Resource, ResourceType};
 
 use crate::guest::Guest;
-use bucket::{Bucket, Seen, Swapped, seen};
+use bucket::{Bucket, Swapped, ValueDigest, seen};
 pub(crate) use shared::Shared;
 
 /// Every interface that is offered.
@@ -80,7 +80,7 @@ enum CasError {
 struct Cas {
     bucket: Bucket,
     key: String,
-    seen: Seen,
+    seen: ValueDigest,
 }
 
 /// What becomes of a value, if it is to change, and what its caller is told.

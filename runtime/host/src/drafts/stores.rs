@@ -22,7 +22,7 @@ use rustix::io::Errno;
 use tokio::time::{Instant, sleep};
 
 use crate::accounts::file_account::FileAccount;
-use crate::accounts::quota::{Need, Quota};
+use crate::accounts::quota::{Quota, SpaceNeeded};
 
 /// The store that is there without a volume. Unless the Pod mounts a volume of this name, it lasts as long as the start
 /// of its container.
@@ -48,14 +48,14 @@ static COUNTER: AtomicU64 = AtomicU64::new(0);
 #[derive(Debug, Default)]
 pub(crate) struct Stores {
     /// Where each mounted volume lies, and whether it may only be read.
-    volumes: BTreeMap<String, StorePlace>,
+    volumes: BTreeMap<String, StoreLocation>,
     own: Option<PathBuf>,
     account: Arc<FileAccount>,
 }
 
-/// One of them.
+/// The location of one store.
 #[derive(Clone, Debug)]
-pub(crate) struct StorePlace {
+pub(crate) struct StoreLocation {
     root: PathBuf,
     /// See [`Mount::below`].
     below: PathBuf,
@@ -71,22 +71,22 @@ impl Stores {
             if let Some(volume) = &mount.volume {
                 let (root, below) = (mount.host.clone(), mount.below.clone());
                 let (read_only, account) = (mount.read_only, account.clone());
-                volumes.entry(volume.clone()).or_insert(StorePlace { root, below, read_only, account });
+                volumes.entry(volume.clone()).or_insert(StoreLocation { root, below, read_only, account });
             }
         }
         Self { volumes, own, account }
     }
 
     /// The volume that the container mounts under this name.
-    pub(crate) fn volume(&self, name: &str) -> Option<StorePlace> {
+    pub(crate) fn volume(&self, name: &str) -> Option<StoreLocation> {
         self.volumes.get(name).cloned()
     }
 
     /// The store that is there in any case.
-    pub(crate) fn default(&self) -> Option<StorePlace> {
+    pub(crate) fn default(&self) -> Option<StoreLocation> {
         let own = || {
             let (root, below) = (self.own.clone()?, PathBuf::new());
-            Some(StorePlace { root, below, read_only: false, account: self.account.clone() })
+            Some(StoreLocation { root, below, read_only: false, account: self.account.clone() })
         };
         self.volume(DEFAULT).or_else(own)
     }
@@ -94,8 +94,8 @@ impl Stores {
 
 #[cfg(feature = "blobstore")]
 impl Stores {
-    /// A file without a name, for what is on its way into a store.
-    pub(crate) fn nameless(&self) -> io::Result<File> {
+    /// Creates an unnamed file for data that is being written to a store.
+    pub(crate) fn anonymous_file(&self) -> io::Result<File> {
         let no_place = || io::Error::other("the container has no scratch directory");
         let own = self.own.as_ref().ok_or_else(no_place)?;
         std::fs::create_dir_all(own)?;
@@ -104,7 +104,7 @@ impl Stores {
     }
 }
 
-impl StorePlace {
+impl StoreLocation {
     /// The directory below the hidden one that these names lead to. `None` if it is not there and may not be made.
     pub(crate) fn dir(&self, path: &[&str]) -> io::Result<Option<Dir>> {
         if !self.read_only {
@@ -145,7 +145,7 @@ impl Dir {
         let open = || sys::openat(&self.fd, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty());
         let found = match open() {
             Err(Errno::NOENT) if make => {
-                self.take(Need::Name)?;
+                self.take(SpaceNeeded::Name)?;
                 match sys::mkdirat(&self.fd, name, Mode::from_raw_mode(0o755)) {
                     Ok(()) => sys::fsync(&self.fd)?,
                     Err(Errno::EXIST) => {}
@@ -163,7 +163,7 @@ impl Dir {
     }
 
     /// Takes room in a volume that may be full.
-    fn take(&self, need: Need) -> io::Result<()> {
+    fn take(&self, need: SpaceNeeded) -> io::Result<()> {
         let full = self.quota.as_ref().is_some_and(|quota| !quota.take_counted(need));
         if full { Err(Errno::NOSPC.into()) } else { Ok(()) }
     }
@@ -208,7 +208,7 @@ impl Dir {
     /// Writes a file, in place of the one that may be there. `content` is copied to its end. The caller holds the lock.
     pub(crate) fn write(&self, name: &str, mut content: impl Read, _: &Locked) -> io::Result<()> {
         let name = encode(name)?;
-        self.take(Need::Name)?;
+        self.take(SpaceNeeded::Name)?;
         let unfinished = format!("{UNFINISHED}{}", COUNTER.fetch_add(1, Ordering::Relaxed));
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let mut file = File::from(sys::openat(&self.fd, &unfinished, flags, Mode::from_raw_mode(0o644))?);
@@ -294,7 +294,7 @@ struct Bounded<'a> {
 
 impl Write for Bounded<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.dir.take(Need::Bytes(bytes.len()))?;
+        self.dir.take(SpaceNeeded::Bytes(bytes.len()))?;
         self.file.write(bytes)
     }
 
@@ -391,8 +391,8 @@ mod tests {
     use std::os::unix::fs::symlink;
     use std::path::Path;
 
-    fn place(root: &Path, read_only: bool) -> StorePlace {
-        StorePlace { root: root.to_owned(), below: PathBuf::new(), read_only, account: Arc::default() }
+    fn place(root: &Path, read_only: bool) -> StoreLocation {
+        StoreLocation { root: root.to_owned(), below: PathBuf::new(), read_only, account: Arc::default() }
     }
 
     #[test]
@@ -433,7 +433,7 @@ mod tests {
     fn a_store_on_a_volume_in_memory_can_be_full() {
         let root = tempfile::tempdir().unwrap();
         let account = Arc::new(FileAccount::new(&Quotas::default(), &[(root.path().to_owned(), 64 << 10)]));
-        let dir = StorePlace { account, ..place(root.path(), false) }.dir(&["kv"]).unwrap().unwrap();
+        let dir = StoreLocation { account, ..place(root.path(), false) }.dir(&["kv"]).unwrap().unwrap();
         let locked = dir.try_lock().unwrap().unwrap();
         let error = dir.write("a", &[1; 100_000][..], &locked).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);

@@ -232,8 +232,8 @@ pub(super) struct Lease {
     connection: Connection,
 }
 
-/// Why a request has no answer.
-pub(super) struct Unanswered {
+/// The reason why a request got no response.
+pub(super) struct SendFailure {
     pub(super) error: Error,
     /// The request, if nothing of it has been sent.
     pub(super) unsent: Option<Request<WasiBody>>,
@@ -246,14 +246,14 @@ impl Lease {
     }
 
     /// Sends a request and waits for the head of its answer.
-    pub(super) async fn send(&mut self, mut request: Request<WasiBody>) -> Result<Response<Incoming>, Unanswered> {
+    pub(super) async fn send(&mut self, mut request: Request<WasiBody>) -> Result<Response<Incoming>, SendFailure> {
         let (uri, host) = (request.uri().clone(), request.headers().get(header::HOST).cloned());
         let sent = match &mut self.connection {
             Connection::Http1(sender) => {
                 // On the wire a request to an origin names the path only; its host stands in the `host` header.
                 let path = uri.path_and_query().map_or("/", |path| path.as_str());
                 *request.uri_mut() = Uri::try_from(path)
-                    .map_err(|_| Unanswered { error: Error::HttpRequestUriInvalid, unsent: None })?;
+                    .map_err(|_| SendFailure { error: Error::HttpRequestUriInvalid, unsent: None })?;
                 sender.try_send_request(request).await
             }
             Connection::Http2(sender, _) => {
@@ -262,7 +262,7 @@ impl Lease {
                 sender.try_send_request(request).await
             }
         };
-        sent.map_err(|failure| Unanswered::new(failure, uri, host))
+        sent.map_err(|failure| SendFailure::new(failure, uri, host))
     }
 
     /// The answer has been read to its end: others may use the connection.
@@ -273,7 +273,7 @@ impl Lease {
     }
 }
 
-impl Unanswered {
+impl SendFailure {
     fn new(mut failure: TrySendError<Request<WasiBody>>, uri: Uri, host: Option<HeaderValue>) -> Self {
         let unsent = failure.take_message().map(|mut request| {
             *request.uri_mut() = uri;

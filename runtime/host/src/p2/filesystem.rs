@@ -22,7 +22,7 @@ use wasmtime_wasi::p2::{
 };
 
 use crate::accounts::file_account::{FileAccount, file_of};
-use crate::accounts::quota::{Bounded, Need, Quota};
+use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
 use crate::api_access::AccessDir;
 use crate::guest::Guest;
 use crate::p2::file_reader::FileReader;
@@ -80,7 +80,7 @@ macro_rules! bounded {
     ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, needs $need:ident)?;)*) => {$(
         async fn $name(&mut self, fd: Resource<Descriptor>, $($arg: $ty),*) -> FsResult<$ret> {
             self.look(&fd).await?;
-            $(self.take(&fd, Need::$need).await?;)?
+            $(self.take(&fd, SpaceNeeded::$need).await?;)?
             bounded(self.inner.$name(fd, $($arg),*)).await
         }
     )*};
@@ -125,7 +125,7 @@ impl HostDescriptor for FilesystemView<'_> {
         self.look(&fd).await?;
         // WASI has no name for "too many open files"; this is the one for what the host has no more of.
         let room = self.account.room().ok_or(ErrorCode::InsufficientMemory)?;
-        if open_flags.contains(OpenFlags::CREATE) && self.take(&fd, Need::Name).await.is_err() {
+        if open_flags.contains(OpenFlags::CREATE) && self.take(&fd, SpaceNeeded::Name).await.is_err() {
             // What is there already can be opened all the same, also to be emptied.
             let there = self.stat_at(Resource::new_borrow(fd.rep()), path_flags, path.clone()).await;
             there.map_err(|_| ErrorCode::InsufficientSpace)?;
@@ -144,7 +144,7 @@ impl HostDescriptor for FilesystemView<'_> {
         new_path: String,
     ) -> FsResult<()> {
         self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
-        self.take(&to, Need::Name).await?;
+        self.take(&to, SpaceNeeded::Name).await?;
         let dirs = self.files(&fd, &to)?;
         told_apart(bounded(self.inner.link_at(fd, flags, path, to, new_path)).await, dirs).await
     }
@@ -171,7 +171,7 @@ impl HostDescriptor for FilesystemView<'_> {
         let quota = self.quota(&fd)??;
         let write = async {
             if let Some(quota) = quota
-                && !quota.take(Need::Bytes(buffer.len())).await
+                && !quota.take(SpaceNeeded::Bytes(buffer.len())).await
             {
                 return Err(ErrorCode::InsufficientSpace.into());
             }
@@ -234,7 +234,7 @@ impl FilesystemView<'_> {
     }
 
     /// Takes room in the volume of a directory.
-    async fn take(&mut self, dir: &Resource<Descriptor>, need: Need) -> FsResult<()> {
+    async fn take(&mut self, dir: &Resource<Descriptor>, need: SpaceNeeded) -> FsResult<()> {
         Ok(take(self.quota(dir)??, need).await?)
     }
 
@@ -278,20 +278,20 @@ impl FilesystemView<'_> {
 async fn told_apart(done: FsResult<()>, dirs: [Arc<File>; 2]) -> FsResult<()> {
     let Err(error) = done else { return Ok(()) };
     Err(match error.downcast() {
-        Ok(ErrorCode::Io) if are_apart(dirs).await => ErrorCode::CrossDevice.into(),
+        Ok(ErrorCode::Io) if on_different_filesystems(dirs).await => ErrorCode::CrossDevice.into(),
         Ok(code) => code.into(),
         Err(trap) => FsError::trap(trap),
     })
 }
 
-/// Whether two directories lie on different file systems, as far as that can be told in time.
-pub(crate) async fn are_apart([one, other]: [Arc<File>; 2]) -> bool {
+/// Whether two directories are on different file systems, as far as can be determined before the timeout.
+pub(crate) async fn on_different_filesystems([one, other]: [Arc<File>; 2]) -> bool {
     let compare = spawn_blocking(move || Ok::<_, Errno>(fstat(&one)?.st_dev != fstat(&other)?.st_dev));
     matches!(timeout(OPERATION_MAX, compare).await, Ok(Ok(Ok(true))))
 }
 
 /// Takes room in a volume, if that is bounded.
-pub(crate) async fn take(quota: Option<Arc<Quota>>, need: Need) -> io::Result<()> {
+pub(crate) async fn take(quota: Option<Arc<Quota>>, need: SpaceNeeded) -> io::Result<()> {
     let taken = match quota {
         Some(quota) => quota.take(need).await,
         None => true,

@@ -141,7 +141,7 @@ impl HostTcpSocket for SocketsView<'_> {
         if !matches!(socket.state, State::Unbound) {
             return Err(ErrorCode::InvalidState.into());
         }
-        let address = socket.family().inward(address).ok_or(ErrorCode::InvalidArgument)?;
+        let address = socket.family().to_network(address).ok_or(ErrorCode::InvalidArgument)?;
         socket.state = State::Binding(net.bind(address).map_err(error_code)?);
         Ok(())
     }
@@ -259,13 +259,13 @@ impl HostTcpSocket for SocketsView<'_> {
             State::Connected(Ok(stream)) => stream.local_addr(),
             _ => return Err(ErrorCode::InvalidState.into()),
         };
-        Ok(socket.family().outward(address).into())
+        Ok(socket.family().to_guest(address).into())
     }
 
     fn remote_address(&mut self, this: Resource<TcpSocket>) -> SocketResult<IpSocketAddress> {
         let socket = self.table.get(&this)?;
         match &socket.state {
-            State::Open(stream) => Ok(socket.family().outward(stream.peer_addr()).into()),
+            State::Open(stream) => Ok(socket.family().to_guest(stream.peer_addr()).into()),
             _ => Err(ErrorCode::InvalidState.into()),
         }
     }

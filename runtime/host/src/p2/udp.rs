@@ -121,7 +121,7 @@ impl HostUdpSocket for SocketsView<'_> {
             State::Binding(_) => return Err(ErrorCode::ConcurrencyConflict.into()),
             State::Bound(_) => return Err(ErrorCode::InvalidState.into()),
         }
-        let address = socket.tunables.family.inward(address).ok_or(ErrorCode::InvalidArgument)?;
+        let address = socket.tunables.family.to_network(address).ok_or(ErrorCode::InvalidArgument)?;
         socket.state = State::Binding(Arc::new(net.udp_bind(address).map_err(error_code)?));
         Ok(())
     }
@@ -157,12 +157,12 @@ impl HostUdpSocket for SocketsView<'_> {
     fn local_address(&mut self, this: Resource<UdpSocket>) -> SocketResult<IpSocketAddress> {
         let net = self.net;
         let socket = self.table.get(&this)?;
-        Ok(socket.tunables.family.outward(local_towards(socket.bound()?.local_addr(), socket.remote, net)).into())
+        Ok(socket.tunables.family.to_guest(local_towards(socket.bound()?.local_addr(), socket.remote, net)).into())
     }
 
     fn remote_address(&mut self, this: Resource<UdpSocket>) -> SocketResult<IpSocketAddress> {
         let socket = self.table.get(&this)?;
-        Ok(socket.tunables.family.outward(socket.remote.ok_or(ErrorCode::InvalidState)?).into())
+        Ok(socket.tunables.family.to_guest(socket.remote.ok_or(ErrorCode::InvalidState)?).into())
     }
 
     fn address_family(&mut self, this: Resource<UdpSocket>) -> wasmtime::Result<IpAddressFamily> {
@@ -198,7 +198,7 @@ impl HostIncomingDatagramStream for SocketsView<'_> {
                 continue;
             }
             bytes += data.len();
-            let remote_address = stream.family.outward(from).into();
+            let remote_address = stream.family.to_guest(from).into();
             datagrams.push(IncomingDatagram { data: data.into(), remote_address });
         }
         Ok(datagrams)

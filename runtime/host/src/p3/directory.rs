@@ -12,7 +12,7 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{Destination, StreamProducer, StreamResult, VecBuffer};
 use wasmtime_wasi::p3::bindings::filesystem::types::{DescriptorType, DirectoryEntry, ErrorCode};
 
-use super::filesystem::{Ended, tell};
+use super::filesystem::{Ended, report_end};
 use crate::api_access::AccessDir;
 use crate::guest::Guest;
 use crate::p2::filesystem::OPERATION_MAX;
@@ -74,7 +74,7 @@ impl StreamProducer<Guest> for Listing {
             Poll::Pending => return Poll::Pending,
         };
         self.work = None;
-        tell(&mut self.ended, how);
+        report_end(&mut self.ended, how);
         destination.set_buffer(entries.into());
         Poll::Ready(Ok(StreamResult::Dropped))
     }
@@ -82,7 +82,7 @@ impl StreamProducer<Guest> for Listing {
 
 impl Drop for Listing {
     fn drop(&mut self) {
-        tell(&mut self.ended, Ok(()));
+        report_end(&mut self.ended, Ok(()));
     }
 }
 

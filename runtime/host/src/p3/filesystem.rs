@@ -23,7 +23,7 @@ use wasmtime_wasi::p3::bindings::filesystem::types::{
 use wasmtime_wasi::p3::filesystem::{FilesystemError, FilesystemResult};
 
 use super::directory::{Listed, Listing};
-use crate::accounts::quota::Need;
+use crate::accounts::quota::SpaceNeeded;
 use crate::guest::Guest;
 use crate::p2::filesystem::{self, Filesystem, FilesystemView, OPERATION_MAX, compared};
 
@@ -59,7 +59,7 @@ macro_rules! bounded {
             $($arg: $ty),*
         ) -> FilesystemResult<$ret> {
             look(store, &fd).await?;
-            $(take(store, &fd, Need::$need).await?;)?
+            $(take(store, &fd, SpaceNeeded::$need).await?;)?
             let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
             bounded(WasiFilesystem::$name(&store, fd, $($arg),*)).await
         }
@@ -106,7 +106,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         look(store, &fd).await?;
         let room = store.with(|mut access| access.get().account.room()).ok_or(ErrorCode::InsufficientMemory)?;
         let inner = store.with_getter::<WasiFilesystem>(Guest::filesystem);
-        if open_flags.contains(OpenFlags::CREATE) && take(store, &fd, Need::Name).await.is_err() {
+        if open_flags.contains(OpenFlags::CREATE) && take(store, &fd, SpaceNeeded::Name).await.is_err() {
             let there = WasiFilesystem::stat_at(&inner, Resource::new_borrow(fd.rep()), path_flags, path.clone());
             bounded(there).await.map_err(|_| ErrorCode::InsufficientSpace)?;
         }
@@ -128,7 +128,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
     ) -> FilesystemResult<()> {
         let apart = FilesystemError::from(ErrorCode::CrossDevice);
         store.with(|mut access| access.get().one_volume(&fd, &to, apart))?;
-        take(store, &to, Need::Name).await?;
+        take(store, &to, SpaceNeeded::Name).await?;
         let dirs = store.with(|mut access| access.get().files(&fd, &to))?;
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
         told_apart(bounded(WasiFilesystem::link_at(&store, fd, flags, path, to, new_path)).await, dirs).await
@@ -171,7 +171,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         let reader = match dir {
             Some(dir) => StreamReader::new(&mut store, Listing::new(dir, ended))?,
             None => {
-                tell(&mut Some(ended), Err(ErrorCode::NotDirectory));
+                report_end(&mut Some(ended), Err(ErrorCode::NotDirectory));
                 StreamReader::new(&mut store, std::iter::empty())?
             }
         };
@@ -189,7 +189,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         let reader = match opened(stream)? {
             Ok(stream) => StreamReader::new(&mut store, Reading { work: Work::Idle(stream), ended: Some(ended) })?,
             Err(code) => {
-                tell(&mut Some(ended), Err(code));
+                report_end(&mut Some(ended), Err(code));
                 StreamReader::new(&mut store, std::iter::empty())?
             }
         };
@@ -222,7 +222,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
 async fn told_apart(done: FilesystemResult<()>, dirs: [Arc<File>; 2]) -> FilesystemResult<()> {
     let Err(error) = done else { return Ok(()) };
     Err(match error.downcast() {
-        Ok(ErrorCode::Io) if filesystem::are_apart(dirs).await => ErrorCode::CrossDevice.into(),
+        Ok(ErrorCode::Io) if filesystem::on_different_filesystems(dirs).await => ErrorCode::CrossDevice.into(),
         Ok(code) => code.into(),
         Err(trap) => FilesystemError::trap(trap),
     })
@@ -246,7 +246,11 @@ async fn look(store: &Accessor<Guest, Filesystem>, fd: &Resource<Descriptor>) ->
 }
 
 /// Takes room in the volume of a directory.
-async fn take(store: &Accessor<Guest, Filesystem>, dir: &Resource<Descriptor>, need: Need) -> FilesystemResult<()> {
+async fn take(
+    store: &Accessor<Guest, Filesystem>,
+    dir: &Resource<Descriptor>,
+    need: SpaceNeeded,
+) -> FilesystemResult<()> {
     let quota = store.with(|mut access| access.get().quota(dir))??;
     Ok(filesystem::take(quota, need).await?)
 }
@@ -265,8 +269,8 @@ fn opened<S>(stream: FsResult<S>) -> wasmtime::Result<Result<S, ErrorCode>> {
     }
 }
 
-/// Says how a stream ended, once. Who does not listen any more does not want to know.
-pub(super) fn tell(ended: &mut Option<Ended>, how: Result<(), ErrorCode>) {
+/// Reports how a stream ended, once. A dropped receiver is ignored.
+pub(super) fn report_end(ended: &mut Option<Ended>, how: Result<(), ErrorCode>) {
     if let Some(ended) = ended.take() {
         ended.send(how).ok();
     }
@@ -325,11 +329,11 @@ impl StreamProducer<Guest> for Reading {
                 Ok(StreamResult::Completed)
             }
             Err(StreamError::Closed) => {
-                tell(&mut this.ended, Ok(()));
+                report_end(&mut this.ended, Ok(()));
                 Ok(StreamResult::Dropped)
             }
             Err(StreamError::LastOperationFailed(error)) => {
-                tell(&mut this.ended, Err(code_of(&error)));
+                report_end(&mut this.ended, Err(code_of(&error)));
                 Ok(StreamResult::Dropped)
             }
             Err(StreamError::Trap(error)) => Err(error),
@@ -339,7 +343,7 @@ impl StreamProducer<Guest> for Reading {
 
 impl Drop for Reading {
     fn drop(&mut self) {
-        tell(&mut self.ended, Ok(()));
+        report_end(&mut self.ended, Ok(()));
     }
 }
 
@@ -354,7 +358,7 @@ fn write(
         Ok(stream) => data.pipe(&mut store, Writing { work: Work::Idle(stream), ended: Some(ended) })?,
         Err(code) => {
             data.close(&mut store)?;
-            tell(&mut Some(ended), Err(code));
+            report_end(&mut Some(ended), Err(code));
         }
     }
     FutureReader::new(&mut store, end)
@@ -406,11 +410,11 @@ impl StreamConsumer<Guest> for Writing {
                 Ok(StreamResult::Completed)
             }
             Err(StreamError::Closed) => {
-                tell(&mut this.ended, Ok(()));
+                report_end(&mut this.ended, Ok(()));
                 Ok(StreamResult::Dropped)
             }
             Err(StreamError::LastOperationFailed(error)) => {
-                tell(&mut this.ended, Err(code_of(&error)));
+                report_end(&mut this.ended, Err(code_of(&error)));
                 Ok(StreamResult::Dropped)
             }
             Err(StreamError::Trap(error)) => Err(error),
@@ -420,6 +424,6 @@ impl StreamConsumer<Guest> for Writing {
 
 impl Drop for Writing {
     fn drop(&mut self) {
-        tell(&mut self.ended, Ok(()));
+        report_end(&mut self.ended, Ok(()));
     }
 }

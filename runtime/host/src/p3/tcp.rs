@@ -76,7 +76,7 @@ async fn failed(code: ErrorCode) -> wasmtime::Result<Result<(), ErrorCode>> {
 struct Told(Option<oneshot::Sender<Result<(), ErrorCode>>>);
 
 impl Told {
-    fn tell(&mut self, result: Result<(), ErrorCode>) {
+    fn report_end(&mut self, result: Result<(), ErrorCode>) {
         if let Some(sender) = self.0.take() {
             // A guest that does not care has dropped its future.
             sender.send(result).ok();
@@ -86,7 +86,7 @@ impl Told {
 
 impl Drop for Told {
     fn drop(&mut self) {
-        self.tell(Ok(()));
+        self.report_end(Ok(()));
     }
 }
 
@@ -130,11 +130,11 @@ impl<T> StreamProducer<T> for Incoming {
                 return Poll::Pending;
             }
             Err(ReadError::Eof) => {
-                self.told.tell(Ok(()));
+                self.told.report_end(Ok(()));
                 StreamResult::Dropped
             }
             Err(ReadError::Reset) => {
-                self.told.tell(Err(ErrorCode::ConnectionReset));
+                self.told.report_end(Err(ErrorCode::ConnectionReset));
                 StreamResult::Dropped
             }
         };
@@ -172,7 +172,7 @@ impl<T> StreamConsumer<T> for Outgoing {
         let len = bytes.len().min(self.stream.writable_bytes());
         // A write of nothing asks whether there is room.
         if len > 0 && self.stream.try_write(Bytes::copy_from_slice(&bytes[..len])).is_err() {
-            self.told.tell(Err(ErrorCode::ConnectionReset));
+            self.told.report_end(Err(ErrorCode::ConnectionReset));
             return Poll::Ready(Ok(StreamResult::Dropped));
         }
         source.mark_read(len);
@@ -267,7 +267,7 @@ impl<T: Send> HostTcpSocketWithStore<T> for Sockets {
         let options = socket.options;
         let bound = match std::mem::replace(&mut socket.state, State::Closed) {
             State::Bound(bound) => bound,
-            State::Unbound => match view.net.bind(socket.family().anywhere()) {
+            State::Unbound => match view.net.bind(socket.family().unspecified()) {
                 Ok(bound) => bound,
                 Err(error) => {
                     socket.state = State::Unbound;
@@ -360,7 +360,7 @@ impl HostTcpSocket for SocketsView<'_> {
         let socket = self.tcp(&this)?;
         match socket.state {
             State::Unbound => {
-                let address = socket.family().inward(address).ok_or(ErrorCode::InvalidArgument)?;
+                let address = socket.family().to_network(address).ok_or(ErrorCode::InvalidArgument)?;
                 socket.state = State::Bound(net.bind(address).map_err(error_code)?);
                 Ok(())
             }
@@ -376,13 +376,13 @@ impl HostTcpSocket for SocketsView<'_> {
             State::Listening(address) => *address,
             _ => return Err(ErrorCode::InvalidState.into()),
         };
-        Ok(socket.family().outward(address).into())
+        Ok(socket.family().to_guest(address).into())
     }
 
     fn get_remote_address(&mut self, this: Resource<TcpSocket>) -> SocketResult<IpSocketAddress> {
         let socket = self.tcp(&this)?;
         match &socket.state {
-            State::Open(connection) => Ok(socket.family().outward(connection.stream.peer_addr()).into()),
+            State::Open(connection) => Ok(socket.family().to_guest(connection.stream.peer_addr()).into()),
             _ => Err(ErrorCode::InvalidState.into()),
         }
     }

@@ -35,7 +35,7 @@ impl UdpSocket {
         if let Some(bound) = &self.bound {
             return Ok(bound.clone());
         }
-        let bound = Arc::new(net.udp_bind(self.tunables.family.anywhere()).map_err(error_code)?);
+        let bound = Arc::new(net.udp_bind(self.tunables.family.unspecified()).map_err(error_code)?);
         self.bound = Some(bound.clone());
         Ok(bound)
     }
@@ -92,7 +92,7 @@ impl<T: Send> HostUdpSocketWithStore<T> for Sockets {
             }
         });
         let (data, from) = received.await;
-        Ok((data.into(), family.outward(from).into()))
+        Ok((data.into(), family.to_guest(from).into()))
     }
 }
 
@@ -126,7 +126,7 @@ impl HostUdpSocket for SocketsView<'_> {
         if socket.bound.is_some() {
             return Err(ErrorCode::InvalidState.into());
         }
-        let address = socket.tunables.family.inward(address).ok_or(ErrorCode::InvalidArgument)?;
+        let address = socket.tunables.family.to_network(address).ok_or(ErrorCode::InvalidArgument)?;
         socket.bound = Some(Arc::new(net.udp_bind(address).map_err(error_code)?));
         Ok(())
     }
@@ -150,12 +150,12 @@ impl HostUdpSocket for SocketsView<'_> {
     fn get_local_address(&mut self, this: Resource<UdpSocket>) -> SocketResult<IpSocketAddress> {
         let net = self.net;
         let socket = self.udp(&this)?;
-        Ok(socket.tunables.family.outward(local_towards(socket.bound()?.local_addr(), socket.remote, net)).into())
+        Ok(socket.tunables.family.to_guest(local_towards(socket.bound()?.local_addr(), socket.remote, net)).into())
     }
 
     fn get_remote_address(&mut self, this: Resource<UdpSocket>) -> SocketResult<IpSocketAddress> {
         let socket = self.udp(&this)?;
-        Ok(socket.tunables.family.outward(socket.remote.ok_or(ErrorCode::InvalidState)?).into())
+        Ok(socket.tunables.family.to_guest(socket.remote.ok_or(ErrorCode::InvalidState)?).into())
     }
 
     fn get_address_family(&mut self, this: Resource<UdpSocket>) -> wasmtime::Result<IpAddressFamily> {

@@ -23,9 +23,9 @@ pub struct Kept {
     pub used: SystemTime,
 }
 
-/// An image in the store, for those who tell of it.
+/// A stored image with its names, for reporting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
+pub struct NamedImage {
     /// The names that stand for it, by tag and by digest.
     pub names: BTreeSet<String>,
     /// How many bytes it has.
@@ -34,12 +34,12 @@ pub struct Named {
 
 impl Store {
     /// All images that have a name.
-    pub fn images(&self) -> Vec<Named> {
+    pub fn images(&self) -> Vec<NamedImage> {
         let state = self.inner.state.lock();
         let mut images = BTreeMap::new();
         for (name, Record { manifest, parts, .. }) in &state.names {
             let image = images.entry(parts.kept());
-            let image = image.or_insert_with(|| Named { names: BTreeSet::new(), size: parts.all_bytes() });
+            let image = image.or_insert_with(|| NamedImage { names: BTreeSet::new(), size: parts.all_bytes() });
             image.names.extend([format!("{}@{manifest}", without_tag(name)), name.clone()]);
         }
         images.into_values().collect()
@@ -123,8 +123,8 @@ fn files_of(names: &BTreeMap<String, Record>) -> BTreeSet<String> {
     names.values().flat_map(|record| record.parts.all_files()).map(|files| files.digest.clone()).collect()
 }
 
-/// Removes files that no name leads to: the node was stopped before they had one.
-pub(super) fn remove_nameless(dir: &Path, names: &BTreeMap<String, Record>) -> io::Result<()> {
+/// Removes files that no name refers to, which remain if the node stopped before naming them.
+pub(super) fn remove_unreferenced(dir: &Path, names: &BTreeMap<String, Record>) -> io::Result<()> {
     let named = files_of(names);
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

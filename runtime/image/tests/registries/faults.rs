@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::registry::{self, Door, Kind, TestRegistry, answer, broken, digest_of};
+use crate::registry::{self, AccessRules, Kind, TestRegistry, answer, broken, digest_of};
 use crate::{INDEX, MANIFEST, Node, Signer, WASM, push};
 
 /// A registry of our own, and a node that may pull from it.
 async fn set_up() -> (TestRegistry, Node) {
-    let registry = TestRegistry::start(Kind::Own, Door::PLAIN).await.unwrap();
+    let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
     let mut node = Node::new();
     node.told(&json!([{"prefix": registry.authority, "plainHttp": true}]));
     (registry, node)
@@ -223,7 +223,7 @@ async fn tunnels() -> (String, Arc<Mutex<Vec<String>>>) {
 
 #[tokio::test]
 async fn registries_are_reached_through_a_proxy() {
-    let secure = TestRegistry::start(Kind::Own, Door { password: false, ..Door::CLOSED }).await.unwrap();
+    let secure = TestRegistry::start(Kind::Own, AccessRules { password: false, ..AccessRules::CLOSED }).await.unwrap();
     push(&secure, "x", "1", WASM).await;
     let (proxy, asked) = tunnels().await;
     let mut node = Node::new();

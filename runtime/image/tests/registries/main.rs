@@ -19,7 +19,7 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 
-use registry::{Door, Kind, PASSWORD, TestRegistry, USER, digest_of};
+use registry::{AccessRules, Kind, PASSWORD, TestRegistry, USER, digest_of};
 
 const WASM: &[u8] = b"\0asm\x0d\0\x01\0 and more";
 const WASM_LAYER: &str = "application/wasm";
@@ -85,7 +85,7 @@ async fn push(registry: &TestRegistry, repository: &str, tag: &str, wasm: &[u8])
 }
 
 /// Runs a test against each kind of registry that is here.
-async fn each(door: Door, test: impl AsyncFn(&TestRegistry)) {
+async fn each(door: AccessRules, test: impl AsyncFn(&TestRegistry)) {
     for kind in [Kind::Own, Kind::Docker] {
         match TestRegistry::start(kind, door).await {
             Some(registry) => test(&registry).await,
@@ -96,7 +96,7 @@ async fn each(door: Door, test: impl AsyncFn(&TestRegistry)) {
 
 #[tokio::test]
 async fn plain_http_is_spoken_only_where_it_is_allowed_and_tags_and_digests_are_followed() {
-    each(Door::PLAIN, async |registry| {
+    each(AccessRules::PLAIN, async |registry| {
         let digest = push(registry, "team/hello", "1.0", WASM).await;
         let (mut node, host) = (Node::new(), &registry.authority);
         let name = format!("{host}/team/hello:1.0");
@@ -125,7 +125,7 @@ async fn plain_http_is_spoken_only_where_it_is_allowed_and_tags_and_digests_are_
 
 #[tokio::test]
 async fn a_private_authority_and_a_password_open_the_door() {
-    each(Door::CLOSED, async |registry| {
+    each(AccessRules::CLOSED, async |registry| {
         let digest = push(registry, "team/hello", "1.0", WASM).await;
         let (mut node, host) = (Node::new(), &registry.authority);
         let name = format!("{host}/team/hello:1.0");
@@ -158,7 +158,7 @@ async fn a_private_authority_and_a_password_open_the_door() {
 
 #[tokio::test]
 async fn a_token_server_is_asked_with_the_password_and_its_token_is_shown() {
-    let registry = TestRegistry::start(Kind::Own, Door { tokens: true, ..Door::CLOSED }).await.unwrap();
+    let registry = TestRegistry::start(Kind::Own, AccessRules { tokens: true, ..AccessRules::CLOSED }).await.unwrap();
     push(&registry, "team/hello", "1.0", WASM).await;
     let (mut node, host) = (Node::new(), &registry.authority);
     let name = format!("{host}/team/hello:1.0");
@@ -176,7 +176,7 @@ async fn a_token_server_is_asked_with_the_password_and_its_token_is_shown() {
 
 #[tokio::test]
 async fn mirrors_are_asked_first_and_the_registry_when_they_fail() {
-    each(Door::PLAIN, async |registry| {
+    each(AccessRules::PLAIN, async |registry| {
         push(registry, "team/hello", "1.0", WASM).await;
         let (mut node, host) = (Node::new(), &registry.authority);
         // The first mirror is not there, the second has it.
@@ -185,7 +185,7 @@ async fn mirrors_are_asked_first_and_the_registry_when_they_fail() {
         let image = node.pull("registry.invalid/team/hello:1.0").await.unwrap();
         assert_eq!(image.reference, "registry.invalid/team/hello:1.0");
         // The mirror has nothing; the registry itself does.
-        let empty = TestRegistry::start(Kind::Own, Door::PLAIN).await.unwrap();
+        let empty = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
         let mirrors = json!([format!("http://{}", empty.authority)]);
         node.told(&json!([{"prefix": host, "mirrors": mirrors, "plainHttp": true}]));
         node.pull(&format!("{host}/team/hello:1.0")).await.unwrap();
@@ -195,7 +195,7 @@ async fn mirrors_are_asked_first_and_the_registry_when_they_fail() {
 
 #[tokio::test]
 async fn images_of_files_and_indices_give_their_program() {
-    each(Door::PLAIN, async |registry| {
+    each(AccessRules::PLAIN, async |registry| {
         let (mut node, host) = (Node::new(), &registry.authority);
         node.told(&json!([{"prefix": host, "plainHttp": true}]));
         let mut archive = tar::Builder::new(Vec::new());
@@ -255,7 +255,7 @@ async fn push_script(registry: &TestRegistry, tag: &str, script: &str) -> String
 
 #[tokio::test]
 async fn images_that_share_a_program_keep_and_lose_their_own_files() {
-    let registry = TestRegistry::start(Kind::Own, Door::PLAIN).await.unwrap();
+    let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
     let mut node = Node::new();
     node.told(&json!([{"prefix": registry.authority, "plainHttp": true}]));
     let (old, new) = (push_script(&registry, "1", "old").await, push_script(&registry, "2", "newer").await);
@@ -297,7 +297,7 @@ async fn images_that_share_a_program_keep_and_lose_their_own_files() {
 
 #[tokio::test]
 async fn files_that_an_older_agent_left_out_come_when_the_registry_is_asked() {
-    let registry = TestRegistry::start(Kind::Own, Door::PLAIN).await.unwrap();
+    let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
     let mut node = Node::new();
     node.told(&json!([{"prefix": registry.authority, "plainHttp": true}]));
     let name = push_script(&registry, "1", "text").await;
@@ -316,7 +316,7 @@ async fn files_that_an_older_agent_left_out_come_when_the_registry_is_asked() {
 
 #[tokio::test]
 async fn what_is_not_as_promised_is_refused() {
-    let registry = TestRegistry::start(Kind::Own, Door::PLAIN).await.unwrap();
+    let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
     let (mut node, host) = (Node::new(), &registry.authority);
     node.told(&json!([{"prefix": host, "plainHttp": true}]));
     let config = registry.blob("x", WASM_CONFIG, b"{}").await;
@@ -411,7 +411,7 @@ impl Signer {
 
 #[tokio::test]
 async fn an_image_is_taken_only_with_a_signature_where_the_node_wants_one() {
-    each(Door::PLAIN, async |registry| {
+    each(AccessRules::PLAIN, async |registry| {
         let (signer, stranger) = (Signer::new(), Signer::new());
         let digest = push(registry, "signed", "1", WASM).await;
         let (mut node, host) = (Node::new(), &registry.authority);
@@ -448,7 +448,7 @@ async fn an_image_is_taken_only_with_a_signature_where_the_node_wants_one() {
 
 #[tokio::test]
 async fn what_is_removed_is_fetched_again_and_what_was_used_since_stays() {
-    let registry = TestRegistry::start(Kind::Own, Door::PLAIN).await.unwrap();
+    let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
     let digest = push(&registry, "x", "1", WASM).await;
     let (mut node, host) = (Node::new(), &registry.authority);
     node.told(&json!([{"prefix": host, "plainHttp": true}]));

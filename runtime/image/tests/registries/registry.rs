@@ -39,16 +39,16 @@ pub(crate) enum Kind {
     Docker,
 }
 
-/// Who gets in.
+/// The access rules of a test registry.
 #[derive(Clone, Copy)]
-pub(crate) struct Door {
+pub(crate) struct AccessRules {
     pub(crate) tls: bool,
     pub(crate) password: bool,
     /// A token is wanted, which the password gives.
     pub(crate) tokens: bool,
 }
 
-impl Door {
+impl AccessRules {
     pub(crate) const PLAIN: Self = Self { tls: false, password: false, tokens: false };
     pub(crate) const CLOSED: Self = Self { tls: true, password: true, tokens: false };
 }
@@ -69,7 +69,7 @@ pub(crate) struct Extras {
 pub(crate) struct TestRegistry {
     pub(crate) authority: String,
     extras: Extras,
-    door: Door,
+    door: AccessRules,
     dir: tempfile::TempDir,
     scopes: Arc<Mutex<Vec<String>>>,
     _server: Server,
@@ -116,7 +116,7 @@ pub(crate) fn digest_of(bytes: &[u8]) -> String {
 
 impl TestRegistry {
     /// `None` where there is no such registry on this machine.
-    pub(crate) async fn start(kind: Kind, door: Door) -> Option<Self> {
+    pub(crate) async fn start(kind: Kind, door: AccessRules) -> Option<Self> {
         let dir = tempfile::tempdir().unwrap();
         let scopes = Arc::default();
         let extras = Extras::default();
@@ -253,7 +253,12 @@ impl Body for Cut {
     }
 }
 
-async fn own(dir: &tempfile::TempDir, door: Door, scopes: Arc<Mutex<Vec<String>>>, extras: Extras) -> (String, Server) {
+async fn own(
+    dir: &tempfile::TempDir,
+    door: AccessRules,
+    scopes: Arc<Mutex<Vec<String>>>,
+    extras: Extras,
+) -> (String, Server) {
     let overrides = Overrides::default();
     OVERRIDES.lock().unwrap().push((dir.path().to_owned(), overrides.clone()));
     let registry = Registry::open(dir.path()).unwrap();
@@ -295,7 +300,7 @@ async fn own(dir: &tempfile::TempDir, door: Door, scopes: Arc<Mutex<Vec<String>>
 #[derive(Clone)]
 struct Desk {
     registry: Registry,
-    door: Door,
+    door: AccessRules,
     host: String,
     overrides: Overrides,
     scopes: Arc<Mutex<Vec<String>>>,
@@ -359,7 +364,7 @@ impl Desk {
     }
 }
 
-fn docker(dir: &tempfile::TempDir, door: Door) -> Option<(String, Server)> {
+fn docker(dir: &tempfile::TempDir, door: AccessRules) -> Option<(String, Server)> {
     let named = std::env::var_os("DOCKER_REGISTRY").map(PathBuf::from);
     let places = ["/usr/bin/docker-registry", "/usr/local/bin/docker-registry"].map(PathBuf::from);
     let program = named.into_iter().chain(places).find(|path| path.exists())?;

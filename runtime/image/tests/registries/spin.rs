@@ -3,7 +3,7 @@
 use dhow_image::Image;
 use serde_json::{Value, json};
 
-use crate::registry::{Door, Kind, TestRegistry, digest_of};
+use crate::registry::{AccessRules, Kind, TestRegistry, digest_of};
 use crate::{MANIFEST, Node, WASM};
 
 const PROGRAM: &str = "application/vnd.wasm.content.layer.v1+wasm";
@@ -14,7 +14,7 @@ const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 
 /// A node that may pull from the registry.
 async fn set_up() -> (TestRegistry, Node) {
-    let registry = TestRegistry::start(Kind::Own, Door::PLAIN).await.unwrap();
+    let registry = TestRegistry::start(Kind::Own, AccessRules::PLAIN).await.unwrap();
     let mut node = Node::new();
     node.told(&json!([{"prefix": registry.authority, "plainHttp": true}]));
     (registry, node)

@@ -3,7 +3,7 @@
 use super::*;
 
 fn account(node: &Arc<NodeMemory>, request: u64, limit: Option<u64>) -> Arc<MemoryAccount> {
-    MemoryAccount::new(node, MemoryTerms { request: Some(request), limit }, None)
+    MemoryAccount::new(node, MemoryBounds { request: Some(request), limit }, None)
 }
 
 #[tokio::test]
@@ -51,19 +51,19 @@ async fn what_is_set_aside_is_used_first_and_waited_for() {
 
 #[tokio::test]
 async fn terms_change_while_the_guests_run() {
-    let limit = |limit| MemoryTerms { request: None, limit };
+    let limit = |limit| MemoryBounds { request: None, limit };
     let account = MemoryAccount::new(&Arc::default(), limit(Some(100)), None);
     let mut guest = account.meter(0).await;
     assert!(guest.memory_growing(0, 80, None).await.unwrap());
     assert!(guest.memory_growing(80, 120, None).await.is_err());
-    assert_eq!(account.set_terms(limit(Some(79))), Err(MemoryInUse { limit: 79, used: 80 }));
+    assert_eq!(account.set_bounds(limit(Some(79))), Err(MemoryInUse { limit: 79, used: 80 }));
     assert_eq!(account.limit(), Some(100), "nothing has changed");
     // Who waits for room gets it.
-    let (waiting, changed) = tokio::join!(account.meter(30), async { account.set_terms(limit(Some(120))) });
+    let (waiting, changed) = tokio::join!(account.meter(30), async { account.set_bounds(limit(Some(120))) });
     assert_eq!((changed, waiting.set_aside, account.held()), (Ok(()), 30, 110));
     drop(waiting);
     assert!(guest.memory_growing(80, 120, None).await.unwrap());
-    account.set_terms(limit(None)).unwrap();
+    account.set_bounds(limit(None)).unwrap();
     assert!(guest.memory_growing(120, 1 << 30, None).await.unwrap());
     assert_eq!(account.limit(), None);
 }
@@ -72,7 +72,7 @@ async fn terms_change_while_the_guests_run() {
 async fn containers_of_a_pod_share_its_limit() {
     let pod = Arc::new(MemoryTally::new(Some(100)));
     let container =
-        |limit| MemoryAccount::new(&Arc::default(), MemoryTerms { request: None, limit }, Some(pod.clone()));
+        |limit| MemoryAccount::new(&Arc::default(), MemoryBounds { request: None, limit }, Some(pod.clone()));
     let (bounded, free) = (container(Some(50)), container(None));
     let (mut one, mut two) = (bounded.meter(0).await, free.meter(0).await);
     assert!(two.memory_growing(0, 60, None).await.unwrap());
@@ -107,22 +107,22 @@ async fn who_is_most_over_its_request_ends_for_one_that_grows() {
         tokio::join!(modest, small.0.memory_growing(10 * MIB, 20 * MIB, None))
     };
     let ended = async {
-        hog.1.doomed().await;
+        hog.1.wait_for_oom_kill().await;
         drop(hog.0);
     };
     let ((one, other), ()) = tokio::join!(grown, ended);
     assert!(one.unwrap() && other.unwrap());
-    assert_eq!(hog.1.doom(), Some(NodeOutOfMemory { held: 55 << 20, request: 40 << 20 }));
-    assert_eq!((modest.1.doom(), small.1.doom(), held()), (None, None, 66));
+    assert_eq!(hog.1.oom_kill(), Some(NodeOutOfMemory { held: 55 << 20, request: 40 << 20 }));
+    assert_eq!((modest.1.oom_kill(), small.1.oom_kill(), held()), (None, None, 66));
     // One that wants more than there is stands in its own way, and gives back what it waited for.
     let too_much = async { small.0.memory_growing(20 * MIB, 1000 * MIB, None).await };
     tokio::select! {
         biased;
         grown = too_much => panic!("{grown:?}"),
-        () = small.1.doomed() => {}
+        () = small.1.wait_for_oom_kill() => {}
     }
     drop(small.0);
-    assert_eq!((modest.1.doom(), held()), (None, 48));
+    assert_eq!((modest.1.oom_kill(), held()), (None, 48));
 }
 
 #[tokio::test]

@@ -30,17 +30,17 @@ pub(super) struct LocalBucket {
     read_only: bool,
 }
 
-/// A value by its digest, or that there was none.
-pub(super) type Seen = Option<[u8; 32]>;
+/// The digest of a value, or its absence.
+pub(super) type ValueDigest = Option<[u8; 32]>;
 
-pub(super) fn seen(value: Option<&[u8]>) -> Seen {
+pub(super) fn seen(value: Option<&[u8]>) -> ValueDigest {
     value.map(|value| Sha256::digest(value).into())
 }
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Swapped {
     Yes,
-    No(Seen),
+    No(ValueDigest),
 }
 
 impl Bucket {
@@ -174,7 +174,7 @@ impl Bucket {
     }
 
     /// Replaces a value that still is the one that was seen; else gives what is there.
-    pub(super) async fn swap(&self, key: String, last: Seen, value: Vec<u8>) -> Result<Swapped, Error> {
+    pub(super) async fn swap(&self, key: String, last: ValueDigest, value: Vec<u8>) -> Result<Swapped, Error> {
         let (bytes, value) = (value.len(), Bytes::from(value));
         let swap = move |there: Option<Vec<u8>>| {
             let there = seen(there.as_deref());

@@ -74,7 +74,7 @@ impl SharedBucket {
             return Ok(());
         }
         self.wait(changes.len(), changes.iter().flat_map(|(_, value)| value).map(Bytes::len).sum()).await;
-        self.insist(|| async { Ok(self.of.cluster.change(&self.id, changes).await?.then_some(())) }).await
+        self.retry_on_conflict(|| async { Ok(self.of.cluster.change(&self.id, changes).await?.then_some(())) }).await
     }
 
     /// Puts what `next` makes of a value, about so many bytes, in its place; again if somebody else was faster.
@@ -85,7 +85,7 @@ impl SharedBucket {
         next: impl Fn(Option<Vec<u8>>) -> Result<Next<T>, Error> + Send + Sync,
     ) -> Result<T, Error> {
         self.wait(1, bytes).await;
-        self.insist(|| async {
+        self.retry_on_conflict(|| async {
             let found = self.of.cluster.read(&self.id, key).await?;
             let (value, version) = found.map(|Entry { value, version }| (value, version)).unzip();
             let (value, told) = next(value)?;
@@ -109,7 +109,10 @@ impl SharedBucket {
     }
 
     /// Retries `once` until it does not conflict with another writer.
-    async fn insist<T, F: Future<Output = Result<Option<T>, Error>>>(&self, once: impl Fn() -> F) -> Result<T, Error> {
+    async fn retry_on_conflict<T, F: Future<Output = Result<Option<T>, Error>>>(
+        &self,
+        once: impl Fn() -> F,
+    ) -> Result<T, Error> {
         let work = async {
             let mut backoff = WRITE_RETRY;
             loop {
