@@ -1,7 +1,7 @@
 //! API aggregation: which versions of groups other servers serve, as APIServices say, and what that adds to discovery.
 
-use crate::user::User;
-use crate::write::View;
+use crate::access::user::User;
+use crate::view::View;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::kinds::{DEFINITIONS, Kinds};

@@ -1,7 +1,7 @@
 //! The audit policy: how much is written down of which request.
 
+use crate::access::user::User;
 use crate::request::{RequestInfo, Target, Verb};
-use crate::user::User;
 use dhow_api::field::{Fault, Faults, Path};
 use dhow_api::validate;
 use serde::Deserialize;

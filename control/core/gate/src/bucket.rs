@@ -1,15 +1,13 @@
 //! What a node may do for the guests that share buckets (`dhow_api::bucket`): to such objects alone, and only where it has
 //! a pod that asks for that.
 
-use crate::authorize::contains;
+use crate::access::user::User;
 use crate::media::PatchType;
 use crate::options::DeleteOptions;
-use crate::request::{ResourceRequest, Verb};
-use crate::user::User;
-use crate::write::{Context, Name, Part, Patch, Plan, Reply, View, create, delete, patch};
-use dhow_api::bucket::{BUCKET, CHANGES_MAX, CHANGES_PATH, KEYS_MAX, NAME_PREFIX};
+use crate::view::{Name, View};
+use crate::write::{Context, Part, Patch, Plan, Reply, create, delete, patch};
+use dhow_api::bucket::{CHANGES_MAX, KEYS_MAX, NAME_PREFIX};
 use dhow_api::decode::{self, Validation};
-use dhow_api::kinds::pod_annotations::{KEYVALUE, OF_CLUSTER};
 use dhow_api::kinds::{CONFIG_MAP, Kind};
 use dhow_api::status::{ApiError, Details, success};
 use dhow_api::{Tree, meta};
@@ -20,36 +18,6 @@ use serde_json::Map;
 /// What the buckets of a namespace may hold together, as JSON: every control node has all of it in memory, and guests write
 /// it. Beyond that they can only delete.
 const BYTES_MAX: usize = 64 << 20;
-
-/// Whether a node reads or writes a key of a bucket, or lists those of one, for a pod of its own.
-pub(crate) fn may(node: &str, verb: Verb, request: &ResourceRequest, view: &dyn View) -> bool {
-    let ResourceRequest { group, resource, subresource, namespace, name, labels, .. } = request;
-    if (group.as_str(), resource.as_str(), subresource.as_str()) != ("", "configmaps", "") || namespace.is_empty() {
-        return false;
-    }
-    let is_key = match verb {
-        Verb::Get | Verb::Patch | Verb::Delete => name.starts_with(NAME_PREFIX),
-        Verb::List => labels.strip_prefix(BUCKET).is_some_and(|rest| rest.starts_with('=')),
-        // The name is in the body: `check` looks at it.
-        Verb::Create => true,
-        _ => false,
-    };
-    is_key && has_sharing_pod(node, namespace, view)
-}
-
-/// Whether a node changes several keys for a pod of its own.
-pub(crate) fn may_change(node: &str, method: &str, path: &str, view: &dyn View) -> bool {
-    path.strip_prefix(CHANGES_PATH).is_some_and(|namespace| method == "post" && has_sharing_pod(node, namespace, view))
-}
-
-fn has_sharing_pod(node: &str, namespace: &str, view: &dyn View) -> bool {
-    view.list_in("pods", namespace).iter().any(|pod| {
-        pod.index.field("spec.nodeName") == Some(node)
-            // Most pods do not have the word anywhere and need not be parsed.
-            && contains(pod.json(), KEYVALUE.as_bytes())
-            && meta::annotation(&pod.metadata(), KEYVALUE) == Some(OF_CLUSTER)
-    })
-}
 
 /// Refuses what a node would write to another ConfigMap than a bucket's, or to buckets that are full.
 pub fn check(user: &User, kind: &Kind, object: Name<'_>, view: &dyn View) -> Result<(), ApiError> {
@@ -146,11 +114,13 @@ fn put(ctx: &Context<'_>, name: Name<'_>, map: &Tree) -> Result<Option<Txn>, Api
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authorize::authorize;
+    use crate::access::authorize::authorize;
+    use crate::access::user::NODES;
     use crate::request::{Query, RequestInfo};
-    use crate::user::NODES;
     use crate::write::{By, ServiceRanges};
+    use dhow_api::bucket::{BUCKET, CHANGES_PATH};
     use dhow_api::kinds::SECRET;
+    use dhow_api::kinds::pod_annotations::{KEYVALUE, OF_CLUSTER};
     use dhow_state::{Expect, HistoryMax, State};
     use dhow_types::Time;
     use serde_json::json;

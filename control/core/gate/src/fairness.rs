@@ -9,10 +9,10 @@ mod seats;
 pub use defaults::{objects as default_flows, refresh as refresh_default_flow};
 pub use seats::{Entry, LevelSettings, Queuing, Seats};
 
+use crate::access::user::{SERVICE_ACCOUNT_PREFIX, User};
 use crate::audit::verb;
 use crate::request::{RequestInfo, Target};
-use crate::user::{SERVICE_ACCOUNT_PREFIX, User};
-use crate::write::View;
+use crate::view::View;
 use dhow_api::{Tree, meta};
 use std::sync::Arc;
 
@@ -278,8 +278,8 @@ impl Subject {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access::user::{MASTERS, NODES, SERVICE_ACCOUNTS};
     use crate::request::Query;
-    use crate::user::{MASTERS, NODES, SERVICE_ACCOUNTS};
     use dhow_state::{Expect, HistoryMax, Key, Op, State, Txn};
 
     fn state(trees: impl Iterator<Item = Tree>) -> State {

@@ -1,42 +1,41 @@
-//! The gate: what a request means, who may make it, and what it does to the stored state.
+//! The gate: parses an API request, authorizes it, and plans its effect on the stored state.
 //!
-//! [`request`] reads method, path and query; [`authorize`](mod@authorize) says whether the [`user`] may;
-//! [`media`] chooses encodings; [`options`] reads parameters; [`token`] says what the tokens of service accounts mean,
-//! [`impersonation`] whom a caller may be taken for, [`review`] what somebody may do, [`certificates`] who gets which, and
-//! [`webhook`] whom else to ask. [`policies`] have a say in what is written. Then either [`list`](mod@list) and [`watch`] read, or [`write`] plans: defaults, checks,
-//! addresses, grace periods, finalizers, all as one value that the store takes or refuses as a whole.
+//! The modules form layers. Outside of tests, each uses only modules listed before it:
+//!
+//! 1. [`request`] parses the method, path and query, [`media`] negotiates encodings, and [`options`] parses parameters.
+//! 2. [`view`] gives read-only access to the state.
+//! 3. [`access`] identifies and authorizes the user: RBAC, service account tokens, OIDC, impersonation, access reviews and
+//!    certificate signing requests. [`audit`], [`fairness`] and [`aggregation`] classify and route the request.
+//! 4. `dynamic_admission`, [`policies`] and [`webhook`] let CEL policies and webhooks mutate or reject a write.
+//! 5. [`list`](mod@list) and [`watch`] serve reads. [`write`](mod@write) plans a write (defaults, validation, addresses, grace
+//!    periods, finalizers) as one value that the store accepts or rejects atomically. [`bucket`] plans batches of writes.
 //!
 //! # Invariants
 //!
-//! * Pure: no socket, no clock, no chance. Time and seeds are arguments; the same inputs give the same plan.
-//! * A plan names the revisions that it was decided on. Nothing is decided twice and nothing is written here.
-//! * Kinds are data (`dhow_api::kinds`). Where a kind needs more than its file can say (addresses that no other object
-//!   may have, verbs of its own), it is in one place: `write/service.rs`, `write/pod.rs`.
+//! * Pure: no sockets, clock or randomness. Time and seeds are arguments; the same inputs give the same plan.
+//! * A plan records the revisions that it was based on. Nothing is decided twice and nothing is written here.
+//! * Kinds are data (`dhow_api::kinds`). Logic that a kind's file cannot express (unique addresses, extra verbs) is in one
+//!   place: `write/service.rs`, `write/pod.rs`.
 //!
-//! Absent on purpose: HTTP, sockets, TLS and keys (the server), and what objects mean to each other (the controllers).
+//! Deliberately absent: HTTP, sockets, TLS and keys (see the server), and relationships between objects (see the controllers).
 
+pub mod access;
 pub mod aggregation;
 pub mod audit;
-pub mod authorize;
 pub mod bucket;
-pub mod certificates;
+mod dynamic_admission;
 pub mod fairness;
-pub mod impersonation;
-mod ingress;
 pub mod list;
 pub mod media;
-pub mod oidc;
 pub mod options;
 pub mod policies;
-pub mod rbac;
 pub mod request;
-pub mod review;
-pub mod token;
-pub mod user;
+pub mod view;
 pub mod watch;
 pub mod webhook;
 pub mod write;
 
-pub use authorize::{authorize, authorize_request};
+pub use access::authorize::{authorize, authorize_request};
+pub use access::user::User;
+pub use access::{authorize, certificates, impersonation, oidc, rbac, review, token, user};
 pub use request::{Query, RequestInfo, ResourceRequest, Target, Verb};
-pub use user::User;

@@ -2,7 +2,7 @@
 //! Kubernetes' words.
 
 use crate::media::PatchType;
-use crate::request::{Query, RequestInfo, Target, Verb};
+use crate::request::{Query, RequestInfo, Target, Verb, single_name, single_value};
 use base64::Engine;
 use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 use dhow_api::Tree;
@@ -38,7 +38,7 @@ impl Selection {
         let labels = LabelSelector::parse(labels_text)?;
         let fields = FieldSelector::parse(fields_text, kind)?;
         let by_field = single_name(fields_text);
-        let node = single(fields_text, "spec.nodeName").map(str::to_owned);
+        let node = single_value(fields_text, "spec.nodeName").map(str::to_owned);
         let name = if name.is_empty() { by_field } else { Some(name) };
         Ok(Selection {
             labels,
@@ -61,20 +61,6 @@ impl Selection {
                 && self.labels.matches(|key| index.label(key))
                 && self.fields.matches(|label| index.field(label)))
     }
-}
-
-/// The name in `metadata.name=x`, the commonest field selector: it turns a scan into a look-up.
-pub(crate) fn single_name(fields: &str) -> Option<&str> {
-    single(fields, "metadata.name")
-}
-
-/// The value that a field must have.
-fn single<'a>(fields: &'a str, label: &str) -> Option<&'a str> {
-    fields
-        .split(',')
-        .filter_map(|term| term.strip_prefix(label)?.strip_prefix('='))
-        .map(|value| value.strip_prefix('=').unwrap_or(value))
-        .find(|value| !value.is_empty() && !value.contains('\\'))
 }
 
 /// How a list's revision relates to the one that was asked for.

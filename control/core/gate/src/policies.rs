@@ -7,15 +7,14 @@
 mod matches;
 mod mutate;
 mod params;
-mod stated;
 mod validate;
 
 pub(crate) use mutate::Round;
-pub(crate) use stated::Stated;
 pub(crate) use validate::Findings;
 
-use crate::webhook::{Operation, Request};
-use crate::write::View;
+use crate::dynamic_admission::rules::is_exempt;
+use crate::dynamic_admission::{Operation, Request, Variables};
+use crate::view::View;
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::{Tree, meta};
 use dhow_cel::admission;
@@ -85,11 +84,6 @@ impl Policies {
         let mut all = self.mutating.iter().chain(&self.validating);
         !is_exempt(kind) && all.any(|policy| policy.matches.mean(operation, kind, below, kinds))
     }
-}
-
-/// Whoever could forbid to change the policies could not be stopped.
-fn is_exempt(kind: &Kind) -> bool {
-    kind.group() == "admissionregistration.k8s.io"
 }
 
 impl Policy {

@@ -142,7 +142,7 @@ impl RequestInfo {
             resource.namespace = String::new();
         }
         if collection && verb.is_read() {
-            let selected = query.get("fieldSelector").and_then(crate::options::single_name);
+            let selected = query.get("fieldSelector").and_then(single_name);
             resource.selected = selected.unwrap_or_default().to_owned();
             if verb == Verb::List {
                 resource.labels = query.get("labelSelector").unwrap_or_default().to_owned();
@@ -271,6 +271,20 @@ pub fn percent_decode(text: &str) -> Cow<'_, str> {
         }
     }
     Cow::Owned(String::from_utf8_lossy(&out).into_owned())
+}
+
+/// The name in `metadata.name=x`, the commonest field selector: it turns a scan into a look-up.
+pub(crate) fn single_name(fields: &str) -> Option<&str> {
+    single_value(fields, "metadata.name")
+}
+
+/// Returns the value that a field selector requires of the field `label`.
+pub(crate) fn single_value<'a>(fields: &'a str, label: &str) -> Option<&'a str> {
+    fields
+        .split(',')
+        .filter_map(|term| term.strip_prefix(label)?.strip_prefix('='))
+        .map(|value| value.strip_prefix('=').unwrap_or(value))
+        .find(|value| !value.is_empty() && !value.contains('\\'))
 }
 
 #[cfg(test)]

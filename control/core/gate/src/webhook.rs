@@ -9,17 +9,16 @@
 mod config;
 mod consultation;
 mod conversion;
-pub(crate) mod mutation;
-mod request;
-pub(crate) mod review;
-pub(crate) mod rules;
+mod matches;
+mod mutation;
+mod review;
 mod validation;
 
+pub use crate::dynamic_admission::{Operation, Request};
 pub use config::{CONFIGURATIONS, ClientConfig, Endpoint, Webhook, Webhooks};
 pub use consultation::{Consultation, Phase, Question, Verdict};
 pub use conversion::Conversion;
 pub use mutation::Mutation;
-pub use request::{Operation, Request};
 pub use validation::Validation;
 
 use dhow_api::Tree;

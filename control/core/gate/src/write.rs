@@ -30,6 +30,7 @@ mod service;
 mod storage;
 mod update;
 
+pub use crate::view::{Name, View};
 pub use apply::{Apply, apply, apply_scale};
 pub use create::{create, create_like, draft as draft_create};
 pub use delete::{delete, remove};
@@ -41,56 +42,19 @@ pub use ranges::ServiceRanges;
 pub use scale::{SCALE_SCHEMA, patch_scale, scale_of, update_scale};
 pub use update::{Part, Patch, draft as draft_update, draft_patch, patch, update, update_part};
 
-use crate::rbac::Policy;
-use crate::user::User;
+use crate::access::user::User;
 use crate::webhook::Consultation;
 use bytes::Bytes;
 use dhow_api::Tree;
 use dhow_api::apply as owners;
 use dhow_api::decode::{self, Whole};
 use dhow_api::index::{Index, index};
-use dhow_api::kinds::{Kind, Kinds};
+use dhow_api::kinds::Kind;
 use dhow_api::meta;
 use dhow_api::status::{ApiError, Details};
-use dhow_state::{Expect, Key, OBJECT_BYTES_MAX, Object, Op, Rejected, State, Txn};
+use dhow_state::{Expect, Key, OBJECT_BYTES_MAX, Object, Op, Rejected, Txn};
 use dhow_types::Time;
 use std::sync::Arc;
-
-/// What the write path may ask of the present state.
-pub trait View {
-    /// The object under a key.
-    fn get(&self, key: &Key) -> Option<Arc<Object>>;
-    /// All objects of a resource, in all namespaces.
-    fn list(&self, resource: &str) -> Vec<Arc<Object>>;
-    /// The objects of a resource in one namespace.
-    fn list_in(&self, resource: &str, namespace: &str) -> Vec<Arc<Object>>;
-    /// What the roles among the objects allow.
-    fn policy(&self) -> Arc<Policy>;
-    /// The kinds that there are now.
-    fn kinds(&self) -> Kinds;
-}
-
-impl View for State {
-    fn get(&self, key: &Key) -> Option<Arc<Object>> {
-        State::get(self, key).cloned()
-    }
-
-    fn list(&self, resource: &str) -> Vec<Arc<Object>> {
-        State::list(self, resource, None).cloned().collect()
-    }
-
-    fn list_in(&self, resource: &str, namespace: &str) -> Vec<Arc<Object>> {
-        State::list(self, resource, Some(namespace)).cloned().collect()
-    }
-
-    fn policy(&self) -> Arc<Policy> {
-        Arc::new(Policy::read(self))
-    }
-
-    fn kinds(&self) -> Kinds {
-        State::kinds(self).clone()
-    }
-}
 
 /// What every write is decided with.
 pub struct Context<'a> {
@@ -139,15 +103,6 @@ impl<'a> Context<'a> {
     pub fn of(&self, user: &'a User) -> Context<'a> {
         Context { user: Some(user), ..*self }
     }
-}
-
-/// The object that a write is about.
-#[derive(Clone, Copy, Debug)]
-pub struct Name<'a> {
-    /// Empty for cluster scope.
-    pub namespace: &'a str,
-    /// The object's name.
-    pub name: &'a str,
 }
 
 /// What to do.

@@ -1,6 +1,6 @@
 //! The priority levels and FlowSchemas of every cluster: upstream's.
 
-use crate::user::{AUTHENTICATED, MASTERS, NODES, SERVICE_ACCOUNTS, UNAUTHENTICATED};
+use crate::access::user::{AUTHENTICATED, MASTERS, NODES, SERVICE_ACCOUNTS, UNAUTHENTICATED};
 use dhow_api::{Tree, meta};
 use serde_json::json;
 

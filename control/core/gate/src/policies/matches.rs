@@ -1,8 +1,8 @@
 //! Which requests a policy or a binding is about: `MatchResources`.
 
-use super::{World, is_exempt};
-use crate::webhook::rules::{Place, Rule, seen_as, selects_namespace, selects_object};
-use crate::webhook::{Operation, Request};
+use super::World;
+use crate::dynamic_admission::rules::{Place, Rule, is_exempt, seen_as, selects_namespace, selects_object};
+use crate::dynamic_admission::{Operation, Request};
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::selector::LabelSelector;
 use dhow_api::status::ApiError;

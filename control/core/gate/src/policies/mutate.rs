@@ -1,8 +1,8 @@
 //! MutatingAdmissionPolicies.
 
 use super::validate::with_causes;
-use super::{Invocation, Misfit, Policies, Stated, World, invocations};
-use crate::webhook::{Request, mutation};
+use super::{Invocation, Misfit, Policies, Variables, World, invocations};
+use crate::dynamic_admission::{Request, mutation};
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, apply, meta, patch};
 use dhow_cel::admission::Change;
@@ -70,15 +70,16 @@ impl Misfit<'_> {
 
 impl Invocation<'_> {
     fn applies(&self, request: &Request, world: World<'_>) -> Result<bool, String> {
-        let stated = Stated::new(request, &self.seen, world.view);
-        stated.with(&self.params, world.view, |input| self.policy.expressions.mutates(input))
+        let variables = Variables::new(request, &self.seen, world.view);
+        variables.with(&self.params, world.view, |input| self.policy.expressions.mutates(input))
     }
 
     /// The object after one mutation.
     fn change(&self, index: usize, request: &Request, world: World<'_>) -> Result<Tree, String> {
-        let stated = Stated::new(request, &self.seen, world.view);
-        let change = stated.with(&self.params, world.view, |input| self.policy.expressions.mutation(index, input))?;
-        let shown = stated.object();
+        let variables = Variables::new(request, &self.seen, world.view);
+        let change =
+            variables.with(&self.params, world.view, |input| self.policy.expressions.mutation(index, input))?;
+        let shown = variables.object();
         let new = match change {
             Change::Apply(mut config) => {
                 for field in ["apiVersion", "kind"] {

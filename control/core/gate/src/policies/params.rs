@@ -1,7 +1,7 @@
 //! The objects that configure a policy: its `paramKind` says of which kind they are, the `paramRef` of a binding which.
 
 use super::{Binding, Policy};
-use crate::write::View;
+use crate::view::View;
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};

@@ -1,7 +1,7 @@
 //! What policies make of writes. Each case is a policy, its binding and a ConfigMap that somebody creates.
 
 use super::Policies;
-use crate::user::User;
+use crate::access::user::User;
 use crate::webhook::Consultation;
 use crate::write::{self, By, Context, ServiceRanges};
 use dhow_api::kinds::Kinds;

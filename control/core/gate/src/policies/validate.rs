@@ -1,7 +1,7 @@
 //! ValidatingAdmissionPolicies.
 
-use super::{Policies, Stated, World, invocations};
-use crate::webhook::Request;
+use super::{Policies, Variables, World, invocations};
+use crate::dynamic_admission::Request;
 use dhow_api::Tree;
 use dhow_api::kinds::Kind;
 use dhow_api::status::{ApiError, Cause, Details, Reason};
@@ -32,7 +32,7 @@ impl Policies {
     /// Judges a request. All policies are asked, and the first one that denies it is named.
     pub(crate) fn validate(&self, request: &Request, world: World<'_>) -> (Findings, Result<(), ApiError>) {
         let (mut findings, mut failures, mut refusal) = (Findings::default(), Vec::new(), None);
-        let mut stated: Option<(Kind, Stated)> = None;
+        let mut variables: Option<(Kind, Variables)> = None;
         for invocation in invocations(&self.validating, request, world) {
             let invocation = match invocation {
                 Ok(invocation) => invocation,
@@ -44,11 +44,11 @@ impl Policies {
                 }
             };
             let (policy, binding) = (invocation.policy, invocation.binding);
-            if stated.as_ref().is_none_or(|(seen, _)| *seen != invocation.seen) {
-                stated = Some((invocation.seen.clone(), Stated::new(request, &invocation.seen, world.view)));
+            if variables.as_ref().is_none_or(|(seen, _)| *seen != invocation.seen) {
+                variables = Some((invocation.seen.clone(), Variables::new(request, &invocation.seen, world.view)));
             }
-            let Some((_, stated)) = &stated else { continue };
-            let review = stated.with(&invocation.params, world.view, |input| policy.expressions.review(input));
+            let Some((_, variables)) = &variables else { continue };
+            let review = variables.with(&invocation.params, world.view, |input| policy.expressions.review(input));
             for Denial { index, message, reason } in review.denials {
                 for action in &binding.actions {
                     match &**action {

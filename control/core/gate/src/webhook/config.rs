@@ -1,7 +1,7 @@
 //! The webhooks that configurations register.
 
-use super::rules::Rule;
-use crate::write::View;
+use crate::dynamic_admission::rules::Rule;
+use crate::view::View;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::selector::LabelSelector;

@@ -1,10 +1,10 @@
 //! What policies and webhooks have said about one write so far.
 
 use super::config::Webhooks;
-use super::request::{Operation, Request};
+use crate::access::user::User;
+use crate::dynamic_admission::{Operation, Request};
 use crate::policies::{Findings, Policies, Round, World};
-use crate::user::User;
-use crate::write::View;
+use crate::view::View;
 use dhow_api::Tree;
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::status::ApiError;

@@ -1,12 +1,13 @@
 //! Asks the webhooks that may change an object, one after the other: each sees what the others have made of it.
 
 use super::consultation::{Phase, Question, Verdict};
-use super::request::{Operation, Request};
 use super::review::{self, May};
 use super::{Call, Webhook, Webhooks};
-use crate::write::View;
-use dhow_api::decode::{self, Validation, Whole};
-use dhow_api::kinds::{Kind, Kinds};
+use crate::dynamic_admission::Request;
+use crate::dynamic_admission::mutation::{accept, patch_error};
+use crate::dynamic_admission::review::admission_review;
+use crate::view::View;
+use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta, patch};
 use dhow_types::Rng;
@@ -45,7 +46,7 @@ impl<'a> Mutation<'a> {
             }
             if let Some(seen) = webhook.wants(&self.request, self.kinds, view)? {
                 let uid = rng.uuid();
-                let body = review::question(&self.request, &seen, webhook.review, &uid);
+                let body = admission_review(&self.request, &seen, webhook.review, &uid);
                 return Ok(Some(Call { webhook, body, uid, seen, at }));
             }
         }
@@ -101,46 +102,8 @@ impl<'a> Mutation<'a> {
             return Err("it would change the object, which is not supported for this operation".to_owned());
         }
         let shown = meta::at(&call.body, "request.object").ok_or("it was shown no object")?;
-        let new = patch::json(shown, ops).map_err(refused)?;
+        let new = patch::json(shown, ops).map_err(patch_error)?;
         accept(&self.request, &call.seen, shown, new)
-    }
-}
-
-fn refused(error: ApiError) -> String {
-    format!("its patch cannot be applied: {}", error.message)
-}
-
-/// The object of a request after somebody has changed it who sees it as another kind.
-pub(crate) fn accept(request: &Request, seen: &Kind, shown: &Tree, mut new: Tree) -> Result<Tree, String> {
-    check_identity(request, shown, &new)?;
-    if request.is_of_kind() {
-        settle(seen, &mut new).map_err(refused)?;
-        if *seen != request.kind {
-            seen.to_stored(&mut new);
-            request.kind.from_stored(&mut new);
-        }
-    }
-    Ok(new)
-}
-
-/// Checks the types of what a webhook has made, and fills its defaults.
-fn settle(kind: &Kind, tree: &mut Tree) -> Result<(), ApiError> {
-    decode::check(tree, kind.schema(), Validation::Ignore)?;
-    decode::normalize(tree, kind.schema(), Whole::Yes);
-    if kind.is_stored() {
-        kind.default(tree);
-    }
-    Ok(())
-}
-
-/// Only a new object may get another name.
-fn check_identity(request: &Request, shown: &Tree, new: &Tree) -> Result<(), String> {
-    let is_new = request.operation == Operation::Create && request.subresource.is_none();
-    let fields = ["apiVersion", "kind", "metadata.namespace", "metadata.uid", "metadata.name"];
-    let kept = if is_new { &fields[..4] } else { &fields[..] };
-    match kept.iter().find(|field| meta::at(shown, field) != meta::at(new, field)) {
-        Some(field) => Err(format!("its patch makes another object of it: `{field}` may not change")),
-        None => Ok(()),
     }
 }
 

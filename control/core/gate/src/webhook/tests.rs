@@ -1,9 +1,10 @@
 //! Which webhooks are called, what they see, and what becomes of their answers; the calls themselves are functions.
 
 use super::*;
+use crate::access::user::User;
+use crate::dynamic_admission::review::admission_review;
 use crate::options::DeleteOptions;
 use crate::request::{Query, RequestInfo, Target};
-use crate::user::User;
 use crate::write::{self, By, Context, Name, Part, Plan, Reply, ServiceRanges};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -355,7 +356,7 @@ fn connections_are_described_by_their_options() {
         request.object,
         json!({"kind": "PodExecOptions", "apiVersion": "v1", "stdin": true, "container": "a", "command": ["ls", "-l"]})
     );
-    let asked = review::question(&request, pods, "v1", "u");
+    let asked = admission_review(&request, pods, "v1", "u");
     assert_eq!((&asked["request"]["operation"], &asked["request"]["subResource"]), (&json!("CONNECT"), &json!("exec")));
 }
 

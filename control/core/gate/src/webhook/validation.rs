@@ -3,7 +3,8 @@
 use super::consultation::{Question, Verdict};
 use super::review::{self, May};
 use super::{Call, Webhooks};
-use crate::write::View;
+use crate::dynamic_admission::review::admission_review;
+use crate::view::View;
 use dhow_api::Tree;
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
@@ -26,7 +27,7 @@ impl Validation {
         for (at, webhook) in webhooks.validating.iter().enumerate() {
             if let Some(seen) = webhook.wants(&question.request, kinds, view)? {
                 let uid = rng.uuid();
-                let body = review::question(&question.request, &seen, webhook.review, &uid);
+                let body = admission_review(&question.request, &seen, webhook.review, &uid);
                 calls.push(Call { webhook, body, uid, seen, at });
             }
         }

@@ -5,8 +5,8 @@
 //! `claim` takes what no two objects may have, in the transaction of the object; `release` gives it back.
 
 use super::{Context, Part, approval, classes, limits, node, pod, pod_security, policy, quota, service, storage};
+use crate::access::rbac;
 use crate::policies::{BINDINGS, POLICIES};
-use crate::rbac;
 use crate::webhook::CONFIGURATIONS;
 use dhow_api::Tree;
 use dhow_api::kinds::{self, DEFINITIONS, Kind};
@@ -57,7 +57,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["namespaces"], admit: pod_security::admit_namespace, ..NOTHING },
     Plugin { resources: ROLES, admit: grant, ..NOTHING },
     Plugin {
-        resources: &[crate::certificates::REQUESTS],
+        resources: &[crate::access::certificates::REQUESTS],
         default: approval::set_requester,
         admit: approval::admit,
         ..NOTHING

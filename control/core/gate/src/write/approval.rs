@@ -2,8 +2,8 @@
 //! decisions.
 
 use super::admission::Attributes;
-use crate::certificates;
-use crate::user::User;
+use crate::access::certificates;
+use crate::access::user::User;
 use dhow_api::field::Fault;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};

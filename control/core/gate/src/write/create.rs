@@ -5,9 +5,9 @@ use super::{
     Context, Draft, Name, Part, Plan, Reply, consult, key_of, put, put_parts, rules, settle_form, settle_namespace,
     settle_type, track,
 };
-use crate::authorize::authorize;
-use crate::rbac;
-use crate::webhook::Operation;
+use crate::access::authorize::authorize;
+use crate::access::rbac;
+use crate::dynamic_admission::Operation;
 use dhow_api::Tree;
 use dhow_api::index::Index;
 use dhow_api::kinds::Kind;

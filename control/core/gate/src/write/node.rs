@@ -1,7 +1,7 @@
 //! What nodes need beyond their kind's file: since when they drive pods away, and that an agent speaks for its own alone.
 
 use super::admission::Attributes;
-use crate::user::User;
+use crate::access::user::User;
 use dhow_api::Tree;
 use dhow_api::field::quote;
 use dhow_api::meta;

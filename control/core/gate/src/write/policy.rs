@@ -3,7 +3,7 @@
 
 use super::admission::Attributes;
 use super::{Context, Name};
-use crate::authorize::authorize;
+use crate::access::authorize::authorize;
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
 use dhow_api::field::{Fault, Faults, Path};
 use dhow_api::kinds::{DEFINITIONS, Kind, Kinds};

@@ -6,7 +6,7 @@ use crate::options::{self, DeleteOptions, delete_options};
 use crate::request::Query;
 use dhow_api::decode::Validation;
 use dhow_api::kinds::Kinds;
-use dhow_state::HistoryMax;
+use dhow_state::{HistoryMax, State};
 use serde_json::json;
 
 mod accounts;

@@ -6,9 +6,9 @@ use super::{
     By, Context, Draft, Name, Plan, Reply, approval, consult, create, existing, key_of, put, put_parts, rules,
     settle_form, settle_namespace, settle_type, track, tree_of,
 };
+use crate::access::user::User;
+use crate::dynamic_admission::Operation;
 use crate::media::PatchType;
-use crate::user::User;
-use crate::webhook::Operation;
 use dhow_api::Tree;
 use dhow_api::apply as owners;
 use dhow_api::decode::{self, Validation, Whole};

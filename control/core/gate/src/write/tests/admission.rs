@@ -210,7 +210,7 @@ fn containers_ask_for_what_their_namespace_wants() {
 fn nobody_creates_by_a_change_or_for_another_node() {
     let cluster = Cluster::new();
     let jane = User::authenticated("jane", []);
-    let node = User::authenticated("system:node:n1", [crate::user::NODES.to_owned()]);
+    let node = User::authenticated("system:node:n1", [crate::access::user::NODES.to_owned()]);
     let plan = |user: &User, resource: &str, namespace: &str, name: &str, method: &str| {
         let kind = Kinds::built_in().by_group_resource(resource).unwrap();
         let (api_version, named) = (kind.api_version(), Name { namespace, name });

@@ -3,83 +3,43 @@
 //! Bindings and roles are read into a [`Policy`], which is good until one of them changes. So a change counts from the next
 //! request on, and most requests read none of them.
 
-use crate::authorize::authorize;
+use super::authorize::authorize;
+use super::user::{SERVICE_ACCOUNT_PREFIX, User};
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
-use crate::user::{SERVICE_ACCOUNT_PREFIX, User};
-use crate::write::View;
-use dhow_api::selector::LabelSelector;
+use crate::view::View;
+use crate::view::roles::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES, role_key, rules_of};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_state::Key;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 mod defaults;
 
+pub use crate::view::roles::Policy;
 pub use defaults::{objects as default_roles, refresh as refresh_default_role};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
-const CLUSTER_ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
-const ROLES: &str = "roles.rbac.authorization.k8s.io";
-const CLUSTER_ROLE_BINDINGS: &str = "clusterrolebindings.rbac.authorization.k8s.io";
-const ROLE_BINDINGS: &str = "rolebindings.rbac.authorization.k8s.io";
 
-/// The rule among [`crate::authorize::RULES`].
+/// The rule among [`crate::access::authorize::RULES`].
 pub(crate) fn allows(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
     // A certificate that is over proves a name no more.
     let is_expired = user.expired_node().is_some() || user.expired_member().is_some();
-    !is_expired && view.policy().allows(user, info)
+    !is_expired && policy_allows(&view.policy(), user, info)
 }
 
-/// What all roles allow, and whom.
-#[derive(Debug)]
-pub struct Policy {
-    /// By namespace; those of the whole cluster have none.
-    bindings: BTreeMap<Arc<str>, Vec<Binding>>,
-}
-
-#[derive(Debug)]
-struct Binding {
-    subjects: Vec<Tree>,
-    /// Shared by all bindings of the role.
-    rules: Arc<Vec<Tree>>,
-}
-
-impl Policy {
-    /// Whether a change of this resource makes it another policy.
-    pub fn depends_on(resource: &str) -> bool {
-        [CLUSTER_ROLES, ROLES, CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS].contains(&resource)
-    }
-
-    /// Reads all bindings, and the roles that they name.
-    pub fn read(view: &dyn View) -> Policy {
-        let mut roles: BTreeMap<Key, Arc<Vec<Tree>>> = BTreeMap::new();
-        let mut bindings: BTreeMap<Arc<str>, Vec<Binding>> = BTreeMap::new();
-        for object in [CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS].into_iter().flat_map(|resource| view.list(resource)) {
-            let (namespace, tree) = (&object.key.namespace, object.tree());
-            let Some(role) = role_key(&tree["roleRef"], namespace) else { continue };
-            let rules = roles.entry(role).or_insert_with_key(|key| Arc::new(rules_of(key, view).unwrap_or_default()));
-            let binding = Binding { subjects: meta::list(&tree, "subjects").to_vec(), rules: rules.clone() };
-            bindings.entry(namespace.clone()).or_default().push(binding);
-        }
-        Policy { bindings }
-    }
-
-    fn allows(&self, user: &User, info: &RequestInfo) -> bool {
-        let namespace = match &info.target {
-            // A namespace object is in itself, as far as roles are concerned.
-            Target::Resource(request) if request.namespace.is_empty() && is_namespace(request) => &request.name,
-            Target::Resource(request) => &request.namespace,
-            Target::Path(_) => "",
-        };
-        let allows_in = |namespace: &str| {
-            self.bindings.get(namespace).into_iter().flatten().any(|binding| {
-                binding.subjects.iter().any(|subject| means(subject, namespace, user))
-                    && binding.rules.iter().any(|rule| covers(rule, info))
-            })
-        };
-        allows_in("") || (!namespace.is_empty() && allows_in(namespace))
-    }
+fn policy_allows(policy: &Policy, user: &User, info: &RequestInfo) -> bool {
+    let namespace = match &info.target {
+        // A namespace object is in itself, as far as roles are concerned.
+        Target::Resource(request) if request.namespace.is_empty() && is_namespace(request) => &request.name,
+        Target::Resource(request) => &request.namespace,
+        Target::Path(_) => "",
+    };
+    let allows_in = |namespace: &str| {
+        policy.bindings_in(namespace).iter().any(|binding| {
+            binding.subjects.iter().any(|subject| means(subject, namespace, user))
+                && binding.rules.iter().any(|rule| covers(rule, info))
+        })
+    };
+    allows_in("") || (!namespace.is_empty() && allows_in(namespace))
 }
 
 fn is_namespace(request: &ResourceRequest) -> bool {
@@ -100,40 +60,6 @@ fn means(subject: &Tree, namespace: &str, user: &User) -> bool {
         }
         _ => false,
     }
-}
-
-/// The role that a binding names, if one in that namespace can name it.
-fn role_key(reference: &Tree, namespace: &str) -> Option<Key> {
-    let name = meta::text(reference, "name");
-    match meta::text(reference, "kind") {
-        "Role" if !namespace.is_empty() => Some(Key::new(ROLES, namespace, name)),
-        "ClusterRole" => Some(Key::new(CLUSTER_ROLES, "", name)),
-        _ => None,
-    }
-}
-
-/// The rules of a role, if it is there.
-fn rules_of(role: &Key, view: &dyn View) -> Option<Vec<Tree>> {
-    view.get(role).map(|role| sum(&role.tree(), view, AGGREGATION_DEPTH_MAX))
-}
-
-/// Sums of sums of sums: `admin` has what `edit` has, which has what `view` has.
-const AGGREGATION_DEPTH_MAX: usize = 4;
-
-/// The rules of a role. Of one that is the sum of others theirs count, whatever it was last shown with.
-fn sum(role: &Tree, view: &dyn View, depth: usize) -> Vec<Tree> {
-    let selectors = meta::list(role, "aggregationRule.clusterRoleSelectors");
-    if selectors.is_empty() {
-        return meta::list(role, "rules").to_vec();
-    }
-    if depth == 0 {
-        return Vec::new();
-    }
-    let selectors: Vec<LabelSelector> =
-        selectors.iter().filter_map(|tree| LabelSelector::from_tree(tree).ok()).collect();
-    let parts = view.list(CLUSTER_ROLES).into_iter();
-    let parts = parts.filter(|part| selectors.iter().any(|selector| selector.matches(|label| part.index.label(label))));
-    parts.flat_map(|part| sum(&part.tree(), view, depth - 1)).collect()
 }
 
 fn has(rule: &Tree, field: &str, wanted: &str) -> bool {
@@ -283,10 +209,10 @@ fn missing(rule: &Tree, namespace: &str, may: &dyn Fn(&RequestInfo) -> bool) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authorize::authorize_request;
+    use crate::access::authorize::authorize_request;
+    use crate::access::user::SERVICE_ACCOUNTS;
     use crate::request::Query;
-    use crate::user::SERVICE_ACCOUNTS;
-    use dhow_state::{Expect, HistoryMax, Op, State, Txn};
+    use dhow_state::{Expect, HistoryMax, Key, Op, State, Txn};
     use serde_json::json;
 
     fn state(objects: &[(&str, &str, Tree)]) -> State {
@@ -384,7 +310,7 @@ mod tests {
             (CLUSTER_ROLE_BINDINGS, "", binding("n1", "ClusterRole", "reads", node)),
         ]);
         let jane = User::authenticated("jane", []);
-        let expired = User::authenticated("system:node:n1", [crate::user::NODES.to_owned()]).expired().unwrap();
+        let expired = User::authenticated("system:node:n1", [crate::access::user::NODES.to_owned()]).expired().unwrap();
         for (user, path, want) in [
             (&jane, "pods/p/log", true),
             (&jane, "pods/p/exec", false),

@@ -1,9 +1,7 @@
 //! Which requests a webhook is called for.
 
-use super::config::{Webhook, Webhooks};
 use super::request::{Operation, Request};
-use crate::policies::Stated;
-use crate::write::View;
+use crate::view::View;
 use dhow_api::Tree;
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::meta;
@@ -99,36 +97,6 @@ impl Rule {
     }
 }
 
-impl Webhook {
-    /// As which kind its rules mean the request: as the one of the request, or as another version of the same objects.
-    fn seen_as<'k>(&self, place: Place<'k>, kinds: &'k Kinds) -> Option<&'k Kind> {
-        let is_meant = |place: Place<'_>| self.rules.iter().any(|rule| rule.matches(place));
-        seen_as(place, self.matches_equivalent, kinds, is_meant)
-    }
-
-    /// Says as which kind the webhook is to see a request; nothing if it is not to be called.
-    pub(super) fn wants(&self, request: &Request, kinds: &Kinds, view: &dyn View) -> Result<Option<Kind>, ApiError> {
-        let place = Place { operation: request.operation, kind: &request.kind, below: request.below() };
-        let Some(seen) = self.seen_as(place, kinds) else { return Ok(None) };
-        if !selects_namespace(&self.namespaces, request, view)? || !selects_object(&self.objects, request) {
-            return Ok(None);
-        }
-        Ok(self.conditions_hold(request, seen, view)?.then(|| seen.clone()))
-    }
-
-    /// Whether all its match conditions hold.
-    fn conditions_hold(&self, request: &Request, seen: &Kind, view: &dyn View) -> Result<bool, ApiError> {
-        if self.conditions.is_empty() {
-            return Ok(true);
-        }
-        let stated = Stated::new(request, seen, view);
-        match stated.with(&Tree::Null, view, |input| self.conditions.hold(input)) {
-            Err(_) if self.ignores_failure => Ok(false),
-            answer => answer.map_err(|why| ApiError::refused(&request.kind.resource(), &request.name, &why)),
-        }
-    }
-}
-
 /// Whether two kinds are versions of the same objects.
 fn has_same_objects(one: &Kind, other: &Kind) -> bool {
     one.stored() == other.stored() || one.is_custom() && one.resource() == other.resource()
@@ -159,16 +127,7 @@ pub(crate) fn selects_object(selector: &LabelSelector, request: &Request) -> boo
     selector.is_everything() || forms.any(|tree| selector.matches_tree(tree))
 }
 
-impl Webhooks {
-    /// Whether any rule means such requests: what is asked before a request is stated.
-    pub(super) fn mean(&self, operation: Operation, kind: &Kind, below: &str, kinds: &Kinds) -> bool {
-        let place = Place { operation, kind, below };
-        let mut all = self.mutating.iter().chain(&self.validating);
-        !is_exempt(kind) && all.any(|webhook| webhook.seen_as(place, kinds).is_some())
-    }
-}
-
-/// Whoever could forbid to change the webhooks could not be stopped.
-fn is_exempt(kind: &Kind) -> bool {
+/// Webhooks and policies never apply to their own configuration: otherwise a broken one could not be removed.
+pub(crate) fn is_exempt(kind: &Kind) -> bool {
     kind.group() == "admissionregistration.k8s.io"
 }

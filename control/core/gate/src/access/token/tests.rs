@@ -138,7 +138,7 @@ fn what_cannot_be_had_is_refused_in_kubernetes_words() {
 #[test]
 fn a_node_gets_tokens_for_its_own_pods_alone() {
     let world = World::new();
-    let node = |name: &str| User::authenticated(format!("system:node:{name}"), [crate::user::NODES.to_owned()]);
+    let node = |name: &str| User::authenticated(format!("system:node:{name}"), [crate::access::user::NODES.to_owned()]);
     let with = |mut spec: Tree, audience: &str| {
         spec["audiences"] = json!([audience]);
         spec

@@ -1,11 +1,11 @@
 //! Requests for certificates: what they must hold, who may decide on them, and what the cluster's own signers make of
 //! them.
 
-use crate::authorize::authorize;
-use crate::rbac::ask;
+use super::authorize::authorize;
+use super::rbac::ask;
+use super::user::{MASTERS, NODE_USER_PREFIX, NODES, RESERVED_PREFIX, User};
 use crate::request::{RequestInfo, Target};
-use crate::user::{MASTERS, NODE_USER_PREFIX, NODES, RESERVED_PREFIX, User};
-use crate::write::View;
+use crate::view::View;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::kinds::CLUSTER_SIGNERS;
@@ -251,7 +251,7 @@ mod tests {
                 "roleRef": {"kind": "ClusterRole", "name": role}, "subjects": [{"kind": "Group", "name": group}]})
         };
         let bindings = [binding("nodeclient", "newcomers"), binding("selfnodeclient", NODES)];
-        for (index, tree) in (1..).zip(crate::rbac::default_roles().into_iter().chain(bindings)) {
+        for (index, tree) in (1..).zip(crate::access::rbac::default_roles().into_iter().chain(bindings)) {
             let kind = Kinds::built_in().by_kind(meta::api_version(&tree), meta::kind(&tree)).unwrap();
             let key = Key::new(kind.resource(), "", meta::name(&tree));
             let op = Op::Put { key, value: tree.to_string().into(), expect: Expect::Absent, expires: None };

@@ -1,6 +1,6 @@
 //! The roles that manifests count on in every cluster, and who has them from the beginning.
 
-use crate::user::{AUTHENTICATED, MASTERS, SERVICE_ACCOUNTS, UNAUTHENTICATED};
+use crate::access::user::{AUTHENTICATED, MASTERS, SERVICE_ACCOUNTS, UNAUTHENTICATED};
 use dhow_api::kinds::CLUSTER_SIGNERS;
 use dhow_api::{Tree, meta};
 use serde_json::json;
@@ -300,9 +300,9 @@ pub fn objects() -> Vec<Tree> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authorize::authorize;
+    use crate::access::authorize::authorize;
+    use crate::access::user::User;
     use crate::request::{Query, RequestInfo};
-    use crate::user::User;
     use dhow_api::kinds::Kinds;
     use dhow_api::meta;
     use dhow_state::{Expect, HistoryMax, Key, Op, State, Txn};

@@ -1,9 +1,9 @@
 //! Who may do what. Each [`Rule`] looks at a request and either allows it or has no opinion; nobody's opinion means no.
 
+use super::user::{AUTHENTICATED, BOOTSTRAPPERS, CONTROL_BOOTSTRAPPERS, MASTERS, SERVICE_ACCOUNTS, User};
+use super::{bucket, certificates, ingress, rbac};
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
-use crate::user::{AUTHENTICATED, BOOTSTRAPPERS, CONTROL_BOOTSTRAPPERS, MASTERS, SERVICE_ACCOUNTS, User};
-use crate::write::{Name, View};
-use crate::{bucket, certificates, ingress, rbac};
+use crate::view::{Name, View};
 use dhow_api::Tree;
 use dhow_api::meta;
 use dhow_api::status::{Access, ApiError};
@@ -164,9 +164,9 @@ fn nodes(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
         // Whose pods they are is looked at one by one.
         Target::Path(path) if path == RENEW_PATH || path == STATUSES_PATH => info.method == "post",
         Target::Path(path) if path.starts_with(COMPILED_PATH) => matches!(info.method.as_str(), "get" | "post"),
-        Target::Path(path) if bucket::may_change(node, &info.method, path, view) => true,
+        Target::Path(path) if bucket::allows_batch(node, &info.method, path, view) => true,
         Target::Path(path) => info.verb == Verb::Get && (path == "/v2" || path.starts_with("/v2/")),
-        Target::Resource(resource) if bucket::may(node, info.verb, resource, view) => true,
+        Target::Resource(resource) if bucket::allows(node, info.verb, resource, view) => true,
         Target::Resource(resource) if is_content(resource) => {
             info.verb.is_read()
                 && resource.subresource.is_empty()
@@ -338,8 +338,8 @@ fn refusal(user: &User, info: &RequestInfo) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access::user::{CONTROL_NODES, NODES};
     use crate::request::Query;
-    use crate::user::{CONTROL_NODES, NODES};
     use dhow_state::{Expect, HistoryMax, Op, State, Txn};
     use serde_json::json;
 

@@ -1,9 +1,9 @@
 //! Reviews of access, `authorization.k8s.io`: what somebody may do, answered by the rules that every request goes through.
 
-use crate::authorize::{OWN_REVIEWS, authorize};
+use super::authorize::{OWN_REVIEWS, authorize};
+use super::user::{MASTERS, User};
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
-use crate::user::{MASTERS, User};
-use crate::write::View;
+use crate::view::View;
 use dhow_api::field::{Fault, Faults, Path};
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
@@ -236,7 +236,7 @@ const PATHS: [&str; 13] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::user::AUTHENTICATED;
+    use crate::access::user::AUTHENTICATED;
     use dhow_state::{HistoryMax, State};
 
     fn ask(review: Review, spec: Tree, user: &User) -> Result<Tree, ApiError> {

@@ -1,8 +1,8 @@
 //! Which Secrets a node reads to serve Ingresses and Gateways: the keys and passwords that one of them names, and no others.
 
-use crate::authorize::contains;
+use super::authorize::contains;
 use crate::request::ResourceRequest;
-use crate::write::View;
+use crate::view::View;
 use dhow_api::Tree;
 use dhow_routes::gateway::Gateways;
 use dhow_routes::{Ingress, IngressClasses, Kind, ObjectName};
@@ -57,9 +57,9 @@ fn ingress_names(request: &ResourceRequest, (name, quoted): (&str, &str), view: 
 
 #[cfg(test)]
 mod tests {
-    use crate::authorize::authorize;
+    use crate::access::authorize::authorize;
+    use crate::access::user::{NODES, User};
     use crate::request::{Query, RequestInfo};
-    use crate::user::{NODES, User};
     use dhow_api::Tree;
     use dhow_state::{Expect, HistoryMax, Key, Op, State, Txn};
     use serde_json::json;

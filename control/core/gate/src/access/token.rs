@@ -4,8 +4,8 @@
 //! over, and not longer than these objects are there: [`holder`] looks at the state each time. The claims are those of
 //! Kubernetes, so that whoever reads tokens elsewhere understands them.
 
-use crate::user::{SERVICE_ACCOUNT_PREFIX, User};
-use crate::write::{Name, View};
+use super::user::{SERVICE_ACCOUNT_PREFIX, User};
+use crate::view::{Name, View};
 use dhow_api::field::{Fault, Faults, quote};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};

@@ -1,9 +1,9 @@
 //! Impersonation: a caller who asks to be taken for somebody else, as `kubectl --as` does.
 
-use crate::authorize::authorize;
-use crate::rbac::ask;
-use crate::user::{AUTHENTICATED, SERVICE_ACCOUNT_PREFIX, SERVICE_ACCOUNTS, UNAUTHENTICATED, User};
-use crate::write::{Name, View};
+use super::authorize::authorize;
+use super::rbac::ask;
+use super::user::{AUTHENTICATED, SERVICE_ACCOUNT_PREFIX, SERVICE_ACCOUNTS, UNAUTHENTICATED, User};
+use crate::view::{Name, View};
 use dhow_api::status::ApiError;
 use dhow_api::validate::{dns1123_label, dns1123_subdomain};
 
@@ -54,7 +54,7 @@ fn account_of(user: &str) -> Option<Name<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::user::MASTERS;
+    use crate::access::user::MASTERS;
     use dhow_api::Tree;
     use dhow_state::{Expect, HistoryMax, Key, Op, State, Txn};
     use serde_json::json;

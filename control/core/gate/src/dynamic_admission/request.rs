@@ -1,7 +1,7 @@
 //! What webhooks are asked about: a request that has been let in so far.
 
+use crate::access::user::User;
 use crate::request::{Query, ResourceRequest};
-use crate::user::User;
 use dhow_api::Tree;
 use dhow_api::kinds::{Kind, Subresource};
 use serde_json::json;

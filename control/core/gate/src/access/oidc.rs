@@ -1,6 +1,6 @@
 //! What the tokens of other issuers say (OpenID Connect), and who is let in without any credential.
 
-use crate::user::{RESERVED_PREFIX, User};
+use super::user::{RESERVED_PREFIX, User};
 use dhow_api::field::{Fault, Faults, Path};
 use dhow_api::{Tree, meta};
 use dhow_types::Time;

@@ -1,10 +1,11 @@
 //! A request as expressions see it.
 
-use crate::authorize::authorize;
+use super::request::Request;
+use super::review::admission_review;
+use crate::access::authorize::authorize;
+use crate::access::user::User;
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
-use crate::user::User;
-use crate::webhook::{Request, review};
-use crate::write::View;
+use crate::view::View;
 use dhow_api::kinds::Kind;
 use dhow_api::{Tree, meta};
 use dhow_cel::admission::Input;
@@ -12,21 +13,21 @@ use dhow_cel::{Authorizer, Decision, Question, Subject};
 use dhow_state::Key;
 
 /// The values of the variables, for whoever sees the object as a certain kind.
-pub(crate) struct Stated {
+pub(crate) struct Variables {
     object: Tree,
     old: Tree,
     request: Tree,
     namespace: Tree,
 }
 
-impl Stated {
-    pub(crate) fn new(request: &Request, seen: &Kind, view: &dyn View) -> Stated {
-        let mut asked = meta::remove(&mut review::question(request, seen, "v1", ""), "request").unwrap_or_default();
+impl Variables {
+    pub(crate) fn new(request: &Request, seen: &Kind, view: &dyn View) -> Variables {
+        let mut asked = meta::remove(&mut admission_review(request, seen, "v1", ""), "request").unwrap_or_default();
         let [object, old] = ["object", "oldObject"].map(|field| meta::remove(&mut asked, field).unwrap_or_default());
         // A namespace is in none.
         let is_inside = !request.namespace.is_empty() && request.kind.resource() != "namespaces";
         let namespace = is_inside.then(|| view.get(&Key::new("namespaces", "", request.namespace.as_str()))).flatten();
-        Stated { object, old, request: asked, namespace: namespace.map(|found| found.tree()).unwrap_or_default() }
+        Variables { object, old, request: asked, namespace: namespace.map(|found| found.tree()).unwrap_or_default() }
     }
 
     pub(crate) fn object(&self) -> &Tree {
@@ -36,7 +37,7 @@ impl Stated {
     /// Evaluates something with these values, with `params`, and with what the user of the request may do.
     pub(crate) fn with<T>(&self, params: &Tree, view: &dyn View, evaluate: impl FnOnce(&Input<'_>) -> T) -> T {
         let authorizer = Asked { user: User::read(&self.request["userInfo"]), view };
-        let Stated { object, old, request, namespace } = self;
+        let Variables { object, old, request, namespace } = self;
         evaluate(&Input { object, old, request, namespace, params, authorizer: &authorizer })
     }
 }

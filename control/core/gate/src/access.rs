@@ -1,0 +1,12 @@
+//! Authentication and authorization: identifies the user of a request and decides whether the request is allowed.
+
+pub mod authorize;
+mod bucket;
+pub mod certificates;
+pub mod impersonation;
+mod ingress;
+pub mod oidc;
+pub mod rbac;
+pub mod review;
+pub mod token;
+pub mod user;

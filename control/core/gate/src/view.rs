@@ -1,0 +1,53 @@
+//! Read-only access to the cluster state, for authorization, admission and write planning.
+
+pub(crate) mod roles;
+
+use dhow_api::kinds::Kinds;
+use dhow_state::{Key, Object, State};
+use roles::Policy;
+use std::sync::Arc;
+
+/// A read-only view of the current state.
+pub trait View {
+    /// The object under a key.
+    fn get(&self, key: &Key) -> Option<Arc<Object>>;
+    /// All objects of a resource, in all namespaces.
+    fn list(&self, resource: &str) -> Vec<Arc<Object>>;
+    /// The objects of a resource in one namespace.
+    fn list_in(&self, resource: &str, namespace: &str) -> Vec<Arc<Object>>;
+    /// The RBAC policy built from the stored roles and bindings.
+    fn policy(&self) -> Arc<Policy>;
+    /// The kinds that are currently served.
+    fn kinds(&self) -> Kinds;
+}
+
+impl View for State {
+    fn get(&self, key: &Key) -> Option<Arc<Object>> {
+        State::get(self, key).cloned()
+    }
+
+    fn list(&self, resource: &str) -> Vec<Arc<Object>> {
+        State::list(self, resource, None).cloned().collect()
+    }
+
+    fn list_in(&self, resource: &str, namespace: &str) -> Vec<Arc<Object>> {
+        State::list(self, resource, Some(namespace)).cloned().collect()
+    }
+
+    fn policy(&self) -> Arc<Policy> {
+        Arc::new(Policy::read(self))
+    }
+
+    fn kinds(&self) -> Kinds {
+        State::kinds(self).clone()
+    }
+}
+
+/// The namespace and name of an object.
+#[derive(Clone, Copy, Debug)]
+pub struct Name<'a> {
+    /// Empty for cluster scope.
+    pub namespace: &'a str,
+    /// The object's name.
+    pub name: &'a str,
+}
