@@ -4,10 +4,11 @@
 //!
 //! `DHOW_POWER_CUTS` names another number of cuts for each size of values.
 
-#![allow(clippy::unwrap_used, reason = "a test may stop where it finds what it does not expect")]
+#![allow(clippy::unwrap_used, reason = "tests may panic on unexpected values")]
 
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Alone, Config, DataKey, Encryption, OpenError, Replica};
+use dhow_testing::Deadline;
 use dhow_types::Rng;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::{OsString, c_int};
@@ -294,7 +295,9 @@ fn cut_and_look(cuts: u64, bytes: usize, keys: Keys) {
     for cut in 0..cuts {
         // Somewhere between two writes and in the middle of a flush or two.
         wanted += rng.below(40) * 8_000 / (bytes as u64 + 2_000);
+        let deadline = Deadline::new("more writes to be acknowledged");
         while acknowledged.lock().unwrap().values().sum::<u64>() < wanted {
+            deadline.check();
             std::thread::yield_now();
         }
         let before = acknowledged.lock().unwrap().clone();
@@ -364,7 +367,9 @@ fn heartbeats_share_syncs() {
     let before = disk.syncs.load(Ordering::SeqCst);
     let beats: Vec<_> = (0..30).map(beat).collect();
     let waiting = || 30 - beats.iter().filter(|beat| beat.is_finished()).count();
+    let deadline = Deadline::new("the lazy writes to be queued");
     while runtime.block_on(replica.status()).unwrap().lazy < 30 {
+        deadline.check();
         assert_eq!(waiting(), 30, "nobody else has synced");
     }
     let applied = runtime.block_on(replica.write(put("eager", 1, 100))).unwrap();

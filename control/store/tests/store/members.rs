@@ -1,7 +1,5 @@
 //! Several members in one process: what is acknowledged by any is on all, whoever stops, starts, joins or leaves.
 
-#![allow(clippy::unwrap_used, reason = "a test may stop where it finds what it does not expect")]
-
 use bytes::Bytes;
 use dhow_state::{Expect, Key, Op, Rejected, Txn};
 use dhow_store::{

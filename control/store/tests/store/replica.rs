@@ -1,10 +1,9 @@
 //! The store as its users see it: what is acknowledged stays, whatever happens to the process.
 
-#![allow(clippy::unwrap_used, reason = "a test may stop where it finds what it does not expect")]
-
 use bytes::Bytes;
 use dhow_state::{Expect, HistoryMax, Key, Op, Rejected, Txn};
 use dhow_store::{Alone, Config, Filter, From, OpenError, Replica, WatchItem, WriteError};
+use dhow_testing::Deadline;
 use dhow_types::{Revision, Rng};
 use std::collections::BTreeMap;
 use std::fs;
@@ -255,7 +254,7 @@ async fn a_killed_process_loses_nothing() {
         [(0, 3_000), (200_000, 50), (20_000, 300), (500, 2_000)].repeat(2).into_iter().enumerate()
     {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["child_that_writes_until_it_is_killed", "--exact", "--nocapture"])
+            .args(["replica::child_that_writes_until_it_is_killed", "--exact", "--nocapture"])
             .env("DHOW_TEST_STORE_DIR", dir.path())
             .env("DHOW_TEST_VALUE_BYTES", value_bytes.to_string())
             .stdout(Stdio::piped())
@@ -575,7 +574,9 @@ async fn a_full_disk_refuses_writes_until_there_is_room() {
     let blocks = ["next.tmp", "spare.tmp"].map(|name| dir.path().join("wal").join(name));
     blocks.iter().for_each(|block| fs::create_dir(block).unwrap());
     let mut kept = 0;
+    let deadline = Deadline::new("a write to be rejected");
     let why = loop {
+        deadline.check();
         match replica.write(put(&format!("n{kept}"), &"x".repeat(2_000), Expect::Any)).await {
             Ok(_) => kept += 1,
             Err(error) => break error,
@@ -585,7 +586,9 @@ async fn a_full_disk_refuses_writes_until_there_is_room() {
     assert_eq!(replica.barrier().await.unwrap(), Revision(kept));
     assert_eq!(replica.state().len() as u64, kept);
     blocks.iter().for_each(|block| fs::remove_dir(block).unwrap());
+    let deadline = Deadline::new("writes to be accepted again");
     while let Err(error) = replica.write(put("again", "x", Expect::Any)).await {
+        deadline.check();
         assert!(matches!(error, WriteError::Unavailable(_)), "{error:?}");
     }
     // The refused one may have been on its way to the log, where it waited for room: its error says that much.

@@ -1,7 +1,5 @@
 //! Encryption at rest: nothing confidential is readable on the disk or in a backup, and only the right key opens it.
 
-#![allow(clippy::unwrap_used, reason = "a test may stop where it finds what it does not expect")]
-
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{
     Alone, Config, DataKey, Encryption, ImageError, OpenError, Replica, SnapshotError, restore, restore_seeing,

@@ -1,8 +1,6 @@
 //! A month of a cluster's life, replayed as fast as the disk allows: the object database must not grow with what has
 //! been, only with what is.
 
-#![allow(clippy::unwrap_used, reason = "a test may stop where it finds what it does not expect")]
-
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Alone, Config, Replica};
 use dhow_types::{Rng, Time};

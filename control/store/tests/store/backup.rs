@@ -1,7 +1,5 @@
 //! Backups: a snapshot becomes a store again, and nothing else does.
 
-#![allow(clippy::unwrap_used, reason = "a test may stop where it finds what it does not expect")]
-
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Alone, Config, Filter, From, ImageError, OpenError, Replica, SnapshotError, WatchItem, restore};
 use dhow_types::{Rng, Time};

@@ -1,0 +1,6 @@
+//! Integration tests of the CEL implementation.
+
+mod admission;
+mod bounds;
+mod expressions;
+mod rules;

@@ -1,0 +1,9 @@
+//! Integration tests of the store. The power-loss tests are a separate program, because they override `fsync`.
+
+#![allow(clippy::unwrap_used, reason = "tests may panic on unexpected values")]
+
+mod backup;
+mod churn;
+mod encryption;
+mod members;
+mod replica;
