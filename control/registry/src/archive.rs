@@ -62,11 +62,11 @@ pub fn unpack(registry: &Path, name: &str, mut content: impl Read) -> io::Result
             let reference = if kind == "_tags" { file.to_owned() } else { format!("sha256:{file}") };
             let reference = route::reference(&reference).map_err(|refusal| invalid(refusal.message))?;
             if matches!(reference, Reference::Tag(_)) != (kind == "_tags") {
-                return Err(invalid(format!("`{name}` is no file of a registry")));
+                return Err(invalid(format!("`{name}` is not a registry file")));
             }
             None
         }
-        _ => return Err(invalid(format!("`{name}` is no file of a registry"))),
+        _ => return Err(invalid(format!("`{name}` is not a registry file"))),
     };
     let path = registry.join(name);
     fs::create_dir_all(path.parent().unwrap_or(registry))?;
@@ -81,7 +81,7 @@ pub fn unpack(registry: &Path, name: &str, mut content: impl Read) -> io::Result
         file.write_all(&piece[..read])?;
     }
     if blob.is_some_and(|digest| digest != Digest::from_hash(hash)) {
-        return Err(invalid(format!("`{name}` is damaged: take another copy of the backup")));
+        return Err(invalid(format!("`{name}` is damaged: use another copy of the backup")));
     }
     file.commit()
 }

@@ -82,7 +82,7 @@ impl FromStr for Digest {
         if hex.len() == 64 && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
             return Ok(Self(text.to_owned()));
         }
-        let message = format!("`{text}` is no digest of the form sha256:<64 hex digits>");
+        let message = format!("`{text}` is not a digest of the form sha256:<64 hex digits>");
         Err(Refusal::new(StatusCode::BAD_REQUEST, Code::DigestInvalid, message))
     }
 }
@@ -133,8 +133,8 @@ impl Disk {
         }
         self.sweep_wanted.notify_one();
         let message = format!(
-            "the control node's disk is nearly full, and {} MiB of it are kept for the cluster's own log: remove images \
-             or make room, then push again",
+            "the control node's disk is nearly full, and {} MiB are reserved for the cluster's log: remove \
+             images or free up space, then push again",
             self.reserve_bytes >> 20
         );
         Err(Refusal::new(StatusCode::INSUFFICIENT_STORAGE, Code::Denied, message))
@@ -166,7 +166,7 @@ impl Disk {
         // Somebody may have pushed it again meanwhile, or removed it.
         let (read, path) = (file.metadata().await?, self.blob_path(digest));
         if found(fs::metadata(&path).await)?.is_some_and(|there| there.ino() == read.ino()) {
-            tracing::warn!(%digest, "a blob is damaged and removed: push its image again");
+            tracing::warn!(%digest, "removed a damaged blob: push its image again");
             found(fs::remove_file(path).await)?;
         }
         Ok(())
@@ -303,7 +303,7 @@ impl Disk {
             }
         }
         if open >= UPLOADS_MAX {
-            let message = format!("{UPLOADS_MAX} uploads are unfinished: finish or cancel one");
+            let message = format!("{UPLOADS_MAX} uploads are in progress: finish or cancel one");
             return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, Code::TooManyRequests, message));
         }
         let mut random = [0; 16];
@@ -416,7 +416,7 @@ impl Upload {
     pub(crate) async fn append(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
         self.length += bytes.len() as u64;
         if self.length > BLOB_BYTES_MAX {
-            let message = format!("a blob has at most {BLOB_BYTES_MAX} bytes");
+            let message = format!("the blob exceeds the limit of {BLOB_BYTES_MAX} bytes");
             return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, Code::SizeInvalid, message));
         }
         Ok(self.file.write_all(bytes).await?)
@@ -434,7 +434,7 @@ fn mismatch(claimed: &Digest, actual: &Digest) -> Refusal {
 }
 
 fn upload_unknown(id: &str) -> Refusal {
-    Refusal::new(StatusCode::NOT_FOUND, Code::BlobUploadUnknown, format!("the upload `{id}` is not known"))
+    Refusal::new(StatusCode::NOT_FOUND, Code::BlobUploadUnknown, format!("upload `{id}` not found"))
 }
 
 /// `None` for a file that is not there.

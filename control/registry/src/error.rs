@@ -65,11 +65,11 @@ impl Refusal {
     }
 
     pub(crate) fn name_unknown(name: &str) -> Self {
-        Self::new(StatusCode::NOT_FOUND, Code::NameUnknown, format!("the repository `{name}` is not known"))
+        Self::new(StatusCode::NOT_FOUND, Code::NameUnknown, format!("repository `{name}` not found"))
     }
 
     pub(crate) fn internal(err: &dyn std::fmt::Display) -> Self {
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, Code::Unsupported, format!("the registry's disk: {err}"))
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, Code::Unsupported, format!("registry disk error: {err}"))
     }
 
     pub(crate) fn to_json(&self) -> Vec<u8> {

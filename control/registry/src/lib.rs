@@ -79,7 +79,7 @@ impl Registry {
             Ok(response) => response,
             Err(refusal) => {
                 if refusal.status.is_server_error() {
-                    tracing::error!(message = %refusal.message, "the registry failed");
+                    tracing::error!(message = %refusal.message, "registry request failed");
                 }
                 respond(refusal.status, &[(header::CONTENT_TYPE, "application/json")], refusal.to_json())
             }
@@ -163,7 +163,7 @@ impl Registry {
             (_, method) => Err(Refusal::new(
                 StatusCode::METHOD_NOT_ALLOWED,
                 Code::Unsupported,
-                format!("`{method}` is not offered for `{}`", head.uri.path()),
+                format!("method `{method}` is not allowed for `{}`", head.uri.path()),
             )),
         }
     }
@@ -199,7 +199,7 @@ impl Registry {
             ("", None) => return Err(invalid("the manifest has no media type".to_owned())),
             ("", Some(own)) => own,
             (sent, Some(own)) if sent != own => {
-                return Err(invalid(format!("the manifest says `{own}`, the request `{sent}`")));
+                return Err(invalid(format!("the manifest has media type `{own}`, but the request has `{sent}`")));
             }
             (sent, _) => sent,
         };
@@ -208,7 +208,7 @@ impl Registry {
             let Some(digest) = part["digest"].as_str() else { continue };
             let digest: Digest = digest.parse()?;
             if !self.disk.refresh(&digest)? {
-                let message = format!("the manifest refers to the blob `{digest}`, which is not here: push it first");
+                let message = format!("the manifest refers to the missing blob `{digest}`: push it first");
                 return Err(Refusal::new(StatusCode::NOT_FOUND, Code::ManifestBlobUnknown, message));
             }
         }
@@ -220,7 +220,7 @@ impl Registry {
 
     async fn blob(&self, digest: &Digest) -> Result<Response<RegistryBody>, Refusal> {
         let (file, length) = self.disk.blob(digest).await?.ok_or_else(|| {
-            Refusal::new(StatusCode::NOT_FOUND, Code::BlobUnknown, format!("the blob `{digest}` is not here"))
+            Refusal::new(StatusCode::NOT_FOUND, Code::BlobUnknown, format!("blob `{digest}` not found"))
         })?;
         let pieces = futures_util::stream::try_unfold(file, |mut file| async move {
             let mut piece = BytesMut::with_capacity(PIECE_BYTES);
@@ -254,7 +254,7 @@ impl Registry {
         }
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|err| {
-                let message = format!("the upload broke off: {err}");
+                let message = format!("the upload was interrupted: {err}");
                 Refusal::new(StatusCode::BAD_REQUEST, Code::BlobUploadInvalid, message)
             })?;
             if let Ok(data) = frame.into_data() {
@@ -286,11 +286,15 @@ where
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|err| {
-            Refusal::new(StatusCode::BAD_REQUEST, Code::ManifestInvalid, format!("the body broke off: {err}"))
+            Refusal::new(
+                StatusCode::BAD_REQUEST,
+                Code::ManifestInvalid,
+                format!("reading the request body failed: {err}"),
+            )
         })?;
         if let Ok(data) = frame.into_data() {
             if bytes.len() + data.len() > bytes_max {
-                let message = format!("a manifest has at most {bytes_max} bytes");
+                let message = format!("the manifest exceeds the limit of {bytes_max} bytes");
                 return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, Code::SizeInvalid, message));
             }
             bytes.extend_from_slice(&data);
@@ -319,7 +323,7 @@ fn list(
     }
     let Some(n) = route::query_value(query, "n") else { return Ok(document(&show(&items))) };
     let n: usize = n.parse().map_err(|_| {
-        let message = format!("`n` is the largest number of entries to show, not `{n}`");
+        let message = format!("`n` must be the maximum number of entries to return, not `{n}`");
         Refusal::new(StatusCode::BAD_REQUEST, Code::PaginationNumberInvalid, message)
     })?;
     let has_more = items.len() > n;

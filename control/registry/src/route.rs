@@ -31,7 +31,7 @@ pub(crate) enum Reference {
 
 impl Route {
     pub(crate) fn parse(path: &str) -> Result<Self, Refusal> {
-        let unknown = || Refusal::new(StatusCode::NOT_FOUND, Code::NameUnknown, format!("`{path}` names nothing"));
+        let unknown = || Refusal::new(StatusCode::NOT_FOUND, Code::NameUnknown, format!("path `{path}` not found"));
         let rest = path.strip_prefix("/v2").ok_or_else(unknown)?.trim_matches('/');
         if rest.is_empty() {
             return Ok(Self::Base);
@@ -75,7 +75,8 @@ pub(crate) fn repository(parts: &[&str]) -> Result<String, Refusal> {
     let name = parts.join("/");
     if parts.is_empty() || name.len() > NAME_LEN_MAX || !parts.iter().all(part_fits) {
         let message = format!(
-            "`{name}` is no repository name: lower-case letters, digits, `.`, `_` and `-`, in parts divided by `/`"
+            "`{name}` is not a valid repository name: use lowercase letters, digits, `.`, `_` and `-`, in \
+             components separated by `/`"
         );
         return Err(Refusal::new(StatusCode::BAD_REQUEST, Code::NameInvalid, message));
     }

@@ -135,14 +135,13 @@ impl Disk {
         for name in self.repositories()? {
             let needed = self.needed(&name, &BTreeSet::new(), Some(SystemTime::UNIX_EPOCH))?;
             if needed.blobs.contains(digest.hex()) {
-                let message = format!("an image of the repository `{name}` needs `{digest}`: remove the image instead");
+                let message = format!("an image in repository `{name}` uses `{digest}`: remove the image instead");
                 return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, Code::Unsupported, message));
             }
         }
         let _removing = self.lock();
-        present(fs::remove_file(self.blob_path(digest)))?.ok_or_else(|| {
-            Refusal::new(StatusCode::NOT_FOUND, Code::BlobUnknown, format!("the blob `{digest}` is not here"))
-        })
+        present(fs::remove_file(self.blob_path(digest)))?
+            .ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, Code::BlobUnknown, format!("blob `{digest}` not found")))
     }
 }
 

@@ -345,12 +345,12 @@ impl Driver {
         let why = self.log.refusal(bytes);
         match (&self.work.health, &why) {
             (Health::Good, Some(why)) => {
-                tracing::error!(%why, "refusing writes");
+                tracing::error!(%why, "rejecting writes");
                 self.work.health = Health::Full;
                 self.step_down();
             }
             (Health::Full, None) => {
-                tracing::info!("writes are taken again");
+                tracing::info!("accepting writes again");
                 self.work.health = Health::Good;
             }
             _ => {}
@@ -363,7 +363,7 @@ impl Driver {
         match &self.work.health {
             Health::Broken(why) => Some(why.clone()),
             _ if self.work.closing.is_some() => Some("the store is closed".to_owned()),
-            _ if self.witness => Some("a witness holds no objects: ask another member".to_owned()),
+            _ if self.witness => Some("a witness holds no objects: use another member".to_owned()),
             _ => None,
         }
     }
@@ -473,7 +473,7 @@ impl Driver {
         }
         self.end_database();
         if let Some(why) = self.log.close().failed {
-            tracing::warn!(%why, "closed without the end of the log; what was acknowledged is in it");
+            tracing::warn!(%why, "closed without writing the end of the log; all acknowledged writes are durable");
         }
         self.shared.hub.close();
         let Self { lock, .. } = self;

@@ -54,7 +54,7 @@ impl DataKey {
 
     fn derive(&self, salt: &[u8]) -> LessSafeKey {
         let made = Salt::new(HKDF_SHA256, salt).extract(&self.0);
-        let made = made.expand(&[PURPOSE], &AES_256_GCM).expect("one key is no longer than HKDF gives");
+        let made = made.expand(&[PURPOSE], &AES_256_GCM).expect("a key is within HKDF's output limit");
         LessSafeKey::new(UnboundKey::from(made))
     }
 }
@@ -78,9 +78,9 @@ impl fmt::Display for DataKeyId {
 /// Why a sealed text cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SealError {
-    #[error("it was encrypted with the key {0}, which is not here")]
+    #[error("it was encrypted with the key {0}, which is not available")]
     NoKey(DataKeyId),
-    #[error("what is encrypted in it is not what was written")]
+    #[error("its encrypted data failed authentication")]
     Damaged,
 }
 
@@ -127,7 +127,7 @@ impl Encryption {
     /// `confidential` names the resources whose objects are encrypted where others are not. `None` if the operating
     /// system gives no random numbers.
     pub fn new(keys: Vec<DataKey>, confidential: &'static [&'static str]) -> Option<Self> {
-        assert!(!keys.is_empty(), "there is a key to write with");
+        assert!(!keys.is_empty(), "there is an encryption key");
         let keys = RwLock::new(Keys::new(keys)?);
         Some(Self(Arc::new(Inner { confidential, is_apart: false, keys, reader: Mutex::default() })))
     }
@@ -180,7 +180,7 @@ impl Encryption {
         head[8..24].copy_from_slice(&keys.salt);
         head[24..].copy_from_slice(&number.to_le_bytes());
         let tag = keys.writer.seal_in_place_separate_tag(nonce(number), Aad::from(place), text);
-        let tag = tag.expect("what a store writes at once is shorter than the cipher's 64 GiB");
+        let tag = tag.expect("a single write is below the cipher's limit of 64 GiB");
         out.extend_from_slice(tag.as_ref());
     }
 

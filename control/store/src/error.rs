@@ -10,7 +10,7 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process has it.
-    #[error("data directory `{}` is in use by process {owner}; stop that one or choose another directory", dir.display())]
+    #[error("data directory `{}` is in use by process {owner}; stop that process or choose another directory", dir.display())]
     InUse {
         dir: PathBuf,
         /// The other's process id, as it wrote it.
@@ -28,13 +28,13 @@ pub enum OpenError {
     Damaged { path: PathBuf, what: String },
     /// Written by an older version, whose files the present object database cannot read.
     #[error(
-        "`{}` was written by an older version of dhow that kept its data in another form: make a backup with that version \
-         (`dhow backup FILE`), and restore it with this one (`dhow restore FILE`)",
+        "`{}` was written by an older version of dhow in an incompatible format: make a backup with that \
+         version (`dhow backup FILE`), and restore it with this one (`dhow restore FILE`)",
         path.display()
     )]
     Older { path: PathBuf },
     /// Written by a newer version.
-    #[error("`{}` has format {found}, this version reads {known}: run a newer dhow", path.display())]
+    #[error("`{}` has format {found}, but this version reads {known}: run a newer dhow", path.display())]
     Newer {
         path: PathBuf,
         found: u32,
@@ -42,7 +42,7 @@ pub enum OpenError {
         known: u32,
     },
     /// The data may be good.
-    #[error("`{}` was encrypted with the key {key}, which is not here: start with the file that holds it", path.display())]
+    #[error("`{}` was encrypted with the key {key}, which is not available: start with the file that contains it", path.display())]
     NoKey { path: PathBuf, key: DataKeyId },
     /// The directory belongs to another member.
     #[error("data directory `{}` belongs to member {found}, not to member {wanted}", dir.display())]
@@ -69,12 +69,12 @@ pub enum SnapshotError {
     #[error("the snapshot cannot be used")]
     Image(#[from] crate::image::ImageError),
     /// The message ahead of it is larger than any of ours.
-    #[error("the message ahead of the snapshot has {0} bytes")]
+    #[error("the message that precedes the snapshot is too large: {0} bytes")]
     Message(usize),
     #[error("the store is closed")]
     Closed,
     /// The directory to restore into is not empty; nothing was changed.
-    #[error("`{}` is not empty: name a new directory, or move what is there away", dir.display())]
+    #[error("`{}` is not empty: specify a new directory, or move its contents elsewhere", dir.display())]
     Occupied { dir: PathBuf },
     /// The directory cannot be written.
     #[error("writing a data directory")]
@@ -88,22 +88,22 @@ pub enum WriteError {
     #[error("the write was rejected")]
     Rejected(#[from] Rejected),
     /// Nobody led who could have taken it; nothing was changed. It can be tried again.
-    #[error("no member leads; try again when a majority of the members is up")]
+    #[error("there is no leader; try again when a majority of the members is up")]
     NoLeader,
     /// It was on its way when the leader changed or fell silent: it may have happened, or may still happen.
-    #[error("the leader changed while the write was on its way: it may have happened, so look before writing again")]
+    #[error("the leader changed while the write was in flight: it may have been applied, so check before retrying")]
     Lost,
     /// The members cannot be changed so; nothing was changed.
     #[error("the members cannot be changed: {0}")]
     Change(ChangeError),
     /// The store does not take writes now. If it was on its way already, it may still have happened.
-    #[error("the store does not take writes: {0}")]
+    #[error("the store is not accepting writes: {0}")]
     Unavailable(String),
     /// Too many writes wait; nothing was changed. It can be tried again.
-    #[error("too many writes wait; nothing was changed")]
+    #[error("too many writes are pending; nothing was changed")]
     Overloaded,
     /// An object is larger than 1.5 MiB, or the transaction larger than 8 MiB.
-    #[error("an object may have 1.5 MiB and a transaction 8 MiB")]
+    #[error("objects are limited to 1.5 MiB and transactions to 8 MiB")]
     TooLarge,
 }
 

@@ -178,7 +178,7 @@ impl Flusher {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            return Some(Err("the thread of the object database panicked".into()));
+            return Some(Err("the object database thread panicked".into()));
         }
         self.result()
     }
@@ -187,7 +187,7 @@ impl Flusher {
 /// Lowers the priority of the thread that calls: in Linux, no process means the calling thread.
 fn step_back() {
     if rustix::process::setpriority_process(None, NICENESS).is_err() {
-        tracing::debug!("the thread of the object database keeps its priority");
+        tracing::debug!("lowering the priority of the object database thread failed");
     }
 }
 
@@ -207,8 +207,10 @@ impl Shared {
             if full == has_room {
                 full = !has_room;
                 match full {
-                    true => tracing::error!("the disk is too full to flush objects; the log grows until it cannot"),
-                    false => tracing::info!("the disk has room to flush objects again"),
+                    true => {
+                        tracing::error!("the disk is too full to flush objects; the log will grow until space runs out")
+                    }
+                    false => tracing::info!("the disk has enough space to flush objects again"),
                 }
             }
             if full && stop {

@@ -93,21 +93,23 @@ enum Stage {
 /// Why bytes are not an image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImageError {
-    #[error("it does not begin as a snapshot does; was another file meant?")]
+    #[error("it has no snapshot header; is this the right file?")]
     Foreign,
     /// Written by a version that this one does not know.
-    #[error("it has format {found}, this version reads {ENCRYPTED}: run a newer dhow")]
+    #[error("it has format {found}, but this version reads {ENCRYPTED}: run a newer dhow")]
     Newer { found: u32 },
     /// The backup's key was kept apart, and is not the one that was given.
-    #[error("its Secrets are encrypted with the key {0}, which is not in it: give the file that holds the key")]
+    #[error(
+        "its Secrets are encrypted with the key {0}, which is not included: specify the file that contains the key"
+    )]
     NoKey(DataKeyId),
     /// It ends in the middle.
-    #[error("it is cut short: take a whole copy of it")]
+    #[error("it is truncated: use a complete copy")]
     Short,
-    #[error("it holds no objects, for it was made for a witness")]
+    #[error("it holds no objects because it was made for a witness")]
     Bare,
     /// The bytes are not what was written.
-    #[error("it is damaged: {0}; take another copy of it")]
+    #[error("it is damaged: {0}; use another copy")]
     Damaged(&'static str),
 }
 
@@ -272,7 +274,7 @@ impl Reader {
         self.buffer.extend_from_slice(bytes);
         while !self.buffer.is_empty() {
             if self.ended {
-                return Err(ImageError::Damaged("something follows its end"));
+                return Err(ImageError::Damaged("it has trailing data"));
             }
             let taken = match &self.head {
                 None => self.take_head()?,
@@ -297,7 +299,7 @@ impl Reader {
         }
         let state = State::restore(history_max, position.index, revision, self.objects);
         if found != count || state.hash() != hash {
-            return Err(ImageError::Damaged("its objects are not those that its head names"));
+            return Err(ImageError::Damaged("its objects do not match its header"));
         }
         Ok(Image { position, members, state, is_bare: false })
     }
@@ -319,11 +321,11 @@ impl Reader {
             return Err(ImageError::Newer { found: format });
         }
         if !(40..=HEAD_BYTES_MAX).contains(&len) {
-            return Err(ImageError::Damaged("its head has no sensible length"));
+            return Err(ImageError::Damaged("its header has an invalid length"));
         }
         let Some(mut crc) = self.buffer.get(16 + len..20 + len) else { return Ok(None) };
         if crc.get_u32_le() != crc32c::crc32c(&self.buffer[..16 + len]) {
-            return Err(ImageError::Damaged("its head does not match its checksum"));
+            return Err(ImageError::Damaged("its header does not match its checksum"));
         }
         let mut head = self.take(20 + len);
         head.advance(16);
@@ -358,7 +360,7 @@ impl Reader {
         }
         let len = len as usize;
         if !(RECORD_HEAD..=RECORD_BYTES_MAX).contains(&len) {
-            return Err(ImageError::Damaged("an object has no sensible length"));
+            return Err(ImageError::Damaged("an object has an invalid length"));
         }
         if self.buffer.len() < 4 + len {
             self.buffer.reserve(4 + len - self.buffer.len());
@@ -368,7 +370,7 @@ impl Reader {
         record.advance(4);
         let object = read_object(self.encryption.as_ref(), &record).map_err(|error| match error {
             SealError::NoKey(key) => ImageError::NoKey(key),
-            SealError::Damaged => ImageError::Damaged("an encrypted object is not what was written"),
+            SealError::Damaged => ImageError::Damaged("an encrypted object failed authentication"),
         })?;
         self.objects.push(object.ok_or(ImageError::Damaged("an object is unreadable"))?);
         Ok(Some(()))

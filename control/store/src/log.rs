@@ -207,7 +207,7 @@ impl Log {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            lock(&self.shared.report).failed = Some("the thread of the log panicked".to_owned());
+            lock(&self.shared.report).failed = Some("the log thread panicked".to_owned());
         }
         self.report()
     }

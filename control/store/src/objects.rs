@@ -226,7 +226,7 @@ impl Objects {
                 Err(RecvTimeoutError::Timeout) => {
                     let now = progress.load(Ordering::Relaxed);
                     if now == seen {
-                        return Err(damaged(path, &format!("it did not answer within {} s", patience.as_secs())));
+                        return Err(damaged(path, &format!("it did not respond within {} s", patience.as_secs())));
                     }
                     seen = now;
                 }
@@ -238,7 +238,7 @@ impl Objects {
     fn read(&self, path: &Path, progress: &AtomicU64) -> Result<Option<Image>, OpenError> {
         let meta = guard(|| self.db.get(META)).map_err(|error| from_sled("reading", path, error))?;
         let Some(meta) = meta else { return Ok(None) };
-        let not_ours = || damaged(path, "its head does not have the form of this version");
+        let not_ours = || damaged(path, "its header is not in this version's format");
         let (head, rest) = meta.split_at_checked(48).ok_or_else(not_ours)?;
         let words: Vec<u64> = head.as_chunks::<8>().0.iter().map(|word| u64::from_be_bytes(*word)).collect();
         let [format, member, index, term, revision, hash] = words[..] else { return Err(not_ours()) };
@@ -405,7 +405,7 @@ fn sync_below(dir: &Path) -> io::Result<()> {
 fn check_engine(path: &Path) -> Result<(), OpenError> {
     let file = path.join(ENGINE_FILE);
     let found = match fs::read(&file) {
-        Ok(line) => engine_of(&line).ok_or_else(|| damaged(&file, "it does not hold what was written"))?,
+        Ok(line) => engine_of(&line).ok_or_else(|| damaged(&file, "its contents are invalid"))?,
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed("reading", &file)(error)),
         Err(_) if path.exists() => 1,
         Err(_) => {

@@ -60,7 +60,7 @@ pub(crate) fn recover(config: &Config) -> Result<Recovered, OpenError> {
     let (loaded, mut wal, contents) = match load(config, &database) {
         Ok(loaded) => {
             if loaded.applied.index > 0 && !had_log {
-                return Err(damaged(&log, "it is missing, but there are objects beside it"));
+                return Err(damaged(&log, "it is missing, but the object database exists"));
             }
             let (wal, contents) = Wal::open(&log, &config.owner(), config.segment_bytes, loaded.applied.index)?;
             match compare(&loaded, &contents) {
@@ -99,7 +99,7 @@ const CONDEMNED: &str = "condemned";
 pub(crate) fn condemn(dir: &Path, what: String) -> String {
     match dhow_files::write(&dir.join(CONDEMNED), what.as_bytes(), dhow_files::Access::Private) {
         Ok(()) => what,
-        Err(error) => format!("{what}; nor can that be noted for the next start: {error}"),
+        Err(error) => format!("{what}; recording this for the next start also failed: {error}"),
     }
 }
 
@@ -155,7 +155,7 @@ fn join_up(loaded: &Loaded, wal: &mut Wal, contents: Contents, log: &Path) -> Re
     let follows = entries.first().is_none_or(|entry| entry.index == applied.index + 1);
     let begins_later = reset.is_some_and(|reset| reset.index > applied.index);
     if !follows || begins_later || last < applied.index {
-        let what = format!("it does not continue what the objects hold, which is up to entry {}", applied.index);
+        let what = format!("it does not continue from the object database, which ends at entry {}", applied.index);
         return Err(damaged(log, &what));
     }
     if !begun {
@@ -191,12 +191,12 @@ fn compare(loaded: &Loaded, contents: &Contents) -> Result<(), &'static str> {
     if let Some(noted) = contents.checkpoint.as_ref().filter(|noted| noted.applied.index == applied.index)
         && (noted.hash != state.hash() || noted.revision != state.revision().0)
     {
-        return Err("the objects do not match the checksum that the log noted");
+        return Err("the objects do not match the checksum recorded in the log");
     }
     let reaches = contents.complete || contents.first.is_some_and(|first| first <= applied.index + 1);
     let expected = contents.checkpoint.as_ref().is_some_and(|noted| noted.applied.index > applied.index);
     if expected && !reaches {
-        return Err("it lost what it had flushed, and the log no longer has it");
+        return Err("it lost flushed data that is no longer in the log");
     }
     Ok(())
 }

@@ -200,7 +200,7 @@ impl Replica {
 
     /// The same on a thread that it shares with other tasks.
     pub fn open_on(thread: Thread, config: Config, peers: Arc<dyn Peers>) -> Result<Replica, OpenError> {
-        assert!(config.member > 0, "members are counted from one");
+        assert!(config.member > 0, "member IDs start at 1");
         let Config { member, witness, history_max, .. } = config;
         let dir: Arc<Path> = config.dir.as_path().into();
         let Recovered { lock, wal, objects, state, restored } = recover(&config)?;
@@ -387,7 +387,7 @@ impl Replica {
         match tokio::time::timeout(TRANSFER_WAIT, role.wait_for(done)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(closed()),
-            Err(_) => Err(WriteError::Unavailable("no other member could take over the lead".to_owned())),
+            Err(_) => Err(WriteError::Unavailable("no other member could take over leadership".to_owned())),
         }
     }
 
@@ -471,7 +471,7 @@ fn start(thread: Thread, driver: Driver) -> io::Result<()> {
     let run = move || {
         // What it held is gone with it: nothing is looked at afterwards that it may have left half done.
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| thread.runtime.block_on(driver.run()))) {
-            let why = format!("its thread panicked: {}; this is a fault of dhow: report it", panic_text(&*panic));
+            let why = format!("its thread panicked: {}; this is a bug in dhow: please report it", panic_text(&*panic));
             failure.send_replace(Some(Failure { why, is_loss: false }));
             hub.close();
         }
@@ -483,7 +483,7 @@ fn start(thread: Thread, driver: Driver) -> io::Result<()> {
 
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("it does not say why")
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no panic message")
 }
 
 /// What the file system of `path` has left for us; plenty if it does not say.

@@ -53,7 +53,7 @@ pub fn restore_seeing(
     (member, encryption): (u64, Option<Encryption>),
     see: impl FnMut(&Object),
 ) -> Result<Restored, SnapshotError> {
-    assert!(member > 0, "members are counted from one");
+    assert!(member > 0, "member IDs start at 1");
     check_empty(dir)?;
     let mut reader = Reader::with(encryption.clone());
     let mut piece = vec![0; 256 << 10];

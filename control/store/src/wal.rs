@@ -340,7 +340,8 @@ impl Wal {
         }
         for entry in all() {
             let kind = if entry.kind == EntryKind::Normal { NORMAL } else { MEMBERS };
-            let tag_len = u8::try_from(entry.tag.len()).map_err(|_| io::Error::other("a tag is longer than a byte"))?;
+            let tag_len =
+                u8::try_from(entry.tag.len()).map_err(|_| io::Error::other("a tag is longer than 255 bytes"))?;
             let parts: [&[u8]; 3] = [&[kind, tag_len], &entry.tag, &entry.data];
             put_record(&mut self.frame, ENTRY, &[entry.index, entry.term], &parts);
         }
@@ -425,7 +426,7 @@ fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, OpenError> {
             continue;
         }
         let number = path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
-        let number = number.ok_or_else(|| damaged(&path, "its name is not a segment's number"))?;
+        let number = number.ok_or_else(|| damaged(&path, "its name is not a segment number"))?;
         found.push((number, path));
     }
     found.sort();

@@ -225,7 +225,7 @@ pub(crate) fn read(text: &str) -> Type {
             ("map", [key, value]) => Type::map(read(key), read(value)),
             ("optional_type", [value]) => Type::optional(read(value)),
             ("type", [of]) => Type::Type(Some(Arc::new(read(of)))),
-            _ => panic!("the committed signatures name known types, and `{text}` is none"),
+            _ => panic!("unknown type `{text}` in a built-in signature"),
         };
     }
     match text.as_bytes() {
@@ -234,8 +234,7 @@ pub(crate) fn read(text: &str) -> Type {
             "dyn" => Type::Dyn,
             "timestamp" => Type::Timestamp,
             "duration" => Type::Duration,
-            _ => Type::named(text)
-                .unwrap_or_else(|| panic!("the committed signatures name known types, and `{text}` is none")),
+            _ => Type::named(text).unwrap_or_else(|| panic!("unknown type `{text}` in a built-in signature")),
         },
     }
 }

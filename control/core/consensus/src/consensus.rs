@@ -125,7 +125,7 @@ impl Consensus {
         };
         let log = slog::Logger::root(slog::Discard, slog::o!());
         if config.member == 0 {
-            return Err(StartError::Config("members are counted from one".to_owned()));
+            return Err(StartError::Config("member IDs start at 1".to_owned()));
         }
         let mut tail = Tail::new(hard_state, members.clone(), applied, entries);
         tail.image = (!config.witness).then(|| (applied, members.clone()));
@@ -325,7 +325,7 @@ impl Consensus {
             members = self.unapplied_members.pop_front().map(|(_, members)| members);
         }
         let members = members.unwrap_or_else(|| self.applied_members.clone());
-        let term = self.node.store().term_at(index).expect("what was handed out to be applied is in the log");
+        let term = self.node.store().term_at(index).expect("entries released for applying are in the log");
         self.note_applied(Position { index, term }, members);
     }
 
@@ -399,7 +399,7 @@ impl Consensus {
         let messages = ready.take_persisted_messages();
         let entries: Vec<_> = ready.take_entries().into_iter().map(from_engine).collect();
         if let Some((position, members)) = &install {
-            assert!(entries.is_empty(), "nothing is stepped between an image and its ready");
+            assert!(entries.is_empty(), "no message is stepped between a snapshot and its Ready");
             let (position, members) = (*position, members.clone());
             out.push(Out::Install(Install { number, position, members, hard_state }));
         } else if needs_disk {

@@ -164,7 +164,7 @@ pub(crate) fn encode_engine(from: Speaker, message: &eraftpb::Message) -> Bytes 
     let mut out = Vec::with_capacity(16 + message.compute_size() as usize);
     out.put_u8(ENGINE);
     out.put_u64_le(from.word());
-    message.write_to_vec(&mut out).expect("a message of the engine has all required fields");
+    message.write_to_vec(&mut out).expect("a Raft message has all required fields");
     out.into()
 }
 

@@ -65,7 +65,7 @@ pub struct Restored {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
     /// The entries do not follow each other, or not the applied one.
-    #[error("the log has entry {found} where {expected} must follow")]
+    #[error("the log has entry {found} where entry {expected} was expected")]
     Gap {
         /// The index that must come.
         expected: u64,
@@ -208,10 +208,10 @@ pub struct Committed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// Nobody led, or nobody who led could take it, for about two election timeouts.
-    #[error("no member leads")]
+    #[error("there is no leader")]
     NoLeader,
     /// Too much waits to be committed already.
-    #[error("too many writes wait for a majority of the members")]
+    #[error("too many writes are waiting for a majority of the members")]
     Overloaded,
     /// This member is none any more.
     #[error("this member has been removed")]

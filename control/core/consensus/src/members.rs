@@ -35,13 +35,13 @@ pub enum MemberChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// Nothing to do, or two wishes about one member.
-    #[error("the change names no member, a member twice, or member `0`")]
+    #[error("the change is empty, lists a member twice, or lists member `0`")]
     Malformed,
     /// Only learners are promoted.
     #[error("member `{0}` is not a learner; add it first")]
     NoLearner(u64),
     /// A voter is not made a learner again.
-    #[error("member `{0}` votes already; remove it first")]
+    #[error("member `{0}` is already a voter; remove it first")]
     Votes(u64),
     /// Someone has to vote.
     #[error("no voter would be left; add another one first")]
@@ -50,7 +50,7 @@ pub enum ChangeError {
     #[error("member `{0}` has not caught up with the log; try again when it has")]
     Lags(u64),
     /// It is not heard of.
-    #[error("member `{0}` does not answer; try again when it does")]
+    #[error("member `{0}` is not responding; try again when it is reachable")]
     Silent(u64),
 }
 

@@ -185,7 +185,7 @@ impl Storage for Tail {
         if low < self.first() {
             return Err(StorageError::Compacted.into());
         }
-        assert!(high <= self.last().index + 1, "the engine knows where the log ends");
+        assert!(high <= self.last().index + 1, "Raft knows the last index of the log");
         let start = (low - self.first()) as usize;
         let found = self.entries.range(start..start + (high - low) as usize);
         let mut room = max_size.into().unwrap_or(u64::MAX);

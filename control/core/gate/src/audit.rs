@@ -113,7 +113,7 @@ impl Policy {
         }
         let path = Path::root("rules");
         if self.rules.is_empty() {
-            faults.push(Fault::required(path, "a policy without rules writes nothing"));
+            faults.push(Fault::required(path, "a policy without rules logs nothing"));
         }
         for (i, rule) in self.rules.iter().enumerate() {
             rule.check(&path.index(i), &mut faults);

@@ -30,7 +30,7 @@ pub fn check(user: &User, kind: &Kind, object: Name<'_>, view: &dyn View) -> Res
 
 fn check_name(name: &str) -> Result<(), ApiError> {
     let is_key = name.starts_with(NAME_PREFIX);
-    if is_key { Ok(()) } else { Err(refused(name, "a node may write none but those of buckets")) }
+    if is_key { Ok(()) } else { Err(refused(name, "a node may only write the ConfigMaps of buckets")) }
 }
 
 fn check_room(namespace: &str, names: &[&str], view: &dyn View) -> Result<(), ApiError> {
@@ -41,7 +41,10 @@ fn check_room(namespace: &str, names: &[&str], view: &dyn View) -> Result<(), Ap
     let is_there = |name: &str| view.get(&Key::new("configmaps", namespace, name)).is_some();
     let new = names.iter().filter(|name| !is_there(name)).count();
     if new > 0 && keys.len() + new > KEYS_MAX {
-        return Err(refused(first, &format!("the buckets of a namespace have at most {KEYS_MAX} keys: delete some")));
+        return Err(refused(
+            first,
+            &format!("the buckets of a namespace may have at most {KEYS_MAX} keys: delete some"),
+        ));
     }
     let held: usize = keys.iter().map(|one| one.json().len()).sum();
     if held > BYTES_MAX {
@@ -61,7 +64,7 @@ fn refused(name: &str, why: &str) -> ApiError {
 pub fn change(ctx: &Context<'_>, namespace: &str, changes: &Map<String, Tree>) -> Result<Plan, ApiError> {
     if changes.len() > CHANGES_MAX {
         let count = changes.len();
-        let why = format!("{count} keys are too many to change together: change at most {CHANGES_MAX} at a time");
+        let why = format!("cannot change {count} keys in one batch: change at most {CHANGES_MAX} at a time");
         return Err(ApiError::bad_request(why));
     }
     changes.keys().try_for_each(|name| check_name(name))?;
@@ -208,8 +211,8 @@ mod tests {
         let (node, admin) = (node("n1"), User::system("admin"));
         for (user, kind, namespace, name, want) in [
             (&node, &CONFIG_MAP, "empty", "dhow-keyvalue-1", None),
-            (&node, &CONFIG_MAP, "empty", "settings", Some("none but those of buckets")),
-            (&node, &CONFIG_MAP, "empty", "", Some("none but those of buckets")),
+            (&node, &CONFIG_MAP, "empty", "settings", Some("only write the ConfigMaps of buckets")),
+            (&node, &CONFIG_MAP, "empty", "", Some("only write the ConfigMaps of buckets")),
             (&node, &CONFIG_MAP, "full", "dhow-keyvalue-1", Some("hold more than 67108864 bytes")),
             (&node, &CONFIG_MAP, "many", "dhow-keyvalue-1", None),
             (&node, &CONFIG_MAP, "many", "dhow-keyvalue-x", Some("have at most 10000 keys")),
@@ -237,7 +240,11 @@ mod tests {
             (json!({"dhow-keyvalue-2": map("Mw=="), "dhow-keyvalue-3": map("")}), "", &["MQ==", "Mw==", ""]),
             (json!({"dhow-keyvalue-1": null, "dhow-keyvalue-2": map("?")}), "illegal base64", &["MQ==", "Mw==", ""]),
             (json!({"dhow-keyvalue-1": null, "dhow-keyvalue-2": 5}), "cannot unmarshal", &["MQ==", "Mw==", ""]),
-            (json!({"dhow-keyvalue-1": null, "settings": null}), "none but those of buckets", &["MQ==", "Mw==", ""]),
+            (
+                json!({"dhow-keyvalue-1": null, "settings": null}),
+                "only write the ConfigMaps of buckets",
+                &["MQ==", "Mw==", ""],
+            ),
             (Tree::Object(many), "change at most 2000 at a time", &["MQ==", "Mw==", ""]),
             (json!({"dhow-keyvalue-1": null, "dhow-keyvalue-2": null, "dhow-keyvalue-4": null}), "", &[""]),
             (json!({"dhow-keyvalue-4": null}), "", &[""]),

@@ -93,7 +93,7 @@ fn revision_of(options: &ListOptions, current: Revision) -> Result<Revision, Api
         // A token without a revision goes on in the present state.
         (Some(Continue { revision: Revision(0), .. }), _) => Ok(current),
         (Some(resume), _) if resume.revision > current => {
-            Err(ApiError::bad_request("continue key is not valid: it is from the future"))
+            Err(ApiError::bad_request("continue key is not valid: its resource version is in the future"))
         }
         (Some(resume), _) => Ok(resume.revision),
         (None, At::NotOlderThan(wanted) | At::Exact(wanted)) if wanted > current => {

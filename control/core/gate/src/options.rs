@@ -261,7 +261,7 @@ impl Continue {
 
     /// From a query.
     pub fn decode(text: &str) -> Result<Continue, ApiError> {
-        let bad = || ApiError::bad_request("continue key is not valid: the token was not made by this server");
+        let bad = || ApiError::bad_request("continue key is not valid: the token was not issued by this server");
         let bytes = URL_SAFE_NO_PAD.decode(text).or_else(|_| URL_SAFE.decode(text)).map_err(|_| bad())?;
         let tree: Tree = serde_json::from_slice(&bytes).map_err(|_| bad())?;
         let revision = meta::int(&tree, "rv").and_then(|rv| u64::try_from(rv).ok()).ok_or_else(bad)?;
@@ -395,7 +395,9 @@ pub fn delete_options(query: &Query<'_>, body: Option<&Tree>) -> Result<DeleteOp
     if let Some(body) = body.filter(|body| !body.is_null()) {
         let kind = meta::kind(body);
         if !body.is_object() || !(kind.is_empty() || kind == "DeleteOptions" || kind == "Status") {
-            return Err(ApiError::bad_request(format!("the body of a deletion is a DeleteOptions, not a {kind}")));
+            return Err(ApiError::bad_request(format!(
+                "the body of a delete request must be a DeleteOptions, not a {kind}"
+            )));
         }
         let text = |path| meta::at(body, path).and_then(Tree::as_str).map(str::to_owned);
         options.grace_s = meta::int(body, "gracePeriodSeconds");

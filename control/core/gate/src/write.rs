@@ -179,7 +179,7 @@ pub fn rejection(kind: &Kind, rejected: &Rejected) -> ApiError {
     let resource = kind.stored().resource();
     match rejected {
         _ if *rejected.key().resource == *claims::CLAIMS => {
-            let why = format!("{} has just been taken by another object; please try again", rejected.key().name);
+            let why = format!("{} was just allocated to another object; please try again", rejected.key().name);
             ApiError::conflict(&resource, "", &why)
         }
         Rejected::Conflict { key, .. } => ApiError::modified(&resource, &key.name),
@@ -278,7 +278,7 @@ fn put_parts(
     parts: &[(&str, &Tree)],
     index: Index,
 ) -> Result<First, ApiError> {
-    let text = from.with(parts).ok_or_else(|| ApiError::internal("the stored object lacks what was to be changed"))?;
+    let text = from.with(parts).ok_or_else(|| ApiError::internal("the stored object lacks the field to update"))?;
     Ok(First { op: Op::Put { key, value: fitting(text)?, expect, expires: None }, index: Some(index) })
 }
 

@@ -22,7 +22,7 @@ pub struct Change {
 
 /// The revision asked for is older than the history reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("changes after revision {asked} are no longer known, only those after {oldest}")]
+#[error("changes after revision {asked} have been compacted; only those after {oldest} are available")]
 pub struct Compacted {
     /// What was asked for.
     pub asked: Revision,

@@ -36,7 +36,7 @@ pub enum Malformed {
     #[error("the value has no `metadata` object")]
     Metadata,
     /// A transaction names the same object twice.
-    #[error("the transaction names the object twice")]
+    #[error("the transaction contains the object twice")]
     Repeated,
 }
 
@@ -77,7 +77,7 @@ impl Object {
 
     /// The whole object as a tree. Made anew by each call.
     pub fn tree(&self) -> Tree {
-        serde_json::from_slice(&self.json).expect("the text of a stored object was read once already")
+        serde_json::from_slice(&self.json).expect("a stored object has been parsed before")
     }
 
     /// The text of the value at a path of field names (`"spec.template"`).
@@ -90,7 +90,7 @@ impl Object {
 
     /// The same value as a tree; what is missing reads as null.
     pub fn part(&self, path: &str) -> Tree {
-        let read = |text| serde_json::from_slice(text).expect("the text of a stored object was read once already");
+        let read = |text| serde_json::from_slice(text).expect("a stored object has been parsed before");
         self.text(path).map_or(Tree::Null, read)
     }
 
@@ -107,7 +107,7 @@ impl Object {
                 text = json::put(&text, &place, path, b"null").into();
             }
         }
-        serde_json::from_slice(&text).expect("the text of a stored object was read once already")
+        serde_json::from_slice(&text).expect("a stored object has been parsed before")
     }
 
     /// The object's text with other values at some paths of field names. Everything else stays as it is, letter by letter,
@@ -116,7 +116,7 @@ impl Object {
         let mut text = self.json.clone();
         for (path, value) in changes {
             let place = json::place(&text, path)?;
-            let value = serde_json::to_vec(value).expect("every tree has a text");
+            let value = serde_json::to_vec(value).expect("every tree can be serialized");
             text = json::put(&text, &place, path, &value).into();
         }
         Some(text)
@@ -125,13 +125,13 @@ impl Object {
     /// A tree of all that a write of the status may look at: the object without its `spec`.
     pub fn beside_spec(&self) -> Tree {
         let parts = serde_json::from_slice::<BesideSpec>(&self.json);
-        parts.expect("the text of a stored object was read once already").tree()
+        parts.expect("a stored object has been parsed before").tree()
     }
 
     /// A tree with the object's `metadata` alone, for a fraction of what the whole costs.
     pub fn metadata(&self) -> Tree {
         let head = serde_json::from_slice::<Head>(&self.json);
-        head.expect("the text of a stored object was read once already").tree()
+        head.expect("a stored object has been parsed before").tree()
     }
 
     /// The same object with the index of a kind that a definition has added. Nobody knows such a kind when the text is read:

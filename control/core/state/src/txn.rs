@@ -83,7 +83,7 @@ pub struct Applied {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
     /// The object has changed since the revision that was expected.
-    #[error("`{key}` is at revision {current} now")]
+    #[error("`{key}` is now at revision {current}")]
     Conflict {
         /// Whose expectation failed.
         key: Key,

@@ -7,10 +7,10 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// Written by a version that this one does not know.
-    #[error("the record has format {0}, this version knows 1")]
+    #[error("the record has format {0}, but this version only supports format 1")]
     Version(u8),
     /// The bytes end in the middle.
-    #[error("the record ends too early")]
+    #[error("the record is truncated")]
     Short,
     /// A tag that no version wrote.
     #[error("the record has the unknown tag {0}")]
@@ -19,7 +19,7 @@ pub enum DecodeError {
     #[error("a name in the record is not UTF-8")]
     Text,
     /// More bytes than the record needs.
-    #[error("the record has {0} bytes too many")]
+    #[error("the record has {0} trailing bytes")]
     Rest(usize),
 }
 

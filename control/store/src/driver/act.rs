@@ -128,7 +128,7 @@ impl Driver {
             Out::Install(install) => self.begin_install(install),
             Out::Forgot { known, last } => {
                 let what = format!(
-                    "the member had acknowledged its log up to entry {known}, and its disk holds it up to {last}"
+                    "the member had acknowledged its log up to entry {known}, but the log on its disk ends at {last}"
                 );
                 self.end(Failure { why: recover::condemn(&self.dir, what), is_loss: true });
             }
@@ -158,7 +158,7 @@ impl Driver {
             Role::Follower { leader } => leader,
             Role::Candidate | Role::Removed => None,
         };
-        tracing::info!(?role, term, "the role changed");
+        tracing::info!(?role, term, "role changed");
         self.role.send_replace(RoleNow { role, term, leader });
     }
 
@@ -250,7 +250,7 @@ impl Driver {
     fn begin_install(&mut self, install: Install) {
         let image = self.work.arrived.take().filter(|image| image.position == install.position);
         let Some(image) = image else {
-            self.fail("an image was to be installed that is not there; this is a fault of dhow: report it".to_owned());
+            self.fail("the snapshot to install is missing; this is a bug in dhow: please report it".to_owned());
             return;
         };
         let Image { position, state, .. } = *image;
@@ -328,7 +328,7 @@ impl Driver {
             rewriting.replies.into_iter().for_each(|reply| drop(reply.send(Ok(()))));
         }
         if let Some(why) = report.failed {
-            self.fail(format!("the log could not be written: {why}; restart when the disk is well"));
+            self.fail(format!("the log could not be written: {why}; fix the disk and restart"));
         } else if let Some(why) = report.stalled {
             self.work.health = Health::Full;
             let error = WriteError::Unavailable(why);
@@ -349,7 +349,7 @@ impl Driver {
             }
             Some(Ok(Flushed::Installed(checkpoint))) => self.handle_installed(checkpoint),
             Some(Err(error)) => {
-                self.fail(format!("the object database could not be written: {error}; restart when the disk is well"));
+                self.fail(format!("the object database could not be written: {error}; fix the disk and restart"));
             }
         }
     }
@@ -360,7 +360,9 @@ impl Driver {
             Some(Ok(Flushed::To(checkpoint, _))) if !self.is_broken() && self.work.installing.is_none() => {
                 self.log.note(checkpoint);
             }
-            Some(Err(error)) => tracing::warn!(%error, "closed without a last flush; the next start replays more"),
+            Some(Err(error)) => {
+                tracing::warn!(%error, "closed without a final flush; the next start will replay more of the log")
+            }
             _ => {}
         }
     }
@@ -373,7 +375,7 @@ impl Driver {
 
     fn end(&mut self, failure: Failure) {
         let why = failure.why.clone();
-        tracing::error!(%why, "the store takes no more writes");
+        tracing::error!(%why, "the store no longer accepts writes");
         let error = WriteError::Unavailable(why.clone());
         self.work.health = Health::Broken(why);
         self.failure.send_replace(Some(failure));

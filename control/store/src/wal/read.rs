@@ -74,11 +74,11 @@ impl Reader {
         match end {
             End::Clean => {}
             End::Torn if is_last => {
-                tracing::warn!(segment = %path.display(), at, "wiped the unfinished end of the log");
+                tracing::warn!(segment = %path.display(), at, "wiped the incomplete end of the log");
                 wipe(&file, at as u64, bytes.len() as u64).map_err(failed("wiping the end of", path))?;
             }
             End::Torn => {
-                return Err(damaged(path, &format!("it breaks off at byte {at}, and another segment follows")));
+                return Err(damaged(path, &format!("it is truncated at byte {at}, but another segment follows")));
             }
             End::Damaged(what) => return Err(damaged(path, &format!("at byte {at}, {what}"))),
         }
@@ -94,7 +94,7 @@ impl Reader {
         let header = bytes.get(..SEGMENT_HEADER).ok_or_else(|| damaged(path, "it is too short"))?;
         let (content, crc) = header.split_at(SEGMENT_HEADER - 4);
         if !content.starts_with(SEGMENT_MAGIC) {
-            return Err(damaged(path, "it does not begin as a log segment does"));
+            return Err(damaged(path, "it has no log segment header"));
         }
         if crc32c::crc32c(content).to_le_bytes() != *crc {
             return Err(damaged(path, "its header does not match its checksum"));
@@ -110,13 +110,13 @@ impl Reader {
             return Err(OpenError::OtherMember { dir, found: word(16), wanted: self.owner.member });
         }
         if word(24) != number {
-            return Err(damaged(path, &format!("it is segment {} by its header", word(24))));
+            return Err(damaged(path, &format!("its header identifies it as segment {}", word(24))));
         }
         Ok(word(32))
     }
 
     fn body(&mut self, path: &Path, sequence: u64, mut body: Bytes) -> Result<(), OpenError> {
-        let broken = || damaged(path, "a record does not have the form that its checksum vouches for");
+        let broken = || damaged(path, "a record has a valid checksum but is malformed");
         while !body.is_empty() {
             let kind = body[0];
             let len = body.get(1..5).and_then(|len| len.try_into().ok()).map(u32::from_le_bytes).ok_or_else(broken)?;
@@ -239,10 +239,14 @@ fn judge(bytes: &[u8], at: usize, sequence: u64) -> End {
         let header = &rest[..rest.len().min(FRAME_HEADER)];
         let unwritten = used < FRAME_HEADER || header.iter().all(|byte| *byte == 0);
         let torn = unwritten || has_empty_sector(bytes, at, at + header.len());
-        return if torn { End::Torn } else { End::Damaged("the head of the last record does not match its checksum") };
+        return if torn {
+            End::Torn
+        } else {
+            End::Damaged("the header of the last record does not match its checksum")
+        };
     };
     if found != sequence {
-        return End::Damaged("an older record stands where the log ends");
+        return End::Damaged("the log ends with an older record");
     }
     let end = (at + FRAME_HEADER).saturating_add(len);
     let closed = bytes.get(end).is_some_and(|byte| *byte != 0);

@@ -214,7 +214,7 @@ impl Spares {
     fn wait(&mut self) {
         let Some(Work { retires, thread }) = self.work.take() else { return };
         self.pace.hurry.store(true, Ordering::Relaxed);
-        let done = thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread that makes segments panicked")));
+        let done = thread.join().unwrap_or_else(|_| Err(io::Error::other("the segment preallocation thread panicked")));
         match done {
             Ok(spare) => {
                 self.ready.extend(spare);
@@ -270,7 +270,7 @@ fn recycle(dir: &Path, old: &Path, bytes: u64, pace: &Pace) -> io::Result<Option
     match spare {
         Ok(spare) => Ok(Some(spare)),
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "a segment of the log is not used again");
+            tracing::warn!(path = %path.display(), %error, "recycling a log segment failed");
             remove(dir, &path).map(|()| None)
         }
     }

@@ -181,7 +181,7 @@ fn segments_that_do_not_belong_together_are_refused() {
     // One is another's copy.
     let kept = fs::read(&found[1].1).unwrap();
     fs::copy(&found[0].1, &found[1].1).unwrap();
-    refused(dir.path(), "segment 1 by its header");
+    refused(dir.path(), "identifies it as segment 1");
     // One ends early.
     let mut short = kept.clone();
     short[2_000..].fill(0);

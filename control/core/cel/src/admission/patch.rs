@@ -84,7 +84,7 @@ fn tree(value: &Value<'_>, path: &str) -> Result<Tree, String> {
         Value::Object(built) if path == "Object" => built_tree(built, built.name)?,
         Value::Object(built) => built_tree(built, path)?,
         Value::Type(_) | Value::Opaque(_) => {
-            return Err(format!("a value of type {} has no form in JSON", value.ty().name()));
+            return Err(format!("a value of type {} cannot be converted to JSON", value.ty().name()));
         }
     })
 }

@@ -88,7 +88,7 @@ pub fn approve_by_itself(mut tree: Tree, view: &dyn View) -> Result<Tree, ApiErr
 /// The leave by which a request needs no approval.
 fn automatic(tree: &Tree, request: &SigningRequest, view: &dyn View) -> Result<&'static str, String> {
     if meta::text(tree, "spec.signerName") != NODE_CLIENT {
-        return Err("somebody has to approve it".to_owned());
+        return Err("the request requires manual approval".to_owned());
     }
     uses(tree, request)?;
     let user = User::read(&tree["spec"]);
@@ -132,11 +132,11 @@ pub fn uses(tree: &Tree, request: &SigningRequest) -> Result<Vec<KeyUse>, String
                 }
             }
             if request.dns_names.iter().any(|name| name.eq_ignore_ascii_case(CONTROL_SERVER_NAME)) {
-                return Err(format!("the name {CONTROL_SERVER_NAME} is that of control nodes"));
+                return Err(format!("the name {CONTROL_SERVER_NAME} is reserved for control nodes"));
             }
             check_node(request, &usages, "server auth")?;
         }
-        other => return Err(format!("the signer {other} is not the cluster's")),
+        other => return Err(format!("{other} is not one of the cluster's built-in signers")),
     }
     Ok(usages.into_iter().filter_map(key_use).collect())
 }
@@ -265,8 +265,8 @@ mod tests {
             (NODE_CLIENT, node, "system:bootstrap:abcdef", "newcomers", Ok(any)),
             (NODE_CLIENT, node, "system:bootstrap:abcdef", "others", Err("User \"system:bootstrap:abcdef\" cannot")),
             (NODE_CLIENT, "jane", "jane", "newcomers", Err("subject common name")),
-            (NODE_SERVING, node, node, NODES, Err("somebody has to approve it")),
-            (CLIENT, node, "kubernetes-admin", MASTERS, Err("somebody has to approve it")),
+            (NODE_SERVING, node, node, NODES, Err("the request requires manual approval")),
+            (CLIENT, node, "kubernetes-admin", MASTERS, Err("the request requires manual approval")),
         ] {
             let tree = json!({"spec": {"signerName": signer, "usages": ["digital signature", "client auth"],
                 "username": user, "groups": [group]}});

@@ -119,7 +119,7 @@ impl Mapping {
     }
 }
 
-const NO_CEL: &str = "expressions are not supported: name a claim";
+const NO_CEL: &str = "expressions are not supported: specify a claim";
 
 impl Configuration {
     /// Finds what is wrong with a configuration.
@@ -209,27 +209,27 @@ impl Jwt {
     pub fn user(&self, claims: &Tree, now: Time) -> Result<User, String> {
         let time = |claim: &str| claims[claim].as_f64().map(|seconds| Time::from_secs(seconds as i64));
         if claims["iss"] != *self.issuer.url {
-            return Err("it is of another issuer".to_owned());
+            return Err("the token has a different issuer".to_owned());
         }
         if !texts(&claims["aud"]).any(|audience| self.issuer.audiences.iter().any(|own| own == audience)) {
-            return Err("it is for somebody else".to_owned());
+            return Err("the token has a different audience".to_owned());
         }
         if time("exp").is_none_or(|end| end <= now) {
-            return Err("it has expired".to_owned());
+            return Err("the token has expired".to_owned());
         }
         if time("nbf").is_some_and(|begin| begin > now + CLOCK_SKEW_MS) {
-            return Err("it is not valid yet".to_owned());
+            return Err("the token is not valid yet".to_owned());
         }
         for RequiredClaim { claim, required_value, .. } in &self.claim_validation_rules {
             if claims[claim.as_str()] != **required_value {
-                return Err(format!("its claim {claim} is not {required_value}"));
+                return Err(format!("claim {claim} is not {required_value}"));
             }
         }
         let Mappings { username, groups, uid, .. } = &self.claim_mappings;
         let name = claims[username.claim.as_str()].as_str().filter(|name| !name.is_empty());
-        let name = name.ok_or_else(|| format!("it has no claim {}", username.claim))?;
+        let name = name.ok_or_else(|| format!("the token has no claim {}", username.claim))?;
         if username.claim == "email" && !matches!(claims.get("email_verified"), None | Some(Tree::Bool(true))) {
-            return Err("its email is not verified".to_owned());
+            return Err("the email is not verified".to_owned());
         }
         let prefixed =
             |mapping: &Mapping, text: &str| format!("{}{text}", mapping.prefix.as_deref().unwrap_or_default());
@@ -238,7 +238,7 @@ impl Jwt {
         let name = prefixed(username, name);
         // Control nodes are known by their certificates alone.
         if [&name].into_iter().chain(&member_of).any(|text| text.starts_with(RESERVED_PREFIX)) {
-            return Err(format!("it names {RESERVED_PREFIX}…, which only certificates can"));
+            return Err(format!("names that begin with {RESERVED_PREFIX} are reserved for certificates"));
         }
         let uid = of(uid).and_then(Tree::as_str).unwrap_or_default().to_owned();
         let extra = match meta::text(claims, "jti") {
@@ -288,19 +288,19 @@ mod tests {
         assert_eq!((user.name.as_str(), user.uid.as_str()), ("oidc:jane@example.com", "7"));
         assert_eq!(user.groups, ["dev", "ops", "system:authenticated"]);
         for (claim, value, want) in [
-            ("iss", json!("https://issuer.example/"), Err("it is of another issuer")),
+            ("iss", json!("https://issuer.example/"), Err("the token has a different issuer")),
             ("aud", json!("kube"), Ok(())),
-            ("aud", json!("kub"), Err("it is for somebody else")),
-            ("exp", json!(1_780_000_000), Err("it has expired")),
-            ("exp", json!(null), Err("it has expired")),
-            ("nbf", json!(1_780_000_301), Err("it is not valid yet")),
+            ("aud", json!("kub"), Err("the token has a different audience")),
+            ("exp", json!(1_780_000_000), Err("the token has expired")),
+            ("exp", json!(null), Err("the token has expired")),
+            ("nbf", json!(1_780_000_301), Err("the token is not valid yet")),
             ("nbf", json!(1_780_000_299), Ok(())),
-            ("hd", json!("example.org"), Err("its claim hd is not example.com")),
-            ("email", json!(["a"]), Err("it has no claim email")),
-            ("email_verified", json!(false), Err("its email is not verified")),
+            ("hd", json!("example.org"), Err("claim hd is not example.com")),
+            ("email", json!(["a"]), Err("the token has no claim email")),
+            ("email_verified", json!(false), Err("the email is not verified")),
             ("email_verified", json!(true), Ok(())),
             ("roles", json!("dev"), Ok(())),
-            ("roles", json!("dhow:control-nodes"), Err("it names dhow:…, which only certificates can")),
+            ("roles", json!("dhow:control-nodes"), Err("names that begin with dhow: are reserved for certificates")),
         ] {
             let mut claims = good.clone();
             claims[claim] = value.clone();

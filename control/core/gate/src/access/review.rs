@@ -212,7 +212,7 @@ fn rules(user: &User, namespace: &str, view: &dyn View, kinds: &Kinds) -> Tree {
         "resourceRules": rules,
         "nonResourceRules": paths,
         "incomplete": true,
-        "evaluationError": "what is allowed for single objects only is not listed",
+        "evaluationError": "permissions that apply only to individual objects are not listed",
     })
 }
 

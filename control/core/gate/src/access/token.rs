@@ -225,7 +225,7 @@ fn user_name(namespace: &str, name: &str) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenFault {
     /// It says something else than a service account's token does.
-    #[error("the token is not one of a service account of this cluster")]
+    #[error("the token is not a service account token of this cluster")]
     Foreign,
     /// It is over.
     #[error("service account token has expired")]

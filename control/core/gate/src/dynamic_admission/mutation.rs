@@ -7,7 +7,7 @@ use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 
 pub(crate) fn patch_error(error: ApiError) -> String {
-    format!("its patch cannot be applied: {}", error.message)
+    format!("the patch cannot be applied: {}", error.message)
 }
 
 /// The object of a request after somebody has changed it who sees it as another kind.
@@ -39,7 +39,7 @@ fn check_identity(request: &Request, shown: &Tree, new: &Tree) -> Result<(), Str
     let fields = ["apiVersion", "kind", "metadata.namespace", "metadata.uid", "metadata.name"];
     let kept = if is_new { &fields[..4] } else { &fields[..] };
     match kept.iter().find(|field| meta::at(shown, field) != meta::at(new, field)) {
-        Some(field) => Err(format!("its patch makes another object of it: `{field}` may not change")),
+        Some(field) => Err(format!("the patch changes the object's identity: `{field}` may not change")),
         None => Ok(()),
     }
 }

@@ -250,7 +250,7 @@ fn policies_change_objects_one_after_the_other() {
         (vec![patch("[JSONPatch{op: 'replace', path: '/metadata/name', value: 'z'}]")], Ok(json!({"a": "b"}))),
         (
             vec![patch("[JSONPatch{op: 'replace', path: '/kind', value: 'z'}]")],
-            Err("its patch makes another object of it: `kind` may not change"),
+            Err("the patch changes the object's identity: `kind` may not change"),
         ),
         (
             vec![apply("Object{metadata: Object.metadata{ownerReferences: object.nothing}}")],

@@ -133,6 +133,6 @@ impl Consultation {
             return Ok(verdict.clone());
         }
         self.open.set(Some(Box::new(question)));
-        Err(ApiError::internal("webhooks have not been asked yet"))
+        Err(ApiError::internal("webhooks have not been called yet"))
     }
 }

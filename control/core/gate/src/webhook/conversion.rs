@@ -98,7 +98,7 @@ impl<'a> Conversion<'a> {
             let path = Path::root("metadata");
             let value = new.get("metadata").and_then(|metadata| metadata.get(field)).filter(|value| !value.is_null());
             if value.is_some_and(|value| value.as_object().is_none_or(|map| !map.values().all(Tree::is_string))) {
-                return Err(format!("metadata.{field} is no map of texts in the converted object"));
+                return Err(format!("metadata.{field} of the converted object is not a map of strings"));
             }
             match field {
                 "labels" => validate::labels(&path.field(field), value, &mut faults),

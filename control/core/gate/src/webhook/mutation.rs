@@ -99,9 +99,9 @@ impl<'a> Mutation<'a> {
 
     fn patched(&self, call: &Call<'_>, ops: &Tree) -> Result<Tree, String> {
         if !self.request.object.is_object() {
-            return Err("it would change the object, which is not supported for this operation".to_owned());
+            return Err("attempted to modify the object, which is not supported for this operation".to_owned());
         }
-        let shown = meta::at(&call.body, "request.object").ok_or("it was shown no object")?;
+        let shown = meta::at(&call.body, "request.object").ok_or("the request has no object to patch")?;
         let new = patch::json(shown, ops).map_err(patch_error)?;
         accept(&self.request, &call.seen, shown, new)
     }

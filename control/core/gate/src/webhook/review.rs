@@ -50,7 +50,7 @@ pub(super) fn answer(tree: &Tree, version: &str, uid: &str, may: May) -> Result<
     let allowed = match response.get("allowed") {
         None | Some(Tree::Null) => false,
         Some(Tree::Bool(allowed)) => *allowed,
-        Some(_) => return Err("response.allowed is neither true nor false".to_owned()),
+        Some(_) => return Err("response.allowed is not a boolean".to_owned()),
     };
     Ok(Answer {
         allowed,

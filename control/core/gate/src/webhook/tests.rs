@@ -266,8 +266,8 @@ fn a_failure_counts_as_the_policy_says() {
         (Ok(json!({"allowed": "yes"})), "response.allowed"),
         (Ok(json!({"allowed": true, "patch": "e30="})), "response.patch but not response.patchType"),
         (Ok(json!({"allowed": true, "patch": "?", "patchType": "JSONPatch"})), "undecodable patch"),
-        (Ok(patch_of(json!([{"op": "remove", "path": "/nothing"}]))), "its patch cannot be applied"),
-        (Ok(patch_of(json!([{"op": "add", "path": "/data", "value": 5}]))), "its patch cannot be applied"),
+        (Ok(patch_of(json!([{"op": "remove", "path": "/nothing"}]))), "the patch cannot be applied"),
+        (Ok(patch_of(json!([{"op": "add", "path": "/data", "value": 5}]))), "the patch cannot be applied"),
         (Ok(patch_of(json!([{"op": "replace", "path": "/kind", "value": "Secret"}]))), "`kind` may not change"),
         (
             Ok(patch_of(json!([{"op": "replace", "path": "/metadata/namespace", "value": "b"}]))),

@@ -82,10 +82,10 @@ pub fn bind(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, binding: &Tree) -> R
     let node = meta::text(binding, "target.name");
     let target_kind = meta::text(binding, "target.kind");
     if node.is_empty() {
-        return Err(ApiError::bad_request("the target of a binding names a node"));
+        return Err(ApiError::bad_request("the target of a binding must name a node"));
     }
     if !target_kind.is_empty() && target_kind != "Node" {
-        return Err(ApiError::bad_request(format!("the target of a binding is a Node, not a {target_kind}")));
+        return Err(ApiError::bad_request(format!("the target of a binding must be a Node, not a {target_kind}")));
     }
     let old = existing(ctx, kind, name)?;
     let refuse = |why: String| Err(ApiError::conflict("pods/binding", name.name, &why));

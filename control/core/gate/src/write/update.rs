@@ -215,7 +215,7 @@ pub(super) fn apply(patch: &Patch<'_>, old: &Tree, type_name: &str) -> Result<Tr
         // It merges lists by what the schema table says of them.
         PatchType::Strategic if type_name.is_empty() => Err(ApiError::unsupported_media_type(CUSTOM_PATCH_TYPES)),
         PatchType::Strategic => dhow_api::patch::strategic(old, patch.body, type_name),
-        PatchType::Apply => Err(ApiError::internal("a configuration is applied, not patched in")),
+        PatchType::Apply => Err(ApiError::internal("an apply configuration cannot be used as a patch")),
     }
 }
 
