@@ -370,7 +370,9 @@ mod tests {
             let (applied, members) = (Position { index, term: 1 }, members.clone());
             flusher.add(&changes, Checkpoint { applied, revision: index, hash: state.hash(), members });
             let before = looked.load(Ordering::SeqCst);
+            let deadline = dhow_testing::Deadline::new("the flusher to check the free space");
             while looked.load(Ordering::SeqCst) < before + 2 {
+                deadline.check();
                 std::thread::yield_now();
             }
         }

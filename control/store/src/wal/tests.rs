@@ -2,6 +2,7 @@
 
 use super::*;
 use bytes::Bytes;
+use dhow_testing::Deadline;
 use dhow_types::Rng;
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -227,7 +228,9 @@ fn checkpoints_drop_what_they_cover_and_survive_it() {
 
 /// Waits until nothing is left to do for the thread that looks after the spares.
 fn settle(wal: &mut Wal) {
+    let deadline = Deadline::new("the spare segments to be ready");
     while wal.tend().unwrap() {
+        deadline.check();
         std::thread::yield_now();
     }
 }
@@ -249,7 +252,9 @@ fn a_busy_log_goes_round_in_the_same_files() {
     let mut index = 0;
     for round in 0..20 {
         for number in [2 * round + 2, 2 * round + 3] {
+            let deadline = Deadline::new("the log to rotate");
             while wal.current.number < number {
+                deadline.check();
                 index += 1;
                 append(&mut wal, &[entry(index, 200)], vote(index)).unwrap();
                 settle(&mut wal);
@@ -321,7 +326,9 @@ fn a_disk_without_room_for_a_segment_refuses_before_anything_is_written() {
     let blocks = [dir.path().join("next.tmp"), dir.path().join("spare.tmp")];
     blocks.iter().for_each(|block| fs::create_dir(block).unwrap());
     let mut index = 0;
+    let deadline = Deadline::new("the log to run out of space");
     while wal.reserve(1_000).is_ok() {
+        deadline.check();
         index += 1;
         append(&mut wal, &[entry(index, 400)], vote(index)).unwrap();
     }

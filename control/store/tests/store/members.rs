@@ -6,6 +6,7 @@ use dhow_store::{
     Alone, ChangeError, Config, Filter, From, MemberChange, Members, Peers, Replica, Role, Snapshot, Start, Watch,
     WatchItem, WriteError,
 };
+use dhow_testing::Deadline;
 use dhow_types::Revision;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -210,7 +211,9 @@ async fn change(member: &Replica, changes: &[MemberChange]) -> Members {
 }
 
 async fn barrier(member: &Replica) -> Revision {
+    let deadline = Deadline::new("a leader to confirm the barrier");
     loop {
+        deadline.check();
         match member.barrier().await {
             Ok(revision) => return revision,
             Err(WriteError::NoLeader) => tokio::time::sleep(REST).await,
