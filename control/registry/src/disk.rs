@@ -121,14 +121,14 @@ impl Disk {
         self.removals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether so little is free that pushes are refused.
-    pub(crate) fn is_short(&self, more_bytes: u64) -> bool {
+    /// Returns whether free space is so low that pushes are rejected.
+    pub(crate) fn is_low_on_space(&self, more_bytes: u64) -> bool {
         disk_space(&self.root).is_ok_and(|space| space.free < self.reserve_bytes.saturating_add(more_bytes))
     }
 
-    /// Refuses what the disk has no room for.
-    pub(crate) fn check_room(&self, more_bytes: u64) -> Result<(), Refusal> {
-        if !self.is_short(more_bytes) {
+    /// Fails if the disk has no space for `more_bytes`.
+    pub(crate) fn check_free_space(&self, more_bytes: u64) -> Result<(), Refusal> {
+        if !self.is_low_on_space(more_bytes) {
             return Ok(());
         }
         self.sweep_wanted.notify_one();
@@ -291,7 +291,7 @@ impl Disk {
 
     /// Begins an upload and names it.
     pub(crate) async fn begin(&self) -> Result<String, Refusal> {
-        self.check_room(0)?;
+        self.check_free_space(0)?;
         let mut open = 0;
         let mut entries = fs::read_dir(self.root.join("uploads")).await?;
         while let Some(entry) = entries.next_entry().await? {

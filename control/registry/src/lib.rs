@@ -65,7 +65,7 @@ impl Registry {
 
     /// Whether the disk is so full that pushes are refused.
     pub fn is_short_of_room(&self) -> bool {
-        self.disk.is_short(0)
+        self.disk.is_low_on_space(0)
     }
 
     /// Answers one request under `/v2/`.
@@ -242,7 +242,7 @@ impl Registry {
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
-        self.disk.check_room(body.size_hint().exact().unwrap_or_default())?;
+        self.disk.check_free_space(body.size_hint().exact().unwrap_or_default())?;
         let mut file = self.disk.upload(upload).await?;
         let mut checked = file.length();
         if let Some(range) = range {
@@ -260,7 +260,7 @@ impl Registry {
             if let Ok(data) = frame.into_data() {
                 file.append(&data).await?;
                 if file.length() - checked >= ROOM_CHECK_BYTES {
-                    self.disk.check_room(0)?;
+                    self.disk.check_free_space(0)?;
                     checked = file.length();
                 }
             }

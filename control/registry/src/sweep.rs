@@ -42,9 +42,9 @@ impl Registry {
     }
 }
 
-/// What the kept manifests of a repository need.
+/// The content that the retained manifests of a repository refer to.
 #[derive(Debug, Default)]
-pub(crate) struct Needed {
+pub(crate) struct ReferencedContent {
     /// The manifests themselves, in hex.
     pub(crate) manifests: BTreeSet<String>,
     /// All blobs, the manifests' own bytes too, in hex.
@@ -98,7 +98,12 @@ impl Disk {
     }
 
     /// What a repository's tags need, the digests in `used`, and the manifests that were touched after `young`.
-    pub(crate) fn needed(&self, name: &str, used: &BTreeSet<String>, young: Option<SystemTime>) -> io::Result<Needed> {
+    pub(crate) fn needed(
+        &self,
+        name: &str,
+        used: &BTreeSet<String>,
+        young: Option<SystemTime>,
+    ) -> io::Result<ReferencedContent> {
         let mut roots = Vec::new();
         for tag in names_in(&self.tags_dir(name))? {
             let digest = present(fs::read_to_string(self.tags_dir(name).join(tag)))?.unwrap_or_default();
@@ -111,7 +116,7 @@ impl Disk {
                 roots.push(hex);
             }
         }
-        let mut needed = Needed::default();
+        let mut needed = ReferencedContent::default();
         while let Some(hex) = roots.pop() {
             if !needed.manifests.insert(hex.clone()) {
                 continue;

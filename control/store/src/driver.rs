@@ -93,21 +93,21 @@ pub(crate) enum FromPeer {
 pub(crate) struct Shared {
     pub(crate) state: RwLock<State>,
     /// Changes only while the state's lock is held for writing.
-    pub(crate) standing: Mutex<Standing>,
+    pub(crate) applied_state: Mutex<AppliedState>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) history_max: HistoryMax,
 }
 
-/// Where in the log the state stands, and who the members are there.
+/// The applied log position and the membership at that position.
 #[derive(Clone, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct AppliedState {
     pub(crate) applied: Position,
     pub(crate) members: Members,
 }
 
 impl Shared {
-    pub(crate) fn standing(&self) -> MutexGuard<'_, Standing> {
-        self.standing.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn applied_state(&self) -> MutexGuard<'_, AppliedState> {
+        self.applied_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -226,7 +226,7 @@ impl Driver {
                 self.handle_logged();
             }
             self.read();
-            self.go_on_rewriting();
+            self.continue_rewrite();
         }
         self.close();
     }
@@ -368,7 +368,7 @@ impl Driver {
         }
     }
 
-    /// Another member may have what this one lacks. Nothing comes of it if nobody can lead.
+    /// Steps down after this leader has removed itself: notifies the other members and names a successor.
     fn step_down(&mut self) {
         if self.consensus.role() == Role::Leader && self.consensus.members().voters.len() > 1 {
             self.give(In::TransferLeadership { to: None });
@@ -417,7 +417,7 @@ impl Driver {
 
     fn status(&self) -> Status {
         let state = self.shared.state.read().unwrap_or_else(PoisonError::into_inner);
-        let Standing { applied, members } = self.shared.standing().clone();
+        let AppliedState { applied, members } = self.shared.applied_state().clone();
         let now = *self.role.borrow();
         Status {
             member: self.member,
@@ -471,7 +471,7 @@ impl Driver {
         for write in mem::take(&mut self.work.lazy).into_iter().chain(mem::take(&mut self.work.held)) {
             let _ = write.reply.send(Err(error.clone()));
         }
-        self.end_database();
+        self.close_database();
         if let Some(why) = self.log.close().failed {
             tracing::warn!(%why, "closed without writing the end of the log; all acknowledged writes are durable");
         }

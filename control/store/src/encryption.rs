@@ -172,7 +172,7 @@ impl Encryption {
 
     /// Seals what stands behind `from` and [`HEAD_BYTES`] that were left free there. It is opened with the same `place`
     /// only, so that no text can be put in the place of another.
-    pub(crate) fn seal_behind(&self, place: &[u8], out: &mut Vec<u8>, from: usize) {
+    pub(crate) fn seal_in_place(&self, place: &[u8], out: &mut Vec<u8>, from: usize) {
         let keys = self.keys();
         let number = keys.written.fetch_add(1, Ordering::Relaxed);
         let (head, text) = out[from..].split_at_mut(HEAD_BYTES);
@@ -188,7 +188,7 @@ impl Encryption {
         let mut out = Vec::with_capacity(text.len() + OVERHEAD);
         out.resize(HEAD_BYTES, 0);
         out.extend_from_slice(text);
-        self.seal_behind(place, &mut out, 0);
+        self.seal_in_place(place, &mut out, 0);
         out
     }
 

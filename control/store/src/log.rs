@@ -139,7 +139,7 @@ impl Log {
         if let Err(Ended::Failed(why)) = writer.write(std::slice::from_ref(&persist)) {
             self.shared.fail(why);
         }
-        if writer.tend().is_some() {
+        if writer.maintain_spares().is_some() {
             self.send(Job::Tend);
         }
         Ok(())
@@ -258,7 +258,7 @@ fn work(writer: &Mutex<Writer>, queue: &Receiver<Job>) -> Ended {
 /// Waits for a job, and looks after the spare segment meanwhile. `None`: nobody will send any more.
 fn next(writer: &Mutex<Writer>, queue: &Receiver<Job>) -> Option<Job> {
     loop {
-        let patience = lock(writer).tend();
+        let patience = lock(writer).maintain_spares();
         let received = match patience {
             Some(patience) => queue.recv_timeout(patience),
             None => queue.recv().map_err(|_| RecvTimeoutError::Disconnected),
@@ -298,8 +298,8 @@ impl Writer {
     }
 
     /// How soon the spare segment wants to be looked after.
-    fn tend(&mut self) -> Option<Duration> {
-        let tended = self.wal.tend();
+    fn maintain_spares(&mut self) -> Option<Duration> {
+        let tended = self.wal.maintain_spares();
         self.shared.room.store(self.wal.room(), Ordering::Relaxed);
         let mut full = lock(&self.shared.full);
         match tended {

@@ -94,9 +94,9 @@ impl Config {
 /// What says in a directory that it must not be used any more, and why.
 const CONDEMNED: &str = "condemned";
 
-/// Notes for every later start that the directory has lost what it had promised, and tells the whole story. Without the
-/// note, the member would follow until it is told again, and its vote could be counted meanwhile.
-pub(crate) fn condemn(dir: &Path, what: String) -> String {
+/// Records for every later start that the directory has lost acknowledged data, and returns the full message. Without
+/// the marker, the member would follow until it detects the loss again, and its vote could count in the meantime.
+pub(crate) fn mark_damaged(dir: &Path, what: String) -> String {
     match dhow_files::write(&dir.join(CONDEMNED), what.as_bytes(), dhow_files::Access::Private) {
         Ok(()) => what,
         Err(error) => format!("{what}; recording this for the next start also failed: {error}"),
@@ -172,7 +172,7 @@ fn load(config: &Config, database: &Path) -> Result<Loaded, OpenError> {
     if !database.exists() {
         return Ok(Loaded::empty(None, config));
     }
-    let (objects, image) = Objects::load(database, &config.owner(), config.load_patience)?;
+    let (objects, image) = Objects::load(database, &config.owner(), config.load_timeout)?;
     let Some(Image { checkpoint, objects: found, installed }) = image else {
         return Ok(Loaded::empty(Some(objects), config));
     };

@@ -1,6 +1,6 @@
 //! The handle to a replica, and how a replica is started.
 
-use crate::driver::{Driver, FromPeer, Request, Shared, Standing, Work, Write};
+use crate::driver::{AppliedState, Driver, FromPeer, Request, Shared, Work, Write};
 use crate::encryption::{Encryption, Owner};
 use crate::error::{Failure, OpenError, SnapshotError, WriteError};
 use crate::flusher::{Disk, Flusher};
@@ -139,7 +139,7 @@ pub struct Config {
     /// the flush is done: 256 MiB by default, which a start replays in some seconds.
     pub behind_bytes_max: usize,
     /// How long a start waits for the object database while it makes no progress, before it takes it to be damaged.
-    pub load_patience: Duration,
+    pub load_timeout: Duration,
     /// How much of the past can be watched.
     pub history_max: HistoryMax,
     /// The length of a consensus tick, the same on all members: a heartbeat is sent every two, and after ten to twenty
@@ -160,7 +160,7 @@ impl Config {
             segment_bytes: 16 << 20,
             flush_every: Duration::from_secs(2),
             behind_bytes_max: 256 << 20,
-            load_patience: Duration::from_secs(60),
+            load_timeout: Duration::from_secs(60),
             history_max: HistoryMax::default(),
             tick: TICK,
             encryption: None,
@@ -207,7 +207,7 @@ impl Replica {
         // The log behind the database may know of others who have joined since, and who need not be up.
         let others_came = restored.entries.iter().any(|entry| entry.kind == EntryKind::Members);
         let alone = restored.members.is_sole_voter(member) && !others_came && !witness;
-        let standing = Mutex::new(Standing { applied: restored.applied, members: restored.members.clone() });
+        let applied_state = Mutex::new(AppliedState { applied: restored.applied, members: restored.members.clone() });
         let chance = RandomState::new();
         let (incarnation, seed) = (chance.hash_one(std::process::id()), chance.hash_one(Instant::now()));
         let tick_ms = u64::try_from(config.tick.as_millis()).unwrap_or(u64::MAX);
@@ -227,7 +227,7 @@ impl Replica {
         let flusher = Flusher::start(objects, disk).map_err(no_thread())?;
         let log = Log::start(wal).map_err(no_thread())?;
         let hub = Hub::new(state.revision());
-        let shared = Arc::new(Shared { hub, state: RwLock::new(state), standing, history_max });
+        let shared = Arc::new(Shared { hub, state: RwLock::new(state), applied_state, history_max });
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let (inbox_sender, inbox) = mpsc::channel(INBOX_MAX);
         let now = RoleNow { role: consensus.role(), term: consensus.term(), leader: consensus.leader() };
@@ -395,7 +395,7 @@ impl Replica {
     /// it, and the key is in it unless it is kept apart.
     pub async fn snapshot(&self) -> Snapshot {
         let state = self.state();
-        let Standing { applied, members } = self.shared.standing().clone();
+        let AppliedState { applied, members } = self.shared.applied_state().clone();
         let snapshot = Snapshot::new(&state, applied, members);
         match &self.encryption {
             Some(encryption) => snapshot.encrypted(encryption.clone()),
@@ -475,7 +475,7 @@ fn start(thread: Thread, driver: Driver) -> io::Result<()> {
             failure.send_replace(Some(Failure { why, is_loss: false }));
             hub.close();
         }
-        thread.outlive();
+        thread.run_until_released();
     };
     std::thread::Builder::new().name("dhow-replica".into()).spawn(run)?;
     Ok(())

@@ -31,8 +31,8 @@ impl Thread {
         Ok((Thread { runtime, handles }, handle))
     }
 
-    /// Runs what is left until the last handle is gone.
-    pub(crate) fn outlive(mut self) {
+    /// Runs the remaining tasks until the last handle is dropped.
+    pub(crate) fn run_until_released(mut self) {
         // Nothing is ever sent.
         let None = self.runtime.block_on(self.handles.recv());
     }

@@ -241,12 +241,12 @@ impl Wal {
 
     /// Looks after the spare segments. `true`: something is being done, look again soon. An error: there is no room for
     /// one.
-    pub(crate) fn tend(&mut self) -> Result<bool, String> {
+    pub(crate) fn maintain_spares(&mut self) -> Result<bool, String> {
         // Writing zeros takes a while: it is begun when half of the segment is used.
-        self.spares.tend(self.current.at > self.current.capacity / 2)
+        self.spares.maintain_spares(self.current.at > self.current.capacity / 2)
     }
 
-    /// Tries again what [`tend`](Wal::tend) could not do.
+    /// Tries again what [`maintain_spares`](Wal::tend) could not do.
     pub(crate) fn retry_spare(&mut self) {
         self.spares.retry();
     }
@@ -366,7 +366,7 @@ impl Wal {
     fn seal_frame(&mut self) {
         let Some(encryption) = &self.owner.encryption else { return };
         let from = FRAME_HEADER + RECORD_HEAD;
-        encryption.seal_behind(&self.next_sequence.to_le_bytes(), &mut self.frame, from);
+        encryption.seal_in_place(&self.next_sequence.to_le_bytes(), &mut self.frame, from);
         let len = (self.frame.len() - from) as u32;
         self.frame[FRAME_HEADER] = SEALED;
         self.frame[FRAME_HEADER + 1..from].copy_from_slice(&len.to_le_bytes());

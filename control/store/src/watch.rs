@@ -316,7 +316,7 @@ impl Hub {
 
     /// Lets every watcher of a resource report its progress, as if each had asked: those that saw no change for long
     /// would otherwise remember a revision that the history has lost.
-    pub(crate) fn tell_progress(&self) {
+    pub(crate) fn broadcast_progress(&self) {
         let watchers = self.lock();
         let groups = watchers.by_resource.values().flat_map(BTreeMap::values);
         groups.flat_map(BTreeMap::values).for_each(|queue| queue.ask());

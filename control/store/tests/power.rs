@@ -194,9 +194,9 @@ fn torn(synced: &[u8], now: &[u8], rng: &mut Rng) -> Vec<u8> {
 }
 
 fn open(dir: &Path, encryption: &Encryption) -> Result<Replica, OpenError> {
-    let (flush_every, load_patience) = (Duration::from_millis(20), Duration::from_secs(20));
+    let (flush_every, load_timeout) = (Duration::from_millis(20), Duration::from_secs(20));
     let encryption = Some(encryption.clone());
-    let config = Config { segment_bytes: 256 << 10, flush_every, load_patience, encryption, ..Config::new(dir) };
+    let config = Config { segment_bytes: 256 << 10, flush_every, load_timeout, encryption, ..Config::new(dir) };
     Replica::open(config, Arc::new(Alone))
 }
 

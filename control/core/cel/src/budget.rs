@@ -30,8 +30,8 @@ impl Budget {
         if self.spent > self.limit { Err(Error::Exceeded) } else { Ok(()) }
     }
 
-    /// Takes back the cost of a step that is free after all.
-    pub(crate) fn forgive(&mut self, is_free: bool) {
+    /// Refunds the cost of a step that turned out to be free.
+    pub(crate) fn refund(&mut self, is_free: bool) {
         self.spent = self.spent.saturating_sub(u64::from(is_free));
     }
 

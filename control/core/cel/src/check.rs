@@ -54,7 +54,7 @@ impl Checker<'_> {
     }
 
     fn mismatch(&mut self, at: u32, expected: &Type, found: &Type) {
-        self.issue(at, format!("expected type '{}' but found '{}'", expected.in_words(), found.in_words()));
+        self.issue(at, format!("expected type '{}' but found '{}'", expected.checker_name(), found.checker_name()));
     }
 
     fn fresh(&mut self) -> Type {
@@ -152,7 +152,7 @@ impl Checker<'_> {
             }
             Type::Dyn | Type::Error => Type::Dyn,
             _ => {
-                self.issue(at, format!("type '{}' does not support field selection", of.in_words()));
+                self.issue(at, format!("type '{}' does not support field selection", of.checker_name()));
                 Type::Dyn
             }
         };
@@ -197,7 +197,7 @@ impl Checker<'_> {
             let found = self.check_item(item);
             let expected = object.field(field).unwrap_or(Type::Dyn);
             if !self.assign(&expected, &found) {
-                let (expected, found) = (expected.in_words(), found.in_words());
+                let (expected, found) = (expected.checker_name(), found.checker_name());
                 let message =
                     format!("expected type of field '{field}' is '{expected}' but provided type is '{found}'");
                 self.issue(item.value.at, message);
@@ -251,7 +251,7 @@ impl Checker<'_> {
         }
         result.unwrap_or_else(|| {
             let words: Vec<String> =
-                types.iter().map(|ty| self.found.mapping.substitute(ty, true).in_words()).collect();
+                types.iter().map(|ty| self.found.mapping.substitute(ty, true).checker_name()).collect();
             let (target, args) =
                 if is_method { (format!("{}.", words[0]), &words[1..]) } else { (String::new(), &words[..]) };
             let applied = format!("{target}({})", args.join(", "));
@@ -279,7 +279,7 @@ impl Checker<'_> {
             other => {
                 let message = format!(
                     "expression of type '{}' cannot be range of a comprehension (must be list, map, or dynamic)",
-                    other.in_words()
+                    other.checker_name()
                 );
                 self.issue(fold.range.at, message);
                 (Type::Error, Type::Error)

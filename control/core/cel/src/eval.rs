@@ -6,7 +6,7 @@ use crate::cost::{self, Cost};
 use crate::functions::{field, with_pattern};
 use crate::scope::Scope;
 use crate::types::Type;
-use crate::value::{Built, Map, Value};
+use crate::value::{Map, ObjectLiteral, Value};
 use crate::{Error, failed, no_overload};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -99,7 +99,7 @@ impl<'a> Run<'a, '_> {
                 Value::Bool(truth) => {
                     let chosen = if truth { yes } else { no };
                     // Kubernetes does not count the last step to a value that is only handed on.
-                    self.budget.forgive(matches!(chosen.kind, Kind::Ident { .. } | Kind::Select(_)));
+                    self.budget.refund(matches!(chosen.kind, Kind::Ident { .. } | Kind::Select(_)));
                     self.eval(chosen)
                 }
                 _ => Err(no_overload()),
@@ -228,7 +228,7 @@ impl<'a> Run<'a, '_> {
             }
         }
         self.budget.spend(cost::OBJECT)?;
-        Ok(Value::Object(Rc::new(Built { name, fields: built })))
+        Ok(Value::Object(Rc::new(ObjectLiteral { name, fields: built })))
     }
 
     #[inline(never)]

@@ -6,7 +6,7 @@ mod text;
 
 use crate::ast::{Entry, Expr, HEIGHT_MAX, Item, Kind, Literal, Select, SelectMode};
 use crate::issue::{Issue, Issues};
-use lex::{Placed, Token};
+use lex::{PositionedToken, Token};
 
 /// Longer texts are refused, in characters.
 const TEXT_MAX: usize = 100_000;
@@ -69,7 +69,7 @@ pub(crate) fn parse(source: &str) -> Result<Expr, Issues> {
 type Parsed<T = Expr> = Result<T, Issue>;
 
 struct Parser {
-    tokens: Vec<Placed>,
+    tokens: Vec<PositionedToken>,
     next: usize,
     depth: u16,
 }
@@ -91,7 +91,7 @@ const OPERATORS: [(&str, u8, &str); 12] = [
 ];
 
 impl Parser {
-    fn peek(&self) -> &Placed {
+    fn peek(&self) -> &PositionedToken {
         &self.tokens[self.next]
     }
 
@@ -100,7 +100,7 @@ impl Parser {
     }
 
     /// Goes to the next token; the last one stays.
-    fn advance(&mut self) -> Placed {
+    fn advance(&mut self) -> PositionedToken {
         let token = self.peek().clone();
         self.next = (self.next + 1).min(self.tokens.len() - 1);
         token
@@ -119,7 +119,7 @@ impl Parser {
     }
 
     fn unexpected(&self, how: &str, expected: &str) -> Issue {
-        let Placed { at, text, .. } = self.peek();
+        let PositionedToken { at, text, .. } = self.peek();
         Issue { at: Some(*at), message: format!("Syntax error: {how} input '{text}' expecting {expected}") }
     }
 
@@ -238,7 +238,7 @@ impl Parser {
     }
 
     fn primary(&mut self) -> Parsed {
-        let Placed { token, at, .. } = self.peek().clone();
+        let PositionedToken { token, at, .. } = self.peek().clone();
         match token {
             Token::Int(_) | Token::Uint(_) | Token::Double(_) => return self.number(""),
             Token::Sign("(") => {
@@ -290,7 +290,7 @@ impl Parser {
     }
 
     fn number(&mut self, sign: &str) -> Parsed {
-        let Placed { token, at, .. } = self.advance();
+        let PositionedToken { token, at, .. } = self.advance();
         let at = at - sign.len() as u32;
         let whole = |digits: &str| match digits.strip_prefix("0x") {
             Some(digits) => i128::from_str_radix(digits, 16),

@@ -174,15 +174,15 @@ impl Type {
         }
     }
 
-    /// The words of the checker's messages, which are shorter for some types.
-    pub(crate) fn in_words(&self) -> String {
+    /// Returns the name used in the type checker's messages, which is shorter for some types.
+    pub(crate) fn checker_name(&self) -> String {
         match self {
             Type::Error => "!error!".to_owned(),
             Type::Null => "null".to_owned(),
             Type::Timestamp => "timestamp".to_owned(),
             Type::Duration => "duration".to_owned(),
             Type::Param(number) => format!("_var{}", number.saturating_sub(crate::check::PARAM_MIN)),
-            _ => self.with_params(Type::in_words),
+            _ => self.with_params(Type::checker_name),
         }
     }
 

@@ -18,7 +18,7 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 pub(crate) use compare::{compare, equal};
-pub(crate) use convert::{go_double, show_duration};
+pub(crate) use convert::{format_duration, go_double};
 pub(crate) use list::List;
 pub(crate) use map::{Key, Map};
 pub(crate) use moment::Moment;
@@ -53,7 +53,7 @@ pub enum Value<'a> {
     /// A type
     Type(Rc<Type>),
     /// An object that the expression has built by its type's name
-    Object(Rc<Built<'a>>),
+    Object(Rc<ObjectLiteral<'a>>),
     /// What only functions look into
     Opaque(Rc<Opaque<'a>>),
 }
@@ -69,7 +69,7 @@ pub enum Text<'a> {
 
 /// `Object{spec: Object.spec{replicas: 3}}`
 #[derive(Clone, Debug)]
-pub struct Built<'a> {
+pub struct ObjectLiteral<'a> {
     /// `Object.spec`
     pub(crate) name: &'a str,
     /// In the order of the expression.
@@ -249,7 +249,7 @@ impl fmt::Display for Value<'_> {
             Value::String(text) => f.write_str(text),
             Value::Bytes(bytes) => f.write_str(&String::from_utf8_lossy(bytes)),
             Value::Timestamp(moment) => write!(f, "{moment}"),
-            Value::Duration(nanos) => f.write_str(&show_duration(*nanos)),
+            Value::Duration(nanos) => f.write_str(&format_duration(*nanos)),
             Value::List(list) => {
                 f.write_str("[")?;
                 for index in 0..list.len() {

@@ -71,7 +71,7 @@ impl Verifier<'_> {
     fn same_types<'t>(&mut self, mut types: impl Iterator<Item = (u32, &'t Type)>) {
         let Some((_, first)) = types.next() else { return };
         if let Some((at, other)) = types.find(|(_, ty)| *ty != first) {
-            self.issue(at, format!("expected type '{}' but found '{}'", first.in_words(), other.in_words()));
+            self.issue(at, format!("expected type '{}' but found '{}'", first.checker_name(), other.checker_name()));
         }
     }
 

@@ -3,14 +3,14 @@
 mod leading;
 mod messages;
 
-use crate::envelope::Saying;
+use crate::envelope::PeerMessage;
 use crate::io::{
     Committed, Config, In, Install, LagMax, Message, Out, Persist, Progress, ProposalId, ReadId, Refusal, Restored,
     Role, StartError,
 };
 use crate::members::{MemberChange, Members, change_data, read_change};
-use crate::proposals::{Ended, Inbox, Life, Proposals, Wanted};
-use crate::reads::{Asker, Reads};
+use crate::proposals::{FailedProposals, Inbox, Incarnation, Proposals, ProposedEntry};
+use crate::reads::{ReadOrigin, Reads};
 use crate::tail::{EntryKind, HardState, Position, Tail, from_engine};
 use bytes::Bytes;
 use dhow_types::{Machine, Rng, Time};
@@ -42,7 +42,7 @@ const PATIENCE_TICKS: u64 = 4 * ELECTION_TICKS as u64;
 pub struct Consensus {
     node: RawNode<Tail>,
     config: Config,
-    life: Life,
+    life: Incarnation,
     rng: Rng,
     /// Those in force: as of the last entry that was handed out.
     members: Members,
@@ -117,7 +117,7 @@ impl Consensus {
             batch_append: true,
             check_quorum: true,
             pre_vote: true,
-            // `tell_committed` does it.
+            // `broadcast_commit` does it.
             skip_bcast_commit: true,
             // A witness wins only if it knows more than those who vote.
             priority: i64::from(!config.witness),
@@ -132,7 +132,7 @@ impl Consensus {
         let node = RawNode::new(&engine, tail, &log).map_err(|error| StartError::Config(error.to_string()))?;
         let mut consensus = Self {
             rng: Rng::new(config.seed ^ config.member.rotate_left(32)),
-            life: Life { member: config.member, incarnation: config.incarnation },
+            life: Incarnation { member: config.member, incarnation: config.incarnation },
             founders: if applied.index == 0 { members.clone() } else { Members::default() },
             applied_members: members.clone(),
             unapplied_members: VecDeque::new(),
@@ -279,10 +279,10 @@ impl Consensus {
         let ended = self.proposals.expire(self.ticks);
         let reads = self.reads.expire(self.ticks);
         end(ended, reads, Refusal::NoLeader, out);
-        self.forward_again();
+        self.retry_forwarding();
     }
 
-    fn propose(&mut self, wanted: Wanted, out: &mut Vec<Out>) {
+    fn propose(&mut self, wanted: ProposedEntry, out: &mut Vec<Out>) {
         let id = wanted.0;
         let taken = if self.is_removed() {
             Err(Refusal::Removed)
@@ -364,8 +364,8 @@ impl Consensus {
         loop {
             self.lead();
             self.flush(out);
-            self.ask_reads();
-            self.tell_committed();
+            self.request_read_index();
+            self.broadcast_commit();
             if !self.node.has_ready() {
                 break;
             }
@@ -445,7 +445,7 @@ impl Consensus {
             return;
         }
         self.role = now;
-        self.reads.ask_again();
+        self.reads.retry_all();
         self.proposals.release();
         if now.0 == Role::Removed {
             let (ended, reads) = (self.proposals.end_all(), self.reads.end_all());
@@ -484,7 +484,7 @@ impl Consensus {
         self.members = Members::from_engine(&state);
         self.unapplied_members.push_back((index, self.members.clone()));
         if self.is_leader() && !self.members.contains(self.config.member) {
-            self.abdicate();
+            self.step_down();
         }
         Some(self.members.clone())
     }
@@ -551,8 +551,8 @@ impl Machine for Consensus {
     }
 }
 
-fn end(ended: Ended, reads: Vec<ReadId>, why: Refusal, out: &mut Vec<Out>) {
-    let Ended { lost: proposals, refused } = ended;
+fn end(ended: FailedProposals, reads: Vec<ReadId>, why: Refusal, out: &mut Vec<Out>) {
+    let FailedProposals { lost: proposals, refused } = ended;
     if !proposals.is_empty() || !reads.is_empty() {
         out.push(Out::Lost { proposals, reads });
     }

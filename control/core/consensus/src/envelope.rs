@@ -13,9 +13,9 @@ use bytes::{BufMut, Bytes};
 use protobuf::Message as _;
 use raft::eraftpb;
 
-/// Who speaks.
+/// The sender of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Speaker {
+pub(crate) struct Sender {
     pub(crate) member: u64,
     /// Said along with everything, so that a leader does not hand over to one that cannot win.
     pub(crate) witness: bool,
@@ -23,7 +23,7 @@ pub(crate) struct Speaker {
 
 const WITNESS: u64 = 1 << 63;
 
-impl Speaker {
+impl Sender {
     fn word(self) -> u64 {
         self.member | if self.witness { WITNESS } else { 0 }
     }
@@ -33,9 +33,9 @@ impl Speaker {
     }
 }
 
-/// What one member says to another.
+/// A message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Saying {
+pub(crate) enum PeerMessage {
     /// As the engine encodes it.
     Engine(Bytes),
     /// To the leader of `term` only: append these.
@@ -79,8 +79,8 @@ const ANSWER_READ: u8 = 5;
 const TRANSFER: u8 = 6;
 const REMOVED: u8 = 7;
 
-impl Saying {
-    pub(crate) fn encode(&self, from: Speaker) -> Bytes {
+impl PeerMessage {
+    pub(crate) fn encode(&self, from: Sender) -> Bytes {
         let mut out = Vec::with_capacity(64);
         let mut head = |kind: u8, words: &[u64]| {
             out.put_u8(kind);
@@ -119,11 +119,11 @@ impl Saying {
     }
 
     /// Who says what; `None` if no member of this version says so.
-    pub(crate) fn decode(bytes: &Bytes) -> Option<(Speaker, Self)> {
+    pub(crate) fn decode(bytes: &Bytes) -> Option<(Sender, Self)> {
         let mut rest = Reader(bytes.clone());
         let kind = rest.byte()?;
-        let from = Speaker::of(rest.word()?);
-        let saying = match kind {
+        let from = Sender::of(rest.word()?);
+        let peer_message = match kind {
             ENGINE => return Some((from, Self::Engine(rest.0))),
             FORWARD => Self::Forward(Forward {
                 term: rest.word()?,
@@ -155,12 +155,12 @@ impl Saying {
             }
             _ => return None,
         };
-        rest.0.is_empty().then_some((from, saying))
+        rest.0.is_empty().then_some((from, peer_message))
     }
 }
 
-/// [`Saying::Engine`] without a copy in between.
-pub(crate) fn encode_engine(from: Speaker, message: &eraftpb::Message) -> Bytes {
+/// [`PeerMessage::Engine`] without a copy in between.
+pub(crate) fn encode_engine(from: Sender, message: &eraftpb::Message) -> Bytes {
     let mut out = Vec::with_capacity(16 + message.compute_size() as usize);
     out.put_u8(ENGINE);
     out.put_u64_le(from.word());
@@ -240,26 +240,26 @@ mod tests {
             (ProposalId(1), EntryKind::Normal, Bytes::from_static(b"one")),
             (ProposalId(2), EntryKind::Members, Bytes::new()),
         ];
-        for saying in [
-            Saying::Engine(Bytes::from_static(b"whatever")),
-            Saying::Forward(Forward { term: 3, incarnation: 4, sequence: 5, proposals }),
-            Saying::Verdicts { incarnation: 9, sequence: 3, verdicts },
-            Saying::Verdicts { incarnation: 9, sequence: 3, verdicts: vec![(ProposalId(1), member)] },
-            Saying::AskRead { incarnation: 1, id: ReadId(2) },
-            Saying::AnswerRead { incarnation: 1, id: ReadId(2), index: 3 },
-            Saying::Transfer { to: None },
-            Saying::Transfer { to: Some(2) },
-            Saying::Removed { term: 12, by: Position { index: 7, term: 11 } },
+        for peer_message in [
+            PeerMessage::Engine(Bytes::from_static(b"whatever")),
+            PeerMessage::Forward(Forward { term: 3, incarnation: 4, sequence: 5, proposals }),
+            PeerMessage::Verdicts { incarnation: 9, sequence: 3, verdicts },
+            PeerMessage::Verdicts { incarnation: 9, sequence: 3, verdicts: vec![(ProposalId(1), member)] },
+            PeerMessage::AskRead { incarnation: 1, id: ReadId(2) },
+            PeerMessage::AnswerRead { incarnation: 1, id: ReadId(2), index: 3 },
+            PeerMessage::Transfer { to: None },
+            PeerMessage::Transfer { to: Some(2) },
+            PeerMessage::Removed { term: 12, by: Position { index: 7, term: 11 } },
         ] {
-            for from in [Speaker { member: 6, witness: true }, Speaker { member: 6, witness: false }] {
-                assert_eq!(Saying::decode(&saying.encode(from)), Some((from, saying.clone())));
+            for from in [Sender { member: 6, witness: true }, Sender { member: 6, witness: false }] {
+                assert_eq!(PeerMessage::decode(&peer_message.encode(from)), Some((from, peer_message.clone())));
             }
-            let bytes = saying.encode(Speaker { member: 6, witness: false });
+            let bytes = peer_message.encode(Sender { member: 6, witness: false });
             for len in 0..bytes.len() {
-                let cut = Saying::decode(&bytes.slice(..len));
-                assert_ne!(cut.map(|(_, cut)| cut), Some(saying.clone()), "cut at {len}");
+                let cut = PeerMessage::decode(&bytes.slice(..len));
+                assert_ne!(cut.map(|(_, cut)| cut), Some(peer_message.clone()), "cut at {len}");
             }
         }
-        assert_eq!(Saying::decode(&Bytes::from_static(&[99, 0, 0, 0, 0, 0, 0, 0, 0])), None);
+        assert_eq!(PeerMessage::decode(&Bytes::from_static(&[99, 0, 0, 0, 0, 0, 0, 0, 0])), None);
     }
 }

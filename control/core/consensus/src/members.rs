@@ -203,8 +203,8 @@ pub(crate) fn read_change(data: &[u8]) -> Option<ConfChangeV2> {
     Some(change)
 }
 
-/// The wishes in the data of an entry.
-pub(crate) fn read_wishes(data: &[u8]) -> Option<Vec<MemberChange>> {
+/// Decodes the membership changes in the data of an entry.
+pub(crate) fn read_member_changes(data: &[u8]) -> Option<Vec<MemberChange>> {
     let wish = |single: &ConfChangeSingle| match single.get_change_type() {
         ConfChangeType::AddLearnerNode => MemberChange::AddLearner(single.node_id),
         ConfChangeType::AddNode => MemberChange::Promote(single.node_id),
@@ -263,7 +263,7 @@ mod tests {
         ] {
             assert_eq!(three.check(&changes), expected, "{changes:?}");
             if !changes.is_empty() {
-                assert_eq!(read_wishes(&change_data(&changes)), Some(changes));
+                assert_eq!(read_member_changes(&change_data(&changes)), Some(changes));
             }
         }
         assert_eq!(members(&[1], &[]).check(&[Remove(1)]), Err(ChangeError::LastVoter));

@@ -20,14 +20,14 @@ const RETRY_TICKS: u64 = 10;
 /// How far sequences may overtake each other. One that comes later is taken to be doubled, and its proposals are lost.
 const OVERTAKING_MAX: usize = 1_024;
 
-/// A life of a member, as it stands in the tags of entries.
+/// One run of a member, as recorded in the tags of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Life {
+pub(crate) struct Incarnation {
     pub(crate) member: u64,
     pub(crate) incarnation: u64,
 }
 
-impl Life {
+impl Incarnation {
     pub(crate) fn tag(self, id: ProposalId) -> Bytes {
         let mut tag = Vec::with_capacity(24);
         [self.member, self.incarnation, id.0].into_iter().for_each(|word| tag.put_u64_le(word));
@@ -42,8 +42,8 @@ impl Life {
     }
 }
 
-/// What someone wants to be appended.
-pub(crate) type Wanted = (ProposalId, EntryKind, Bytes);
+/// An entry that is proposed for the log.
+pub(crate) type ProposedEntry = (ProposalId, EntryKind, Bytes);
 
 struct Pending {
     kind: EntryKind,
@@ -73,7 +73,7 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
-    pub(crate) fn add(&mut self, wanted: Wanted, deadline: u64) -> Result<(), Refusal> {
+    pub(crate) fn add(&mut self, wanted: ProposedEntry, deadline: u64) -> Result<(), Refusal> {
         let (id, kind, data) = wanted;
         if self.bytes > 0 && self.bytes + data.len() > PENDING_BYTES_MAX {
             return Err(Refusal::Overloaded);
@@ -88,8 +88,8 @@ impl Proposals {
     }
 
     /// Takes what may be sent now, as much as goes into one message of `bytes_max`, and at least one.
-    pub(crate) fn send(&mut self, attempt: Attempt, bytes_max: usize) -> Vec<Wanted> {
-        let mut wanted: Vec<Wanted> = Vec::new();
+    pub(crate) fn send(&mut self, attempt: Attempt, bytes_max: usize) -> Vec<ProposedEntry> {
+        let mut wanted: Vec<ProposedEntry> = Vec::new();
         let mut bytes = 0;
         for (id, (pending, from)) in &self.held {
             if *from > attempt.at {
@@ -110,7 +110,7 @@ impl Proposals {
     }
 
     /// The oldest attempt in `term` that has had no answer for long: what is left of it, to be sent once more as it was.
-    pub(crate) fn send_again(&mut self, term: u64, now: u64) -> Option<(u64, Vec<Wanted>)> {
+    pub(crate) fn next_retry(&mut self, term: u64, now: u64) -> Option<(u64, Vec<ProposedEntry>)> {
         let overdue = |attempt: &Attempt| attempt.term == term && attempt.at + RETRY_TICKS <= now;
         let sequence = self.sent.values().find(|(_, attempt)| overdue(attempt))?.1.sequence;
         let mut wanted = Vec::new();
@@ -162,7 +162,7 @@ impl Proposals {
     }
 
     /// Those whose time is over at tick `now`: what was sent may still be committed, what was held will not be.
-    pub(crate) fn expire(&mut self, now: u64) -> Ended {
+    pub(crate) fn expire(&mut self, now: u64) -> FailedProposals {
         let lost = self.sent.iter().filter(|(_, (pending, _))| pending.deadline <= now).map(|(id, _)| *id).collect();
         let refused = self.held.iter().filter(|(_, (pending, _))| pending.deadline <= now).map(|(id, _)| *id).collect();
         self.end(lost, refused)
@@ -173,21 +173,21 @@ impl Proposals {
         self.end(self.sent.keys().copied().collect(), Vec::new()).lost
     }
 
-    pub(crate) fn end_all(&mut self) -> Ended {
+    pub(crate) fn end_all(&mut self) -> FailedProposals {
         self.end(self.sent.keys().copied().collect(), self.held.keys().copied().collect())
     }
 
-    fn end(&mut self, lost: Vec<ProposalId>, refused: Vec<ProposalId>) -> Ended {
+    fn end(&mut self, lost: Vec<ProposalId>, refused: Vec<ProposalId>) -> FailedProposals {
         for id in lost.iter().chain(&refused) {
             self.finish(*id);
         }
-        Ended { lost, refused }
+        FailedProposals { lost, refused }
     }
 }
 
 /// Proposals that end without an entry.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ended {
+pub(crate) struct FailedProposals {
     /// They may still be committed.
     pub(crate) lost: Vec<ProposalId>,
     /// They never will be.
@@ -198,7 +198,7 @@ pub(crate) struct Ended {
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     term: u64,
-    seen: BTreeMap<Life, Seen>,
+    seen: BTreeMap<Incarnation, Seen>,
 }
 
 #[derive(Debug, Default)]
@@ -210,7 +210,7 @@ struct Seen {
 
 impl Inbox {
     /// Notes a sequence; `false` if it was there before, or may have been.
-    pub(crate) fn is_new(&mut self, term: u64, from: Life, sequence: u64) -> bool {
+    pub(crate) fn is_new(&mut self, term: u64, from: Incarnation, sequence: u64) -> bool {
         if self.term != term {
             *self = Self { term, seen: BTreeMap::new() };
         }
@@ -231,21 +231,21 @@ impl Inbox {
 mod tests {
     use super::*;
 
-    fn wanted(id: u64) -> Wanted {
+    fn wanted(id: u64) -> ProposedEntry {
         (ProposalId(id), EntryKind::Normal, Bytes::from(vec![0; 10]))
     }
 
-    fn ids(wanted: Vec<Wanted>) -> Vec<u64> {
+    fn ids(wanted: Vec<ProposedEntry>) -> Vec<u64> {
         wanted.into_iter().map(|(id, ..)| id.0).collect()
     }
 
     #[test]
     fn a_tag_is_known_by_its_own_life_only() {
-        let life = Life { member: 3, incarnation: 77 };
+        let life = Incarnation { member: 3, incarnation: 77 };
         let tag = life.tag(ProposalId(5));
         assert_eq!(life.own(&tag), Some(ProposalId(5)));
-        assert_eq!(Life { incarnation: 78, ..life }.own(&tag), None);
-        assert_eq!(Life { member: 2, ..life }.own(&tag), None);
+        assert_eq!(Incarnation { incarnation: 78, ..life }.own(&tag), None);
+        assert_eq!(Incarnation { member: 2, ..life }.own(&tag), None);
         assert_eq!(life.own(&tag[..23]), None);
         assert_eq!(life.own(b""), None);
     }
@@ -301,9 +301,9 @@ mod tests {
         assert_eq!(ids(proposals.send(Attempt { term: 2, sequence: 7, at: 0 }, 60)), [1, 2]);
         assert_eq!(ids(proposals.send(Attempt { term: 2, sequence: 8, at: 1 }, 60)), [3]);
         proposals.finish(ProposalId(1));
-        assert!(proposals.send_again(2, RETRY_TICKS - 1).is_none());
-        assert!(proposals.send_again(3, RETRY_TICKS).is_none(), "that leader is another one");
-        let mut again = |now| proposals.send_again(2, now).map(|(sequence, wanted)| (sequence, ids(wanted)));
+        assert!(proposals.next_retry(2, RETRY_TICKS - 1).is_none());
+        assert!(proposals.next_retry(3, RETRY_TICKS).is_none(), "that leader is another one");
+        let mut again = |now| proposals.next_retry(2, now).map(|(sequence, wanted)| (sequence, ids(wanted)));
         assert_eq!(again(RETRY_TICKS), Some((7, vec![2])));
         assert_eq!(again(RETRY_TICKS), None);
         assert_eq!(again(RETRY_TICKS + 1), Some((8, vec![3])));
@@ -323,13 +323,13 @@ mod tests {
     #[test]
     fn a_leader_takes_each_sequence_once_a_term() {
         let mut inbox = Inbox::default();
-        let life = Life { member: 1, incarnation: 9 };
+        let life = Incarnation { member: 1, incarnation: 9 };
         for (term, sequence, expected) in
             [(1, 2, true), (1, 1, true), (1, 1, false), (1, 2, false), (1, 9, true), (1, 9, false), (1, 5, true)]
         {
             assert_eq!(inbox.is_new(term, life, sequence), expected, "{sequence}");
         }
-        assert!(inbox.is_new(1, Life { incarnation: 10, ..life }, 1));
+        assert!(inbox.is_new(1, Incarnation { incarnation: 10, ..life }, 1));
         assert!(inbox.is_new(2, life, 1), "another term");
         for sequence in (10..20_000).step_by(2) {
             assert!(inbox.is_new(2, life, sequence));

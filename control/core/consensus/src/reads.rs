@@ -4,7 +4,7 @@
 //! a majority whether it still leads, once for all that ask at the same time: a round.
 
 use crate::io::ReadId;
-use crate::proposals::Life;
+use crate::proposals::Incarnation;
 use std::collections::BTreeMap;
 
 /// Rounds on their way. While there are so many, who asks waits for the next: each round is a message to every member.
@@ -22,11 +22,11 @@ enum Stage {
     Indexed(u64),
 }
 
-/// Who wants to know.
+/// The member that requested a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
+pub(crate) enum ReadOrigin {
     Own(ReadId),
-    Other(Life, ReadId),
+    Other(Incarnation, ReadId),
 }
 
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ pub(crate) struct Reads {
     own: BTreeMap<ReadId, (Stage, u64)>,
     unasked: usize,
     indexed: BTreeMap<u64, Vec<ReadId>>,
-    gathering: Vec<Asker>,
-    rounds: BTreeMap<u64, Vec<Asker>>,
+    gathering: Vec<ReadOrigin>,
+    rounds: BTreeMap<u64, Vec<ReadOrigin>>,
     last_round: u64,
 }
 
@@ -62,8 +62,8 @@ impl Reads {
     }
 
     /// Someone asks this member as the leader.
-    pub(crate) fn gather(&mut self, asker: Asker) {
-        let known = |askers: &Vec<Asker>| askers.contains(&asker);
+    pub(crate) fn gather(&mut self, asker: ReadOrigin) {
+        let known = |askers: &Vec<ReadOrigin>| askers.contains(&asker);
         if !known(&self.gathering) && !self.rounds.values().any(known) {
             self.gathering.push(asker);
         }
@@ -80,12 +80,12 @@ impl Reads {
     }
 
     /// A majority has confirmed this round.
-    pub(crate) fn end_round(&mut self, round: u64) -> Vec<Asker> {
+    pub(crate) fn end_round(&mut self, round: u64) -> Vec<ReadOrigin> {
         self.rounds.remove(&round).unwrap_or_default()
     }
 
-    /// This member no longer leads, or follows another leader: whoever waits here asks again.
-    pub(crate) fn ask_again(&mut self) {
+    /// Retries all pending reads, after this member has lost its leadership or the leader has changed.
+    pub(crate) fn retry_all(&mut self) {
         self.gathering.clear();
         self.rounds.clear();
         for (stage, _) in self.own.values_mut() {
@@ -172,7 +172,7 @@ mod tests {
         assert_eq!(reads.ask(5), [ReadId(1), ReadId(2)]);
         reads.answer(ReadId(1), 7);
         reads.answer(ReadId(1), 9);
-        reads.ask_again();
+        reads.retry_all();
         assert_eq!(reads.ask(6), [ReadId(2)]);
         assert!(reads.release(6).is_empty());
         assert_eq!(reads.expire(12), [ReadId(2)]);
@@ -184,11 +184,11 @@ mod tests {
     #[test]
     fn who_asks_at_the_same_time_shares_a_round() {
         let mut reads = Reads::default();
-        let other = |id| Asker::Other(Life { member: 2, incarnation: 1 }, ReadId(id));
+        let other = |id| ReadOrigin::Other(Incarnation { member: 2, incarnation: 1 }, ReadId(id));
         assert_eq!(reads.begin_round(), None);
         reads.gather(other(1));
         reads.gather(other(1));
-        reads.gather(Asker::Own(ReadId(1)));
+        reads.gather(ReadOrigin::Own(ReadId(1)));
         assert_eq!(reads.begin_round(), Some(1));
         reads.gather(other(1));
         assert_eq!(reads.begin_round(), None, "it is on its way");
@@ -196,7 +196,7 @@ mod tests {
             reads.gather(other(id));
             assert_eq!(reads.begin_round().is_some(), id < 9);
         }
-        assert_eq!(reads.end_round(1), [other(1), Asker::Own(ReadId(1))]);
+        assert_eq!(reads.end_round(1), [other(1), ReadOrigin::Own(ReadId(1))]);
         assert_eq!(reads.begin_round(), Some(9));
         assert_eq!(reads.end_round(9).len(), 11);
         assert!(reads.end_round(9).is_empty());

@@ -79,10 +79,10 @@ impl Policies {
         self.mutating.is_empty() && self.validating.is_empty()
     }
 
-    /// Whether any policy may have something to say about such requests: what is asked before a request is stated.
-    pub(crate) fn mean(&self, operation: Operation, kind: &Kind, below: &str, kinds: &Kinds) -> bool {
+    /// Returns whether any policy may match such requests. Checked before the admission request is built.
+    pub(crate) fn may_match(&self, operation: Operation, kind: &Kind, below: &str, kinds: &Kinds) -> bool {
         let mut all = self.mutating.iter().chain(&self.validating);
-        !is_exempt(kind) && all.any(|policy| policy.matches.mean(operation, kind, below, kinds))
+        !is_exempt(kind) && all.any(|policy| policy.matches.may_match(operation, kind, below, kinds))
     }
 }
 
@@ -116,9 +116,9 @@ impl Binding {
     }
 }
 
-/// What policies ask beside the request.
+/// The cluster state that policies are evaluated against.
 #[derive(Clone, Copy)]
-pub(crate) struct World<'a> {
+pub(crate) struct PolicyContext<'a> {
     pub(crate) kinds: &'a Kinds,
     pub(crate) view: &'a dyn View,
 }
@@ -133,8 +133,8 @@ struct Invocation<'p> {
     params: Tree,
 }
 
-/// What is wrong with a policy or a binding that is about a request.
-struct Misfit<'p> {
+/// An error in a policy or a binding that matches a request.
+struct ConfigError<'p> {
     policy: &'p Policy,
     binding: Option<&'p Binding>,
     why: String,
@@ -144,13 +144,13 @@ struct Misfit<'p> {
 fn invocations<'p>(
     policies: &'p [Policy],
     request: &Request,
-    world: World<'_>,
-) -> Vec<Result<Invocation<'p>, Misfit<'p>>> {
+    world: PolicyContext<'_>,
+) -> Vec<Result<Invocation<'p>, ConfigError<'p>>> {
     let mut found = Vec::new();
     for policy in policies {
         let misfit = |binding: Option<&'p Binding>, why: String| {
             let what = if binding.is_some() { "binding" } else { "policy" };
-            Misfit { policy, binding, why: format!("failed to configure {what}: {why}") }
+            ConfigError { policy, binding, why: format!("failed to configure {what}: {why}") }
         };
         let seen = match policy.matches.seen_as(request, world) {
             Ok(Some(seen)) => seen,

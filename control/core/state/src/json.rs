@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-/// Where a value goes.
+/// The location in the text at which a value is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ValueSlot {
     /// The value that is there, to be replaced.
     Value(Range<usize>),
     /// Just behind the `{` of the object that it belongs to; `only` tells that nothing else is inside.
@@ -12,20 +12,20 @@ pub(crate) enum Place {
 }
 
 /// The place of `metadata.resourceVersion`.
-pub(crate) fn revision_place(text: &[u8]) -> Option<Place> {
+pub(crate) fn revision_slot(text: &[u8]) -> Option<ValueSlot> {
     place(text, REVISION)
 }
 
 const REVISION: &str = "metadata.resourceVersion";
 
 /// The text with `revision` as its `metadata.resourceVersion`; every other byte stays as it was.
-pub(crate) fn put_revision(text: &[u8], place: &Place, revision: u64) -> Vec<u8> {
+pub(crate) fn put_revision(text: &[u8], place: &ValueSlot, revision: u64) -> Vec<u8> {
     put(text, place, REVISION, format!("\"{revision}\"").as_bytes())
 }
 
 /// Walks the text only as far as the field at the end of `path` (`"spec.nodeName"`). `None` if there is no object that the
 /// field could belong to; text that is no JSON at all gives `None` or some place, never a panic.
-pub(crate) fn place(text: &[u8], path: &str) -> Option<Place> {
+pub(crate) fn place(text: &[u8], path: &str) -> Option<ValueSlot> {
     let mut scan = Scan { text, at: 0 };
     let (parents, name) = path.rsplit_once('.').unwrap_or(("", path));
     for parent in parents.split_terminator('.') {
@@ -41,18 +41,18 @@ pub(crate) fn place(text: &[u8], path: &str) -> Option<Place> {
         inner.space();
         let start = inner.at;
         inner.value()?;
-        return Some(Place::Value(start..inner.at));
+        return Some(ValueSlot::Value(start..inner.at));
     }
     let mut rest = Scan { text, at: behind };
     rest.space();
-    Some(Place::Behind { at: behind, only: rest.peek()? == b'}' })
+    Some(ValueSlot::Behind { at: behind, only: rest.peek()? == b'}' })
 }
 
 /// The text with the text of another value at the place of `path`, whose last part needs no escapes.
-pub(crate) fn put(text: &[u8], place: &Place, path: &str, value: &[u8]) -> Vec<u8> {
+pub(crate) fn put(text: &[u8], place: &ValueSlot, path: &str, value: &[u8]) -> Vec<u8> {
     let (cut, key, comma) = match place {
-        Place::Value(range) => (range.clone(), String::new(), ""),
-        Place::Behind { at, only } => {
+        ValueSlot::Value(range) => (range.clone(), String::new(), ""),
+        ValueSlot::Behind { at, only } => {
             let name = path.rsplit('.').next().unwrap_or(path);
             (*at..*at, format!("\"{name}\":"), if *only { "" } else { "," })
         }
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     fn with_revision(text: &[u8], revision: u64) -> Option<Vec<u8>> {
-        Some(put_revision(text, &revision_place(text)?, revision))
+        Some(put_revision(text, &revision_slot(text)?, revision))
     }
 
     fn check(text: &str, want: Option<&str>) {

@@ -66,7 +66,7 @@ impl Object {
 
     /// The text with another revision: watchers are told when an object left their selection.
     pub fn json_at(&self, revision: Revision) -> Bytes {
-        let place = json::revision_place(&self.json).expect("a stored object has metadata");
+        let place = json::revision_slot(&self.json).expect("a stored object has metadata");
         json::put_revision(&self.json, &place, revision.0).into()
     }
 
@@ -83,8 +83,8 @@ impl Object {
     /// The text of the value at a path of field names (`"spec.template"`).
     pub fn text(&self, path: &str) -> Option<&[u8]> {
         match json::place(&self.json, path)? {
-            json::Place::Value(at) => Some(&self.json[at]),
-            json::Place::Behind { .. } => None,
+            json::ValueSlot::Value(at) => Some(&self.json[at]),
+            json::ValueSlot::Behind { .. } => None,
         }
     }
 
@@ -103,7 +103,7 @@ impl Object {
     pub fn without(&self, paths: &[&str]) -> Tree {
         let mut text = self.json.clone();
         for path in paths {
-            if let Some(place @ json::Place::Value(_)) = json::place(&text, path) {
+            if let Some(place @ json::ValueSlot::Value(_)) = json::place(&text, path) {
                 text = json::put(&text, &place, path, b"null").into();
             }
         }
@@ -164,7 +164,7 @@ impl Object {
 #[derive(Clone, Debug)]
 pub(crate) struct Parsed {
     index: Index,
-    place: json::Place,
+    place: json::ValueSlot,
 }
 
 impl Parsed {
@@ -180,7 +180,7 @@ impl Parsed {
 
     /// The same where the index is known already.
     pub(crate) fn known(index: Index, value: &[u8]) -> Result<Self, Malformed> {
-        let place = json::revision_place(value).ok_or(Malformed::Metadata)?;
+        let place = json::revision_slot(value).ok_or(Malformed::Metadata)?;
         Ok(Self { index, place })
     }
 }

@@ -6,7 +6,7 @@ use crate::object::Parsed;
 use crate::{Applied, Change, Compacted, Expect, HistoryMax, Key, Malformed, Object, Op, Prepared, Rejected, Txn};
 use dhow_api::kinds::{DEFINITIONS, Kind, Kinds};
 use dhow_types::{Revision, Time};
-use std::collections::btree_map::Entry as Place;
+use std::collections::btree_map::Entry as ValueSlot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::ops::Bound;
@@ -327,12 +327,12 @@ impl State {
         key.name = place.key().clone();
         let new = Arc::new(object);
         let old = match place {
-            Place::Vacant(place) => {
+            ValueSlot::Vacant(place) => {
                 place.insert(new.clone());
                 self.len += 1;
                 None
             }
-            Place::Occupied(mut place) => Some(place.insert(new.clone())),
+            ValueSlot::Occupied(mut place) => Some(place.insert(new.clone())),
         };
         self.sum = self.sum.wrapping_add(new.hash());
         if let Some(old) = &old {

@@ -1,6 +1,6 @@
 //! Carries out what consensus asks for, in its order.
 
-use super::{Driver, GATHER_MAX, Health, Reply, Standing, Waiting, Write};
+use super::{AppliedState, Driver, GATHER_MAX, Health, Reply, Waiting, Write};
 use crate::error::{Failure, WriteError};
 use crate::flusher::Flushed;
 use crate::image::{Image, Snapshot};
@@ -118,7 +118,7 @@ impl Driver {
                     return Some(In::SnapshotSent { to, ok: false });
                 };
                 let state = self.shared.state.read().unwrap_or_else(PoisonError::into_inner);
-                let Standing { applied, members } = self.shared.standing().clone();
+                let AppliedState { applied, members } = self.shared.applied_state().clone();
                 let make = if is_witness { Snapshot::bare } else { Snapshot::new };
                 let snapshot = make(&state, applied, members).with_message(message);
                 drop(state);
@@ -130,7 +130,7 @@ impl Driver {
                 let what = format!(
                     "the member had acknowledged its log up to entry {known}, but the log on its disk ends at {last}"
                 );
-                self.end(Failure { why: recover::condemn(&self.dir, what), is_loss: true });
+                self.end(Failure { why: recover::mark_damaged(&self.dir, what), is_loss: true });
             }
         }
         None
@@ -180,25 +180,25 @@ impl Driver {
         let (mut carried, mut unreadable) = (false, None);
         let shared = self.shared.clone();
         let mut state = shared.state.write().unwrap_or_else(PoisonError::into_inner);
-        let mut standing = shared.standing().clone();
+        let mut applied_state = shared.applied_state().clone();
         for Ready { position, members, what } in ready {
             if let What::Unreadable(error) = what {
                 unreadable = Some(format!("entry {} of the log cannot be applied: {error}", position.index));
                 break;
             }
-            if position <= standing.applied {
+            if position <= applied_state.applied {
                 // Handed out before an image was installed that holds it; how a write ended nobody can say any more.
                 continue;
             }
             carried |= members.is_some() || !matches!(what, What::Nothing { carried: false } | What::Change(_));
-            standing.members = members.unwrap_or(standing.members);
-            standing.applied = position;
+            applied_state.members = members.unwrap_or(applied_state.members);
+            applied_state.applied = position;
             apply_one(&mut state, position.index, what, &mut changes, &mut answers);
         }
-        *shared.standing() = standing.clone();
+        *shared.applied_state() = applied_state.clone();
         let (revision, hash, is_time) = (state.revision(), state.hash(), state.take_history_third());
         drop(state);
-        let Standing { applied, members } = standing;
+        let AppliedState { applied, members } = applied_state;
         if carried {
             self.flusher.add(&changes, Checkpoint { applied, revision: revision.0, hash, members: members.clone() });
         }
@@ -206,7 +206,7 @@ impl Driver {
             self.shared.hub.publish(&changes, revision);
         }
         if is_time {
-            self.shared.hub.tell_progress();
+            self.shared.hub.broadcast_progress();
         }
         for (reply, _room, ended) in answers.writes {
             let _ = reply.send(ended.map_err(WriteError::from));
@@ -273,16 +273,16 @@ impl Driver {
         let rewriting = self.work.rewriting.get_or_insert_default();
         rewriting.replies.push(reply);
         (rewriting.last, rewriting.number) = (self.consensus.last().index, None);
-        self.go_on_rewriting();
+        self.continue_rewrite();
     }
 
-    /// Gives the objects to the object database as soon as they hold all that stands in the log's former segments.
-    pub(super) fn go_on_rewriting(&mut self) {
+    /// Passes the objects to the object database once they include everything in the log's previous segments.
+    pub(super) fn continue_rewrite(&mut self) {
         let Some(rewriting) = self.work.rewriting.as_mut().filter(|rewriting| rewriting.number.is_none()) else {
             return;
         };
         let state = self.shared.state.read().unwrap_or_else(PoisonError::into_inner);
-        let Standing { applied, members } = self.shared.standing().clone();
+        let AppliedState { applied, members } = self.shared.applied_state().clone();
         if applied.index < rewriting.last || self.work.installing.is_some() {
             return;
         }
@@ -302,7 +302,7 @@ impl Driver {
         let revision = image.revision();
         let mut state = self.shared.state.write().unwrap_or_else(PoisonError::into_inner);
         let former = mem::replace(&mut *state, image);
-        *self.shared.standing() = Standing { applied: install.position, members: install.members };
+        *self.shared.applied_state() = AppliedState { applied: install.position, members: install.members };
         drop(state);
         // To free a million objects takes a while, and readers need not wait for it.
         drop(former);
@@ -355,7 +355,7 @@ impl Driver {
     }
 
     /// Flushes what is left, unless an image is on its way, which the next start finds or does not.
-    pub(super) fn end_database(&mut self) {
+    pub(super) fn close_database(&mut self) {
         match self.flusher.stop() {
             Some(Ok(Flushed::To(checkpoint, _))) if !self.is_broken() && self.work.installing.is_none() => {
                 self.log.note(checkpoint);

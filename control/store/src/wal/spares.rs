@@ -139,7 +139,7 @@ impl Spares {
 
     /// Begins what is to be done; makes a new file only if one is `needed`. `true`: look again soon. An error: there is
     /// no room, or a file does not go.
-    pub(super) fn tend(&mut self, needed: bool) -> Result<bool, String> {
+    pub(super) fn maintain_spares(&mut self, needed: bool) -> Result<bool, String> {
         if self.work.as_ref().is_some_and(|work| work.thread.is_finished()) {
             self.wait();
         }

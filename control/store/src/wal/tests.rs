@@ -229,7 +229,7 @@ fn checkpoints_drop_what_they_cover_and_survive_it() {
 /// Waits until nothing is left to do for the thread that looks after the spares.
 fn settle(wal: &mut Wal) {
     let deadline = Deadline::new("the spare segments to be ready");
-    while wal.tend().unwrap() {
+    while wal.maintain_spares().unwrap() {
         deadline.check();
         std::thread::yield_now();
     }

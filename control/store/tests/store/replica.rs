@@ -16,8 +16,8 @@ use std::time::Duration;
 const SEGMENT: u64 = 64 << 10;
 
 fn config(dir: &Path) -> Config {
-    let load_patience = Duration::from_secs(10);
-    Config { segment_bytes: SEGMENT, flush_every: Duration::from_millis(20), load_patience, ..Config::new(dir) }
+    let load_timeout = Duration::from_secs(10);
+    Config { segment_bytes: SEGMENT, flush_every: Duration::from_millis(20), load_timeout, ..Config::new(dir) }
 }
 
 /// Opens off the async thread, as the store asks for.

@@ -1,6 +1,6 @@
 //! What the expressions of mutations build, as JSON.
 
-use crate::value::{Built, Value};
+use crate::value::{ObjectLiteral, Value};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use dhow_api::Tree;
 use serde_json::{Map, json};
@@ -43,7 +43,7 @@ pub(super) fn operations(value: &Value<'_>) -> Result<Change, String> {
     Ok(Change::Patch(Tree::Array(operations)))
 }
 
-fn built_tree(built: &Built<'_>, path: &str) -> Result<Tree, String> {
+fn built_tree(built: &ObjectLiteral<'_>, path: &str) -> Result<Tree, String> {
     if built.name != path {
         let name = built.name;
         return Err(format!(

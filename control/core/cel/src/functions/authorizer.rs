@@ -59,9 +59,9 @@ pub struct Decision {
     pub error: Option<String>,
 }
 
-/// A question that is being asked step by step.
+/// An authorization check that is built up call by call.
 #[derive(Clone)]
-pub struct Asked<'a> {
+pub struct AuthorizerCheck<'a> {
     by: &'a dyn Authorizer,
     question: Question,
     step: Step,
@@ -75,14 +75,14 @@ enum Step {
     Resource,
 }
 
-impl<'a> Asked<'a> {
-    pub(super) fn nothing(by: &'a dyn Authorizer) -> Asked<'a> {
-        Asked { by, question: Question::default(), step: Step::Nothing }
+impl<'a> AuthorizerCheck<'a> {
+    pub(super) fn nothing(by: &'a dyn Authorizer) -> AuthorizerCheck<'a> {
+        AuthorizerCheck { by, question: Question::default(), step: Step::Nothing }
     }
 
     /// The question about the resource of a request.
-    pub(crate) fn about(by: &'a dyn Authorizer, question: Question) -> Asked<'a> {
-        Asked { by, question, step: Step::Resource }
+    pub(crate) fn about(by: &'a dyn Authorizer, question: Question) -> AuthorizerCheck<'a> {
+        AuthorizerCheck { by, question, step: Step::Resource }
     }
 
     pub(super) fn type_name(&self) -> &'static str {
@@ -95,7 +95,7 @@ impl<'a> Asked<'a> {
     }
 }
 
-impl fmt::Debug for Asked<'_> {
+impl fmt::Debug for AuthorizerCheck<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.question)
     }
@@ -104,7 +104,7 @@ impl fmt::Debug for Asked<'_> {
 impl<'a> Value<'a> {
     /// The value `authorizer.requestResource`.
     pub fn resource_check(authorizer: &'a dyn Authorizer, question: Question) -> Value<'a> {
-        Value::opaque(Opaque::Asked(Asked::about(authorizer, question)))
+        Value::opaque(Opaque::AuthorizerCheck(AuthorizerCheck::about(authorizer, question)))
     }
 }
 
@@ -130,7 +130,7 @@ pub(super) const ROWS: &[Row] = &[
             let [Value::Opaque(opaque), Value::String(namespace), Value::String(name)] = args else {
                 return Err(no_overload());
             };
-            let Opaque::Asked(asked) = &**opaque else { return Err(no_overload()) };
+            let Opaque::AuthorizerCheck(asked) = &**opaque else { return Err(no_overload()) };
             if !validate::dns1123_subdomain(name).is_empty() {
                 return Err(failed("Invalid service account name"));
             }
@@ -139,7 +139,7 @@ pub(super) const ROWS: &[Row] = &[
             }
             let mut asked = asked.clone();
             asked.question.who = Subject::ServiceAccount { namespace: (**namespace).into(), name: (**name).into() };
-            Ok(Value::opaque(Opaque::Asked(asked)))
+            Ok(Value::opaque(Opaque::AuthorizerCheck(asked)))
         },
     ),
     ("resource", &[concat!(".", check!("GroupCheck"), ", string -> ", check!("ResourceCheck"))], |args, _| {
@@ -163,7 +163,7 @@ pub(super) const ROWS: &[Row] = &[
         ],
         |args, _| {
             let [Value::Opaque(opaque), Value::String(verb)] = args else { return Err(no_overload()) };
-            let Opaque::Asked(asked) = &**opaque else { return Err(no_overload()) };
+            let Opaque::AuthorizerCheck(asked) = &**opaque else { return Err(no_overload()) };
             let question = Question { verb: (**verb).into(), ..asked.question.clone() };
             Ok(Value::opaque(Opaque::Decision(asked.by.decide(&question))))
         },
@@ -185,16 +185,16 @@ pub(super) const ROWS: &[Row] = &[
 /// Takes the next step of a question.
 fn ask<'a>(args: &[Value<'a>], from: Step, to: Step, set: fn(&mut Question, String)) -> Result<Value<'a>, Error> {
     let [Value::Opaque(opaque), Value::String(text)] = args else { return Err(no_overload()) };
-    let Opaque::Asked(asked) = &**opaque else { return Err(no_overload()) };
+    let Opaque::AuthorizerCheck(asked) = &**opaque else { return Err(no_overload()) };
     if asked.step != from {
         return Err(no_overload());
     }
     if text.trim().is_empty() && (to == Step::Path || from == Step::Group) {
         return Err(failed(if to == Step::Path { "path must not be empty" } else { "resource must not be empty" }));
     }
-    let mut asked = Asked { step: to, ..asked.clone() };
+    let mut asked = AuthorizerCheck { step: to, ..asked.clone() };
     set(&mut asked.question, (**text).into());
-    Ok(Value::opaque(Opaque::Asked(asked)))
+    Ok(Value::opaque(Opaque::AuthorizerCheck(asked)))
 }
 
 fn decision<'a>(args: &[Value<'a>], read: fn(&Decision) -> Value<'a>) -> Result<Value<'a>, Error> {

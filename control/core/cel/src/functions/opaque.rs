@@ -1,6 +1,6 @@
 //! Values that only functions look into.
 
-use super::authorizer::{Asked, Authorizer, Decision};
+use super::authorizer::{Authorizer, AuthorizerCheck, Decision};
 use super::network::{Cidr, Url};
 use super::versions::Format;
 use dhow_api::quantity::Quantity;
@@ -24,14 +24,14 @@ pub enum Opaque<'a> {
     #[allow(missing_docs)]
     Format(&'static Format),
     /// A question to the authorizer, as far as it has been asked.
-    Asked(Asked<'a>),
+    AuthorizerCheck(AuthorizerCheck<'a>),
     /// Its answer.
     Decision(Decision),
 }
 
 impl<'a> Opaque<'a> {
     pub(crate) fn authorizer(by: &'a dyn Authorizer) -> Opaque<'a> {
-        Opaque::Asked(Asked::nothing(by))
+        Opaque::AuthorizerCheck(AuthorizerCheck::nothing(by))
     }
 
     pub(crate) fn type_name(&self) -> &'static str {
@@ -42,7 +42,7 @@ impl<'a> Opaque<'a> {
             Opaque::Quantity(_) => "kubernetes.Quantity",
             Opaque::Semver(_) => "kubernetes.Semver",
             Opaque::Format(_) => "kubernetes.NamedFormat",
-            Opaque::Asked(asked) => asked.type_name(),
+            Opaque::AuthorizerCheck(asked) => asked.type_name(),
             Opaque::Decision(_) => "kubernetes.authorization.Decision",
         }
     }

@@ -3,7 +3,7 @@
 use super::Row;
 use crate::budget::Budget;
 use crate::types::Type;
-use crate::value::{Moment, Value, compare, equal, go_double, show_duration};
+use crate::value::{Moment, Value, compare, equal, format_duration, go_double};
 use crate::{Error, failed, no_overload};
 use dhow_api::decode::duration_ns;
 use std::cmp::Ordering;
@@ -241,7 +241,7 @@ pub(super) fn to_text<'a>(value: &Value<'a>, budget: &mut Budget) -> Result<Valu
         Value::Int(int) => Value::made(int.to_string()),
         Value::Uint(uint) => Value::made(uint.to_string()),
         Value::Double(double) => Value::made(go_double(*double)),
-        Value::Duration(nanos) => Value::made(show_duration(*nanos)),
+        Value::Duration(nanos) => Value::made(format_duration(*nanos)),
         Value::Timestamp(moment) => Value::made(moment.to_string()),
         Value::Type(ty) => Value::made(ty.name()),
         Value::Opaque(opaque) if opaque.has_text() => Value::made(opaque.to_string()),

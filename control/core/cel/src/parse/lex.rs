@@ -18,9 +18,9 @@ pub(super) enum Token {
     End,
 }
 
-/// A token and where it stands.
+/// A token and its position.
 #[derive(Clone, Debug)]
-pub(super) struct Placed {
+pub(super) struct PositionedToken {
     pub(super) token: Token,
     /// In characters.
     pub(super) at: u32,
@@ -35,18 +35,18 @@ const SIGNS: &[&str] = &[
 ];
 
 /// Cuts a text into tokens; what belongs to none is told and left out.
-pub(super) fn lex(source: &str, issues: &mut Vec<Issue>) -> Vec<Placed> {
+pub(super) fn lex(source: &str, issues: &mut Vec<Issue>) -> Vec<PositionedToken> {
     let mut lexer = Lexer { source, byte: 0, at: 0 };
     let mut tokens = Vec::new();
     loop {
         lexer.skip_space();
         let (begin, at) = (lexer.byte, lexer.at);
         if begin == source.len() {
-            tokens.push(Placed { token: Token::End, at, text: "<EOF>".to_owned() });
+            tokens.push(PositionedToken { token: Token::End, at, text: "<EOF>".to_owned() });
             return tokens;
         }
         match lexer.next() {
-            Ok(token) => tokens.push(Placed { token, at, text: source[begin..lexer.byte].to_owned() }),
+            Ok(token) => tokens.push(PositionedToken { token, at, text: source[begin..lexer.byte].to_owned() }),
             Err(message) => issues.push(Issue { at: Some(at), message }),
         }
     }
@@ -92,8 +92,8 @@ impl<'a> Lexer<'a> {
         let (first, second) = (ahead.next().unwrap_or_default(), ahead.next().unwrap_or_default());
         if let Some(bytes) = text::quoted_len(rest) {
             return text::read(self.take(bytes)).map(|read| match read {
-                text::Read::String(text) => Token::String(text),
-                text::Read::Bytes(bytes) => Token::Bytes(bytes),
+                text::QuotedLiteral::String(text) => Token::String(text),
+                text::QuotedLiteral::Bytes(bytes) => Token::Bytes(bytes),
             });
         }
         if first.is_ascii_digit() || first == '.' && second.is_ascii_digit() {

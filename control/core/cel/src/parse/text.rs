@@ -1,7 +1,7 @@
 //! String and bytes literals: `'a'`, `"""b"""`, `r'\d'`, `b'\x00'`.
 
-/// What a literal says.
-pub(super) enum Read {
+/// The value of a string or bytes literal.
+pub(super) enum QuotedLiteral {
     String(String),
     Bytes(Vec<u8>),
 }
@@ -39,20 +39,20 @@ fn quote(text: &str) -> Option<&'static str> {
 }
 
 /// Reads a whole literal.
-pub(super) fn read(literal: &str) -> Result<Read, String> {
+pub(super) fn read(literal: &str) -> Result<QuotedLiteral, String> {
     let literal = literal.replace("\r\n", "\n").replace('\r', "\n");
     let (is_bytes, is_raw, begin) = prefix(&literal);
     let quote = quote(&literal[begin..]).map_or(0, str::len);
     let content = &literal[begin + quote..literal.len() - quote];
     if is_raw || !content.contains('\\') {
         let content = content.to_owned();
-        return Ok(if is_bytes { Read::Bytes(content.into_bytes()) } else { Read::String(content) });
+        return Ok(if is_bytes { QuotedLiteral::Bytes(content.into_bytes()) } else { QuotedLiteral::String(content) });
     }
     let bytes = unescape(content, is_bytes)?;
     if is_bytes {
-        return Ok(Read::Bytes(bytes));
+        return Ok(QuotedLiteral::Bytes(bytes));
     }
-    String::from_utf8(bytes).map(Read::String).map_err(|_| "invalid unicode code point".to_owned())
+    String::from_utf8(bytes).map(QuotedLiteral::String).map_err(|_| "invalid unicode code point".to_owned())
 }
 
 fn unescape(content: &str, is_bytes: bool) -> Result<Vec<u8>, String> {

@@ -1,7 +1,7 @@
 //! Durations and floating-point numbers as Go writes them.
 
 /// The seconds of a duration: `90s`, `1.5s`.
-pub(crate) fn show_duration(nanos: i64) -> String {
+pub(crate) fn format_duration(nanos: i64) -> String {
     format!("{}s", nanos as f64 / 1e9)
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::envelope::{Forward, Verdict};
-use crate::members::{ChangeError, read_wishes};
+use crate::members::{ChangeError, read_member_changes};
 use crate::proposals::Attempt;
 use crate::tail::{Entry, to_engine};
 
@@ -27,7 +27,7 @@ impl Consensus {
     /// Tells the others what is committed. As long as entries are on their way that is left to the next ones, which say it
     /// as well: a busy leader sends, and its followers answer, fewer messages. Who waits for it, because it was
     /// its proposal or its read, is told at once.
-    pub(super) fn tell_committed(&mut self) {
+    pub(super) fn broadcast_commit(&mut self) {
         let log = &self.node.raft.raft_log;
         let is_due = log.committed == log.last_index() || self.is_awaited;
         if self.is_leader() && self.told < log.committed && is_due {
@@ -71,24 +71,24 @@ impl Consensus {
                     return;
                 }
                 self.last_sequence = sequence;
-                self.say(leader, &Saying::Forward(Forward { term, incarnation, sequence, proposals }));
+                self.send_to(leader, &PeerMessage::Forward(Forward { term, incarnation, sequence, proposals }));
             }
         }
     }
 
     /// Sends to the leader once more what has had no answer for long: one message a tick, for a leader that is merely
     /// slow is not helped by more.
-    pub(super) fn forward_again(&mut self) {
+    pub(super) fn retry_forwarding(&mut self) {
         let (term, incarnation) = (self.node.raft.term, self.config.incarnation);
         if let Some(leader) = self.leader().filter(|leader| *leader != self.config.member)
-            && let Some((sequence, proposals)) = self.proposals.send_again(term, self.ticks)
+            && let Some((sequence, proposals)) = self.proposals.next_retry(term, self.ticks)
         {
-            self.say(leader, &Saying::Forward(Forward { term, incarnation, sequence, proposals }));
+            self.send_to(leader, &PeerMessage::Forward(Forward { term, incarnation, sequence, proposals }));
         }
     }
 
     /// Appends proposals of any member; gives those that it did not.
-    pub(super) fn append(&mut self, life: Life, wanted: Vec<Wanted>) -> Vec<(ProposalId, Verdict)> {
+    pub(super) fn append(&mut self, life: Incarnation, wanted: Vec<ProposedEntry>) -> Vec<(ProposalId, Verdict)> {
         let mut verdicts = Vec::new();
         let (mut ids, mut entries) = (Vec::with_capacity(wanted.len()), Vec::with_capacity(wanted.len()));
         let mut changes = Vec::new();
@@ -133,7 +133,7 @@ impl Consensus {
     /// The engine takes one change after the other, and makes nothing of a wrong one without a word.
     fn check_change(&mut self, data: &[u8]) -> Result<(), Verdict> {
         let refuse = |error| Verdict::Refused(Refusal::Change(error));
-        let changes = read_wishes(data).ok_or(refuse(ChangeError::Malformed))?;
+        let changes = read_member_changes(data).ok_or(refuse(ChangeError::Malformed))?;
         if self.node.raft.has_pending_conf() || self.members.is_joint() {
             return Err(Verdict::Later);
         }
@@ -181,12 +181,12 @@ impl Consensus {
                 self.node.transfer_leader(to);
             }
         } else if let Some(leader) = self.leader() {
-            self.say(leader, &Saying::Transfer { to });
+            self.send_to(leader, &PeerMessage::Transfer { to });
         }
     }
 
-    /// This leader has just removed itself. It tells the others that it has, and who shall follow.
-    pub(super) fn abdicate(&mut self) {
+    /// Steps down after this leader has removed itself: notifies the other members and names a successor.
+    pub(super) fn step_down(&mut self) {
         let successor = self.best_successor();
         let raft = &mut self.node.raft;
         raft.bcast_append();
@@ -197,11 +197,11 @@ impl Consensus {
         raft.become_follower(term, 0);
     }
 
-    /// Asks for the reads of this member, and as a leader for everybody's.
-    pub(super) fn ask_reads(&mut self) {
+    /// Requests a read index for this member's reads and, on a leader, for those of all members.
+    pub(super) fn request_read_index(&mut self) {
         if self.is_leader() {
             for id in self.reads.ask(self.ticks) {
-                self.reads.gather(Asker::Own(id));
+                self.reads.gather(ReadOrigin::Own(id));
             }
             // Before, the engine would drop the question.
             while self.node.raft.commit_to_current_term()
@@ -213,7 +213,7 @@ impl Consensus {
             }
         } else if let Some(leader) = self.leader() {
             for id in self.reads.ask(self.ticks) {
-                self.say(leader, &Saying::AskRead { incarnation: self.config.incarnation, id });
+                self.send_to(leader, &PeerMessage::AskRead { incarnation: self.config.incarnation, id });
             }
         }
     }
@@ -225,9 +225,9 @@ impl Consensus {
         }
         for asker in self.reads.end_round(u64::from_le_bytes(*round)) {
             match asker {
-                Asker::Own(id) => self.reads.answer(id, index),
-                Asker::Other(Life { member, incarnation }, id) => {
-                    self.say(member, &Saying::AnswerRead { incarnation, id, index });
+                ReadOrigin::Own(id) => self.reads.answer(id, index),
+                ReadOrigin::Other(Incarnation { member, incarnation }, id) => {
+                    self.send_to(member, &PeerMessage::AnswerRead { incarnation, id, index });
                     self.is_awaited = true;
                 }
             }

@@ -3,16 +3,16 @@
 //! The engine trusts its peers: some messages that no sound peer sends would end the process. They are dropped here.
 
 use super::*;
-use crate::envelope::{Forward, Speaker, Verdict, encode_engine};
+use crate::envelope::{Forward, Sender, Verdict, encode_engine};
 use protobuf::Message as _;
 
 impl Consensus {
-    pub(super) fn say(&mut self, to: u64, saying: &Saying) {
-        self.outbox.push(Message { to, bytes: saying.encode(self.speaker()) });
+    pub(super) fn send_to(&mut self, to: u64, peer_message: &PeerMessage) {
+        self.outbox.push(Message { to, bytes: peer_message.encode(self.sender()) });
     }
 
-    fn speaker(&self) -> Speaker {
-        Speaker { member: self.config.member, witness: self.config.witness }
+    fn sender(&self) -> Sender {
+        Sender { member: self.config.member, witness: self.config.witness }
     }
 
     /// Sends the engine's messages, images apart.
@@ -24,7 +24,7 @@ impl Consensus {
             if kind == MessageType::MsgAppend && message.index == 0 && self.members != self.founders {
                 continue;
             }
-            let bytes = encode_engine(self.speaker(), &message);
+            let bytes = encode_engine(self.sender(), &message);
             if kind == MessageType::MsgSnapshot {
                 out.push(Out::SendSnapshot { to, message: bytes });
             } else {
@@ -37,37 +37,37 @@ impl Consensus {
     }
 
     pub(super) fn handle_message(&mut self, bytes: &Bytes, out: &mut Vec<Out>) {
-        let Some((Speaker { member: from, witness }, saying)) = Saying::decode(bytes) else { return };
+        let Some((Sender { member: from, witness }, peer_message)) = PeerMessage::decode(bytes) else { return };
         if from == 0 || from == self.config.member {
             return;
         }
         if self.is_stranger(from) {
-            if !matches!(saying, Saying::Removed { .. }) {
+            if !matches!(peer_message, PeerMessage::Removed { .. }) {
                 let (term, by) = (self.node.raft.term, self.delivered);
-                self.say(from, &Saying::Removed { term, by });
+                self.send_to(from, &PeerMessage::Removed { term, by });
             }
             return;
         }
         self.heard.insert(from, Heard { at: self.ticks, witness });
-        match saying {
-            Saying::Engine(bytes) => self.handle_engine(from, &bytes, out),
-            Saying::Forward(forward) => self.handle_forward(from, forward),
-            Saying::Verdicts { incarnation, sequence, verdicts } if incarnation == self.config.incarnation => {
+        match peer_message {
+            PeerMessage::Engine(bytes) => self.handle_engine(from, &bytes, out),
+            PeerMessage::Forward(forward) => self.handle_forward(from, forward),
+            PeerMessage::Verdicts { incarnation, sequence, verdicts } if incarnation == self.config.incarnation => {
                 self.handle_verdicts(sequence, verdicts, out);
             }
-            Saying::AskRead { incarnation, id } if self.is_leader() => {
-                self.reads.gather(Asker::Other(Life { member: from, incarnation }, id));
+            PeerMessage::AskRead { incarnation, id } if self.is_leader() => {
+                self.reads.gather(ReadOrigin::Other(Incarnation { member: from, incarnation }, id));
             }
-            Saying::AnswerRead { incarnation, id, index } if incarnation == self.config.incarnation => {
+            PeerMessage::AnswerRead { incarnation, id, index } if incarnation == self.config.incarnation => {
                 self.reads.answer(id, index);
             }
-            Saying::Transfer { to } if self.is_leader() => self.transfer(to),
-            Saying::Removed { term, by } if self.is_told_by(by) => self.told_removed = Some(term),
-            Saying::Verdicts { .. }
-            | Saying::AskRead { .. }
-            | Saying::AnswerRead { .. }
-            | Saying::Transfer { .. }
-            | Saying::Removed { .. } => {}
+            PeerMessage::Transfer { to } if self.is_leader() => self.transfer(to),
+            PeerMessage::Removed { term, by } if self.is_told_by(by) => self.told_removed = Some(term),
+            PeerMessage::Verdicts { .. }
+            | PeerMessage::AskRead { .. }
+            | PeerMessage::AnswerRead { .. }
+            | PeerMessage::Transfer { .. }
+            | PeerMessage::Removed { .. } => {}
         }
     }
 
@@ -126,7 +126,9 @@ impl Consensus {
 
     /// The image may be of a later position than the message says; the leader learns it from the answer.
     pub(super) fn handle_snapshot(&mut self, bytes: &Bytes, position: Position, members: &Members) {
-        let Some((Speaker { member: from, witness }, Saying::Engine(bytes))) = Saying::decode(bytes) else { return };
+        let Some((Sender { member: from, witness }, PeerMessage::Engine(bytes))) = PeerMessage::decode(bytes) else {
+            return;
+        };
         let Ok(mut message) = eraftpb::Message::parse_from_carllerche_bytes(&bytes) else { return };
         let fits = message.get_msg_type() == MessageType::MsgSnapshot
             && message.from == from
@@ -149,13 +151,13 @@ impl Consensus {
     /// Proposals that were sent to the leader of another term are left alone: their proposer finds out.
     fn handle_forward(&mut self, from: u64, forward: Forward) {
         let Forward { term, incarnation, sequence, proposals } = forward;
-        let life = Life { member: from, incarnation };
+        let life = Incarnation { member: from, incarnation };
         if !self.is_leader() || term != self.node.raft.term || !self.inbox.is_new(term, life, sequence) {
             return;
         }
         let verdicts = self.append(life, proposals);
         if !verdicts.is_empty() {
-            self.say(from, &Saying::Verdicts { incarnation, sequence, verdicts });
+            self.send_to(from, &PeerMessage::Verdicts { incarnation, sequence, verdicts });
         }
     }
 

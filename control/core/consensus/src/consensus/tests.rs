@@ -308,7 +308,7 @@ fn a_leader_never_holds_more_than_it_may() {
 }
 
 fn said_by(member: u64, message: &eraftpb::Message) -> Bytes {
-    crate::envelope::encode_engine(crate::envelope::Speaker { member, witness: false }, message)
+    crate::envelope::encode_engine(crate::envelope::Sender { member, witness: false }, message)
 }
 
 #[test]

@@ -76,9 +76,9 @@ const AUTOMATIC: [&str; 2] = ["certificatesigningrequests/selfnodeclient", "cert
 
 /// The request with its approval, if it is for a kubelet's client certificate and its requester needs nobody's say.
 pub fn approve_by_itself(mut tree: Tree, view: &dyn View) -> Result<Tree, ApiError> {
-    let leave = read(&tree).and_then(|request| automatic(&tree, &request, view));
-    let leave = leave.map_err(|why| ApiError::refused(REQUESTS, meta::name(&tree), &why))?;
-    let message = format!("{} may create {leave}", meta::text(&tree, "spec.username"));
+    let permission = read(&tree).and_then(|request| automatic(&tree, &request, view));
+    let permission = permission.map_err(|why| ApiError::refused(REQUESTS, meta::name(&tree), &why))?;
+    let message = format!("{} may create {permission}", meta::text(&tree, "spec.username"));
     let mut conditions = meta::list(&tree, "status.conditions").to_vec();
     conditions.push(json!({"type": "Approved", "status": "True", "reason": "AutoApproved", "message": message}));
     meta::set(&mut tree, "status.conditions", conditions);
@@ -93,13 +93,14 @@ fn automatic(tree: &Tree, request: &SigningRequest, view: &dyn View) -> Result<&
     uses(tree, request)?;
     let user = User::read(&tree["spec"]);
     let is_own = user.name == request.subject.common_name;
-    let mut leaves = AUTOMATIC.into_iter().skip(usize::from(!is_own));
-    let found = leaves.find(|leave| authorize(&user, &ask("create", GROUP, leave, ("", "")), view).is_ok());
+    let mut permissions = AUTOMATIC.into_iter().skip(usize::from(!is_own));
+    let found =
+        permissions.find(|permission| authorize(&user, &ask("create", GROUP, permission, ("", "")), view).is_ok());
     found.ok_or_else(|| format!("User {:?} cannot create {}", user.name, AUTOMATIC[1]))
 }
 
-/// Why a node may not ask for this, if so: what is for nodes is for itself alone.
-pub(crate) fn of_another_node(node: &str, tree: &Tree, request: &SigningRequest) -> Option<String> {
+/// Returns why a node may not make this request: it may only request node certificates for itself.
+pub(crate) fn check_node_subject(node: &str, tree: &Tree, request: &SigningRequest) -> Option<String> {
     let is_for_nodes = [NODE_CLIENT, NODE_SERVING].contains(&meta::text(tree, "spec.signerName"));
     let own = format!("{NODE_USER_PREFIX}{node}");
     (is_for_nodes && request.subject.common_name != own).then(|| format!("can only create a node CSR with CN={own}"))
@@ -245,9 +246,9 @@ mod tests {
     #[test]
     fn kubelets_need_no_approval_if_roles_say_so() {
         let mut state = State::new(HistoryMax::default());
-        let binding = |leave: &str, group: &str| {
-            let role = format!("system:certificates.k8s.io:certificatesigningrequests:{leave}");
-            json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": leave},
+        let binding = |permission: &str, group: &str| {
+            let role = format!("system:certificates.k8s.io:certificatesigningrequests:{permission}");
+            json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": permission},
                 "roleRef": {"kind": "ClusterRole", "name": role}, "subjects": [{"kind": "Group", "name": group}]})
         };
         let bindings = [binding("nodeclient", "newcomers"), binding("selfnodeclient", NODES)];
@@ -283,7 +284,7 @@ mod tests {
             (CLIENT, other, false),
         ] {
             let tree = json!({"spec": {"signerName": signer}});
-            let found = of_another_node("n1", &tree, &request(name, &[NODES], &[]));
+            let found = check_node_subject("n1", &tree, &request(name, &[NODES], &[]));
             assert_eq!(found.is_some(), is_refused, "{signer} {name}");
         }
     }

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_credential_may_ask_for_some_paths() {
+    fn anonymous_access_is_limited_to_listed_paths() {
         for (tree, path, want) in [
             (json!({"enabled": true}), "/version", true),
             (json!({"enabled": false}), "/version", false),

@@ -27,9 +27,9 @@ enum Scope {
     Namespaced,
 }
 
-/// What rules are compared with.
+/// The attributes of a request that rules are matched against.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct RuleTarget<'a> {
     pub(crate) operation: Operation,
     pub(crate) kind: &'a Kind,
     /// The sub-resource, or nothing.
@@ -38,12 +38,12 @@ pub(crate) struct Place<'a> {
 
 /// As which kind somebody means a request: as the one of the request, or as another version of the same objects.
 pub(crate) fn seen_as<'k>(
-    place: Place<'k>,
+    place: RuleTarget<'k>,
     matches_equivalent: bool,
     kinds: &'k Kinds,
-    is_meant: impl Fn(Place<'_>) -> bool,
+    is_meant: impl Fn(RuleTarget<'_>) -> bool,
 ) -> Option<&'k Kind> {
-    let is_meant = |kind: &&Kind| is_meant(Place { kind, ..place });
+    let is_meant = |kind: &&Kind| is_meant(RuleTarget { kind, ..place });
     let own = Some(place.kind).filter(is_meant);
     if own.is_some() || !matches_equivalent {
         return own;
@@ -81,8 +81,8 @@ impl Rule {
         }
     }
 
-    pub(crate) fn matches(&self, place: Place<'_>) -> bool {
-        let Place { operation, kind, below } = place;
+    pub(crate) fn matches(&self, place: RuleTarget<'_>) -> bool {
+        let RuleTarget { operation, kind, below } = place;
         let matches = |text: &str, wanted: &str| text == "*" || text == wanted;
         let is_in_scope = match self.scope {
             Scope::Any => true,

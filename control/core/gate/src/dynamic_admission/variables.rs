@@ -36,19 +36,19 @@ impl Variables {
 
     /// Evaluates something with these values, with `params`, and with what the user of the request may do.
     pub(crate) fn with<T>(&self, params: &Tree, view: &dyn View, evaluate: impl FnOnce(&Input<'_>) -> T) -> T {
-        let authorizer = Asked { user: User::read(&self.request["userInfo"]), view };
+        let authorizer = UserAuthorizer { user: User::read(&self.request["userInfo"]), view };
         let Variables { object, old, request, namespace } = self;
         evaluate(&Input { object, old, request, namespace, params, authorizer: &authorizer })
     }
 }
 
-/// Answers what somebody may do.
-struct Asked<'a> {
+/// Answers the `authorizer` checks of CEL expressions.
+struct UserAuthorizer<'a> {
     user: User,
     view: &'a dyn View,
 }
 
-impl Authorizer for Asked<'_> {
+impl Authorizer for UserAuthorizer<'_> {
     fn decide(&self, question: &Question) -> Decision {
         let other;
         let user = match &question.who {

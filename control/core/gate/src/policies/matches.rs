@@ -1,7 +1,7 @@
 //! Which requests a policy or a binding is about: `MatchResources`.
 
-use super::World;
-use crate::dynamic_admission::rules::{Place, Rule, is_exempt, seen_as, selects_namespace, selects_object};
+use super::PolicyContext;
+use crate::dynamic_admission::rules::{Rule, RuleTarget, is_exempt, seen_as, selects_namespace, selects_object};
 use crate::dynamic_admission::{Operation, Request};
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::selector::LabelSelector;
@@ -49,15 +49,15 @@ impl Matches {
     }
 
     /// Whether its rules may be about such requests, whatever the object is called.
-    pub(super) fn mean(&self, operation: Operation, kind: &Kind, below: &str, kinds: &Kinds) -> bool {
-        let place = Place { operation, kind, below };
+    pub(super) fn may_match(&self, operation: Operation, kind: &Kind, below: &str, kinds: &Kinds) -> bool {
+        let place = RuleTarget { operation, kind, below };
         self.rules.is_empty() || self.kind_for(&self.rules, place, None, kinds).is_some()
     }
 
     fn kind_for<'k>(
         &self,
         rules: &[Named],
-        place: Place<'k>,
+        place: RuleTarget<'k>,
         name: Option<&str>,
         kinds: &'k Kinds,
     ) -> Option<&'k Kind> {
@@ -70,8 +70,8 @@ impl Matches {
     }
 
     /// As which kind a request is to be seen; nothing if it is not meant.
-    pub(super) fn seen_as(&self, request: &Request, world: World<'_>) -> Result<Option<Kind>, ApiError> {
-        let place = Place { operation: request.operation, kind: &request.kind, below: request.below() };
+    pub(super) fn seen_as(&self, request: &Request, world: PolicyContext<'_>) -> Result<Option<Kind>, ApiError> {
+        let place = RuleTarget { operation: request.operation, kind: &request.kind, below: request.below() };
         let find = |rules: &[Named]| self.kind_for(rules, place, Some(&request.name), world.kinds);
         if is_exempt(&request.kind) || find(&self.excluded).is_some() || !selects_object(&self.objects, request) {
             return Ok(None);

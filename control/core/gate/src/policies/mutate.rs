@@ -1,7 +1,7 @@
 //! MutatingAdmissionPolicies.
 
 use super::validate::with_causes;
-use super::{Invocation, Misfit, Policies, Variables, World, invocations};
+use super::{ConfigError, Invocation, Policies, PolicyContext, Variables, invocations};
 use crate::dynamic_admission::{Request, mutation};
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, apply, meta, patch};
@@ -17,9 +17,14 @@ pub(crate) enum Round {
 
 impl Policies {
     /// Gives the object of a request as policies want it, one after the other.
-    pub(crate) fn mutate(&self, mut request: Request, world: World<'_>, round: Round) -> Result<Tree, ApiError> {
+    pub(crate) fn mutate(
+        &self,
+        mut request: Request,
+        world: PolicyContext<'_>,
+        round: Round,
+    ) -> Result<Tree, ApiError> {
         let mut refusals = Vec::new();
-        let mut refuse = |misfit: &Misfit<'_>, reason: Option<Reason>| {
+        let mut refuse = |misfit: &ConfigError<'_>, reason: Option<Reason>| {
             if !misfit.policy.expressions.ignores_failure {
                 refusals.push((misfit.message(), reason));
             }
@@ -35,7 +40,7 @@ impl Policies {
                     continue;
                 }
             };
-            let fail = |why| Misfit { policy: invocation.policy, binding: Some(invocation.binding), why };
+            let fail = |why| ConfigError { policy: invocation.policy, binding: Some(invocation.binding), why };
             match invocation.applies(&request, world) {
                 Ok(true) => {}
                 Ok(false) => continue,
@@ -58,7 +63,7 @@ impl Policies {
     }
 }
 
-impl Misfit<'_> {
+impl ConfigError<'_> {
     fn message(&self) -> String {
         let (policy, why) = (&self.policy.name, &self.why);
         match self.binding {
@@ -69,13 +74,13 @@ impl Misfit<'_> {
 }
 
 impl Invocation<'_> {
-    fn applies(&self, request: &Request, world: World<'_>) -> Result<bool, String> {
+    fn applies(&self, request: &Request, world: PolicyContext<'_>) -> Result<bool, String> {
         let variables = Variables::new(request, &self.seen, world.view);
         variables.with(&self.params, world.view, |input| self.policy.expressions.mutates(input))
     }
 
     /// The object after one mutation.
-    fn change(&self, index: usize, request: &Request, world: World<'_>) -> Result<Tree, String> {
+    fn change(&self, index: usize, request: &Request, world: PolicyContext<'_>) -> Result<Tree, String> {
         let variables = Variables::new(request, &self.seen, world.view);
         let change =
             variables.with(&self.params, world.view, |input| self.policy.expressions.mutation(index, input))?;

@@ -1,6 +1,6 @@
 //! ValidatingAdmissionPolicies.
 
-use super::{Policies, Variables, World, invocations};
+use super::{Policies, PolicyContext, Variables, invocations};
 use crate::dynamic_admission::Request;
 use dhow_api::Tree;
 use dhow_api::kinds::Kind;
@@ -30,7 +30,7 @@ impl Findings {
 
 impl Policies {
     /// Judges a request. All policies are asked, and the first one that denies it is named.
-    pub(crate) fn validate(&self, request: &Request, world: World<'_>) -> (Findings, Result<(), ApiError>) {
+    pub(crate) fn validate(&self, request: &Request, world: PolicyContext<'_>) -> (Findings, Result<(), ApiError>) {
         let (mut findings, mut failures, mut refusal) = (Findings::default(), Vec::new(), None);
         let mut variables: Option<(Kind, Variables)> = None;
         for invocation in invocations(&self.validating, request, world) {

@@ -3,7 +3,7 @@
 use super::config::Webhooks;
 use crate::access::user::User;
 use crate::dynamic_admission::{Operation, Request};
-use crate::policies::{Findings, Policies, Round, World};
+use crate::policies::{Findings, Policies, PolicyContext, Round};
 use crate::view::View;
 use dhow_api::Tree;
 use dhow_api::kinds::{Kind, Kinds};
@@ -99,20 +99,20 @@ impl Consultation {
 
     /// Whether anybody may have something to say about such requests.
     pub(crate) fn concerns(&self, operation: Operation, kind: &Kind, below: &str) -> bool {
-        self.webhooks.mean(operation, kind, below, &self.kinds)
-            || self.policies.mean(operation, kind, below, &self.kinds)
+        self.webhooks.may_match(operation, kind, below, &self.kinds)
+            || self.policies.may_match(operation, kind, below, &self.kinds)
     }
 
     /// Lets policies change the object of a request.
     pub(crate) fn change(&self, request: &mut Request, view: &dyn View, round: Round) -> Result<(), ApiError> {
-        let world = World { kinds: &self.kinds, view };
+        let world = PolicyContext { kinds: &self.kinds, view };
         request.object = self.policies.mutate(request.clone(), world, round)?;
         Ok(())
     }
 
     /// Asks policies whether a request may pass.
     pub fn judge(&self, request: &Request, view: &dyn View) -> Result<(), ApiError> {
-        let (findings, verdict) = self.policies.validate(request, World { kinds: &self.kinds, view });
+        let (findings, verdict) = self.policies.validate(request, PolicyContext { kinds: &self.kinds, view });
         // What they have said of an earlier plan counts no more.
         *self.findings.borrow_mut() = findings;
         verdict
@@ -124,7 +124,7 @@ impl Consultation {
     }
 
     pub(crate) fn verdict(&self, phase: Phase, request: Request) -> Result<Verdict, ApiError> {
-        if !self.webhooks.mean(request.operation, &request.kind, request.below(), &self.kinds) {
+        if !self.webhooks.may_match(request.operation, &request.kind, request.below(), &self.kinds) {
             return Ok(Verdict { object: request.object, ..Verdict::default() });
         }
         let question = Question { phase, request };

@@ -1,7 +1,7 @@
 //! Selects the webhooks to call for a request.
 
 use super::config::{Webhook, Webhooks};
-use crate::dynamic_admission::rules::{Place, is_exempt, seen_as, selects_namespace, selects_object};
+use crate::dynamic_admission::rules::{RuleTarget, is_exempt, seen_as, selects_namespace, selects_object};
 use crate::dynamic_admission::{Operation, Request, Variables};
 use crate::view::View;
 use dhow_api::Tree;
@@ -10,14 +10,14 @@ use dhow_api::status::ApiError;
 
 impl Webhook {
     /// As which kind its rules mean the request: as the one of the request, or as another version of the same objects.
-    fn seen_as<'k>(&self, place: Place<'k>, kinds: &'k Kinds) -> Option<&'k Kind> {
-        let is_meant = |place: Place<'_>| self.rules.iter().any(|rule| rule.matches(place));
+    fn seen_as<'k>(&self, place: RuleTarget<'k>, kinds: &'k Kinds) -> Option<&'k Kind> {
+        let is_meant = |place: RuleTarget<'_>| self.rules.iter().any(|rule| rule.matches(place));
         seen_as(place, self.matches_equivalent, kinds, is_meant)
     }
 
     /// Says as which kind the webhook is to see a request; nothing if it is not to be called.
     pub(super) fn wants(&self, request: &Request, kinds: &Kinds, view: &dyn View) -> Result<Option<Kind>, ApiError> {
-        let place = Place { operation: request.operation, kind: &request.kind, below: request.below() };
+        let place = RuleTarget { operation: request.operation, kind: &request.kind, below: request.below() };
         let Some(seen) = self.seen_as(place, kinds) else { return Ok(None) };
         if !selects_namespace(&self.namespaces, request, view)? || !selects_object(&self.objects, request) {
             return Ok(None);
@@ -39,9 +39,9 @@ impl Webhook {
 }
 
 impl Webhooks {
-    /// Whether any rule means such requests: what is asked before a request is stated.
-    pub(super) fn mean(&self, operation: Operation, kind: &Kind, below: &str, kinds: &Kinds) -> bool {
-        let place = Place { operation, kind, below };
+    /// Returns whether any rule may match such requests. Checked before the admission request is built.
+    pub(super) fn may_match(&self, operation: Operation, kind: &Kind, below: &str, kinds: &Kinds) -> bool {
+        let place = RuleTarget { operation, kind, below };
         let mut all = self.mutating.iter().chain(&self.validating);
         !is_exempt(kind) && all.any(|webhook| webhook.seen_as(place, kinds).is_some())
     }

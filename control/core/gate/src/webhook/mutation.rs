@@ -1,7 +1,7 @@
 //! Asks the webhooks that may change an object, one after the other: each sees what the others have made of it.
 
 use super::consultation::{Phase, Question, Verdict};
-use super::review::{self, May};
+use super::review::{self, WebhookType};
 use super::{Call, Webhook, Webhooks};
 use crate::dynamic_admission::Request;
 use crate::dynamic_admission::mutation::{accept, patch_error};
@@ -91,7 +91,7 @@ impl<'a> Mutation<'a> {
     /// The answer, and the object as the webhook wants it, if it wants to change it.
     fn read(&self, call: &Call<'_>, reply: Result<Tree, String>) -> Result<(review::Answer, Option<Tree>), String> {
         let invalid = |why| format!("received invalid webhook response: {why}");
-        let answer = review::answer(&reply?, call.webhook.review, &call.uid, May::Change).map_err(invalid)?;
+        let answer = review::answer(&reply?, call.webhook.review, &call.uid, WebhookType::Mutating).map_err(invalid)?;
         let patch = answer.patch.as_ref().filter(|_| answer.allowed);
         let changed = patch.map(|ops| self.patched(call, ops)).transpose().map_err(invalid)?;
         Ok((answer, changed))

@@ -18,15 +18,15 @@ pub(super) struct Answer {
     pub(super) annotations: Vec<(String, String)>,
 }
 
-/// Whether a webhook may change the object.
+/// The type of a webhook, which determines whether it may return a patch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum May {
-    Change,
-    Check,
+pub(super) enum WebhookType {
+    Mutating,
+    Validating,
 }
 
 /// Reads an answer, or says what is wrong with it.
-pub(super) fn answer(tree: &Tree, version: &str, uid: &str, may: May) -> Result<Answer, String> {
+pub(super) fn answer(tree: &Tree, version: &str, uid: &str, webhook_type: WebhookType) -> Result<Answer, String> {
     let response = match meta::at(tree, "response") {
         Some(response) if response.is_object() => response,
         _ => return Err("webhook response was absent".to_owned()),
@@ -55,15 +55,15 @@ pub(super) fn answer(tree: &Tree, version: &str, uid: &str, may: May) -> Result<
     Ok(Answer {
         allowed,
         status: response.get("status").cloned().unwrap_or_default(),
-        patch: patch(response, is_strict, may)?,
+        patch: patch(response, is_strict, webhook_type)?,
         warnings: meta::list(response, "warnings").iter().filter_map(Tree::as_str).map(str::to_owned).collect(),
         annotations: meta::texts(response, "auditAnnotations").map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
     })
 }
 
-fn patch(response: &Tree, is_strict: bool, may: May) -> Result<Option<Tree>, String> {
+fn patch(response: &Tree, is_strict: bool, webhook_type: WebhookType) -> Result<Option<Tree>, String> {
     let (text, ty) = (meta::text(response, "patch"), meta::at(response, "patchType"));
-    if may == May::Check {
+    if webhook_type == WebhookType::Validating {
         return match (text.is_empty(), ty) {
             (false, _) if is_strict => Err("validating webhook may not return response.patch".to_owned()),
             (_, Some(_)) if is_strict => Err("validating webhook may not return response.patchType".to_owned()),

@@ -1,7 +1,7 @@
 //! Asks the webhooks that may only refuse an object, all at once.
 
 use super::consultation::{Question, Verdict};
-use super::review::{self, May};
+use super::review::{self, WebhookType};
 use super::{Call, Webhooks};
 use crate::dynamic_admission::review::admission_review;
 use crate::view::View;
@@ -38,8 +38,9 @@ impl Validation {
     pub fn answered(&mut self, call: &Call<'_>, reply: Result<Tree, String>) -> Result<(), ApiError> {
         let webhook = call.webhook;
         let invalid = |why| format!("received invalid webhook response: {why}");
-        let answer =
-            reply.and_then(|tree| review::answer(&tree, webhook.review, &call.uid, May::Check).map_err(invalid));
+        let answer = reply.and_then(|tree| {
+            review::answer(&tree, webhook.review, &call.uid, WebhookType::Validating).map_err(invalid)
+        });
         match answer {
             Ok(answer) => {
                 webhook.note(&answer, &mut self.0);

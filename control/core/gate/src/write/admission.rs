@@ -48,7 +48,7 @@ pub(super) struct Plugin {
 
 /// All rows, in the order in which they apply.
 const ADMISSION: &[Plugin] = &[
-    Plugin { resources: &["pods"], default: pod::settle_account, admit: pod_security::admit_pod, ..NOTHING },
+    Plugin { resources: &["pods"], default: pod::resolve_service_account, admit: pod_security::admit_pod, ..NOTHING },
     Plugin { resources: &["pods"], default: classes::set_priority, ..NOTHING },
     Plugin { resources: &["pods"], default: classes::set_runtime, ..NOTHING },
     Plugin { resources: &["pods"], default: limits::fill, admit: limits::admit_pod, ..NOTHING },
@@ -63,8 +63,8 @@ const ADMISSION: &[Plugin] = &[
         ..NOTHING
     },
     Plugin { resources: &["priorityclasses.scheduling.k8s.io"], admit: classes::admit_priority_class, ..NOTHING },
-    Plugin { resources: &["nodes"], default: node::date_taints, ..NOTHING },
-    Plugin { resources: &["leases.coordination.k8s.io", "nodes"], admit: node::admit_own, ..NOTHING },
+    Plugin { resources: &["nodes"], default: node::timestamp_taints, ..NOTHING },
+    Plugin { resources: &["leases.coordination.k8s.io", "nodes"], admit: node::admit_node_restriction, ..NOTHING },
     Plugin {
         resources: &["persistentvolumeclaims"],
         default: storage::default_class,
@@ -75,7 +75,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &[DEFINITIONS], claim: accept_names, ..NOTHING },
     Plugin {
         resources: &["services"],
-        admit: service::warn_of_annotations,
+        admit: service::annotation_warnings,
         claim: service::claim,
         release: service::release,
         ..NOTHING

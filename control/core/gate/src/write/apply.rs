@@ -1,6 +1,6 @@
 //! Server-side apply: a PATCH that says what its author cares for, and creates the object if it is not there.
 
-use super::consult::{self, Below};
+use super::consult::{self, SubresourceWrite};
 use super::draft::Old;
 use super::scale::{SCALE_SCHEMA, present_scale, replicas_path};
 use super::update::{check_version, fill, settle, store_changed};
@@ -54,7 +54,7 @@ pub fn apply(ctx: &Context<'_>, served: &Kind, name: Name<'_>, apply: Apply<'_>)
             Err(ApiError::conflict(&kind.resource(), name.name, &why))
         }
         _ => {
-            create::check_leave(ctx, served, name)?;
+            create::authorize_create(ctx, served, name)?;
             create(ctx, kind, name.namespace, new)
         }
     }
@@ -73,7 +73,8 @@ pub fn apply_scale(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, apply: Apply<
     let applied = Applied { config, force: apply.force };
     let mut new =
         owners::apply(kind, Some(&tree_of(kind, &old)), applied, by).map_err(|why| refuse(why, apply.config))?;
-    let asked = Below { subresource: Subresource::Scale, name, scales: Some(&old), new: &present_scale(kind, &new) };
+    let asked =
+        SubresourceWrite { subresource: Subresource::Scale, name, scales: Some(&old), new: &present_scale(kind, &new) };
     if let Some(replicas) = meta::int(&*consult::below(ctx, kind, asked)?, "spec.replicas") {
         meta::set(&mut new, replicas_path(kind), replicas);
     }

@@ -34,15 +34,15 @@ pub(super) fn admit(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<Strin
         ApiError::invalid(&attributes.kind.qualified(), meta::name(new), &[fault])
     })?;
     let node = attributes.ctx.user.and_then(User::node);
-    let of_another = node.and_then(|node| certificates::of_another_node(node, new, &request));
+    let of_another = node.and_then(|node| certificates::check_node_subject(node, new, &request));
     match certificates::reserved(new, &request).or(of_another) {
         Some(why) => Err(ApiError::refused(&attributes.kind.resource(), meta::name(new), &why)),
         None => Ok(Vec::new()),
     }
 }
 
-/// Dates conditions whose writer did not: when they were written, and since when they are so.
-pub(super) fn date_conditions(new: &mut Tree, old: &Tree, now: Time) {
+/// Sets the update and transition times of conditions that lack them.
+pub(super) fn timestamp_conditions(new: &mut Tree, old: &Tree, now: Time) {
     let before = meta::list(old, "status.conditions");
     let Some(Tree::Array(conditions)) = meta::at_mut(new, "status.conditions") else { return };
     for condition in conditions {

@@ -103,8 +103,8 @@ pub(super) fn delete(ctx: &Context<'_>, kind: &Kind, old: &Tree, options: &Delet
     webhooks.verdict(Phase::Validate, request).map(drop)
 }
 
-/// What is written below an object and has a type of its own, such as a `Scale` or an `Eviction`.
-pub(super) struct Below<'a> {
+/// A write to a subresource that has its own type, such as a `Scale` or an `Eviction`.
+pub(super) struct SubresourceWrite<'a> {
     pub(super) subresource: Subresource,
     pub(super) name: Name<'a>,
     /// The object whose `Scale` it changes; nothing if each request makes it anew.
@@ -113,8 +113,12 @@ pub(super) struct Below<'a> {
 }
 
 /// Asks about something below an object, and gives it as it is then.
-pub(super) fn below<'a>(ctx: &Context<'_>, kind: &Kind, below: Below<'a>) -> Result<Cow<'a, Tree>, ApiError> {
-    let Below { subresource, name, scales, new } = below;
+pub(super) fn below<'a>(
+    ctx: &Context<'_>,
+    kind: &Kind,
+    below: SubresourceWrite<'a>,
+) -> Result<Cow<'a, Tree>, ApiError> {
+    let SubresourceWrite { subresource, name, scales, new } = below;
     let operation = if scales.is_some() { Operation::Update } else { Operation::Create };
     let Some(webhooks) = webhooks(ctx, operation, kind, Some(subresource)) else { return Ok(Cow::Borrowed(new)) };
     let mut object = new.clone();

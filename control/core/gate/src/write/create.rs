@@ -48,8 +48,8 @@ pub fn draft(ctx: &Context<'_>, served: &Kind, namespace: &str, mut tree: Tree) 
     Ok(Draft { kind: served.clone(), old: None, new: tree, part: Part::Main, warnings: Vec::new(), rng })
 }
 
-/// Refuses to create what was only to be changed for somebody who may do no more than that.
-pub(super) fn check_leave(ctx: &Context<'_>, served: &Kind, name: Name<'_>) -> Result<(), ApiError> {
+/// Requires the `create` permission when an update or a patch would create the object.
+pub(super) fn authorize_create(ctx: &Context<'_>, served: &Kind, name: Name<'_>) -> Result<(), ApiError> {
     let Some(user) = ctx.user else { return Ok(()) };
     authorize(user, &rbac::ask("create", served.group(), served.plural(), (name.namespace, name.name)), ctx.view)
 }

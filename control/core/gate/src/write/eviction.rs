@@ -1,7 +1,7 @@
 //! Eviction: a deletion that the pod's disruption budget has to allow. The budget is charged in the same transaction,
 //! so that two evictions cannot both take the last place.
 
-use super::consult::{self, Below};
+use super::consult::{self, SubresourceWrite};
 use super::{Context, Name, Plan, Reply, delete, encode, existing};
 use crate::options::{self, DeleteOptions, Disruption};
 use crate::request::Query;
@@ -32,7 +32,7 @@ pub fn evict(
     if !given.is_empty() && given != name.name {
         return Err(ApiError::bad_request("name in URL does not match name in Eviction object"));
     }
-    let asked = Below { subresource: Subresource::Eviction, name, scales: None, new: eviction };
+    let asked = SubresourceWrite { subresource: Subresource::Eviction, name, scales: None, new: eviction };
     let eviction = &*consult::below(ctx, kind, asked)?;
     let mut options: DeleteOptions = options::delete_options(query, meta::at(eviction, "deleteOptions"))?;
     options.disruption =

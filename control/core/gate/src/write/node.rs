@@ -8,9 +8,8 @@ use dhow_api::meta;
 use dhow_api::status::ApiError;
 use dhow_types::Rng;
 
-/// Notes in each new taint that drives pods away when it came: how long a pod may stay is counted from then, and clients do
-/// not say it.
-pub(super) fn date_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+/// Records when each new evicting taint was added. Tolerations count from that time, and clients do not set it.
+pub(super) fn timestamp_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     const SINCE: &str = "timeAdded";
     let (old, now) = (attributes.old.unwrap_or(&Tree::Null), attributes.ctx.now);
     let Some(Tree::Array(taints)) = meta::at_mut(new, "spec.taints") else { return Ok(()) };
@@ -26,9 +25,9 @@ pub(super) fn date_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &mut R
     Ok(())
 }
 
-/// Refuses an agent that would create the node of another one, or its lease, or would draw pods to itself. Whose object it
-/// changes is told by the path.
-pub(super) fn admit_own(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
+/// Rejects an agent that would create another agent's Node or Lease, or would attract Pods to itself. For updates, the
+/// request path identifies the object.
+pub(super) fn admit_node_restriction(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
     let Some(agent) = attributes.ctx.user.and_then(User::node) else { return Ok(Vec::new()) };
     let resource = attributes.kind.resource();
     let why = if attributes.is_create() && agent != meta::name(new) {

@@ -1,7 +1,7 @@
 //! What pods need beyond their kind's file: the ServiceAccount that a new one names, and their binding to a node.
 
 use super::admission::Attributes;
-use super::consult::{self, Below};
+use super::consult::{self, SubresourceWrite};
 use super::{Context, Name, Plan, Reply, existing, put_parts};
 use dhow_api::Tree;
 use dhow_api::kinds::{Kind, Subresource, api_access};
@@ -15,9 +15,12 @@ use serde_json::json;
 /// and its pods.
 const DEFAULT_ACCOUNT: &str = "default";
 
-/// Refuses a new pod that would speak for a ServiceAccount that is not there. One that names no pull secrets has its
-/// account's.
-pub(super) fn settle_account(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng) -> Result<(), ApiError> {
+/// Rejects a new Pod whose ServiceAccount does not exist. A Pod without pull secrets inherits those of its account.
+pub(super) fn resolve_service_account(
+    attributes: &Attributes<'_>,
+    tree: &mut Tree,
+    rng: &mut Rng,
+) -> Result<(), ApiError> {
     if !attributes.is_create() {
         return Ok(());
     }
@@ -77,7 +80,7 @@ fn mount_token(tree: &mut Tree, rng: &mut Rng) {
 
 /// Plans the binding of a pod to the node that a `Binding` names; a pod is bound once.
 pub fn bind(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, binding: &Tree) -> Result<Plan, ApiError> {
-    let asked = Below { subresource: Subresource::Binding, name, scales: None, new: binding };
+    let asked = SubresourceWrite { subresource: Subresource::Binding, name, scales: None, new: binding };
     let binding = &*consult::below(ctx, kind, asked)?;
     let node = meta::text(binding, "target.name");
     let target_kind = meta::text(binding, "target.kind");

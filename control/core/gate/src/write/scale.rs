@@ -1,6 +1,6 @@
 //! The `scale` sub-resource: `spec.replicas` of a workload behind an `autoscaling/v1` Scale.
 
-use super::consult::{self, Below};
+use super::consult::{self, SubresourceWrite};
 use super::update::{apply, store_changed};
 use super::{Context, Name, Patch, Plan, Reply, existing, tree_of};
 use dhow_api::Tree;
@@ -80,7 +80,7 @@ pub fn update_scale(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, scale: &Tree
     if !version.is_empty() && version != old.revision.to_string() {
         return Err(ApiError::modified(&kind.resource(), name.name));
     }
-    let asked = Below { subresource: Subresource::Scale, name, scales: Some(&old), new: scale };
+    let asked = SubresourceWrite { subresource: Subresource::Scale, name, scales: Some(&old), new: scale };
     let replicas = meta::int(&*consult::below(ctx, kind, asked)?, "spec.replicas").unwrap_or(0);
     if replicas < 0 {
         let fault = Fault::invalid("spec.replicas", replicas, "must be greater than or equal to 0");

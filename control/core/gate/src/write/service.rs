@@ -29,8 +29,8 @@ pub(super) fn claim(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng)
     Ok(claims::changes(attributes.ctx, attributes.old.map(needs).unwrap_or_default(), needs(tree), meta::uid(tree)))
 }
 
-/// Says which annotations about its traffic no node will understand.
-pub(super) fn warn_of_annotations(_: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+/// Returns warnings for traffic annotations that nodes will not understand.
+pub(super) fn annotation_warnings(_: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     Ok(TrafficPolicy::read(tree).1)
 }
 

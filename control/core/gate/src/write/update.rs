@@ -87,7 +87,7 @@ pub fn draft(ctx: &Context<'_>, served: &Kind, name: Name<'_>, mut tree: Tree, p
         if !meta::resource_version(&tree).is_empty() || !meta::uid(&tree).is_empty() {
             return Err(ApiError::not_found(&kind.resource(), name.name));
         }
-        create::check_leave(ctx, served, name)?;
+        create::authorize_create(ctx, served, name)?;
         return create::draft(ctx, served, name.namespace, tree);
     }
     settle_form(&mut tree, served);
@@ -299,7 +299,7 @@ pub(super) fn plan(
         Part::Status => {
             kind.prepare_status(&mut new, old_tree);
             if kind.has(Subresource::Approval) {
-                approval::date_conditions(&mut new, old_tree, ctx.now);
+                approval::timestamp_conditions(&mut new, old_tree, ctx.now);
             }
             if ctx.user.and_then(User::node).is_some() {
                 // Labels, for instance, would draw other pods to a node, or other traffic to a pod.
@@ -329,7 +329,7 @@ pub(super) fn plan(
         Part::Approval => {
             let rules = kind.part(Subresource::Approval);
             (rules.prepare)(&mut new, old_tree);
-            approval::date_conditions(&mut new, old_tree, ctx.now);
+            approval::timestamp_conditions(&mut new, old_tree, ctx.now);
             track(ctx, kind, Some(old_tree), &mut new, part.subresource());
             kind.check_part(rules, &new, old_tree)?;
         }

@@ -200,9 +200,9 @@ fn who_is_removed_believes_only_those_who_know_more() {
     let last = net.member(other).consensus.last();
     let older = Position { index: last.index + 5, term: last.term - 1 };
     for (by, expected) in [(older, false), (Position { index: last.index - 1, ..last }, false), (last, true)] {
-        let saying = Saying::Removed { term: 1, by };
-        let from = crate::envelope::Speaker { member: leader, witness: false };
-        net.give(other, In::Message(saying.encode(from)));
+        let peer_message = PeerMessage::Removed { term: 1, by };
+        let from = crate::envelope::Sender { member: leader, witness: false };
+        net.give(other, In::Message(peer_message.encode(from)));
         assert_eq!(net.member(other).consensus.role() == Role::Removed, expected, "{by:?} {last:?}");
     }
     // The leader knows better.
