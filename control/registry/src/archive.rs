@@ -1,4 +1,4 @@
-//! The images of a registry as files, for backups.
+//! Exports and imports a registry's images as files, for backups.
 
 use crate::disk::{Digest, Disk};
 use crate::route::{self, Reference};

@@ -1,10 +1,10 @@
 //! Stores blobs, tags and uploads as files.
 //!
 //! ```text
-//! blobs/<hex>                                    what every digest names
-//! repositories/<name>/_tags/<tag>                the digest that a tag names now
-//! repositories/<name>/_manifests/<hex>           the media type of a manifest of that repository
-//! uploads/<id>                                   what has come of an unfinished upload
+//! blobs/<hex>                                    the content for a digest
+//! repositories/<name>/_tags/<tag>                the digest that a tag points to
+//! repositories/<name>/_manifests/<hex>           the media type of a manifest in that repository
+//! uploads/<id>                                   the data received so far for an unfinished upload
 //! ```
 
 use crate::error::{Code, Refusal};

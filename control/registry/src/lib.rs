@@ -1,12 +1,13 @@
-//! The cluster's own image registry: the OCI distribution API (<https://github.com/opencontainers/distribution-spec>,
-//! 1.1) over a directory of blobs.
+//! The cluster's built-in image registry: the OCI distribution API
+//! (<https://github.com/opencontainers/distribution-spec>, 1.1) over a directory of blobs.
 //!
-//! [`Registry::handle`] answers one request under `/v2/`; [`disk`] keeps blobs, tags and unfinished uploads; [`error`]
-//! words refusals as the specification does. [`Registry::sweep`] frees disk space, [`Registry::archive`] and [`unpack`]
-//! are for backups.
+//! [`Registry::handle`] serves one request under `/v2/`; [`disk`] stores blobs, tags and unfinished uploads; [`error`]
+//! formats errors as the specification requires. [`Registry::sweep`] frees disk space; [`Registry::archive`] and
+//! [`unpack`] are for backups.
 //!
-//! Invariants: a blob or manifest is visible only whole, synced, and under the digest that its bytes have. A tag moves
-//! by one rename. Nothing here knows who asks: the server authenticates and authorises before.
+//! Invariants: a blob or manifest becomes visible only when it is complete and synced, and only under the digest of its
+//! content. A tag is updated by one rename. This crate does not know the caller: the server authenticates and
+//! authorizes first.
 
 mod archive;
 mod disk;

@@ -1,4 +1,4 @@
-//! Frees disk space: removes manifests that nothing names any more, and the blobs that only they needed.
+//! Garbage collection: removes unreferenced manifests and the blobs that only they used.
 
 use crate::Registry;
 use crate::disk::{Digest, Disk, UPLOAD_IDLE_MAX};

@@ -1,4 +1,4 @@
-//! Tests of the registry by requests, without sockets.
+//! Request-level tests of the registry, without sockets.
 
 use super::*;
 use std::collections::BTreeSet;

@@ -1,13 +1,14 @@
-//! The replica's thread: it drives consensus, applies committed entries, and answers writers.
+//! The replica's thread: drives consensus, applies committed entries and responds to writers.
 //!
-//! One round: all that waits is given to consensus together; what it wishes (`act`) goes to the log's thread and to the
-//! other members at once. When the log is durable on enough of them, the entries are applied under one lock, handed to
-//! watchers, and answered; who has an answer finds its change in every watcher's queue. This thread never waits for a
-//! disk or another member, so its heartbeats keep their time. While a round waits for the disk the next one gathers.
+//! In each round, all pending requests are passed to consensus together, and its outputs (`act`) go to the log thread
+//! and the other members at the same time. Once the log is durable on enough members, the entries are applied under one
+//! lock, published to watchers and then acknowledged, so an acknowledged change is already in every watcher's queue.
+//! This thread never waits for a disk or another member, so heartbeats stay on time. The next round accumulates while
+//! the current one waits for the disk.
 //!
-//! How it ends: a failed write to the log or to the object database leaves the replica readable, silences it towards
-//! the other members, so that they go on without it, and refuses every write and barrier until the process is
-//! restarted. A log that cannot grow, because the disk is full, only refuses writes.
+//! After a failed write to the log or the object database, the replica stays readable, stops sending to the other
+//! members so that they continue without it, and rejects every write and barrier until the process restarts. If the log
+//! cannot grow because the disk is full, the replica only rejects writes.
 
 mod act;
 

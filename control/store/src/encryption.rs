@@ -1,12 +1,12 @@
-//! Encrypts what the store keeps on disks and in backups. The keys are the caller's, who keeps them elsewhere.
+//! Encrypts the data that the store writes to disk and to backups. The caller supplies the keys and stores them
+//! elsewhere.
 //!
 //! ```text
 //! sealed = key u64 | salt (16 bytes) | number u64 | AES-256-GCM of the text | tag (16 bytes)      little endian
 //! ```
 //!
-//! A key is named by the beginning of its hash. What is sealed with it directly is nothing: each process draws a salt,
-//! derives a key of its own by HKDF-SHA256 and counts what it seals, so that no nonce comes twice, however much is
-//! written.
+//! A key is identified by a prefix of its hash and is never used directly. Each process draws a salt, derives its own
+//! key with HKDF-SHA256 and counts its messages, so a nonce is never reused, however much is written.
 
 use dhow_state::Key;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};

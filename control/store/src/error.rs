@@ -1,4 +1,4 @@
-//! The store's errors, one variant for each thing that the caller can do.
+//! The store's errors, with one variant for each way that a caller can react.
 
 use crate::encryption::DataKeyId;
 use dhow_consensus::{ChangeError, Refusal};

@@ -1,11 +1,11 @@
 //! The thread that writes changed objects to the object database, so that it lags behind the log by a bounded amount.
 //! It sleeps while nothing changes.
 //!
-//! What changes gathers in a map, so an object that is written a hundred times between two flushes is stored once, and
-//! the map never holds more than there are objects.
+//! Changes accumulate in a map, so an object that is written a hundred times between two flushes is stored once, and
+//! the map never has more entries than there are objects.
 //!
-//! A flush that fails ends the database (see `objects`), so none is begun on a disk that may be too full for it. The
-//! log then holds what is not flushed, until it cannot grow either and writes are refused.
+//! A failed flush makes the database unusable (see `objects`), so no flush starts on a disk that may be too full for
+//! it. The log then retains the unflushed changes, until it cannot grow either and writes are rejected.
 
 use crate::encryption::Owner;
 use crate::objects::{Dirty, Objects};

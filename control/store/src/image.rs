@@ -1,5 +1,5 @@
-//! The format of snapshots: the whole state as one stream of bytes. A leader sends it to a member that lags too far; a
-//! backup contains it.
+//! The snapshot format: the whole state as one byte stream, called an image. A leader sends it to a member that lags
+//! too far behind, and a backup contains it.
 //!
 //! ```text
 //! image  = magic | format u32 | length u32 | head | crc u32 of all until here | object… | end
@@ -8,15 +8,15 @@
 //! end    = FFFFFFFF | crc u32 of all until here          all little endian
 //! ```
 //!
-//! An image of format 2 is a bare one: it ends behind the head. A witness gets it, which needs to know where the state
-//! stands and who the members are there, and must not see the objects.
+//! Format 2 is a bare image, which ends after the head. It is sent to a witness, which needs the log position and the
+//! membership at that position but must not see the objects.
 //!
-//! One of format 4 is a backup with encrypted objects. Before the members, its head has the key behind its length, or
-//! a length of zero if the key is kept apart; an encrypted object's length of the key has the highest bit, and its text
-//! is sealed (`encryption`) at the place that the key names. Format 3 is the server's.
+//! Format 4 is a backup with encrypted objects. Before the members, its head has the length-prefixed key, or a length
+//! of zero if the key is stored separately. An encrypted object has the highest bit of its key length set, and its text
+//! is sealed (`encryption`) with its object key as associated data. Format 3 belongs to the server.
 //!
-//! An image is taken by cloning references under one lock; the bytes are made as they are asked for. A reader trusts
-//! nothing until the end has come, the checksum is right, and the objects have the hash that the head names.
+//! Taking an image clones references under one lock; the bytes are produced on demand. A reader trusts nothing until it
+//! has reached the end, the checksum matches, and the objects have the hash recorded in the head.
 
 use crate::encryption::{self, DataKey, DataKeyId, Encryption, OVERHEAD, SealError};
 use bytes::{Buf, BufMut, Bytes, BytesMut};

@@ -1,35 +1,35 @@
-//! The durable store of one control node: the replicated state on disks and threads.
+//! The durable store of one control node: the disks and threads behind the replicated state.
 //!
-//! [`Replica`] is all that others see. Behind it one thread drives consensus (`driver`): writes that wait are proposed
-//! together, the write-ahead log (`log`, `wal`) persists them with one `fdatasync` while they are on their way to the
-//! other members ([`Peers`]), the state applies them in memory, the writers are answered and the watchers (`watch`)
-//! served. A third thread (`flusher`) brings the object database (`objects`, sled) up to date now and then; after that
-//! old log segments go. A start (`recover`) reads the database's last epoch and replays the log behind it. A member
-//! that lags too far gets an image of the state (`image`), which is also what a backup is (`restore`).
+//! [`Replica`] is the public interface. Behind it, one thread drives consensus (`driver`). Pending writes are proposed
+//! together; the write-ahead log (`log`, `wal`) persists them with one `fdatasync` while they are sent to the other
+//! members ([`Peers`]); the state applies them in memory; then writers and watchers (`watch`) are notified. A third
+//! thread (`flusher`) periodically updates the object database (`objects`, sled), after which old log segments are
+//! removed. On startup, `recover` loads the database's last epoch and replays the rest of the log. A member that lags
+//! too far behind receives a snapshot of the state (`image`), which is also the backup format (`restore`).
 //!
-//! What goes to a disk or into a backup is encrypted (`encryption`) if the caller gives a key: the log as a whole, and
-//! the objects that the caller calls confidential. It is decrypted once, when a start reads it.
+//! If the caller supplies a key, data on disk and in backups is encrypted (`encryption`): the entire log, and the
+//! objects that the caller marks as confidential. It is decrypted once, on startup.
 //!
 //! # Invariants
 //!
 //! * Nothing is acknowledged before it is durable in the logs of a majority; nothing is dropped from the log that the
 //!   object database has not durably flushed.
-//! * Reads are served from memory. No read touches a disk, and an idle store alone writes nothing at all.
+//! * Reads are served from memory. No read touches a disk, and an idle single-member store writes nothing.
 //! * Heartbeats never wait for a disk.
-//! * Whatever cannot be written is refused with the reason; whatever reads back otherwise than it was written stops the
-//!   start. A member that cannot write any more falls silent, so that the others go on, and tells whoever runs it
+//! * A write that cannot be persisted is rejected with the reason; corrupted data prevents startup. A member that can
+//!   no longer write stops sending, so that the others continue without it, and notifies its owner
 //!   ([`Replica::failed`]).
-//! * This is the only crate that names sled.
+//! * This is the only crate that uses sled.
 //!
-//! Absent on purpose: what objects mean, who may write them, HTTP, and how bytes get to other members.
+//! Deliberately absent: the meaning of objects, authorization, HTTP, and the transport between members.
 //!
-//! | thread | fails | ends |
+//! | thread | on failure | exits |
 //! |---|---|---|
-//! | `dhow-replica` | the store is closed, and [`Replica::failed`] tells | with `close`, or with the last handle; then with the last [`ThreadHandle`] |
-//! | `dhow-log` | the replica refuses writes and falls silent until the process restarts; reads and watches go on | with `dhow-replica` |
-//! | `dhow-objects-load` | the start fails, or rebuilds the database | when the database is read |
-//! | `dhow-objects` | as `dhow-log` | with `dhow-replica` |
-//! | `dhow-wal-spare` | the next segment is made when it is needed | when its file of zeros is written |
+//! | `dhow-replica` | the store closes, and [`Replica::failed`] reports it | on `close` or when the last handle is dropped, and then only with the last [`ThreadHandle`] |
+//! | `dhow-log` | the replica rejects writes and stops sending until the process restarts; reads and watches continue | with `dhow-replica` |
+//! | `dhow-objects-load` | startup fails, or rebuilds the database | when the database is loaded |
+//! | `dhow-objects` | same as `dhow-log` | with `dhow-replica` |
+//! | `dhow-wal-spare` | the next segment is created on demand | when its file is filled with zeros |
 
 mod driver;
 mod encryption;

@@ -1,13 +1,13 @@
 //! The thread that writes the log, so that heartbeats and replication never wait for a slow disk.
 //!
-//! All that waits goes into one frame and one `fdatasync`; while that runs, the next gathers. What the object database
-//! has flushed is noted along with the next frame, for it is no news that anybody waits for.
+//! All pending records go into one frame and one `fdatasync`, and the next batch accumulates while that runs. A flush
+//! of the object database is recorded with the next frame, because nothing waits for that record.
 //!
-//! A member that is alone has nobody to keep in touch with meanwhile: its replica's thread writes a little itself, if
-//! the queue is empty and the disk fast, which saves two changes of threads.
+//! A single member has no heartbeats to send, so its replica thread performs small writes itself if the queue is empty
+//! and the disk is fast. This saves two thread switches.
 //!
-//! A disk without room stops the thread where it is: what is queued stays queued and is written as soon as there is
-//! room. A failed write ends it.
+//! A full disk pauses the thread: queued records stay queued and are written as soon as there is space. A failed write
+//! terminates it.
 
 use crate::replica::panic_text;
 use crate::wal::{Batch, Checkpoint, ENTRY_OVERHEAD, Wal};

@@ -1,21 +1,20 @@
-//! The object database (sled): the state as of some log position, so that a start need not replay the whole log. It is
-//! never the only copy: the log holds everything later, and a checksum of what the database must contain.
+//! The object database (sled): the state as of some log position, so that startup need not replay the whole log. It is
+//! never the only copy: the log holds all later changes and a checksum of the database's expected contents.
 //!
-//! sled 1.0 alpha is used within the bounds of what was seen to hold:
+//! sled 1.0 alpha is used only in ways that were observed to be reliable:
 //!
-//! * One database, one thread that writes it, no background flusher: a flush between two commits is atomic over
-//!   everything, so objects and the position they belong to never part.
+//! * One database, one writer thread and no background flusher. A flush between two commits is atomic across all keys,
+//!   so the objects always match their log position.
 //! * Only `insert`, single `remove`s (batched ones leave empty leaves behind), and open-ended iteration (bounded ranges
 //!   walk to the end of the tree).
-//! * A failed flush leaves a database whose every further flush, and whose drop, hangs. It is then forgotten, not
-//!   dropped, and the replica stops taking writes.
-//! * On damaged files it may return an error, panic, or wait for itself for ever. [`Objects::load`] turns all three
-//!   into an error.
-//! * A damaged metadata log is cut short silently. The position and the state's hash are therefore compared with those
+//! * After a failed flush, every further flush hangs, and so does dropping the database. It is therefore leaked, and
+//!   the replica stops accepting writes.
+//! * On damaged files it may return an error, panic or deadlock. [`Objects::load`] turns all three into an error.
+//! * A damaged metadata log is truncated silently. The position and the state's hash are therefore compared with those
 //!   in our log.
 //!
-//! An image from another member becomes a database of its own beside the present one, and takes its place when it is
-//! whole: a directory of the name [`NEXT`] is complete, one of the name [`MAKING`] is not.
+//! A snapshot from another member is written to a new database next to the current one, and replaces it when complete:
+//! a directory named [`NEXT`] is complete, and one named [`MAKING`] is not.
 
 use crate::encryption::{self, Encryption, Owner, SealError};
 use crate::error::OpenError;

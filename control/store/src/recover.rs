@@ -1,15 +1,15 @@
-//! Recovers a replica from its data directory: loads the object database, then replays the log behind it.
+//! Recovers a replica from its data directory: loads the object database, then replays the rest of the log.
 //!
-//! | what is found | what is done |
+//! | state on disk | action |
 //! |---|---|
-//! | nothing | a new store |
-//! | database and log agree | the log behind the database's position is replayed |
-//! | the database is older than the log's last checkpoint | the same, with a warning: the log reaches over the gap |
-//! | the database is an image from another member, and the log is from before it | the log begins anew behind it |
-//! | the database is unreadable or does not hold what its checksum says | rebuilt if the log is complete, else damage |
-//! | a database without a log, or a log with a hole behind the database | damage |
+//! | empty | create a new store |
+//! | database and log agree | replay the log after the database's position |
+//! | the database is older than the log's last checkpoint | the same, with a warning: the log covers the gap |
+//! | the database is a snapshot from another member, and the log predates it | restart the log after the snapshot |
+//! | the database is unreadable or does not match its checksum | rebuild it if the log is complete, otherwise report damage |
+//! | a database without a log, or a gap in the log after the database's position | report damage |
 //!
-//! The first frame of every log says who the members were when it began, so that how a store was started is decided
+//! The first frame of every log records the initial membership, so that how a store was bootstrapped is decided only
 //! once.
 
 use crate::encryption::Owner;

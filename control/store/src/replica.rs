@@ -1,4 +1,4 @@
-//! The handle to a replica, and how a replica is started.
+//! The handle to a replica, and its startup.
 
 use crate::driver::{AppliedState, Driver, FromPeer, Request, Shared, Work, Write};
 use crate::encryption::{Encryption, Owner};

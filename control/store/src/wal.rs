@@ -1,7 +1,7 @@
-//! The write-ahead log: numbered segments of preallocated zeros, filled from the front by frames.
+//! The write-ahead log: numbered segments, preallocated with zeros and filled with frames from the front.
 //!
-//! A frame is one group commit: one `pwrite`, one `fdatasync`. Only the last frame can therefore be torn, and a frame
-//! is never written before the one before it is durable. That is how reading tells the end of the log from damage:
+//! A frame is one group commit: one `pwrite` and one `fdatasync`. A frame is never written before the previous one is
+//! durable, so only the last frame can be torn. This lets a reader distinguish the end of the log from damage:
 //!
 //! ```text
 //! segment  = header (64 bytes: magic, format, member, number, first sequence, crc) frame… zeros
@@ -11,20 +11,20 @@
 //! entry      = index u64 | term u64 | kind u8 | length of the tag u8 | tag | data
 //! hard state = term u64 | vote u64 | commit u64
 //! checkpoint = index u64 | term u64 | revision u64 | hash u64 | members
-//! reset      = index u64 | term u64          the log goes on behind this, and nothing before counts
-//! sealed     = the other records of the frame, encrypted (`encryption`) at the place that its sequence names
+//! reset      = index u64 | term u64          the log continues after this; earlier entries are void
+//! sealed     = the other records of the frame, encrypted (`encryption`) and bound to its sequence number
 //! ```
 //!
-//! Format 1 had entries without kind and tag, and checkpoints without members; format 2 had no sealed records. They are
-//! read, and new records go into a new segment.
+//! Format 1 had entries without kind and tag, and checkpoints without members; format 2 had no sealed records. Both can
+//! still be read, and new records go into a new segment.
 //!
-//! * Sequences grow by one; a hole is damage.
-//! * A frame that does not check, with a valid later frame behind it, is damage.
-//! * A last frame that does not check is torn if a part of it was never written: a 512-byte sector of zeros, zeros
-//!   where the closing byte should be, or the end of the file. It was not acknowledged; it is wiped. If all of it
-//!   was written, some of it has changed since, and that is damage.
+//! * Sequence numbers increase by one; a gap is damage.
+//! * An invalid frame that is followed by a valid later frame is damage.
+//! * An invalid last frame is torn if part of it was never written: a 512-byte sector of zeros, zeros in place of the
+//!   closing byte, or the end of the file. It was not acknowledged, so it is wiped. If all of it was written, it has
+//!   been corrupted since, which is damage.
 //!
-//! Damage stops the member: it may have been acknowledged.
+//! Damage stops the member, because the damaged data may have been acknowledged.
 
 use crate::encryption::{HEAD_BYTES, Owner, SealError};
 use crate::error::OpenError;

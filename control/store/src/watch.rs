@@ -1,8 +1,8 @@
 //! Delivers changes to watchers, with a bounded queue for each.
 //!
-//! Watchers are found by resource, namespace and node, so that a change touches only those who asked for it. The
-//! replica's thread pushes whole batches; a watcher takes all that has gathered at once. A watcher whose queue is full
-//! is cut off with [`WatchItem::Lagged`] and has to list again: nobody is buffered for without bound.
+//! Watchers are indexed by resource, namespace and node, so a change touches only the watchers that match it. The
+//! replica's thread pushes whole batches, and a watcher drains its queue in one call. A watcher whose queue is full is
+//! closed with [`WatchItem::Lagged`] and must list again, so buffering is always bounded.
 
 use dhow_state::{Change, Object};
 use dhow_types::Revision;

@@ -1,8 +1,8 @@
-//! Power cuts, without a machine that can be cut off: this program has syncs of its own, which remember what each file
-//! and directory held when it was synced, the object database's included. A cut keeps that, and of everything since as
-//! much as chance wants: sectors of files, and names in directories. What was acknowledged before must be there.
+//! Simulates power loss. This program overrides the sync calls to record the contents of each file and directory when
+//! it was synced, including those of the object database. A power cut keeps that data and a random subset of later
+//! changes to file sectors and directory entries. Every acknowledged write must survive.
 //!
-//! `DHOW_POWER_CUTS` names another number of cuts for each size of values.
+//! `DHOW_POWER_CUTS` overrides the number of cuts for each value size.
 
 #![allow(clippy::unwrap_used, reason = "tests may panic on unexpected values")]
 

@@ -1,4 +1,4 @@
-//! Expressions about requests: the match conditions of webhooks and policies, and what policies say.
+//! Evaluates admission expressions: the match conditions of webhooks and policies, and the policies themselves.
 
 mod expression;
 mod patch;

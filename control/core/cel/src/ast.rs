@@ -1,4 +1,4 @@
-//! The tree of an expression, as the parser makes it and the checker completes it.
+//! The syntax tree, built by the parser and annotated by the type checker.
 
 use crate::functions::Function;
 use crate::types::Type;

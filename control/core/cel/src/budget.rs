@@ -1,4 +1,4 @@
-//! How much an evaluation may cost.
+//! The cost budget of an evaluation.
 
 use crate::Error;
 

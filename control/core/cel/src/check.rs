@@ -1,4 +1,4 @@
-//! The checker: finds what each name means and which type each expression has, or says what does not fit.
+//! The type checker: resolves names, infers the type of each expression, and reports mismatches.
 
 use crate::ast::{Call, Expr, Fold, Item, Kind, Literal, SelectMode, Slot};
 use crate::functions::{self, Function};

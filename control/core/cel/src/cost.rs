@@ -1,4 +1,4 @@
-//! What a call costs at run time, as Kubernetes counts it.
+//! The runtime cost of calls, as Kubernetes counts it.
 
 use crate::ast::{Call, Expr, Kind, Literal};
 use crate::functions::Opaque;

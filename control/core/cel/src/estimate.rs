@@ -1,7 +1,7 @@
-//! How much an expression can cost, before there is any value: from the limits that a schema sets.
+//! Estimates the cost of an expression statically, from the size limits in a schema.
 //!
-//! Definitions that Kubernetes takes must be taken here and those that it refuses refused, so this follows its account step by
-//! step, also where it is rough.
+//! Dhow must accept and reject the same definitions as Kubernetes, so this follows its estimate step by step, even
+//! where it is imprecise.
 
 use crate::ast::{Call, Expr, Fold, Kind, Literal, SelectMode};
 use crate::cost::{CHECK, LIST, MAP, OBJECT, PER_CHARACTER, PER_PATTERN, scaled};

@@ -1,7 +1,7 @@
-//! All functions: their signatures, for the checker, and what they do.
+//! The function library: signatures for the type checker, and implementations.
 //!
-//! Each library has a table of rows in its file. A signature is `argument types -> result type`, with a dot in front if the
-//! function is called as a method.
+//! Each library has a table in its own file. A signature is written `argument types -> result type`, with a leading dot
+//! if the function is called as a method.
 
 mod access;
 mod authorizer;

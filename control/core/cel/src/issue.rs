@@ -1,4 +1,4 @@
-//! What is wrong with an expression, in the words and with the picture that clients know.
+//! Compilation errors, with the wording and source snippet that clients expect.
 
 use std::fmt;
 

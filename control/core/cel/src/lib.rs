@@ -1,18 +1,19 @@
-//! CEL, the language of rules and policies, as Kubernetes 1.36 has it.
+//! The Common Expression Language (CEL), as used by validation rules and admission policies in Kubernetes 1.36.
 //!
-//! An [`Env`] declares variables; it compiles a text to a [`Program`], or says what is wrong with it. A [`Scope`] gives the
-//! variables their values, and the program gives a [`Value`]. The text passes the parser (`parse`), which expands macros, the
-//! checker (`check`), which finds types and signatures, and `verify`, which reads constants. `functions` has the libraries,
-//! `estimate` says before an evaluation how much it can cost, and `budget` ends one that costs more than it may.
+//! An [`Env`] declares variables and compiles source text to a [`Program`], or reports its errors. A [`Scope`] binds
+//! values to the variables, and running the program yields a [`Value`]. The source passes through the parser (`parse`),
+//! which expands macros, the type checker (`check`), which resolves types and overloads, and `verify`, which validates
+//! constants. `functions` holds the libraries, `estimate` bounds the cost before evaluation, and `budget` aborts an
+//! evaluation that exceeds its limit.
 //!
-//! What stands on the language: [`rules`] are the `x-kubernetes-validations` of a schema, [`admission`] is the environment of
-//! admission policies and of the match conditions of webhooks.
+//! Two modules build on the language: [`rules`] implements a schema's `x-kubernetes-validations`, and [`admission`] is
+//! the environment for admission policies and webhook match conditions.
 //!
 //! # Invariants
 //!
-//! * Pure: the same text and values give the same result at the same cost.
-//! * Time, memory and stack of an evaluation are bounded by its budget and by the height of the tree, whatever the text says.
-//! * Values are borrowed from the trees of objects; only what an expression makes is its own.
+//! * Pure: the same source and values give the same result at the same cost.
+//! * The time, memory and stack of an evaluation are bounded by its budget and the height of the tree, for any source.
+//! * Values are borrowed from the trees of objects; only values that an expression creates are owned.
 
 pub mod admission;
 mod ast;

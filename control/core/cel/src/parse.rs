@@ -1,4 +1,4 @@
-//! The parser: text in, tree out. Its grammar is that of the CEL specification, with optionals.
+//! The parser. It implements the grammar of the CEL specification, with optional syntax.
 
 mod lex;
 mod macros;

@@ -1,7 +1,7 @@
-//! `x-kubernetes-validations`: the rules that a schema has for its objects.
+//! `x-kubernetes-validations`: the validation rules of a schema.
 //!
-//! [`check`] looks at the rules of a definition: whether they can be read, and what they can cost. [`Rules::compile`] makes
-//! them ready for objects, and [`Rules::validate`] applies them.
+//! [`check`] verifies that the rules of a definition compile and stay within the cost limits. [`Rules::compile`]
+//! prepares them for evaluation, and [`Rules::validate`] applies them to an object.
 
 mod definition;
 mod object;

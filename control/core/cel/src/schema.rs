@@ -1,4 +1,4 @@
-//! What an OpenAPI schema says of the values of an object: their types, and how large they can get.
+//! Derives CEL types and size bounds from an OpenAPI schema.
 
 use crate::types::{Fields, ObjectType, Type, is_reserved};
 use dhow_api::{Tree, meta};

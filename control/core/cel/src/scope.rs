@@ -1,4 +1,4 @@
-//! The values of an environment's variables while expressions are evaluated.
+//! Variable bindings during evaluation.
 
 use crate::value::Value;
 use crate::{Env, Error, Issues, Program, failed};

@@ -1,4 +1,4 @@
-//! Types of expressions, and how messages spell them.
+//! The types of expressions, and their names in messages.
 
 use std::collections::BTreeMap;
 use std::fmt;

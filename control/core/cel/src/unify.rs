@@ -1,4 +1,4 @@
-//! Which type may stand where another is expected, and what that says about types that are still to be found.
+//! Type assignability, and inference of type parameters.
 
 use crate::types::Type;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Values at run time. What comes from an object is borrowed from its tree.
+//! Runtime values. Values read from an object borrow from its tree.
 
 mod compare;
 mod convert;

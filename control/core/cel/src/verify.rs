@@ -1,4 +1,4 @@
-//! What is looked at when all types are known: constants that can be read already, and lists of several types.
+//! Checks that run after type checking: constant arguments, and lists with mixed element types.
 
 use crate::ast::{Call, Expr, Item, Kind, Literal};
 use crate::functions::{clauses, pattern};

@@ -1,4 +1,4 @@
-//! The machine around the engine: what comes in, what goes out, and in which order.
+//! The state machine that wraps the Raft engine: its inputs, its outputs and their order.
 
 mod leading;
 mod messages;

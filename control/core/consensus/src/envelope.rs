@@ -1,9 +1,9 @@
-//! The bytes between members: the engine's messages, and those of ours that carry proposals and reads to the leader.
+//! The wire format between members: Raft messages, and our own messages that forward proposals and reads to the leader.
 //!
-//! The engine could forward proposals and reads itself, but would never tell how they end.
+//! The Raft engine could forward proposals and reads itself, but it would not report their outcome.
 //!
 //! ```text
-//! message = kind u8 | from u64 (the highest bit: a witness) | what follows for its kind          all little endian
+//! message = kind u8 | from u64 (the highest bit marks a witness) | payload of that kind          all little endian
 //! ```
 
 use crate::io::{ProposalId, ReadId, Refusal};

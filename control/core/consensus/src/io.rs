@@ -1,4 +1,4 @@
-//! What consensus is told and what it wishes for.
+//! The inputs and outputs of consensus.
 
 use crate::members::{ChangeError, MemberChange, Members};
 use crate::tail::{Entry, HardState, Position};

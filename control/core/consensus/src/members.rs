@@ -1,4 +1,4 @@
-//! Who is a member, and how that may change.
+//! The membership and the rules for changing it.
 
 use bytes::Bytes;
 use protobuf::Message as _;

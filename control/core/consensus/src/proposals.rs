@@ -1,8 +1,8 @@
-//! Who waits for which entry: what this member proposed, and what a leader took from others.
+//! Tracks pending proposals: this member's own, and those that a leader accepted from other members.
 //!
-//! A proposal is held until somebody leads, then sent to the leader of one term, which alone may append it. Once an
-//! entry of a later term is committed, nothing of that term can be committed any more that has not been seen: then it
-//! is held again and goes to the next leader. So a change of the leader costs a proposer time and no doubt.
+//! A proposal is held until there is a leader, then sent to the leader of one term, which alone may append it. Once an
+//! entry of a later term is committed, no unseen entry of that term can be committed, so the proposal is held again and
+//! sent to the next leader. A leader change therefore delays a proposal but does not make its outcome uncertain.
 
 use crate::io::{ProposalId, Refusal};
 use crate::tail::EntryKind;

@@ -1,7 +1,7 @@
-//! Who waits to read: this member's own reads, and on a leader those of the others.
+//! Tracks pending reads: this member's own and, on a leader, those of other members.
 //!
-//! A read asks the leader up to where the log is committed, and may be served once so much is applied. The leader asks
-//! a majority whether it still leads, once for all that ask at the same time: a round.
+//! A read gets the commit index from the leader and may be served once that index is applied. The leader confirms its
+//! leadership with a majority once for each batch of concurrent reads, called a round.
 
 use crate::io::ReadId;
 use crate::proposals::Incarnation;

@@ -1,4 +1,4 @@
-//! The end of the log, in memory, in the form in which the engine reads it.
+//! The in-memory tail of the log, in the form that the Raft engine reads.
 
 use crate::io::LagMax;
 use crate::members::Members;

@@ -1,4 +1,4 @@
-//! API aggregation: which versions of groups other servers serve, as APIServices say, and what that adds to discovery.
+//! API aggregation: the group versions that APIServices delegate to other servers, and their entries in discovery.
 
 use crate::access::user::User;
 use crate::view::View;

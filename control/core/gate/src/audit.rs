@@ -1,4 +1,4 @@
-//! The audit policy: how much is written down of which request.
+//! The audit policy: selects the level at which a request is logged.
 
 use crate::access::user::User;
 use crate::request::{RequestInfo, Target, Verb};

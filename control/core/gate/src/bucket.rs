@@ -1,5 +1,4 @@
-//! What a node may do for the guests that share buckets (`dhow_api::bucket`): to such objects alone, and only where it has
-//! a pod that asks for that.
+//! Validates and plans a node's writes to shared buckets (`dhow_api::bucket`), within their size limits.
 
 use crate::access::user::User;
 use crate::media::PatchType;

@@ -1,7 +1,7 @@
-//! Priority and fairness: which requests are served when there are more than can be served at a time.
+//! API priority and fairness: decides which requests are served under overload.
 //!
-//! [`Flows`] says to which priority level and to which flow a request belongs, by the FlowSchemas among the objects.
-//! [`Seats`] gives each level its share of what is served at a time, and those who wait for it their turn, flow by flow.
+//! [`Flows`] assigns a request to a priority level and a flow, based on the stored FlowSchemas. [`Seats`] gives each
+//! level its share of the concurrency limit and dispatches queued requests fairly across flows.
 
 mod defaults;
 mod seats;

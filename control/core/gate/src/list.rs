@@ -1,7 +1,7 @@
-//! Lists: which objects of which state, and where the next page begins.
+//! List requests: selection, revision and pagination.
 //!
-//! All pages of one list show the state that the first one showed. The store keeps no old versions, but it keeps the
-//! recent changes, and a change knows what was there before: an older state is the present one with those undone.
+//! All pages of a list show the same state as the first. The store keeps no old versions, but it keeps recent changes
+//! with their previous values, so an older state is the current one with those changes undone.
 
 use crate::options::{At, Continue, ListOptions};
 use dhow_api::kinds::Kind;

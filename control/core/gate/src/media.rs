@@ -1,4 +1,4 @@
-//! Media types: what a body is written in, and what a client wants to read.
+//! Content negotiation: the media types of request and response bodies.
 
 use dhow_api::decode::Media;
 use dhow_api::status::ApiError;

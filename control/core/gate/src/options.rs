@@ -1,5 +1,5 @@
-//! The parameters of requests: read from the query (and, for deletions, from the body), checked, and refused in
-//! Kubernetes' words.
+//! Parses and validates request options from the query (and from the body of a delete request), with the error messages
+//! of Kubernetes.
 
 use crate::media::PatchType;
 use crate::request::{Query, RequestInfo, Target, Verb, single_name, single_value};

@@ -1,8 +1,8 @@
-//! Admission policies: expressions in CEL that change and judge what is written, where bindings let them.
+//! Admission policies: CEL expressions that mutate and validate the writes that their bindings select.
 //!
-//! [`Policies`] are read, and their expressions compiled, whenever a policy or a binding changes; a request costs what it makes
-//! them evaluate. `mutate` changes the object of a request, `validate` refuses it or warns. What is wrong with a policy itself
-//! refuses the requests that it is about, unless its `failurePolicy` ignores that.
+//! [`Policies`] are loaded and compiled whenever a policy or a binding changes, so a request pays only for evaluation.
+//! `mutate` changes the object of a request; `validate` rejects it or warns. A misconfigured policy rejects the
+//! requests that it matches, unless its `failurePolicy` is `Ignore`.
 
 mod matches;
 mod mutate;

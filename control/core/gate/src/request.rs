@@ -1,5 +1,5 @@
-//! What a request asks for, read from its method, path and query alone: the words that authorisation, routing and
-//! error messages share.
+//! Parses the method, path and query of a request into the attributes that authorization, routing and error messages
+//! share.
 
 use std::borrow::Cow;
 

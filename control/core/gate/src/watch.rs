@@ -1,5 +1,5 @@
-//! What a watcher sees of a change: an object that begins to match its selectors is ADDED, one that ceases to is
-//! DELETED, whatever really happened to it.
+//! Converts a change to a watch event. An object that starts to match the selectors is ADDED and one that stops
+//! matching is DELETED, regardless of the actual operation.
 
 use crate::options::Selection;
 use dhow_api::Tree;

@@ -1,10 +1,10 @@
-//! Admission webhooks: which requests they are asked about, what they are told, and what follows from their answers.
+//! Admission webhooks: selects the webhooks to call, builds their requests and applies their responses.
 //!
-//! The write path states a [`Request`] and looks for its [`Verdict`] in the [`Consultation`] of the write. If there is none
-//! yet, the plan is given up. The caller then asks the webhooks, by [`Mutation`] or [`Validation`], which say whom to call
-//! with what, and plans again: equal requests have equal verdicts.
+//! The write path builds a [`Request`] and looks up its [`Verdict`] in the write's [`Consultation`]. If there is none
+//! yet, planning is aborted. The caller then calls the webhooks as directed by [`Mutation`] or [`Validation`], and
+//! plans again: equal requests have equal verdicts.
 //!
-//! A webhook that cannot be called, or whose answer cannot be used, is refused or ignored as its `failurePolicy` says.
+//! If a call fails or its response is invalid, the webhook's `failurePolicy` decides whether the request is rejected.
 
 mod config;
 mod consultation;

@@ -1,11 +1,11 @@
-//! The write path: a request's content and the present state in, a [`Plan`] out. Nothing is written here.
+//! The write path: turns a request body and the current state into a [`Plan`]. Nothing is written here.
 //!
-//! A write has two halves. The first makes a [`Draft`]: the object as it is to be, with defaults and what admission fills
-//! in. The second checks it and makes the plan. Whoever has to ask somebody else about a write does it in between, and may
-//! change the draft.
+//! A write has two phases. The first builds a [`Draft`]: the desired object, with defaults and the fields that
+//! admission sets. The second validates it and builds the plan. Policies and webhooks run in between and may change the
+//! draft.
 //!
-//! A plan carries the revisions that it was decided on, so the store refuses it if the world has moved; then the caller
-//! plans again (patches, unconditional updates) or says so to its client.
+//! A plan records the revisions that it was based on, so the store rejects it if they have changed. The caller then
+//! plans again (patches, unconditional updates) or reports the conflict to its client.
 
 mod admission;
 mod apply;

@@ -1,5 +1,5 @@
-//! A fast 64-bit hash with a fixed definition: it goes to disk and is compared between members, so it may never depend
-//! on a library's version. It finds accidents, not attacks.
+//! A fast 64-bit hash with a fixed definition. It is stored on disk and compared between members, so it must not depend
+//! on a library's version. It detects accidental corruption, not tampering.
 
 /// Collects bytes eight at a time.
 pub(crate) struct Hasher(u64);

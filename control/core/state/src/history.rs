@@ -1,4 +1,4 @@
-//! The recent changes, for watchers that resume.
+//! Recent changes, kept so that watches can resume.
 
 use crate::{Key, Object};
 use dhow_types::Revision;

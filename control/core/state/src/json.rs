@@ -1,4 +1,4 @@
-//! Finds where a value stands, or would stand, in the text of an object, and puts another in its place.
+//! Locates a value, or its insertion point, in an object's JSON text and replaces it.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! What an object is called.
+//! The key that identifies an object.
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -1,25 +1,26 @@
-//! The replicated state of a cluster: every object in its latest form, one revision for all of them, and the recent
-//! changes for those who watch.
+//! The replicated state of a cluster: the latest version of every object, one global revision, and recent changes for
+//! watches.
 //!
-//! [`Txn`] is what goes through the log: a few puts and deletes, each with what it [`Expect`]s to find. [`State::apply`]
-//! does all of a transaction or none of it, gives it the next [`Revision`](dhow_types::Revision), and leaves one [`Change`] an operation in the
-//! history. Reads are ranges over one ordered map, so a list in pages is the same walk as a list in one piece.
+//! A [`Txn`] is the unit of replication: a few puts and deletes, each with a precondition ([`Expect`]).
+//! [`State::apply`] applies it atomically, assigns it the next [`Revision`](dhow_types::Revision), and records one
+//! [`Change`] per operation in the history. Reads are ranges over one ordered map, so paginated and unpaginated lists
+//! use the same traversal.
 //!
 //! # Invariants
 //!
-//! * Equal transactions at equal indexes give equal states: no clock, no chance, no hash order. [`State::hash`] is the
-//!   proof that members compare.
-//! * The revision grows by exactly one with each accepted, non-empty transaction and by nothing else.
-//! * Objects are kept as the JSON text that clients gave, plus the few keys that selectors need. A tree is made only
-//!   when someone asks; `metadata.resourceVersion` is put into the text without writing the text anew.
-//! * There are no old versions beyond the bounded history: an older list is the present one with the changes since undone.
+//! * Equal transactions at equal indexes give equal states: no clock, randomness or hash order. Members compare
+//!   [`State::hash`] to verify this.
+//! * The revision increases by exactly one for each accepted, non-empty transaction, and at no other time.
+//! * Objects are stored as the JSON text that clients sent, plus the few keys that selectors need. Trees are parsed on
+//!   demand; `metadata.resourceVersion` is spliced into the text without serializing it again.
+//! * There are no old versions beyond the bounded history: an older list is the current one with later changes undone.
 //!
-//! Absent on purpose: what a kind means (the gate), how bytes get to a disk (the store), who may do what.
+//! Deliberately absent: the meaning of kinds (see the gate), persistence (see the store), and authorization.
 //!
 //! # Memory
 //!
-//! An object costs its JSON text plus about 350 bytes: 210 for the object and its reference count, 11 for its place in
-//! the map, the name, the UID, and for each label about 50 and its text, once for all objects that were made from each other.
+//! An object costs its JSON text plus about 350 bytes: 210 for the object and its reference count, 11 for its map
+//! entry, the name, the UID, and about 50 plus the text for each label, shared by all objects derived from one another.
 
 mod hash;
 mod history;

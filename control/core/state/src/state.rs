@@ -1,4 +1,4 @@
-//! The map of objects and what applying a transaction does to it.
+//! The map of objects, and the application of transactions to it.
 
 use crate::hash::Hasher;
 use crate::history::History;

@@ -1,4 +1,4 @@
-//! What goes through the log: compare-and-set transactions, and how they end.
+//! Compare-and-set transactions, which are replicated through the log, and their outcomes.
 
 use crate::object::Parsed;
 use crate::wire::{DecodeError, Reader, put_bytes, put_varint};

@@ -1,4 +1,4 @@
-//! The few forms that our binary encodings are made of: bytes, varints, and length-prefixed bytes.
+//! The primitives of our binary encodings: bytes, varints and length-prefixed bytes.
 
 use bytes::{Buf, Bytes};
 use std::sync::Arc;

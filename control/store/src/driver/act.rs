@@ -1,4 +1,4 @@
-//! Carries out what consensus asks for, in its order.
+//! Executes the outputs of consensus, in order.
 
 use super::{AppliedState, Driver, GATHER_MAX, Health, Reply, Waiting, Write};
 use crate::error::{Failure, WriteError};

@@ -1,4 +1,4 @@
-//! Reads the log back, and tells a torn end from damage.
+//! Reads the log, and distinguishes a torn last frame from damage.
 
 use super::{
     CHECKPOINT, CHECKPOINT_1, Checkpoint, Contents, ENTRY, ENTRY_1, FORMAT, FRAME_HEADER, FRAME_MAGIC, HARD_STATE,

@@ -1,11 +1,10 @@
-//! Prepares empty segments for the log on a thread of their own, so that no frame waits for them.
+//! Prepares empty log segments on a separate thread, so that no frame waits for one.
 //!
-//! Where there is a segment that nobody needs any more, a spare is made of it: zeros over what it holds take no new
-//! blocks and nothing of the file system's journal, and its blocks need not be freed. A busy log then goes round in
-//! the same few files.
+//! Obsolete segments are recycled as spares: overwriting one with zeros allocates no blocks, does not use the file
+//! system's journal, and avoids freeing its blocks. A busy log therefore cycles through the same few files.
 //!
-//! Zeros are written little by little, as the log fills what it has: as fast as the disk takes them, they made each of
-//! the log's own syncs wait five times as long.
+//! Zeros are written gradually, at the rate at which the log grows. Writing them at full speed makes each of the log's
+//! own syncs five times slower.
 
 use super::{Closed, sync_dir};
 use std::collections::VecDeque;

@@ -1,4 +1,4 @@
-//! Backups: a snapshot becomes a store again, and nothing else does.
+//! Tests that a store can be restored from a valid snapshot and from nothing else.
 
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Alone, Config, Filter, From, ImageError, OpenError, Replica, SnapshotError, WatchItem, restore};

@@ -1,5 +1,5 @@
-//! A month of a cluster's life, replayed as fast as the disk allows: the object database must not grow with what has
-//! been, only with what is.
+//! Replays a month of cluster activity as fast as the disk allows. The object database must grow only with live data,
+//! not with history.
 
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Alone, Config, Replica};

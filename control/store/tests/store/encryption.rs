@@ -1,4 +1,5 @@
-//! Encryption at rest: nothing confidential is readable on the disk or in a backup, and only the right key opens it.
+//! Tests of encryption at rest: no confidential data is readable on disk or in a backup, and only the right key
+//! decrypts it.
 
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{

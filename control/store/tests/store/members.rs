@@ -1,4 +1,5 @@
-//! Several members in one process: what is acknowledged by any is on all, whoever stops, starts, joins or leaves.
+//! Tests with several members in one process: an acknowledged write reaches all of them while members stop, start, join
+//! and leave.
 
 use bytes::Bytes;
 use dhow_state::{Expect, Key, Op, Rejected, Txn};

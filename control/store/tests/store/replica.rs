@@ -1,4 +1,4 @@
-//! The store as its users see it: what is acknowledged stays, whatever happens to the process.
+//! Tests of the store's public API: acknowledged writes survive any failure of the process.
 
 use bytes::Bytes;
 use dhow_state::{Expect, HistoryMax, Key, Op, Rejected, Txn};

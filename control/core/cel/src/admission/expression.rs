@@ -1,4 +1,4 @@
-//! One expression about a request.
+//! A single compiled admission expression.
 
 use crate::{CALL_COST_MAX, Env, Program, Scope, Type, Value};
 use dhow_api::field::{Fault, Path};

@@ -1,4 +1,4 @@
-//! What the expressions of mutations build, as JSON.
+//! Converts the results of mutation expressions to JSON.
 
 use crate::value::{ObjectLiteral, Value};
 use base64::prelude::{BASE64_STANDARD, Engine};

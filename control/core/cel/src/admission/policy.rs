@@ -1,4 +1,4 @@
-//! A ValidatingAdmissionPolicy or MutatingAdmissionPolicy, made ready once for all requests.
+//! A ValidatingAdmissionPolicy or MutatingAdmissionPolicy, compiled once and reused for all requests.
 
 use super::expression::{Expression, Outcome};
 use super::{Change, Conditions, Input, Params, env, patch};

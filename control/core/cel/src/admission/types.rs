@@ -1,4 +1,4 @@
-//! The types of what expressions about requests look at.
+//! The types of the variables in admission expressions.
 
 use crate::schema::{Decl, Resource};
 use crate::types::{Fields, ObjectType, Type};

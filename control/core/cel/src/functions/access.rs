@@ -1,4 +1,4 @@
-//! Looking into lists, maps and optionals.
+//! Indexing and field selection on lists, maps and optionals.
 
 use super::Row;
 use crate::value::{Key, Value};

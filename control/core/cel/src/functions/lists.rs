@@ -1,4 +1,4 @@
-//! Lists as numbers, sets and sequences.
+//! List functions: aggregates, set operations and sequence operations.
 
 use super::Row;
 use crate::budget::Budget;

@@ -1,4 +1,4 @@
-//! URLs, addresses and networks.
+//! URL, IP address and CIDR functions.
 
 use super::{Opaque, Row};
 use crate::value::Value;

@@ -1,4 +1,4 @@
-//! Values that only functions look into.
+//! Opaque values, which only library functions can inspect.
 
 use super::authorizer::{Authorizer, AuthorizerCheck, Decision};
 use super::network::{Cidr, Url};

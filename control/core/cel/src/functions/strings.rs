@@ -1,4 +1,4 @@
-//! Text: searching, cutting, joining, patterns.
+//! String functions: searching, splitting, joining and regular expressions.
 
 use super::{Row, printf};
 use crate::budget::Budget;

@@ -1,4 +1,4 @@
-//! The parts of moments and durations.
+//! Accessors for the components of timestamps and durations.
 
 use super::Row;
 use crate::value::Value;

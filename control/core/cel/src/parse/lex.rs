@@ -1,4 +1,4 @@
-//! Tokens of an expression.
+//! The lexer.
 
 use super::text;
 use crate::issue::Issue;

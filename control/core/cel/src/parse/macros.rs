@@ -1,4 +1,4 @@
-//! Macros: calls that the parser replaces by comprehensions and presence tests.
+//! Macros: calls that the parser expands to comprehensions and presence tests.
 
 use crate::ast::{Expr, Fold, Item, Kind, Literal, SelectMode};
 use crate::issue::Issue;

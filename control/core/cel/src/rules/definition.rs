@@ -1,4 +1,4 @@
-//! What is wrong with the rules of a definition.
+//! Validates the rules of a CustomResourceDefinition.
 
 use super::{additional, compile, env_of, rules_of};
 use crate::schema::{Decl, REQUEST_BYTES_MAX, Resource};

@@ -1,4 +1,4 @@
-//! The rules of a schema, applied to an object.
+//! Applies the rules of a schema to an object.
 
 use super::{Node, Rule, Rules};
 use crate::value::Value;

@@ -1,4 +1,4 @@
-//! Which values are equal, and which is the greater.
+//! Equality and ordering of values.
 
 use super::Value;
 use crate::budget::Budget;

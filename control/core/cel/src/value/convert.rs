@@ -1,4 +1,4 @@
-//! Durations and floating-point numbers as Go writes them.
+//! Formats durations and floating-point numbers as Go does.
 
 /// The seconds of a duration: `90s`, `1.5s`.
 pub(crate) fn format_duration(nanos: i64) -> String {

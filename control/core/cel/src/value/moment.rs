@@ -1,4 +1,4 @@
-//! Moments, with the offset that they were written with.
+//! Timestamps that keep their original UTC offset.
 
 use crate::{Error, failed};
 use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};

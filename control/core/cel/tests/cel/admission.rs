@@ -1,4 +1,4 @@
-//! What match conditions and policies say of requests.
+//! Tests of match conditions and admission policies.
 
 use dhow_api::Tree;
 use dhow_api::field::Path;

@@ -1,4 +1,4 @@
-//! Rules that would never end, or fill the memory or the stack, are refused.
+//! Tests that expressions cannot run forever or exhaust the memory or the stack.
 
 use dhow_cel::{Env, Scope, Type, Value};
 use serde_json::json;

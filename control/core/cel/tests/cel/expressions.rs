@@ -1,4 +1,4 @@
-//! Expressions and what they give: a table of text, `UPDATE_EXPECT=1` writes it anew.
+//! Checks a table of expressions and their results. `UPDATE_EXPECT=1` regenerates the table.
 
 #![expect(clippy::disallowed_methods, reason = "the table is a file, which this test can write anew")]
 

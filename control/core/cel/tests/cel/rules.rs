@@ -1,4 +1,4 @@
-//! Rules of schemas: what they say of objects, and which of them a definition may not have.
+//! Tests of schema rules: validating objects, and rejecting invalid rules in a definition.
 
 use dhow_api::field::Path;
 use dhow_cel::rules::{Rules, check};

@@ -1,4 +1,4 @@
-//! What a leader does beside replicating: it takes proposals and reads, changes the members, and hands over.
+//! A leader's duties besides replication: proposals, reads, membership changes and leadership transfer.
 
 use super::*;
 use crate::envelope::{Forward, Verdict};

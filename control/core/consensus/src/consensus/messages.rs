@@ -1,6 +1,7 @@
-//! What other members say, and what is said to them.
+//! Sends messages to other members and handles theirs.
 //!
-//! The engine trusts its peers: some messages that no sound peer sends would end the process. They are dropped here.
+//! The Raft engine trusts its peers: some messages that no correct peer sends would abort the process. They are dropped
+//! here.
 
 use super::*;
 use crate::envelope::{Forward, Sender, Verdict, encode_engine};

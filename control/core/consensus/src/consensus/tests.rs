@@ -1,3 +1,5 @@
+//! Tests of consensus on a simulated network.
+
 mod members;
 mod net;
 

@@ -1,4 +1,4 @@
-//! Who may do what. Each [`Rule`] looks at a request and either allows it or has no opinion; nobody's opinion means no.
+//! Authorization. Each [`Rule`] either allows a request or has no opinion; a request that no rule allows is denied.
 
 use super::user::{AUTHENTICATED, BOOTSTRAPPERS, CONTROL_BOOTSTRAPPERS, MASTERS, SERVICE_ACCOUNTS, User};
 use super::{bucket, certificates, ingress, rbac};

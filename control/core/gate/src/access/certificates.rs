@@ -1,5 +1,4 @@
-//! Requests for certificates: what they must hold, who may decide on them, and what the cluster's own signers make of
-//! them.
+//! CertificateSigningRequests: validation, permission to approve and sign, and the policies of the built-in signers.
 
 use super::authorize::authorize;
 use super::rbac::ask;

@@ -1,4 +1,4 @@
-//! Impersonation: a caller who asks to be taken for somebody else, as `kubectl --as` does.
+//! Impersonation: lets a caller act as another user, as `kubectl --as` does.
 
 use super::authorize::authorize;
 use super::rbac::ask;

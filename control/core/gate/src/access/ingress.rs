@@ -1,4 +1,4 @@
-//! Which Secrets a node reads to serve Ingresses and Gateways: the keys and passwords that one of them names, and no others.
+//! Authorizes a node to read the Secrets (keys and passwords) that Ingresses and Gateways refer to, and no others.
 
 use super::authorize::contains;
 use crate::request::ResourceRequest;

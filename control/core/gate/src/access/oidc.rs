@@ -1,4 +1,4 @@
-//! What the tokens of other issuers say (OpenID Connect), and who is let in without any credential.
+//! Maps OpenID Connect tokens to users, and configures anonymous access.
 
 use super::user::{RESERVED_PREFIX, User};
 use dhow_api::field::{Fault, Faults, Path};

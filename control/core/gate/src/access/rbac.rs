@@ -1,7 +1,7 @@
-//! RBAC: what roles allow those who are bound to them.
+//! RBAC authorization and the prevention of privilege escalation.
 //!
-//! Bindings and roles are read into a [`Policy`], which is good until one of them changes. So a change counts from the next
-//! request on, and most requests read none of them.
+//! Bindings and roles are indexed in a [`Policy`], which is valid until one of them changes. A change therefore applies
+//! from the next request on, and most requests read no roles or bindings.
 
 use super::authorize::authorize;
 use super::user::{SERVICE_ACCOUNT_PREFIX, User};

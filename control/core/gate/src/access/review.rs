@@ -1,4 +1,4 @@
-//! Reviews of access, `authorization.k8s.io`: what somebody may do, answered by the rules that every request goes through.
+//! Access reviews (`authorization.k8s.io`), answered by the same rules that authorize every request.
 
 use super::authorize::{OWN_REVIEWS, authorize};
 use super::user::{MASTERS, User};

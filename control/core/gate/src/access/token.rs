@@ -1,8 +1,8 @@
-//! Tokens of service accounts: what one says, who may have it, and whom it speaks for as long as all of that is so.
+//! Service account tokens: their claims, the checks for issuing one, and authentication.
 //!
-//! A token names its service account, and mostly an object that it is bound to, by name and UID. It is good until it is
-//! over, and not longer than these objects are there: [`holder`] looks at the state each time. The claims are those of
-//! Kubernetes, so that whoever reads tokens elsewhere understands them.
+//! A token identifies its ServiceAccount, and usually a bound object, by name and UID. It is valid until it expires or
+//! one of these objects is deleted: [`holder`] checks the state on every use. The claims match those of Kubernetes, so
+//! that external verifiers understand them.
 
 use super::user::{SERVICE_ACCOUNT_PREFIX, User};
 use crate::view::{Name, View};

@@ -1,4 +1,4 @@
-//! Who asks.
+//! The identity of a caller, and the well-known users and groups.
 
 use dhow_api::{Tree, meta};
 use serde_json::{Map, json};

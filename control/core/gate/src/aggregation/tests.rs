@@ -1,4 +1,4 @@
-//! APIServices in, discovery and conditions out.
+//! Tests of the discovery documents and conditions derived from APIServices.
 
 use super::*;
 use dhow_state::{Expect, HistoryMax, Key, Op, State, Txn};

@@ -1,4 +1,4 @@
-//! What webhooks are asked about: a request that has been let in so far.
+//! The admission request that webhooks and policies evaluate.
 
 use crate::access::user::User;
 use crate::request::{Query, ResourceRequest};

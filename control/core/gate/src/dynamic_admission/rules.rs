@@ -1,4 +1,4 @@
-//! Which requests a webhook is called for.
+//! Matches requests against the rules and selectors of webhooks and policies.
 
 use super::request::{Operation, Request};
 use crate::view::View;

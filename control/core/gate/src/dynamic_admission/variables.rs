@@ -1,4 +1,4 @@
-//! A request as expressions see it.
+//! The CEL variables of an admission request.
 
 use super::request::Request;
 use super::review::admission_review;

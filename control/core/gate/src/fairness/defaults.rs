@@ -1,4 +1,4 @@
-//! The priority levels and FlowSchemas of every cluster: upstream's.
+//! The default priority levels and FlowSchemas, as in Kubernetes.
 
 use crate::access::user::{AUTHENTICATED, MASTERS, NODES, SERVICE_ACCOUNTS, UNAUTHENTICATED};
 use dhow_api::{Tree, meta};

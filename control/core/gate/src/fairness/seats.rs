@@ -1,8 +1,8 @@
-//! Seats: how many requests of each priority level are served at a time, and who is next.
+//! Seats: the concurrency limit of each priority level, and the order in which queued requests are served.
 //!
-//! A level has its share of all seats, and may use what others can lend and do not need. Who finds no seat waits in one
-//! of the level's queues: of a few that its flow may use (the hand), the shortest. Queues take turns by what each has
-//! had already, so a flow that sends a thousand requests waits for itself, and not others for it.
+//! A level has a share of all seats and may borrow idle seats that other levels can lend. A request that gets no seat
+//! waits in the shortest of the few queues assigned to its flow (the hand). Queues are served according to the service
+//! they have already received, so a flow that sends a thousand requests delays only itself.
 
 use dhow_types::Rng;
 use std::collections::VecDeque;

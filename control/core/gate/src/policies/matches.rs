@@ -1,4 +1,4 @@
-//! Which requests a policy or a binding is about: `MatchResources`.
+//! `MatchResources`: selects the requests that a policy or a binding applies to.
 
 use super::PolicyContext;
 use crate::dynamic_admission::rules::{Rule, RuleTarget, is_exempt, seen_as, selects_namespace, selects_object};

@@ -1,4 +1,4 @@
-//! The objects that configure a policy: its `paramKind` says of which kind they are, the `paramRef` of a binding which.
+//! Resolves the parameter objects of a policy from its `paramKind` and the binding's `paramRef`.
 
 use super::{Binding, Policy};
 use crate::view::View;

@@ -1,4 +1,4 @@
-//! What policies make of writes. Each case is a policy, its binding and a ConfigMap that somebody creates.
+//! Tests of admission policies. Each case has a policy, its binding and a ConfigMap to create.
 
 use super::Policies;
 use crate::access::user::User;

@@ -1,4 +1,4 @@
-//! The webhooks that configurations register.
+//! Reads webhooks from their configuration objects.
 
 use crate::dynamic_admission::rules::Rule;
 use crate::view::View;

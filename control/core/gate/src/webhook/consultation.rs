@@ -1,4 +1,4 @@
-//! What policies and webhooks have said about one write so far.
+//! The results of policies and webhooks collected so far for one write.
 
 use super::config::Webhooks;
 use crate::access::user::User;

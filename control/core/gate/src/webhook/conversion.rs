@@ -1,4 +1,4 @@
-//! ConversionReview: custom objects of one version, made into those of another by their owner's webhook.
+//! ConversionReview: converts custom objects between versions through their conversion webhook.
 
 use dhow_api::field::{Faults, Path, quote};
 use dhow_api::{Tree, meta, validate};

@@ -1,4 +1,4 @@
-//! Asks the webhooks that may change an object, one after the other: each sees what the others have made of it.
+//! Runs mutating webhooks in order, so that each sees the changes made by the previous ones.
 
 use super::consultation::{Phase, Question, Verdict};
 use super::review::{self, WebhookType};

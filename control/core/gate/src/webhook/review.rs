@@ -1,4 +1,4 @@
-//! AdmissionReview: the question to a webhook, and its answer.
+//! Parses and validates a webhook's AdmissionReview response.
 
 use crate::dynamic_admission::review::GROUP;
 use base64::Engine;

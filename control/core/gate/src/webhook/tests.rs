@@ -1,4 +1,4 @@
-//! Which webhooks are called, what they see, and what becomes of their answers; the calls themselves are functions.
+//! Tests of webhook selection, requests and responses. Plain functions stand in for the HTTP calls.
 
 use super::*;
 use crate::access::user::User;

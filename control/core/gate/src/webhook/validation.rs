@@ -1,4 +1,4 @@
-//! Asks the webhooks that may only refuse an object, all at once.
+//! Runs validating webhooks concurrently.
 
 use super::consultation::{Question, Verdict};
 use super::review::{self, WebhookType};

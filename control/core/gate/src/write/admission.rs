@@ -1,8 +1,8 @@
-//! Built-in admission: what the write of an object goes through that needs more than the object.
+//! Built-in admission: the steps of a write that need more than the object itself.
 //!
-//! Each [`Plugin`] is a row of [`ADMISSION`] and has its functions in the file of its subject. A write of an object passes
-//! four phases: `default` fills the draft, which is then checked by the rules of its kind; `admit` refuses or warns;
-//! `claim` takes what no two objects may have, in the transaction of the object; `release` gives it back.
+//! Each [`Plugin`] is a row of [`ADMISSION`], with its functions in the file for its subject. There are four phases:
+//! `default` fills in the draft, which is then validated by the rules of its kind; `admit` rejects or warns; `claim`
+//! allocates unique values in the object's transaction; `release` frees them.
 
 use super::{Context, Part, approval, classes, limits, node, pod, pod_security, policy, quota, service, storage};
 use crate::access::rbac;

@@ -1,4 +1,4 @@
-//! Server-side apply: a PATCH that says what its author cares for, and creates the object if it is not there.
+//! Server-side apply: a PATCH that declares the fields its manager owns, and creates the object if it is missing.
 
 use super::consult::{self, SubresourceWrite};
 use super::draft::Old;

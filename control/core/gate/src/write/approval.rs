@@ -1,5 +1,4 @@
-//! What requests for certificates need beyond their kind's file: who asks, a request that is one, and the times of
-//! decisions.
+//! Admission of CertificateSigningRequests: records the requester, validates the request and timestamps conditions.
 
 use super::admission::Attributes;
 use crate::access::certificates;

@@ -1,8 +1,8 @@
-//! Claims: records beside an object that hold what no two objects may have, an address or a port.
+//! Claims: separate records that reserve a unique value, such as an address or a port, for one object.
 //!
-//! A claim is written and removed in the transaction of the object that holds it, and expects to find nothing. So two
-//! members that plan at the same moment cannot both get the same address: the state refuses the second, whoever planned
-//! it, and the plan is made anew.
+//! A claim is written and removed in the transaction of the object that holds it, and requires that no such claim
+//! exists. Two members that plan concurrently therefore cannot get the same address: the state rejects the second
+//! transaction, and it is planned again.
 
 use super::Context;
 use bytes::Bytes;

@@ -1,5 +1,4 @@
-//! What pods get from the classes that they name: a priority, and what their runtime costs and where it is. And the class of
-//! Ingresses that name none.
+//! Applies a Pod's PriorityClass and RuntimeClass (overhead and scheduling), and the default IngressClass.
 
 use super::admission::Attributes;
 use dhow_api::kinds::SYSTEM_PRIORITY_CLASSES;

@@ -1,5 +1,5 @@
-//! Puts a write before admission policies and webhooks: those that may change it between its two halves, the others before it
-//! is stored. Where nobody means such a write, this costs a look at the rules; where there is nobody, nothing.
+//! Submits a write to admission policies and webhooks: mutating ones between its two phases, validating ones before it
+//! is stored. If none matches, this costs only a scan of the rules; if none is configured, nothing.
 
 use super::admission::{self, Attributes};
 use super::draft::Old;

@@ -1,4 +1,4 @@
-//! DELETE: at once, gracefully, or as soon as nobody's finalizer keeps the object.
+//! DELETE: immediate, graceful, or deferred until all finalizers are removed.
 
 use super::{Context, Name, Plan, Reply, admission, consult, details, encode_stored, existing, put, tree_of};
 use crate::options::{DeleteOptions, Disruption, Propagation};

@@ -1,4 +1,4 @@
-//! A write between its two halves.
+//! The state of a write between its two phases.
 
 use super::{Context, Part, Plan, consult, create, update};
 use dhow_api::Tree;

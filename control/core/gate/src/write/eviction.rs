@@ -1,5 +1,5 @@
-//! Eviction: a deletion that the pod's disruption budget has to allow. The budget is charged in the same transaction,
-//! so that two evictions cannot both take the last place.
+//! Eviction: a deletion that the Pod's disruption budget must allow. The budget is charged in the same transaction, so
+//! two evictions cannot both use the last allowed disruption.
 
 use super::consult::{self, SubresourceWrite};
 use super::{Context, Name, Plan, Reply, delete, encode, existing};

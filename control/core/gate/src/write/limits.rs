@@ -1,5 +1,4 @@
-//! LimitRange admission: what the containers of a namespace get if they ask for nothing, and how much they and its claims may
-//! ask for.
+//! LimitRange admission: default resources for containers, and bounds for containers and PersistentVolumeClaims.
 
 use super::Part;
 use super::admission::Attributes;

@@ -1,4 +1,4 @@
-//! What nodes need beyond their kind's file: since when they drive pods away, and that an agent speaks for its own alone.
+//! Admission of Nodes: timestamps taints that evict Pods, and restricts an agent to its own Node.
 
 use super::admission::Attributes;
 use crate::access::user::User;

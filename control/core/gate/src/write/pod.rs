@@ -1,4 +1,4 @@
-//! What pods need beyond their kind's file: the ServiceAccount that a new one names, and their binding to a node.
+//! Admission of Pods: resolves the ServiceAccount of a new Pod, and binds a Pod to a Node.
 
 use super::admission::Attributes;
 use super::consult::{self, SubresourceWrite};

@@ -1,6 +1,6 @@
-//! Pod Security admission: the labels of a namespace say which pods it takes, which it only warns of.
+//! Pod Security admission: a namespace's labels decide which Pods are rejected and which cause a warning.
 //!
-//! What the levels `baseline` and `restricted` ask for is in [`checks`].
+//! The requirements of the `baseline` and `restricted` levels are in [`checks`].
 
 use super::admission::Attributes;
 use super::{Part, View};

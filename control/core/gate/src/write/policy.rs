@@ -1,5 +1,5 @@
-//! What is written about admission: the expressions of policies and webhooks, and whether those who bind a policy to objects may
-//! read these. What the expressions of a policy do not fit is told in its status.
+//! Admission of policies, bindings and webhook configurations: compiles their expressions and checks that the author
+//! may read the parameter objects. Type errors in a policy's expressions are reported in its status.
 
 use super::admission::Attributes;
 use super::{Context, Name};

@@ -1,7 +1,7 @@
-//! ResourceQuota admission: what a write uses more of is added to the quotas of its namespace, in the same transaction, or
-//! refused.
+//! ResourceQuota admission: charges a write's additional usage to the quotas of its namespace in the same transaction,
+//! or rejects the write.
 //!
-//! Nothing is given back when objects go. Instead what a namespace uses is counted anew before anything is refused.
+//! Deleting an object releases no usage. Instead, the namespace's usage is recomputed before a write is rejected.
 
 use super::admission::Attributes;
 use super::encode;

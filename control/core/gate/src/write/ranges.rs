@@ -1,4 +1,4 @@
-//! The ranges that addresses and ports of Services come from.
+//! The ranges from which Service addresses and ports are allocated.
 
 use super::View;
 use dhow_api::{Tree, meta};

@@ -1,5 +1,5 @@
-//! The last word on an object: the checks of its kind, and beside them what is written in CEL. A definition has rules for the
-//! objects of its kind; the rules themselves are checked with the definition.
+//! Final validation of an object: the checks of its kind and its CEL rules. A CustomResourceDefinition declares the
+//! rules for its objects; the rules themselves are validated with the definition.
 
 use dhow_api::field::{Fault, FaultKind, Faults, Path};
 use dhow_api::kinds::{DEFINITIONS, Kind};

@@ -1,8 +1,7 @@
-//! Addresses and ports of Services: given out here, never given twice. Which of them an update keeps is said in the
-//! kind's own file.
+//! Allocates unique addresses and ports to Services. The kind's own file defines which of them an update keeps.
 //!
-//! Two services that are planned at the same moment may choose the same address: what a service has, it claims
-//! ([`super::claims`]), so that the state takes only one of them.
+//! Two Services that are planned concurrently may choose the same address. Each claims its allocations
+//! ([`super::claims`]), so the state accepts only one of them.
 
 use super::admission::Attributes;
 use super::ranges::AddressRange;

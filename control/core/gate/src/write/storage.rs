@@ -1,4 +1,4 @@
-//! What claims need beyond their kind's file: the class of those that name none, and whether one lets them grow.
+//! Admission of PersistentVolumeClaims: sets the default StorageClass and checks that the class allows expansion.
 
 use super::admission::Attributes;
 use dhow_api::kinds;

@@ -1,4 +1,4 @@
-//! A small cluster in memory: requests as tables, answers as they would be seen.
+//! Table-driven tests of the write path against a small in-memory cluster.
 
 use super::*;
 use crate::media::PatchType;

@@ -1,4 +1,4 @@
-//! PUT and PATCH, of whole objects and of their parts.
+//! PUT and PATCH of whole objects and of their subresources.
 
 use super::admission::{self, Attributes};
 use super::draft::Old;

@@ -1,3 +1,5 @@
+//! Tests of the replicated state.
+
 use super::*;
 use bytes::Bytes;
 use dhow_types::{Rng, Time};

@@ -1,4 +1,4 @@
-//! Members that join, lag, leave, or only vote.
+//! Tests of members that join, lag, leave or only vote.
 
 use super::*;
 use crate::members::ChangeError;

@@ -1,4 +1,4 @@
-//! Some members, their disks and a network, in memory.
+//! An in-memory simulation of members, their disks and the network.
 
 use super::super::*;
 

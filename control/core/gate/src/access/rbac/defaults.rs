@@ -1,4 +1,4 @@
-//! The roles that manifests count on in every cluster, and who has them from the beginning.
+//! The default roles and bindings that manifests expect in every cluster.
 
 use crate::access::user::{AUTHENTICATED, MASTERS, SERVICE_ACCOUNTS, UNAUTHENTICATED};
 use dhow_api::kinds::CLUSTER_SIGNERS;

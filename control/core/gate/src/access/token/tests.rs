@@ -1,4 +1,4 @@
-//! A service account with a pod and its node: what tokens may be had, and when they end.
+//! Tests of issuing and invalidating tokens, with a ServiceAccount, a Pod and its Node.
 
 use super::*;
 use dhow_state::{Expect, HistoryMax, Op, State, Txn};

@@ -1,4 +1,5 @@
-//! The checks of the levels `baseline` and `restricted`, with upstream's names and words, by the release that they came with.
+//! The checks of the `baseline` and `restricted` levels, with upstream's names and messages, by the release that added
+//! them.
 
 use super::{Level, Version, Violations, Wanted};
 use dhow_api::{Tree, meta};

@@ -1,4 +1,4 @@
-//! What a new pod gets of its ServiceAccount.
+//! Tests of the fields that a new Pod inherits from its ServiceAccount.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What the API adds to lists that clients replace.
+//! Tests of entries that the API adds to lists that clients replace.
 
 use super::*;
 

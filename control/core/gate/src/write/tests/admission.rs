@@ -1,4 +1,4 @@
-//! What classes and the labels of namespaces do to pods.
+//! Tests of the effect of classes and namespace labels on Pods.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Server-side apply, and the account of who has written what.
+//! Tests of server-side apply and managed fields.
 
 use super::*;
 

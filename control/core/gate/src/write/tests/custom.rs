@@ -1,4 +1,4 @@
-//! Kinds that definitions add, and their objects.
+//! Tests of CustomResourceDefinitions and custom objects.
 
 use super::*;
 

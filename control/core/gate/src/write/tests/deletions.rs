@@ -1,4 +1,4 @@
-//! What goes at once, what waits, and for what.
+//! Tests of immediate and deferred deletion.
 
 use super::*;
 use crate::options::Propagation;

@@ -1,4 +1,4 @@
-//! Evictions and the disruption budgets that have to allow them.
+//! Tests of evictions and disruption budgets.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Writes that change nothing, whoever makes them, and what older releases stored.
+//! Tests of no-op writes by any client, and of objects stored by older releases.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Lists and watches of what was written, and the options of both.
+//! Tests of lists, watches and their options.
 
 use super::*;
 use crate::RequestInfo;

@@ -1,4 +1,4 @@
-//! The addresses and ports of services, and the claims that keep them apart.
+//! Tests of allocating and claiming Service addresses and ports.
 
 use super::*;
 use std::net::IpAddr;

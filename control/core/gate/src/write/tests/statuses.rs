@@ -1,4 +1,4 @@
-//! What a write of a status changes, and what it leaves alone.
+//! Tests of which fields a status write changes and which it preserves.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Writes of `scale`, `resize` and `ephemeralcontainers`.
+//! Tests of writes to `scale`, `resize` and `ephemeralcontainers`.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The class of a PersistentVolumeClaim, and how it may grow.
+//! Tests of the StorageClass and the expansion of PersistentVolumeClaims.
 
 use super::*;
 
