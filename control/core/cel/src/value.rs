@@ -12,7 +12,7 @@ use crate::types::Type;
 use crate::{Error, failed};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use dhow_api::Tree;
-use dhow_api::decode::duration_ns;
+use dhow_types::duration_ns;
 use std::fmt;
 use std::ops::Deref;
 use std::rc::Rc;

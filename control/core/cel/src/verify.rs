@@ -6,7 +6,7 @@ use crate::issue::Issue;
 use crate::types::Type;
 use crate::unify::Mapping;
 use crate::value::Moment;
-use dhow_api::decode::duration_ns;
+use dhow_types::duration_ns;
 
 /// Completes the types of a tree, reads its patterns, and finds the faults of its constants.
 pub(crate) fn verify(expr: &mut Expr, mapping: &Mapping, issues: &mut Vec<Issue>) {

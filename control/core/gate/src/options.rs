@@ -6,13 +6,13 @@ use crate::request::{Query, RequestInfo, Target, Verb, single_name, single_value
 use base64::Engine;
 use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 use dhow_api::Tree;
-use dhow_api::decode::{Validation, duration_ns};
+use dhow_api::decode::Validation;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::kinds::Kind;
 use dhow_api::meta;
 use dhow_api::selector::{FieldSelector, LabelSelector};
 use dhow_api::status::ApiError;
-use dhow_types::{Revision, Time};
+use dhow_types::{Revision, Time, duration_ns};
 use serde_json::json;
 
 /// Which objects of a collection are meant.

@@ -5,7 +5,7 @@ use crate::budget::Budget;
 use crate::types::Type;
 use crate::value::{Moment, Value, compare, equal, format_duration, go_double};
 use crate::{Error, failed, no_overload};
-use dhow_api::decode::duration_ns;
+use dhow_types::duration_ns;
 use std::cmp::Ordering;
 use std::rc::Rc;
 
