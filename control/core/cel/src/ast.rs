@@ -2,7 +2,7 @@
 
 use crate::functions::Function;
 use crate::types::Type;
-use regex_lite::Regex;
+use dhow_api::regexp::Regex;
 
 /// Deeper trees are refused: each level costs stack when the tree is checked, evaluated and dropped.
 pub(crate) const HEIGHT_MAX: u16 = 250;

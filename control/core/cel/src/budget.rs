@@ -1,10 +1,15 @@
 //! The cost budget of an evaluation.
 
 use crate::Error;
+use dhow_api::regexp::Regex;
 
 /// How much may be gone through or made for each unit of cost. Kubernetes' costs do not count everything: comparing two
 /// objects costs little there, however large they are.
 const WORK_PER_COST: u64 = 8;
+
+/// The work charged for compiling a pattern at run time, which Kubernetes' costs ignore but which takes as long as visiting
+/// thousands of values. It allows 8,000 compilations within a cost limit of 1,000,000; one more exceeds the limit.
+const WORK_PER_PATTERN: usize = 1_000;
 
 /// What an evaluation has cost so far, and where it ends.
 #[derive(Debug)]
@@ -12,11 +17,13 @@ pub(crate) struct Budget {
     limit: u64,
     spent: u64,
     work: u64,
+    /// The last pattern that was compiled at run time, with its source.
+    pattern: Option<(String, Regex)>,
 }
 
 impl Budget {
     pub(crate) fn new(limit: u64) -> Budget {
-        Budget { limit, spent: 0, work: 0 }
+        Budget { limit, spent: 0, work: 0, pattern: None }
     }
 
     /// What has been spent, by Kubernetes' account.
@@ -45,5 +52,17 @@ impl Budget {
     /// [`work`](Budget::work) for text.
     pub(crate) fn text(&mut self, bytes: usize) -> Result<(), Error> {
         self.work(bytes / 16 + 1)
+    }
+
+    /// Compiles a pattern that is not a constant and charges for it. Repeating the previous pattern, as a loop does, is free.
+    pub(crate) fn pattern(&mut self, text: &str, compile: fn(&str) -> Result<Regex, Error>) -> Result<&Regex, Error> {
+        let compiled = match self.pattern.take() {
+            Some(last) if last.0 == text => last,
+            _ => {
+                self.work(WORK_PER_PATTERN)?;
+                (text.to_owned(), compile(text)?)
+            }
+        };
+        Ok(&self.pattern.insert(compiled).1)
     }
 }

@@ -4,7 +4,7 @@ use super::{Row, printf};
 use crate::budget::Budget;
 use crate::value::{List, Value, equal};
 use crate::{Error, failed, no_overload};
-use regex_lite::Regex;
+use dhow_api::regexp::{self, Regex};
 
 pub(super) const ROWS: &[Row] = &[
     ("contains", &[".string, string -> bool"], |args, _| match args {
@@ -19,10 +19,12 @@ pub(super) const ROWS: &[Row] = &[
         [Value::String(text), Value::String(end)] => Ok(Value::Bool(text.ends_with(&**end))),
         _ => Err(no_overload()),
     }),
-    ("matches", &["string, string -> bool", ".string, string -> bool"], |args, _| search(Search::Matches, args)),
-    ("find", &[".string, string -> string"], |args, _| search(Search::Find, args)),
-    ("findAll", &[".string, string -> list(string)", ".string, string, int -> list(string)"], |args, _| {
-        search(Search::FindAll, args)
+    ("matches", &["string, string -> bool", ".string, string -> bool"], |args, budget| {
+        search(Search::Matches, args, budget)
+    }),
+    ("find", &[".string, string -> string"], |args, budget| search(Search::Find, args, budget)),
+    ("findAll", &[".string, string -> list(string)", ".string, string, int -> list(string)"], |args, budget| {
+        search(Search::FindAll, args, budget)
     }),
     ("charAt", &[".string, int -> string"], |args, _| match args {
         [Value::String(text), Value::Int(at)] => {
@@ -193,9 +195,9 @@ fn join<'a>(list: &List<'a>, between: &str, budget: &mut Budget) -> Result<Value
     Ok(Value::made(joined))
 }
 
-/// Reads a pattern.
+/// Compiles a pattern in the syntax of RE2.
 pub(crate) fn pattern(text: &str) -> Result<Regex, Error> {
-    Regex::new(text).map_err(|error| failed(format!("error parsing regexp: {error}")))
+    regexp::compile(text).map_err(|error| failed(format!("error parsing regexp: {error}")))
 }
 
 #[derive(Clone, Copy)]
@@ -205,9 +207,9 @@ enum Search {
     FindAll,
 }
 
-fn search<'a>(search: Search, args: &[Value<'a>]) -> Result<Value<'a>, Error> {
+fn search<'a>(search: Search, args: &[Value<'a>], budget: &mut Budget) -> Result<Value<'a>, Error> {
     let Some(Value::String(text)) = args.get(1) else { return Err(no_overload()) };
-    look(search, args, &pattern(text)?)
+    look(search, args, budget.pattern(text, pattern)?)
 }
 
 /// What `matches`, `find` or `findAll` gives for a pattern that has been read before.

@@ -33,12 +33,19 @@ fn what_costs_too_much_ends() {
         "object.l.all(a, object.l.all(b, object == object))".to_owned(),
         "object.l.all(a, object.l.all(b, !object.s.matches('(x+x+)+y')))".to_owned(),
         "object.l.map(a, object.s.split('')).flatten().map(c, object.l).flatten().size()".to_owned(),
+        "object.l.all(a, !'x'.matches(string(a)))".to_owned(),
         doubled("object.s"),
         doubled("object.l"),
     ];
     for text in cases {
         assert_eq!(run_for(&text, 50_000), Err("operation cancelled: actual cost limit exceeded".to_owned()), "{text}");
     }
+}
+
+#[test]
+fn a_repeated_pattern_is_compiled_once() {
+    let text = "object.l.all(a, string(a).matches('^[0-9]' + '+$'))";
+    assert_eq!(run_for(text, 50_000).as_deref(), Ok("true"));
 }
 
 #[test]
