@@ -323,7 +323,7 @@ mod tests {
         let module = |text: &str| wat::parse_str(text).unwrap();
         for (text, says) in [
             ("(module (func (export \"add\")))", "built as a library"),
-            ("(module (import \"env\" \"magic\" (func)) (func (export \"_start\")))", "no node offers env.magic"),
+            ("(module (import \"env\" \"magic\" (func)) (func (export \"_start\")))", "no node provides env.magic"),
         ] {
             let err = runnable("x.wasm", &module(text)).unwrap_err().to_string();
             assert!(err.contains(says), "{err}");

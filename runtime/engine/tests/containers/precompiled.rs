@@ -176,7 +176,7 @@ async fn code_that_does_not_fit_is_refused_by_name_and_not_kept() {
         (older, "command.cwasm", "incompatible version '47'"),
         (native.clone(), "command-pulley.cwasm", "compiled for architecture"),
         (native.clone(), "http.cwasm", "entry point"),
-        (native.clone(), "other.cwasm", "of the kind `other.cwasm`"),
+        (native.clone(), "other.cwasm", "its kind `other.cwasm`"),
         (native[..native.len() / 2].to_vec(), "command.cwasm", "is incompatible"),
         (b"text".to_vec(), "command.cwasm", "is incompatible"),
     ] {

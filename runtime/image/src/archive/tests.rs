@@ -53,7 +53,11 @@ fn the_file_that_is_seen_from_above_is_taken() {
         (&[&[("x/app.wasm", a)], &[(".wh.x", b"")]], Some("x/app.wasm"), Err("has no `.wasm` file")),
         (&[&[("x/app.wasm", a)], &[("x/.wh..wh..opq", b"")]], None, Err("has no `.wasm` file")),
         (&[&[("x/app.wasm", a)], &[("x/.wh..wh..opq", b""), ("x/b.wasm", b)]], None, Ok(b)),
-        (&[&[("a.wasm", a), ("b.wasm", b)]], None, Err("names no entry point; its programs are `/a.wasm`, `/b.wasm`")),
+        (
+            &[&[("a.wasm", a), ("b.wasm", b)]],
+            None,
+            Err("specifies no entry point; its programs are `/a.wasm`, `/b.wasm`"),
+        ),
         (&[&[("a.wasm", a)]], Some("bin/sh"), Err("the entry point `/bin/sh`, which it does not contain")),
         (&[&[("bin/sh", a)]], None, Err("Linux container images are not supported")),
     ] {

@@ -328,8 +328,8 @@ async fn what_is_not_as_promised_is_refused() {
     };
     for (tag, layer, part) in [
         ("huge", with("size", json!(1_u64 << 40)), "1099511627776 bytes; the limit is"),
-        ("short", with("size", json!(3)), "came as more"),
-        ("long", with("size", json!(1000)), "came as 17 bytes"),
+        ("short", with("size", json!(3)), "but got more"),
+        ("long", with("size", json!(1000)), "but got 17 bytes"),
         ("digest", with("digest", json!("sha256:../../etc")), "it refers to the invalid digest"),
         ("gone", with("digest", json!(digest_of(b"never pushed"))), "the registry does not have its `blobs/sha256:"),
     ] {
