@@ -7,7 +7,7 @@ use dhow_types::Time;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, Zoned};
 
-use crate::decode::duration_ns;
+use dhow_types::duration_ns;
 
 /// Schedules that fire more rarely than this, such as the 31st of February, never do.
 const YEARS_MAX: i16 = 5;

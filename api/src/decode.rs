@@ -21,7 +21,6 @@ use crate::protobuf::go_duration;
 use crate::schema::{FieldType, META, Schema, Type, table};
 use crate::status::ApiError;
 
-pub use dhow_types::duration_ns;
 pub(crate) use normal::is_empty;
 
 /// How many bytes of an unreadable body an error shows.

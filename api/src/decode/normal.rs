@@ -15,10 +15,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use dhow_types::Time;
 
-use super::{base64_bytes, duration_ns, go_duration};
+use super::{base64_bytes, go_duration};
 use crate::Tree;
 use crate::quantity::Quantity;
 use crate::schema::{Alternative, Field, FieldType, Type, table};
+use dhow_types::duration_ns;
 
 /// Go's zero time, which it writes as null.
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::*;
+use dhow_types::duration_ns;
 
 const POD: &str = "io.k8s.api.core.v1.Pod";
 const DEPLOYMENT: &str = "io.k8s.api.apps.v1.Deployment";

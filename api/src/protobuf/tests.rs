@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::decode::duration_ns;
+use dhow_types::duration_ns;
 
 fn body(text: &[u8]) -> Tree {
     to_tree(text).unwrap()

@@ -11,8 +11,9 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use dhow_types::Time;
 
 use super::WireError;
-use crate::decode::{base64_bytes, duration_ns};
+use crate::decode::base64_bytes;
 use crate::schema::{Alternative, Field, FieldType, Type, table};
+use dhow_types::duration_ns;
 
 /// Appends the message of an object of this type; `text` is its JSON.
 pub(super) fn message(out: &mut Writer, text: &[u8], of: &Type) -> Result<(), WireError> {

@@ -5,8 +5,9 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 
 use super::ValueType;
-use crate::decode::{base64_bytes, duration_ns};
+use crate::decode::base64_bytes;
 use crate::validate;
+use dhow_types::duration_ns;
 
 type Check = fn(&str) -> bool;
 
