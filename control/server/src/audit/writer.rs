@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::error;
 
-/// Maximum size of the events that wait for the disk: some 60,000 events at the level `Metadata`, or five of the largest
-/// ones. An event that does not fit is dropped and its request proceeds. The server's log reports the first dropped
-/// event at once, and their number when the disk has caught up.
+/// Maximum size of the events that wait for the disk: some 60,000 events at the level `Metadata`, or five of the
+/// largest ones. An event that does not fit is dropped and its request proceeds. The server's log reports the first
+/// dropped event at once, and their number when the disk has caught up.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 << 20;
 
 /// The sending side of the queue. Dropping it lets the thread finish the queue and exit.

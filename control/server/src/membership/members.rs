@@ -166,7 +166,10 @@ async fn forward(membership: &Membership, method: &Method, path: &str, body: &By
 
 /// What a member tells of itself, for the leader's list.
 async fn about_self(membership: &Membership) -> Tree {
-    let mut about = json!({"id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"), "lastBackup": (membership.last_backup)()});
+    let mut about = json!({
+        "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
+        "lastBackup": (membership.last_backup)(),
+    });
     if let Ok(status) = membership.store.replica.status().await {
         about["databaseBytes"] = status.database_bytes.into();
         about["logBytes"] = status.log_bytes.into();
