@@ -231,7 +231,7 @@ pub fn normalize<'a>(tree: &mut Tree, schema: impl Into<Schema<'a>>, whole: Whol
 
 /// Reads octal numbers of YAML 1.1, such as `defaultMode: 0644`, where the type wants a whole number. The reader is one
 /// of YAML 1.2, for which they are texts.
-pub fn read_octals<'a>(tree: &mut Tree, schema: impl Into<Schema<'a>>) {
+fn read_octals<'a>(tree: &mut Tree, schema: impl Into<Schema<'a>>) {
     if let Schema::Type(expected) = schema.into() {
         read_octals_as(tree, expected);
     }

@@ -218,8 +218,7 @@ async fn apply(
     sub: Option<Subresource>,
 ) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
-    let Decoded { tree: mut config, warnings } = decode::decode(&body, Media::Yaml, None, options.validation)?;
-    decode::read_octals(&mut config, call.kind.schema());
+    let Decoded { tree: config, warnings } = decode::decode_apply(&body, call.kind.schema(), options.validation)?;
     let of = sub.map_or(plan::Part::Main, plan::Part::of);
     let applied = plan::Apply { config: &config, manager: &options.manager, force: options.force, of };
     let done = call
