@@ -117,7 +117,8 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
 
     eventually(|| {
         let told = events();
-        let all = ["CertificateIssued", "has a certificate for `hello.test`", "CertificateFailed", "refuses it"];
+        let all =
+            ["CertificateIssued", "has a certificate for `hello.test`", "CertificateFailed", "rejected the request"];
         if all.iter().all(|part| told.contains(part)) { Ok(()) } else { Err(told) }
     });
     assert!(cluster.stop().success());

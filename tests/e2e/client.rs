@@ -47,7 +47,7 @@ fn a_program_is_run_reached_and_replaced_by_one_command() {
     for (args, says) in [
         (["run", "x", "--image", "absent:1.0"], "`absent:1.0`"),
         (["run", "x", "--image", &library], "built as a library"),
-        (["run", "Web_1", "--image", HELLO], "cannot be a Service's name"),
+        (["run", "Web_1", "--image", HELLO], "is not a valid Service name"),
     ] {
         let err = cluster.refused(DHOW, &args);
         assert!(err.contains(says), "{err}");
@@ -56,9 +56,9 @@ fn a_program_is_run_reached_and_replaced_by_one_command() {
     let images = cluster.dhow(&["images"]);
     assert!(images.starts_with("IMAGE") && images.contains("\napp:1.0 ") && images.contains("sha256:"), "{images}");
     assert_eq!(cluster.dhow(&["images", "remove", "app:1.0"]), "image \"app:1.0\" removed\n");
-    assert!(cluster.refused(DHOW, &["images", "remove", "app:1.0"]).contains("there is no image `app:1.0`"));
+    assert!(cluster.refused(DHOW, &["images", "remove", "app:1.0"]).contains("image `app:1.0` not found"));
     let err = cluster.refused(DHOW, &["run", "short", "--image", "dhow.dev/toolbox"]);
-    assert!(err.contains("is started again and again"), "{err}");
+    assert!(err.contains("keeps being restarted"), "{err}");
     let pushed = cluster.run(DHOW, &["push", &library, "library:1.0"]);
     assert!(text(&pushed.stderr).contains("warning: no pod can run it"), "{pushed:?}");
 }
@@ -186,16 +186,16 @@ fn a_cluster_joins_a_kubeconfig_and_runs_in_the_background() {
     assert!(text(&nodes.stdout).contains("Ready"), "{nodes:?}");
 
     let (again, _, err) = dhow(&up, &data);
-    assert!(!again && err.contains("a cluster runs in"), "{err}");
+    assert!(!again && err.contains("a cluster is already running in"), "{err}");
     let (is_down, said, err) = dhow(&["down"], &data);
     assert!(is_down && said.starts_with("stopped: "), "{said}{err}");
     let (again, _, err) = dhow(&["down"], &data);
-    assert!(!again && err.contains("no cluster runs in"), "{err}");
+    assert!(!again && err.contains("no cluster is running in"), "{err}");
 
     std::fs::write(&config, "a: b: c\n").unwrap();
     let (is_up, _, err) = dhow(&up, &data);
     assert!(
-        !is_up && err.contains("was left as it is") && std::fs::read_to_string(&config).unwrap() == "a: b: c\n",
+        !is_up && err.contains("was not modified") && std::fs::read_to_string(&config).unwrap() == "a: b: c\n",
         "{err}"
     );
 }

@@ -136,7 +136,7 @@ fn an_image_is_seen_from_its_push_to_its_trap() {
     assert!(dump.starts_with(b"\0asm") && said.contains(&format!("({} bytes)", dump.len())), "{said}");
     assert!(dump.windows(9).any(|part| part == b"corestack"));
     let none = cluster.refused(env!("CARGO_BIN_EXE_dhow"), &["coredump", "trapping", "-c", "other"]);
-    assert!(none.contains("has left no core dump"), "{none}");
+    assert!(none.contains("has no core dump"), "{none}");
 
     // The news of the pull, and the node's own list.
     for part in [
@@ -185,10 +185,10 @@ fn an_image_is_seen_from_its_push_to_its_trap() {
     let cut = cluster.file("cut.wasm", &wasm[..wasm.len() / 2]);
     for (args, says) in [
         (&["inspect", "nothing:1.0"][..], "was not found"),
-        (&["inspect", "tests/guests"], "`tests/guests` is a directory: name a Wasm file in it, or an image"),
+        (&["inspect", "tests/guests"], "`tests/guests` is a directory: specify a Wasm file in it, or an image"),
         (&["inspect", "nope.wasm"], "reading `nope.wasm`: No such file or directory"),
         (&["push", &cut, "cut:1.0"], &format!("`{cut}` is not a Wasm program: ")),
-        (&["push", "Cargo.toml", "text:1.0"], "`Cargo.toml` is not a Wasm program: it begins with the bytes"),
+        (&["push", "Cargo.toml", "text:1.0"], "`Cargo.toml` is not a Wasm program: it starts with the bytes"),
     ] {
         let refused = cluster.refused(env!("CARGO_BIN_EXE_dhow"), args);
         assert!(refused.contains(says), "{args:?}: {refused}");
@@ -332,7 +332,7 @@ fn a_registry_elsewhere_lets_in_whose_pod_or_account_has_the_secret() {
         let pulls = waiting["reason"].as_str().is_some_and(|reason| reason.contains("ImagePull"));
         if pulls { Ok(waiting) } else { Err(status.to_string()) }
     });
-    assert!(waiting["message"].as_str().unwrap().contains("refused the node's request"), "{waiting}");
+    assert!(waiting["message"].as_str().unwrap().contains("denied the node's request"), "{waiting}");
 }
 
 #[test]

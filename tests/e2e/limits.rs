@@ -33,8 +33,8 @@ const SAID: [(&str, &str, &str, &str); 7] = [
     ("recursion", "terminated", "Error", "call stack exhausted"),
     ("trap-in-init", "terminated", "Error", "`unreachable` instruction"),
     ("memories", "terminated", "ContainerCannotRun", "memory count too high"),
-    ("half", "waiting", "CreateContainerError", "cut off after"),
-    ("compiled", "waiting", "CreateContainerError", "compiled ahead of time"),
+    ("half", "waiting", "CreateContainerError", "truncated after"),
+    ("compiled", "waiting", "CreateContainerError", "precompiled code"),
 ];
 
 /// One that stores too much, one that floods its log, and one that takes too much memory.

@@ -411,7 +411,7 @@ fn an_agent_shows_its_metrics_where_it_is_told_to_and_nothing_else() {
     }
     let second = agent("n2", &address.to_string()).output_in_time().unwrap();
     let said = String::from_utf8_lossy(&second.stderr);
-    assert!(!second.status.success() && said.contains("name another --metrics-bind-address"), "{said}");
+    assert!(!second.status.success() && said.contains("set a different --metrics-bind-address"), "{said}");
 }
 
 /// Certificates of a few seconds: whatever shows one has to show a fresh one in time, or be shut out.
@@ -497,7 +497,7 @@ fn joins_that_cannot_be_are_refused_with_the_reason() {
         format!("{head}.0123456789abcdef")
     };
     for (name, token, says) in [
-        ("x", &foreign, "another CA"),
+        ("x", &foreign, "does not match the token"),
         ("x", &wrong, "token"),
         ("ours", &good, "`ours`"),
         ("x", &"nonsense".to_owned(), "token"),

@@ -39,7 +39,7 @@ fn an_operator_keeps_its_objects_in_order() {
     let refusal = "User \"system:serviceaccount:default:website-operator\" cannot watch resource \"websites\" in API group \
                    \"web.example.com\" in the namespace \"default\"";
     says("deployment/website-operator", refusal);
-    says("mute", "the container has no token of its Pod's service account");
+    says("mute", "the container has no service account token");
 
     cluster.dhow(&["apply", "-f", &manifest]);
     let site = cluster.sample("samples/operator/website.yaml");

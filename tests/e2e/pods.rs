@@ -426,9 +426,9 @@ fn commands_have_what_their_container_was_started_with() {
         // A path to a program that the container sees; else its own program gets the words.
         (&["/data/tool.wasm", "env"][..], 0, "arg /data/tool.wasm\narg env\n"),
         (&["/data/tool.wasm", "exit", "1"], 1, "exit code 1"),
-        (&["/data/http.wasm"], 1, "it only answers HTTP requests"),
-        (&["/data/none.wasm"], 1, "the program cannot be read"),
-        (&["/nowhere/x.wasm", "env"], 1, "the program cannot be read"),
+        (&["/data/http.wasm"], 1, "it only serves HTTP requests"),
+        (&["/data/none.wasm"], 1, "cannot read the program"),
+        (&["/nowhere/x.wasm", "env"], 1, "cannot read the program"),
         (&["tool", "env"], 0, "env WORD=of the map\n"),
         (&["sh", "-c", "echo $WORD; echo >/data/ready"], 0, "of the map\n"),
     ] {

@@ -237,7 +237,7 @@ fn nothing_leads_out_of_a_volume() {
         (waiting["reason"] == "CreateContainerConfigError").then_some(waiting.clone()).ok_or(waiting.to_string())
     });
     let message = waiting["message"].as_str().unwrap();
-    assert!(message.contains("the subPath `out` leaves its volume"), "{message}");
+    assert!(message.contains("the subPath `out` escapes its volume"), "{message}");
     let made = |path: &Path| std::fs::read_dir(path).unwrap().flatten().any(|entry| entry.file_name() == "made");
     let pods = dir.path().join("nodes/dhow-1/pods");
     let pod = std::fs::read_dir(&pods).unwrap().next().unwrap().unwrap().path();

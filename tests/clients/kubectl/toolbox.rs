@@ -160,8 +160,8 @@ fn refuses(client: &Kubectl<'_>, dir: &std::path::Path) {
         (&["exec", "nobody", "--", "ls"], "pods \"nobody\" not found"),
         (&["cp", here, "/tmp/x"], "are both local"),
         (&["cp", "/no/such/file", "tool:/data/x", "-c", "c"], "reading `/no/such/file`"),
-        (&["cp", "tool:/no/such", here, "-c", "c"], "`tar` in the pod ended with exit code 2"),
-        (&["cp", here, "tool:/no/such/x", "-c", "c"], "`tar` in the pod ended with exit code"),
+        (&["cp", "tool:/no/such", here, "-c", "c"], "`tar` in the pod exited with code 2"),
+        (&["cp", here, "tool:/no/such/x", "-c", "c"], "`tar` in the pod exited with code"),
     ] {
         let (code, _, err) = run(client, true, args, "");
         assert!(code == Some(1) && err.contains(says), "{args:?}: {code:?} {err}");
