@@ -4,7 +4,7 @@ use crate::kube::{Session, escape};
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use dhow_cli_core::session::exit_code;
-use dhow_client::{Heard, SessionInput, SessionOutput, resource_path};
+use dhow_client::{SessionEvent, SessionInput, SessionOutput, resource_path};
 use std::io::{Read, Write as _};
 use tokio::sync::mpsc;
 
@@ -77,10 +77,10 @@ pub(crate) async fn relay(
     let hear = async {
         while let Some(heard) = output.next().await.context("the session was interrupted")? {
             match heard {
-                Heard::Stdout(bytes) => out(bytes).await,
+                SessionEvent::Stdout(bytes) => out(bytes).await,
                 // With standard error gone there is nobody left to tell.
-                Heard::Stderr(bytes) => drop(std::io::stderr().write_all(&bytes)),
-                Heard::Ended(status) => return Ok(exit_code(&status)?),
+                SessionEvent::Stderr(bytes) => drop(std::io::stderr().write_all(&bytes)),
+                SessionEvent::Ended(status) => return Ok(exit_code(&status)?),
             }
         }
         bail!("the session was closed before the command exited")

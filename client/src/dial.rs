@@ -5,7 +5,7 @@ use crate::conn::ANSWER_BYTES_MAX;
 use crate::error::{http_error, refusal};
 use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
-use dhow_write_batching::{Crew, Gather};
+use dhow_write_batching::{Gather, InlineExecutor};
 use http::{Request, Uri, header};
 use http_body_util::Full;
 use hyper::client::conn::http2;
@@ -55,7 +55,7 @@ pub(crate) async fn connect(
     let lost = |source| ClientError::Connect { server: server.url.clone(), source };
     let tls = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
     let io = Gather::new(tls);
-    let crew = Crew::default();
+    let crew = InlineExecutor::default();
     let handshake = http2::Builder::new(crew.clone())
         .timer(hyper_util::rt::TokioTimer::new())
         .initial_stream_window_size(windows.stream_bytes)

@@ -29,7 +29,7 @@ pub use dial::bootstrap_get;
 pub use error::{CertificateProblem, ClientError, Status, refusal};
 pub use http::Method;
 pub use path::{escape, resource_path};
-pub use session::{Heard, SessionInput, SessionOutput};
+pub use session::{SessionEvent, SessionInput, SessionOutput};
 pub use verbs::PatchType;
 pub use watch::{Event, Watcher};
 pub use watch_lines::WatchLines;

@@ -28,7 +28,7 @@ const PIECE_BYTES: usize = 32 << 10;
 
 /// What comes from a session.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Heard {
+pub enum SessionEvent {
     /// The program wrote this to its standard output.
     Stdout(Bytes),
     /// And this to its standard error.
@@ -89,9 +89,9 @@ impl SessionInput {
 }
 
 impl SessionOutput {
-    /// What comes next; `None` when the server has closed the session, which it does without a [`Heard::Ended`] only if
+    /// What comes next; `None` when the server has closed the session, which it does without a [`SessionEvent::Ended`] only if
     /// something broke.
-    pub async fn next(&mut self) -> Result<Option<Heard>, ClientError> {
+    pub async fn next(&mut self) -> Result<Option<SessionEvent>, ClientError> {
         loop {
             let message = match self.socket.next().await {
                 None | Some(Err(tungstenite::Error::ConnectionClosed)) => return Ok(None),
@@ -110,16 +110,16 @@ impl SessionOutput {
 }
 
 /// What a message says. Servers begin with an empty one.
-fn read(message: &Bytes) -> Option<Heard> {
+fn read(message: &Bytes) -> Option<SessionEvent> {
     let (channel, bytes) = (*message.first()?, message.slice(1..));
     match channel {
         _ if bytes.is_empty() => None,
-        STDOUT => Some(Heard::Stdout(bytes)),
-        STDERR => Some(Heard::Stderr(bytes)),
+        STDOUT => Some(SessionEvent::Stdout(bytes)),
+        STDERR => Some(SessionEvent::Stderr(bytes)),
         ERROR => {
             // Old servers say only why it failed.
             let said = || json!({"status": "Failure", "message": String::from_utf8_lossy(&bytes)});
-            Some(Heard::Ended(serde_json::from_slice(&bytes).unwrap_or_else(|_| said())))
+            Some(SessionEvent::Ended(serde_json::from_slice(&bytes).unwrap_or_else(|_| said())))
         }
         _ => None,
     }
@@ -134,10 +134,10 @@ mod tests {
         for (message, want) in [
             (&b"\x01"[..], None),
             (b"", None),
-            (b"\x01out", Some(Heard::Stdout(Bytes::from_static(b"out")))),
-            (b"\x02err", Some(Heard::Stderr(Bytes::from_static(b"err")))),
-            (b"\x03{\"status\":\"Success\"}", Some(Heard::Ended(json!({"status": "Success"})))),
-            (b"\x03no node", Some(Heard::Ended(json!({"status": "Failure", "message": "no node"})))),
+            (b"\x01out", Some(SessionEvent::Stdout(Bytes::from_static(b"out")))),
+            (b"\x02err", Some(SessionEvent::Stderr(Bytes::from_static(b"err")))),
+            (b"\x03{\"status\":\"Success\"}", Some(SessionEvent::Ended(json!({"status": "Success"})))),
+            (b"\x03no node", Some(SessionEvent::Ended(json!({"status": "Failure", "message": "no node"})))),
             (b"\x09?", None),
         ] {
             assert_eq!(read(&Bytes::copy_from_slice(message)), want, "{message:?}");

@@ -447,7 +447,7 @@ fn an_agent_outlives_its_certificates() {
         assert_eq!(log, "hello\n");
     };
     runs("before");
-    let end = dhow_pki::facts_of_pem(&first).unwrap().not_after;
+    let end = dhow_pki::certificate_info_pem(&first).unwrap().not_after;
     eventually(|| {
         let now = dhow_types::Time::from_ms(
             std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as i64,

@@ -5,7 +5,7 @@ use crate::{output, signals};
 use anyhow::{Context as _, ensure};
 use dhow_cli_core::hosts::{Host, PodPort, endpoints};
 use dhow_client::{ClientError, resource_path};
-use dhow_proxy::{Dial, Dialling, Refusal};
+use dhow_proxy::{Dial, DialFuture, Refusal};
 use serde_json::Value as Tree;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ struct ByApi {
 }
 
 impl Dial for ByApi {
-    fn dial(&self, host: String, port: u16) -> Dialling {
+    fn dial(&self, host: String, port: u16) -> DialFuture {
         let (session, turn) = (self.session.clone(), self.turn.fetch_add(1, Ordering::Relaxed));
         Box::pin(async move {
             let found = find(&session, &host, port).await.map_err(|err| match err {

@@ -65,7 +65,7 @@ impl Registry {
     }
 
     /// Whether the disk is so full that pushes are refused.
-    pub fn is_short_of_room(&self) -> bool {
+    pub fn is_low_on_space(&self) -> bool {
         self.disk.is_low_on_space(0)
     }
 

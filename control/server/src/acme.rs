@@ -189,7 +189,7 @@ async fn obtain(
     }
     let key = ordered.finalize().await?;
     let chain = ordered.poll_certificate(&PATIENCE).await?;
-    let facts = dhow_pki::facts_of_pem(&chain).map_err(|error| OrderError(Chain(&error).to_string()))?;
+    let facts = dhow_pki::certificate_info_pem(&chain).map_err(|error| OrderError(Chain(&error).to_string()))?;
     let life_ms = facts.not_after.ms_since(facts.not_before);
     keep(admission, order, IssuedCertificate { chain: &chain, key: &key, life_ms, at: now() }).await
 }

@@ -287,7 +287,7 @@ async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, 
         }
         Write::ApproveCertificate { tree } => {
             let (kind, approved) =
-                (&kind_of(executor, &tree)?, certificates::approve_by_itself(tree, &executor.store.view())?);
+                (&kind_of(executor, &tree)?, certificates::auto_approve(tree, &executor.store.view())?);
             let name = name_of(&approved);
             executor
                 .admission

@@ -16,7 +16,7 @@ use dhow_gate::policies::Policies;
 use dhow_gate::webhook::Webhooks;
 use dhow_gate::write::ServiceRanges;
 use dhow_state::{Applied, Prepared, Txn};
-use dhow_store::{Replica, Role, RoleNow, WriteError};
+use dhow_store::{Replica, Role, RoleStatus, WriteError};
 use dhow_tasks::{Stop, Tasks};
 use dhow_types::Revision;
 use std::time::Duration;
@@ -39,7 +39,7 @@ const LEADER_REST: Duration = Duration::from_millis(50);
 pub(crate) struct Store {
     pub(crate) replica: Replica,
     /// This member's role in consensus.
-    pub(crate) role: watch::Receiver<RoleNow>,
+    pub(crate) role: watch::Receiver<RoleStatus>,
     pub(crate) services: ServiceRanges,
     policy: CachedPolicy,
     /// The registered admission webhooks.
@@ -177,7 +177,7 @@ pub(crate) fn write_error(error: WriteError) -> ApiError {
 }
 
 /// Whether this member leads now.
-pub(crate) fn leads(role: &dhow_store::RoleNow) -> bool {
+pub(crate) fn leads(role: &dhow_store::RoleStatus) -> bool {
     role.role == Role::Leader
 }
 

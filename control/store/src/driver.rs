@@ -16,7 +16,7 @@ use crate::error::{Failure, WriteError};
 use crate::flusher::Flusher;
 use crate::image::Image;
 use crate::log::Log;
-use crate::replica::{Peers, RoleNow, Status};
+use crate::replica::{Peers, RoleStatus, Status};
 use crate::watch::Hub;
 use act::{Installing, Rewriting};
 use bytes::Bytes;
@@ -122,7 +122,7 @@ pub(crate) struct Driver {
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) inbox: mpsc::Receiver<FromPeer>,
-    pub(crate) role: watch::Sender<RoleNow>,
+    pub(crate) role: watch::Sender<RoleStatus>,
     /// Set once the store cannot go on.
     pub(crate) failure: watch::Sender<Option<Failure>>,
     pub(crate) dir: Arc<Path>,

@@ -80,7 +80,7 @@ pub enum Start {
 
 /// What this member is, as far as it knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RoleNow {
+pub struct RoleStatus {
     pub role: Role,
     pub term: u64,
     /// Who leads, this member included.
@@ -175,7 +175,7 @@ pub struct Replica {
     shared: Arc<Shared>,
     requests: mpsc::Sender<Request>,
     inbox: mpsc::Sender<FromPeer>,
-    role: watch::Receiver<RoleNow>,
+    role: watch::Receiver<RoleStatus>,
     failure: watch::Receiver<Option<Failure>>,
     room: Arc<Semaphore>,
     dir: Arc<Path>,
@@ -230,7 +230,7 @@ impl Replica {
         let shared = Arc::new(Shared { hub, state: RwLock::new(state), applied_state, history_max });
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let (inbox_sender, inbox) = mpsc::channel(INBOX_MAX);
-        let now = RoleNow { role: consensus.role(), term: consensus.term(), leader: consensus.leader() };
+        let now = RoleStatus { role: consensus.role(), term: consensus.term(), leader: consensus.leader() };
         let (role, role_now) = watch::channel(now);
         let (failure, failed) = watch::channel(None);
         let driver = Driver {
@@ -341,7 +341,7 @@ impl Replica {
     }
 
     /// What this member is, now and from now on.
-    pub fn role(&self) -> watch::Receiver<RoleNow> {
+    pub fn role(&self) -> watch::Receiver<RoleStatus> {
         self.role.clone()
     }
 
@@ -380,7 +380,7 @@ impl Replica {
             return Ok(());
         }
         self.ask(Request::Transfer(to)).await?;
-        let done = |now: &RoleNow| match to {
+        let done = |now: &RoleStatus| match to {
             Some(to) => now.leader == Some(to),
             None => now.leader.is_some() && now.leader != before,
         };

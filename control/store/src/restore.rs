@@ -42,12 +42,12 @@ pub struct Restored {
 /// Writes a data directory that holds what the snapshot shows, as a cluster of one member. The directory may be there
 /// if it is empty. Whatever fails, nothing is changed.
 pub fn restore(snapshot: impl Read, dir: &Path, member: u64) -> Result<Restored, SnapshotError> {
-    restore_seeing(snapshot, dir, (member, None), |_| {})
+    restore_and_inspect(snapshot, dir, (member, None), |_| {})
 }
 
 /// The same for a caller who wants to see the objects. The directory is written with the keys that are given, which also
 /// open a backup whose key was kept apart.
-pub fn restore_seeing(
+pub fn restore_and_inspect(
     mut snapshot: impl Read,
     dir: &Path,
     (member, encryption): (u64, Option<Encryption>),

@@ -185,7 +185,7 @@ pub fn csr_for(key_pem: &str, common_name: &str) -> Result<String, PkiError> {
 
 /// What a certificate says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct CertificateInfo {
     pub subject: Subject,
     /// What it may be used for; `None` for an authority.
     pub usage: Option<Usage>,
@@ -195,7 +195,7 @@ pub struct Facts {
     pub not_after: Time,
 }
 
-impl Facts {
+impl CertificateInfo {
     /// When a fresh certificate should be asked for: after two thirds of its life, so that many attempts may fail.
     pub fn renew_after(&self) -> Time {
         self.not_before + self.not_after.ms_since(self.not_before) / 3 * 2
@@ -212,12 +212,12 @@ impl Facts {
 }
 
 /// What the first certificate in a PEM text says. Says nothing about whether it can be trusted.
-pub fn facts_of_pem(cert_pem: &str) -> Result<Facts, PkiError> {
-    facts_of(&first_certificate(cert_pem)?)
+pub fn certificate_info_pem(cert_pem: &str) -> Result<CertificateInfo, PkiError> {
+    certificate_info(&first_certificate(cert_pem)?)
 }
 
 /// What a DER certificate says. Says nothing about whether it can be trusted.
-pub fn facts_of(cert_der: &[u8]) -> Result<Facts, PkiError> {
+pub fn certificate_info(cert_der: &[u8]) -> Result<CertificateInfo, PkiError> {
     let (_, cert) =
         x509_parser::parse_x509_certificate(cert_der).map_err(|err| PkiError::Malformed(err.to_string()))?;
     let extended = cert.extended_key_usage().map_err(|err| PkiError::Malformed(err.to_string()))?;
@@ -228,7 +228,7 @@ pub fn facts_of(cert_der: &[u8]) -> Result<Facts, PkiError> {
         (false, false) => None,
     });
     let validity = cert.validity();
-    Ok(Facts {
+    Ok(CertificateInfo {
         subject: subject_of(cert_der)?,
         usage,
         not_before: Time::from_secs(validity.not_before.timestamp()),
@@ -340,7 +340,7 @@ mod tests {
         let subject = Subject { common_name: "system:node:n1".into(), organizations: vec!["system:nodes".into()] };
         let valid_ms = 299 * 3600 * 1000;
         let identity = ca.issue(&subject, &[], Usage::Both, NOW, valid_ms).unwrap();
-        let facts = facts_of_pem(&identity.cert_pem).unwrap();
+        let facts = certificate_info_pem(&identity.cert_pem).unwrap();
         assert_eq!((&facts.subject, facts.usage), (&subject, Some(Usage::Both)));
         assert_eq!((facts.not_before, facts.not_after), (NOW - CLOCK_SKEW_MS, NOW + valid_ms));
         assert_eq!(facts.renew_after(), NOW + 199 * 3600 * 1000);
@@ -348,8 +348,8 @@ mod tests {
         assert!(!facts.is_expired(NOW + valid_ms) && facts.is_expired(NOW + valid_ms + 1));
         let renewed = ca.issue_for(&identity.key_pem, &subject, &[], Usage::Server, NOW + valid_ms, valid_ms).unwrap();
         assert_eq!(renewed.key_pem, identity.key_pem);
-        assert_eq!(facts_of_pem(&renewed.cert_pem).unwrap().usage, Some(Usage::Server));
-        assert_eq!(facts_of_pem(ca.cert_pem()).unwrap().usage, None);
+        assert_eq!(certificate_info_pem(&renewed.cert_pem).unwrap().usage, Some(Usage::Server));
+        assert_eq!(certificate_info_pem(ca.cert_pem()).unwrap().usage, None);
         let signed = ca.sign_csr(&csr_for(&identity.key_pem, "x").unwrap(), &subject, &[], Usage::Both, NOW, valid_ms);
         assert!(crate::server_config(&Identity { cert_pem: signed.unwrap(), ..identity }, None, &[]).is_ok());
     }

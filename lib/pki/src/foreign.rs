@@ -1,7 +1,7 @@
 //! TLS configuration for third-party servers: webhooks and API servers behind a Service.
 
 use crate::tls::{client_as, provider};
-use crate::{Identity, PkiError, facts_of};
+use crate::{Identity, PkiError, certificate_info};
 use dhow_types::Time;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
@@ -68,7 +68,7 @@ impl ServerCertVerifier for Pinned {
             return self.authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         }
         verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
-        let facts = facts_of(end_entity).map_err(|_| CertificateError::BadEncoding)?;
+        let facts = certificate_info(end_entity).map_err(|_| CertificateError::BadEncoding)?;
         let now = Time::from_secs(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
         if now < facts.not_before {
             return Err(CertificateError::NotValidYet.into());

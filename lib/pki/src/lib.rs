@@ -18,8 +18,8 @@ mod tls;
 pub mod token;
 
 pub use ca::{
-    Ca, Facts, Identity, San, Subject, Usage, certificate_sha256_hex, csr_for, facts_of, facts_of_pem, new_csr,
-    new_key, subject_of,
+    Ca, CertificateInfo, Identity, San, Subject, Usage, certificate_info, certificate_info_pem, certificate_sha256_hex,
+    csr_for, new_csr, new_key, subject_of,
 };
 pub use code::{CodeStatement, verify_code};
 pub use foreign::{Trust, foreign_client_config};

@@ -219,7 +219,7 @@ pub fn certificate_pem(der: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Identity, Usage, facts_of_pem};
+    use crate::{Identity, Usage, certificate_info_pem};
     use rcgen::{CertificateParams, DnType, KeyPair, SanType};
 
     const NOW: Time = Time::from_secs(1_780_000_000);
@@ -245,7 +245,7 @@ mod tests {
         let uses = [KeyUse::DIGITAL_SIGNATURE, KeyUse::KEY_ENCIPHERMENT, KeyUse::CLIENT_AUTH, KeyUse::SERVER_AUTH];
         for end in [NOW + 3_600_000, Time::parse("2051-02-03T04:05:06Z").unwrap()] {
             let cert_pem = ca.sign_request(&request, &uses, (NOW, end)).unwrap();
-            let facts = facts_of_pem(&cert_pem).unwrap();
+            let facts = certificate_info_pem(&cert_pem).unwrap();
             assert_eq!((&facts.subject, facts.usage), (&request.subject, Some(Usage::Both)));
             assert_eq!((facts.not_before, facts.not_after), (NOW, end));
             let identity = Identity { cert_pem, key_pem: key.serialize_pem() };
@@ -262,7 +262,7 @@ mod tests {
         let request = SigningRequest::parse(OF_TWO_GROUPS.as_bytes()).unwrap();
         assert_eq!(request.subject.organizations, ["dev", "ops"]);
         let cert_pem = ca.sign_request(&request, &[KeyUse::CLIENT_AUTH], (NOW, NOW + 1000)).unwrap();
-        assert_eq!(facts_of_pem(&cert_pem).unwrap().subject, request.subject);
+        assert_eq!(certificate_info_pem(&cert_pem).unwrap().subject, request.subject);
         let der = first_certificate(&cert_pem).unwrap();
         let authority = first_certificate(ca.cert_pem()).unwrap();
         let (_, cert) = x509_parser::parse_x509_certificate(&der).unwrap();

@@ -1,6 +1,6 @@
 //! Builds rustls configurations from PEM.
 
-use crate::{Identity, PkiError, facts_of};
+use crate::{Identity, PkiError, certificate_info};
 use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
@@ -63,7 +63,7 @@ pub fn server_config(
 }
 
 /// Settings for the API server: its certificate can be exchanged, and a client certificate that was good but is over
-/// is let through. Whoever uses them looks at [`Facts::is_expired`](crate::Facts::is_expired) at every request: a node
+/// is let through. Whoever uses them looks at [`CertificateInfo::is_expired`](crate::CertificateInfo::is_expired) at every request: a node
 /// that was off for months may ask for a fresh certificate, and nothing else.
 pub fn api_server_config(cert: &ServerCert, client_ca_pem: &str, alpn: &[&str]) -> Result<ServerConfig, PkiError> {
     let verifier = TolerantOfAge { strict: client_verifier(client_ca_pem)? };
@@ -115,7 +115,8 @@ impl ClientCertVerifier for TolerantOfAge {
             refusal,
             rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })
         );
-        let last = facts_of(end_entity).ok().and_then(|facts| u64::try_from(facts.not_after.as_ms() / 1000).ok());
+        let last =
+            certificate_info(end_entity).ok().and_then(|facts| u64::try_from(facts.not_after.as_ms() / 1000).ok());
         match last {
             Some(last) if is_over && last < now.as_secs() => {
                 let then = UnixTime::since_unix_epoch(Duration::from_secs(last));

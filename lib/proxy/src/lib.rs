@@ -29,12 +29,12 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// A connection on its way.
-pub type Dialling = Pin<Box<dyn Future<Output = Result<Box<dyn Stream>, Refusal>> + Send>>;
+pub type DialFuture = Pin<Box<dyn Future<Output = Result<Box<dyn Stream>, Refusal>> + Send>>;
 
 /// Makes connections for clients.
 pub trait Dial: Send + Sync + 'static {
     /// Connects with a port of a host, which is named as the client does it.
-    fn dial(&self, host: String, port: u16) -> Dialling;
+    fn dial(&self, host: String, port: u16) -> DialFuture;
 }
 
 /// Why there is no connection.

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use dhow_proxy::{Dial, Dialling, Refusal, serve};
+use dhow_proxy::{Dial, DialFuture, Refusal, serve};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 struct Names;
 
 impl Dial for Names {
-    fn dial(&self, host: String, port: u16) -> Dialling {
+    fn dial(&self, host: String, port: u16) -> DialFuture {
         Box::pin(async move {
             match (host.as_str(), port) {
                 ("echo", 7) => {

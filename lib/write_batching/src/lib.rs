@@ -5,14 +5,14 @@
 //! of a task, and [`Gather::driving`], wrapped around that task's future, flushes them after the poll. No write is
 //! delayed for longer than the poll.
 //!
-//! A [`Crew`] runs all of a connection's futures in that one task.
+//! A [`InlineExecutor`] runs all of a connection's futures in that one task.
 //!
 //! Invariants: bytes are written in order. None stays buffered after the poll unless the peer is not reading. A write
 //! waits while [`KEPT_BYTES_MAX`] bytes are buffered. A stream error is returned by the next call.
 
-mod crew;
+mod executor;
 
-pub use crew::Crew;
+pub use executor::InlineExecutor;
 
 use std::future::Future;
 use std::io::{self, IoSlice};
@@ -300,7 +300,7 @@ mod tests {
     #[tokio::test]
     async fn a_writer_in_a_crew_is_woken_when_all_has_left() {
         let (near, mut far) = tokio::io::duplex(1000);
-        let (gather, crew) = (Gather::new(near), Crew::default());
+        let (gather, crew) = (Gather::new(near), InlineExecutor::default());
         let mut writer = gather.clone();
         crew.execute(async move {
             writer.write_all(&vec![1; 3 * KEPT_BYTES_MAX]).await.unwrap();

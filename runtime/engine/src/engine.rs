@@ -198,11 +198,16 @@ impl Engine {
     /// Makes the program in the file `wasm`, whose content has this digest, ready to be started. Compiles it unless
     /// that has been done before.
     pub async fn load(&self, wasm: &Path, digest: &str) -> Result<Program, LoadError> {
-        self.load_telling(wasm, digest, Arc::default()).await
+        self.load_with_notify(wasm, digest, Arc::default()).await
     }
 
     /// As [`load`](Self::load), and notifies `compiling` when the program begins to be compiled for this call.
-    pub async fn load_telling(&self, wasm: &Path, digest: &str, compiling: Arc<Notify>) -> Result<Program, LoadError> {
+    pub async fn load_with_notify(
+        &self,
+        wasm: &Path,
+        digest: &str,
+        compiling: Arc<Notify>,
+    ) -> Result<Program, LoadError> {
         let slot = self.slot(digest);
         let mut program = slot.lock().await;
         if let Some(inner) = program.upgrade() {

@@ -58,7 +58,7 @@ async fn a_child_makes_the_same_code_and_is_not_asked_again() {
     let engine = engine(dir.path(), CompileLimits::default());
     for first in [true, false] {
         let compiling = Arc::new(Notify::new());
-        engine.load_telling(&wasm, "sha256:a", compiling.clone()).await.unwrap();
+        engine.load_with_notify(&wasm, "sha256:a", compiling.clone()).await.unwrap();
         assert_eq!(compiling.notified().now_or_never().is_some(), first, "it is told when it is compiled");
     }
     let names = compiled(dir.path());
@@ -147,7 +147,7 @@ async fn a_refusal_stands_and_a_fault_of_the_node_does_not() {
     // Whoever asked the compiler now would not get that answer.
     std::fs::remove_file(&compiler).unwrap();
     let compiling = Arc::new(Notify::new());
-    let again = engine.load_telling(&invalid, "sha256:invalid", compiling.clone()).await.err().unwrap();
+    let again = engine.load_with_notify(&invalid, "sha256:invalid", compiling.clone()).await.err().unwrap();
     assert_eq!((again.to_string(), compiling.notified().now_or_never()), (first.to_string(), None));
     assert!(matches!(engine.load(&good, "sha256:good").await, Err(LoadError::Io { .. })));
     std::os::unix::fs::symlink(&this, &compiler).unwrap();

@@ -33,7 +33,7 @@ pub use pack::{PackError, pack};
 pub use pull::{PullError, Sources};
 pub use push::{PushError, Upload, push};
 pub use reference::{InvalidReference, Reference};
-pub use store::{Files, Image, Kept, NamedImage, Prospect, Store};
+pub use store::{Files, Image, Kept, NamedImage, PullPlan, Store};
 
 /// The largest program that is taken in, far above the biggest seen (13 MiB).
 pub const IMAGE_BYTES_MAX: u64 = 256 << 20;

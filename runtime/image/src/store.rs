@@ -70,7 +70,7 @@ impl Image {
 
 /// What a pull would come to, as far as it can be told before.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Prospect {
+pub enum PullPlan {
     /// The image is on the node: this is it.
     Here(Box<Image>),
     /// A registry would be asked.
@@ -178,18 +178,18 @@ impl Store {
     }
 
     /// What a pull by this policy would come to.
-    pub async fn prospect(&self, reference: &str, policy: PullPolicy, sources: Sources<'_>) -> Prospect {
+    pub async fn prospect(&self, reference: &str, policy: PullPolicy, sources: Sources<'_>) -> PullPlan {
         if reference.starts_with(FILE_SCHEME) {
-            return Prospect::AsksNobody;
+            return PullPlan::AsksNobody;
         }
-        let Ok(parsed) = Reference::parse(reference) else { return Prospect::AsksNobody };
+        let Ok(parsed) = Reference::parse(reference) else { return PullPlan::AsksNobody };
         if policy == PullPolicy::Always {
-            return Prospect::Asks;
+            return PullPlan::Asks;
         }
         match self.present(&parsed, &parsed.to_string(), sources).await {
-            Ok(Some(image)) => Prospect::Here(Box::new(image)),
-            Ok(None) if policy == PullPolicy::IfNotPresent => Prospect::Asks,
-            _ => Prospect::AsksNobody,
+            Ok(Some(image)) => PullPlan::Here(Box::new(image)),
+            Ok(None) if policy == PullPolicy::IfNotPresent => PullPlan::Asks,
+            _ => PullPlan::AsksNobody,
         }
     }
 

@@ -251,7 +251,7 @@ pub fn status(service: &Tree, health: &Health, now: &str) -> Option<Tree> {
 
 /// What an aggregated server has said of itself.
 #[derive(Clone, Debug, Default)]
-pub struct Learned {
+pub struct RemoteDiscovery {
     /// The resources of each APIService by its name, as aggregated discovery has them, and whether that is fresh.
     pub resources: BTreeMap<String, (Tree, bool)>,
 }
@@ -302,7 +302,7 @@ fn add_version(group: &mut Tree, remote: &Remote) {
 
 /// Adds the groups of other servers to an `APIGroupDiscoveryList`. Of one that cannot be asked the last known resources are
 /// shown, as stale.
-pub fn add_to_aggregated(document: &mut Tree, remotes: &Remotes, learned: &Learned) {
+pub fn add_to_aggregated(document: &mut Tree, remotes: &Remotes, learned: &RemoteDiscovery) {
     let Some(Tree::Array(items)) = document.get_mut("items") else { return };
     for remote in &remotes.0 {
         let (resources, is_fresh) = learned.resources.get(&remote.name).cloned().unwrap_or((json!([]), false));

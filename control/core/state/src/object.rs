@@ -123,7 +123,7 @@ impl Object {
     }
 
     /// A tree of all that a write of the status may look at: the object without its `spec`.
-    pub fn beside_spec(&self) -> Tree {
+    pub fn without_spec(&self) -> Tree {
         let parts = serde_json::from_slice::<BesideSpec>(&self.json);
         parts.expect("a stored object has been parsed before").tree()
     }

@@ -8,7 +8,7 @@ use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::request::percent_decode;
-use dhow_gate::token::{self, Holder, ISSUER, TokenFault};
+use dhow_gate::token::{self, Holder, ISSUER, TokenError};
 use dhow_gate::user::BOOTSTRAPPERS;
 use dhow_gate::write::View;
 use dhow_state::Key;
@@ -33,7 +33,7 @@ pub(crate) enum BearerError {
     Unknown,
     /// It is a service account's, and does not count now or here.
     #[error("invalid bearer token: {0}")]
-    Account(#[from] TokenFault),
+    Account(#[from] TokenError),
 }
 
 /// What the names of the headers begin with by which a client asks to be taken for somebody else.
@@ -117,7 +117,7 @@ pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
 
 /// Who a certificate speaks for that the TLS layer has verified, all but its age.
 pub(crate) fn certificate_user(der: &[u8]) -> Option<ClientCertificate> {
-    let facts = dhow_pki::facts_of(der).ok()?;
+    let facts = dhow_pki::certificate_info(der).ok()?;
     let subject = facts.subject;
     let user = || User::authenticated(subject.common_name.clone(), subject.organizations.clone());
     (!subject.common_name.is_empty()).then(|| ClientCertificate { user: user(), not_after: facts.not_after })

@@ -101,7 +101,7 @@ impl Issuers {
 
     /// Whether somebody without a credential may ask for a path.
     pub(crate) fn allows_anonymous(&self, path: &str) -> bool {
-        self.anonymous.as_ref().is_none_or(|anonymous| anonymous.may_ask(path))
+        self.anonymous.as_ref().is_none_or(|anonymous| anonymous.allows_path(path))
     }
 
     /// Whom a token speaks for; `None` if nobody here vouches for it.

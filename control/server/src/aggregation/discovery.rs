@@ -5,7 +5,7 @@ use crate::aggregation::Aggregation;
 use bytes::Bytes;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
-use dhow_gate::aggregation::{Learned, Remote, aggregated_resources, user_headers};
+use dhow_gate::aggregation::{Remote, RemoteDiscovery, aggregated_resources, user_headers};
 use http::header::ACCEPT;
 use http::{Request, Uri};
 use http_body_util::{BodyExt, Empty, Limited};
@@ -28,7 +28,7 @@ pub(super) struct Documents(Mutex<Fetched>);
 
 #[derive(Default)]
 struct Fetched {
-    learned: Learned,
+    learned: RemoteDiscovery,
     /// The OpenAPI documents by their paths: `apis/wardle.example.com/v1`.
     openapi: BTreeMap<String, Document>,
 }
@@ -44,7 +44,7 @@ impl Documents {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn resources(&self) -> Learned {
+    pub(super) fn resources(&self) -> RemoteDiscovery {
         self.lock().learned.clone()
     }
 }

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_pki::{Ca, Identity, PkiError, Subject, Usage, facts_of_pem};
+use dhow_pki::{Ca, Identity, PkiError, Subject, Usage, certificate_info_pem};
 use dhow_state::{Expect, Key, Object, Op, Txn};
 use dhow_types::Chain;
 use serde_json::json;
@@ -66,7 +66,7 @@ pub(crate) fn front_proxy_ca(aggregation: &Aggregation) -> Option<String> {
 pub(super) fn of(aggregation: &Aggregation) -> Result<Arc<Identity>, ApiError> {
     let mut known = aggregation.identity.0.lock().unwrap_or_else(PoisonError::into_inner);
     let is_fresh =
-        |identity: &Identity| facts_of_pem(&identity.cert_pem).is_ok_and(|facts| now() < facts.renew_after());
+        |identity: &Identity| certificate_info_pem(&identity.cert_pem).is_ok_and(|facts| now() < facts.renew_after());
     if let Some(identity) = known.as_ref().filter(|identity| is_fresh(identity)) {
         return Ok(identity.clone());
     }

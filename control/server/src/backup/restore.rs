@@ -88,11 +88,16 @@ const STORE: &str = "store";
 fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) -> Result<Restored, SnapshotError> {
     let mut records = Vec::new();
     let mut restore_state = |snapshot: &mut dyn Read| {
-        dhow_store::restore_seeing(snapshot, &data_dir.join(STORE), (FOUNDER, Some(encryption.clone())), |object| {
-            if &*object.key.resource == IMAGES {
-                records.push(object.tree());
-            }
-        })
+        dhow_store::restore_and_inspect(
+            snapshot,
+            &data_dir.join(STORE),
+            (FOUNDER, Some(encryption.clone())),
+            |object| {
+                if &*object.key.resource == IMAGES {
+                    records.push(object.tree());
+                }
+            },
+        )
     };
     let registry = data_dir.join("registry");
     let (state, images) = match backup {

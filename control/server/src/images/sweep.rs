@@ -42,7 +42,7 @@ async fn sweep(images: &Arc<Images>) {
     }
     let (registry, objects) = (images.registry.clone(), objects(images));
     let swept = tokio::task::spawn_blocking(move || {
-        let untagged = if registry.is_short_of_room() { Duration::ZERO } else { UNTAGGED_AGE_MAX };
+        let untagged = if registry.is_low_on_space() { Duration::ZERO } else { UNTAGGED_AGE_MAX };
         registry.sweep(Keep { used: &digests_in(&objects), untagged })
     });
     let swept = match swept.await {

@@ -83,7 +83,7 @@ async fn renewed(membership: &Membership, admin: &Identity) -> Result<Identity, 
 }
 
 fn is_due(identity: &Identity) -> bool {
-    dhow_pki::facts_of_pem(&identity.cert_pem).is_ok_and(|facts| facts.renew_after() < now())
+    dhow_pki::certificate_info_pem(&identity.cert_pem).is_ok_and(|facts| facts.renew_after() < now())
 }
 
 fn render(membership: &Membership, url: &str, admin: &Identity, members: &[Member]) -> String {

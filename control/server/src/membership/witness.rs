@@ -68,7 +68,7 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Identity
         match tokio::time::timeout(ASK, asked).await {
             Ok(Ok(answer)) => {
                 let cert_pem = meta::text(&answer, "certificate").to_owned();
-                dhow_pki::facts_of_pem(&cert_pem)?;
+                dhow_pki::certificate_info_pem(&cert_pem)?;
                 return Ok(Identity { cert_pem, key_pem: identity.key_pem });
             }
             Ok(Err(error)) => last = format!("`{}` rejected the request: {}", member.name, Chain(&error)),

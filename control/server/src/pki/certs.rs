@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::certificates;
-use dhow_pki::{Ca, Facts, Identity, PkiError, San, ServerCert, Subject, Usage};
+use dhow_pki::{Ca, CertificateInfo, Identity, PkiError, San, ServerCert, Subject, Usage};
 use dhow_quic::{Endpoint, Tls};
 use dhow_state::{Expect, Key, Op, Txn};
 use serde_json::json;
@@ -128,7 +128,7 @@ impl Certs {
 
     /// How long this member's certificate needs no renewal. `chance` spreads the renewals of several members.
     pub(crate) fn renewal_delay(&self, chance: u64) -> Duration {
-        let Ok(facts) = dhow_pki::facts_of_pem(&self.identity().cert_pem) else { return Duration::ZERO };
+        let Ok(facts) = dhow_pki::certificate_info_pem(&self.identity().cert_pem) else { return Duration::ZERO };
         let jitter_ms = chance % (facts.renew_after().ms_since(facts.not_before) / JITTER_PARTS + 1);
         Duration::from_millis(facts.renew_after().ms_since(now()).saturating_sub(jitter_ms))
     }
@@ -136,7 +136,7 @@ impl Certs {
 
 /// Writes down that a certificate was made. The list is for people: a member that cannot write now goes without.
 pub(crate) async fn record(store: &Store, cert_pem: &str, holder: &str) {
-    let facts = match dhow_pki::facts_of_pem(cert_pem) {
+    let facts = match dhow_pki::certificate_info_pem(cert_pem) {
         Ok(facts) => facts,
         Err(error) => return warn!(%error, "parsing an issued certificate failed"),
     };
@@ -158,7 +158,7 @@ pub(crate) fn keys_of_member(id: u64, name: &str) -> [Key; 2] {
     [key_of(&pki::member_subject(id).common_name, name), key_of(&pki::admin_subject().common_name, name)]
 }
 
-fn describe(facts: &Facts, holder: &str) -> Tree {
+fn describe(facts: &CertificateInfo, holder: &str) -> Tree {
     let usage = match facts.usage {
         Some(Usage::Server) => "server",
         Some(Usage::Client) => "client",
@@ -182,7 +182,7 @@ pub(crate) fn sign_request(certs: &Certs, mut tree: Tree) -> Tree {
     let made = certificates::read(&tree).and_then(|request| {
         let uses = certificates::uses(&tree, &request)?;
         let (from, to) = certificates::validity(&tree, now(), certs.valid_ms);
-        let end = dhow_pki::facts_of_pem(certs.ca.cert_pem()).map_or(to, |ca| to.min(ca.not_after));
+        let end = dhow_pki::certificate_info_pem(certs.ca.cert_pem()).map_or(to, |ca| to.min(ca.not_after));
         let signed = certs.ca.sign_request(&request, &uses, (from, end));
         signed.map_err(|error| dhow_types::Chain(&error).to_string())
     });
@@ -204,7 +204,8 @@ pub(crate) fn sign_request(certs: &Certs, mut tree: Tree) -> Tree {
 
 /// GET `/dhow/v1/certificates`: the CA, then all that were written down and are not over.
 pub(crate) fn list(store: &Store, certs: &Certs) -> Result<ApiResponse, ApiError> {
-    let ca = dhow_pki::facts_of_pem(certs.ca.cert_pem()).map_err(|error| ApiError::internal(error.to_string()))?;
+    let ca =
+        dhow_pki::certificate_info_pem(certs.ca.cert_pem()).map_err(|error| ApiError::internal(error.to_string()))?;
     let mut certificates = vec![describe(&ca, "all control nodes")];
     let state = store.replica.state();
     certificates.extend(state.list(CERTIFICATES, None).filter_map(|record| record.tree().get("spec").cloned()));

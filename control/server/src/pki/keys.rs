@@ -55,7 +55,7 @@ pub(crate) fn load(data_dir: &Path, witness: bool) -> Result<Option<StoredKeys>,
     }
     let read_pair = |cert: &PathBuf, key: &PathBuf| -> Result<Identity, ServerError> {
         let identity = Identity { cert_pem: read(cert)?, key_pem: read(key)? };
-        dhow_pki::facts_of_pem(&identity.cert_pem)?;
+        dhow_pki::certificate_info_pem(&identity.cert_pem)?;
         Ok(identity)
     };
     let identity = read_pair(&cert, &key)?;

@@ -6,7 +6,7 @@ use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
 use dhow_api::status::ApiError;
 use dhow_tasks::{Stop, Tasks};
-use dhow_write_batching::{Crew, Gather};
+use dhow_write_batching::{Gather, InlineExecutor};
 use http::{Method, Request, Version};
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
@@ -90,7 +90,7 @@ async fn connection((socket, peer): (TcpStream, IpAddr), tls: TlsAcceptor, app: 
     });
     let result = if is_h2 {
         let io = Gather::new(stream);
-        let crew = Crew::default();
+        let crew = InlineExecutor::default();
         let mut builder = hyper::server::conn::http2::Builder::new(crew.clone());
         builder
             .timer(TokioTimer::new())

@@ -5,7 +5,7 @@ use crate::error::{Failure, WriteError};
 use crate::flusher::Flushed;
 use crate::image::{Image, Snapshot};
 use crate::recover;
-use crate::replica::RoleNow;
+use crate::replica::RoleStatus;
 use crate::wal::Checkpoint;
 use dhow_consensus::{Committed, In, Install, Members, Out, Persist, Position, ProposalId, ReadId, Role};
 use dhow_state::{Applied, Change, DecodeError, Prepared, Rejected, State, Txn};
@@ -159,7 +159,7 @@ impl Driver {
             Role::Candidate | Role::Removed => None,
         };
         tracing::info!(?role, term, "role changed");
-        self.role.send_replace(RoleNow { role, term, leader });
+        self.role.send_replace(RoleStatus { role, term, leader });
     }
 
     /// Applies entries and answers those who wait for them. Gives the index that is reached, unless an entry cannot

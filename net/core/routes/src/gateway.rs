@@ -8,7 +8,7 @@ mod read;
 mod route;
 mod status;
 
-pub use attach::{Facts, NoFacts, Resolved};
+pub use attach::{AssumeResolved, ClusterLookup, Resolved};
 pub use read::{Gateway, GatewayListener, ListenerProtocol, SecretRef};
 pub use route::Route;
 pub use status::{Condition, GatewayStatus, ListenerStatus, ParentStatus, Statuses, class_status, route_status};

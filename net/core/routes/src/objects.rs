@@ -1,6 +1,6 @@
 //! One node's copy of all objects that configure ingress traffic.
 
-use crate::gateway::{Facts, Gateways, ListenerProtocol, RouteKind};
+use crate::gateway::{ClusterLookup, Gateways, ListenerProtocol, RouteKind};
 use crate::{Builder, Clash, Host, Ingress, IngressClasses, ObjectName, Table};
 use dhow_api::{Tree, meta};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,7 +135,7 @@ impl Objects {
     }
 
     /// The routes of all objects that are served here.
-    pub fn build(&self, facts: &dyn Facts) -> Built {
+    pub fn build(&self, facts: &dyn ClusterLookup) -> Built {
         let mut builder = Builder::default();
         let mut built = Built::default();
         self.add_ingresses(&mut builder, &mut built);
@@ -166,7 +166,7 @@ impl Objects {
         }
     }
 
-    fn add_gateways(&self, builder: &mut Builder, built: &mut Built, facts: &dyn Facts) {
+    fn add_gateways(&self, builder: &mut Builder, built: &mut Built, facts: &dyn ClusterLookup) {
         let resolved = self.gateways.resolve(facts);
         for (port, protocol) in &resolved.ports {
             let listener = builder.listen(*port, !matches!(protocol, ListenerProtocol::Http | ListenerProtocol::Tcp));

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dhow_ingress::{Config, Event, Key, Passwords, Proxy, Routes};
 use dhow_mesh::Update;
-use dhow_routes::gateway::{GATEWAY_CONTROLLER, NoFacts, RouteKind};
+use dhow_routes::gateway::{AssumeResolved, GATEWAY_CONTROLLER, RouteKind};
 use dhow_routes::{Kind, ObjectName, Objects};
 use dhow_spans::Tracer;
 use dhow_switch::{PodIdentity, PodNet, Switch};
@@ -128,7 +128,7 @@ impl World {
         objects.put(Kind::IngressClass, &class);
         ingresses.iter().for_each(|tree| objects.put(Kind::Ingress, tree));
         let (keys, passwords) = (self.keys.lock().clone(), self.passwords.lock().clone());
-        self.proxy.serve(Routes { table: objects.build(&NoFacts).table, keys, passwords });
+        self.proxy.serve(Routes { table: objects.build(&AssumeResolved).table, keys, passwords });
         self.port(80).await
     }
 
@@ -142,7 +142,7 @@ impl World {
             let kind = if kind == "tls" { RouteKind::Tls } else { RouteKind::Tcp };
             objects.put(Kind::Route(kind), route);
         }
-        self.proxy.serve(Routes { table: objects.build(&NoFacts).table, ..Routes::default() });
+        self.proxy.serve(Routes { table: objects.build(&AssumeResolved).table, ..Routes::default() });
     }
 
     pub(crate) async fn port(&self, port: u16) -> u16 {

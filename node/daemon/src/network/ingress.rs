@@ -10,7 +10,7 @@ use dhow_api::Tree;
 use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_ingress::{Config, Event as PortEvent, Proxy, Routes};
 use dhow_mesh::Proto;
-use dhow_routes::gateway::{GROUP, NoFacts};
+use dhow_routes::gateway::{AssumeResolved, GROUP};
 use dhow_routes::{HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
 use dhow_switch::{NodePort, Switch};
 use dhow_tasks::Stop;
@@ -71,7 +71,7 @@ pub(crate) async fn serve(
             }
             () = at(due) => {
                 due = None;
-                let built = objects.build(&NoFacts);
+                let built = objects.build(&AssumeResolved);
                 secrets.want(&built);
                 let (keys, passwords) = secrets.found();
                 if WebPorts::PORTS.iter().all(|port| !built.table.listeners.contains_key(port)) && lists.is_superset(&WebPorts::LISTS.into()) {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use dhow_proxy::{Dial, Dialling, Refusal};
+use dhow_proxy::{Dial, DialFuture, Refusal};
 use dhow_switch::{NetError, Switch};
 use dhow_tasks::{Stop, Tasks};
 use tokio::net::TcpListener;
@@ -31,7 +31,7 @@ pub(crate) fn serve(listener: TcpListener, switch: Switch, tasks: &Tasks, stop: 
 struct ByNode(Switch);
 
 impl Dial for ByNode {
-    fn dial(&self, host: String, port: u16) -> Dialling {
+    fn dial(&self, host: String, port: u16) -> DialFuture {
         let switch = self.0.clone();
         Box::pin(async move {
             match switch.dial_host(&host, port).await {

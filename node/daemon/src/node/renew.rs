@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dhow_client::{Client, ClientError};
 use dhow_files::Access;
-use dhow_pki::{Facts, Identity, PkiError, csr_for, facts_of_pem};
+use dhow_pki::{CertificateInfo, Identity, PkiError, certificate_info_pem, csr_for};
 use dhow_quic::{Endpoint, QuicError};
 use dhow_tasks::Stop;
 use dhow_types::{Backoff, Chain, Time};
@@ -64,7 +64,7 @@ struct Plan {
 impl Plan {
     /// How long to wait before the next look; zero: ask now. `refused`: the API does not believe the certificate, so
     /// that it may be over whatever our clock says.
-    fn wait_ms(&self, now: Time, facts: &Facts, refused: bool) -> u64 {
+    fn wait_ms(&self, now: Time, facts: &CertificateInfo, refused: bool) -> u64 {
         let due = if refused { now } else { facts.renew_after() };
         let due = self.rest_until.map_or(due, |rest| due.max(rest));
         due.ms_since(now).min(LOOK_EVERY_MS)
@@ -75,7 +75,7 @@ impl Plan {
         *self = Self { failures: self.failures + 1, rest_until: Some(now + pause_ms) };
     }
 
-    fn renewed(&mut self, now: Time, fresh: &Facts) {
+    fn renewed(&mut self, now: Time, fresh: &CertificateInfo) {
         let rest_ms = RENEWED_REST_MS.min(fresh.life_ms() / 3);
         *self = Self { failures: 0, rest_until: Some(now + rest_ms) };
     }
@@ -109,7 +109,7 @@ impl Renewal {
     pub(crate) async fn run(mut self, stop: Stop) {
         let mut plan = Plan::default();
         loop {
-            let facts = match facts_of_pem(&self.identity.cert_pem) {
+            let facts = match certificate_info_pem(&self.identity.cert_pem) {
                 Ok(facts) => facts,
                 Err(err) => {
                     tracing::error!(err = %Chain(&err), "cannot read this node's certificate; it will not be renewed");
@@ -144,13 +144,13 @@ impl Renewal {
         }
     }
 
-    async fn renew(&mut self, facts: &Facts) -> Result<Facts, RenewError> {
+    async fn renew(&mut self, facts: &CertificateInfo) -> Result<CertificateInfo, RenewError> {
         let name = &facts.subject.common_name;
         let csr = csr_for(&self.identity.key_pem, name)?;
         let body = Bytes::from(json!({ "csr": csr }).to_string());
         let answer = self.client.json(Method::POST, PATH, Some(("application/json", body))).await?;
         let Answer { certificate, ca } = serde_json::from_value(answer)?;
-        let fresh = facts_of_pem(&certificate)?;
+        let fresh = certificate_info_pem(&certificate)?;
         if fresh.subject.common_name != *name {
             return Err(RenewError::OtherName(fresh.subject.common_name));
         }

@@ -10,7 +10,7 @@ use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, PullFault, PulledImage, StartFault};
 use dhow_client::Client;
 use dhow_engine::{Engine, LoadError, Program};
-use dhow_image::{Defaults, Image, Keyring, Prospect, PullError, Registries, Sources, Store};
+use dhow_image::{Defaults, Image, Keyring, PullError, PullPlan, Registries, Sources, Store};
 use dhow_runtime_contract::{ContainerSpec, PullPolicy};
 use dhow_types::Chain;
 use tokio::sync::{Notify, Semaphore, mpsc};
@@ -114,8 +114,8 @@ impl Images {
             return self.toolbox_for(name).await;
         }
         let prospect = self.store.prospect(name, policy, self.sources(&secrets, &had)).await;
-        let asks = prospect == Prospect::Asks;
-        let (image, took_ms) = if let Prospect::Here(image) = prospect {
+        let asks = prospect == PullPlan::Asks;
+        let (image, took_ms) = if let PullPlan::Here(image) = prospect {
             (*image, 0)
         } else {
             if asks {
@@ -231,7 +231,7 @@ impl Images {
         answers: &mpsc::Sender<In>,
     ) -> Result<Program, StartFault> {
         let compiling = Arc::new(Notify::new());
-        let mut loading = pin!(self.engine.load_telling(&image.path, &image.digest, compiling.clone()));
+        let mut loading = pin!(self.engine.load_with_notify(&image.path, &image.digest, compiling.clone()));
         let began = tokio::select! {
             biased;
             () = compiling.notified() => Instant::now(),

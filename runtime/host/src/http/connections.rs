@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use dhow_write_batching::Crew;
+use dhow_write_batching::InlineExecutor;
 
 /// How long a connection is kept without a request. Common servers close theirs after 5 s at the earliest, and a request that
 /// meets that is lost.
@@ -156,7 +156,7 @@ impl Connections {
         version: Version,
     ) -> Result<Lease, Error> {
         let connection = if version == Version::HTTP_2 {
-            let crew = Crew::default();
+            let crew = InlineExecutor::default();
             let mut builder = http2::Builder::new(crew.clone());
             builder
                 .initial_stream_window_size(WINDOW_BYTES)

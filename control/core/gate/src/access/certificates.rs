@@ -74,7 +74,7 @@ pub(crate) fn check_signer(user: &User, info: &RequestInfo, view: &dyn View) -> 
 const AUTOMATIC: [&str; 2] = ["certificatesigningrequests/selfnodeclient", "certificatesigningrequests/nodeclient"];
 
 /// The request with its approval, if it is for a kubelet's client certificate and its requester needs nobody's say.
-pub fn approve_by_itself(mut tree: Tree, view: &dyn View) -> Result<Tree, ApiError> {
+pub fn auto_approve(mut tree: Tree, view: &dyn View) -> Result<Tree, ApiError> {
     let permission = read(&tree).and_then(|request| automatic(&tree, &request, view));
     let permission = permission.map_err(|why| ApiError::refused(REQUESTS, meta::name(&tree), &why))?;
     let message = format!("{} may create {permission}", meta::text(&tree, "spec.username"));

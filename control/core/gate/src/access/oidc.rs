@@ -35,7 +35,7 @@ struct Condition {
 }
 
 impl Anonymous {
-    pub fn may_ask(&self, path: &str) -> bool {
+    pub fn allows_path(&self, path: &str) -> bool {
         self.enabled && (self.conditions.is_empty() || self.conditions.iter().any(|condition| condition.path == path))
     }
 }
@@ -340,7 +340,7 @@ mod tests {
             (json!({"enabled": true, "conditions": [{"path": "/livez"}]}), "/version", false),
         ] {
             let anonymous: Anonymous = serde_json::from_value(tree.clone()).unwrap();
-            assert_eq!(anonymous.may_ask(path), want, "{tree} {path}");
+            assert_eq!(anonymous.allows_path(path), want, "{tree} {path}");
         }
     }
 }

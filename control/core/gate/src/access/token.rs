@@ -223,7 +223,7 @@ fn user_name(namespace: &str, name: &str) -> String {
 
 /// Why a token that was signed here speaks for nobody.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TokenFault {
+pub enum TokenError {
     /// It says something else than a service account's token does.
     #[error("the token is not a service account token of this cluster")]
     Foreign,
@@ -272,25 +272,25 @@ pub struct Holder {
 }
 
 /// Whom a token speaks for towards these audiences, now. Its signature has been found good.
-pub fn holder(claims: &Tree, audiences: &[String], view: &dyn View, now: Time) -> Result<Holder, TokenFault> {
-    let own = claims.get(OWN_CLAIM).ok_or(TokenFault::Foreign)?;
+pub fn holder(claims: &Tree, audiences: &[String], view: &dyn View, now: Time) -> Result<Holder, TokenError> {
+    let own = claims.get(OWN_CLAIM).ok_or(TokenError::Foreign)?;
     let namespace = meta::text(own, "namespace");
-    let account = own.get("serviceaccount").ok_or(TokenFault::Foreign)?;
+    let account = own.get("serviceaccount").ok_or(TokenError::Foreign)?;
     let (name, uid) = (meta::text(account, "name"), meta::text(account, "uid"));
     if meta::text(claims, "iss") != ISSUER || meta::text(claims, "sub") != user_name(namespace, name) {
-        return Err(TokenFault::Foreign);
+        return Err(TokenError::Foreign);
     }
-    let time = |claim: &str| claims.get(claim).and_then(Tree::as_i64).map(Time::from_secs).ok_or(TokenFault::Foreign);
+    let time = |claim: &str| claims.get(claim).and_then(Tree::as_i64).map(Time::from_secs).ok_or(TokenError::Foreign);
     if time("exp")? + LEEWAY_MS < now {
-        return Err(TokenFault::Expired);
+        return Err(TokenError::Expired);
     }
     if time("nbf")? > now + LEEWAY_MS {
-        return Err(TokenFault::Early);
+        return Err(TokenError::Early);
     }
     let meant: Vec<String> = meta::list(claims, "aud").iter().filter_map(Tree::as_str).map(str::to_owned).collect();
     let shared: Vec<String> = meant.iter().filter(|one| audiences.contains(one)).cloned().collect();
     if shared.is_empty() {
-        return Err(TokenFault::Audience { found: List(meant), wanted: List(audiences.to_vec()) });
+        return Err(TokenError::Audience { found: List(meant), wanted: List(audiences.to_vec()) });
     }
     let there = Present { view, now };
     there.check("service account", "serviceaccounts", namespace, account)?;
@@ -329,14 +329,14 @@ struct Present<'a> {
 }
 
 impl Present<'_> {
-    fn check(&self, what: &'static str, resource: &str, namespace: &str, named: &Tree) -> Result<(), TokenFault> {
+    fn check(&self, what: &'static str, resource: &str, namespace: &str, named: &Tree) -> Result<(), TokenError> {
         let (name, uid) = (meta::text(named, "name"), meta::text(named, "uid"));
         let found = self.view.get(&Key::new(resource, namespace, name)).filter(|object| {
             let tree = object.tree();
             let ends = meta::deletion_timestamp(&tree);
             meta::uid(&tree) == uid && ends.is_none_or(|ends| ends + LEEWAY_MS >= self.now)
         });
-        found.map(drop).ok_or_else(|| TokenFault::Gone { what, name: name.to_owned() })
+        found.map(drop).ok_or_else(|| TokenError::Gone { what, name: name.to_owned() })
     }
 }
 

@@ -48,7 +48,7 @@ fn discovery_has_the_groups_of_other_servers() {
     ]});
     let resources = aggregated_resources(&list, remotes.find("b.example", "v1").unwrap());
     assert_eq!(resources[0]["subresources"][0]["subresource"], "status");
-    let learned = Learned { resources: BTreeMap::from([("v1.b.example".to_owned(), (resources, true))]) };
+    let learned = RemoteDiscovery { resources: BTreeMap::from([("v1.b.example".to_owned(), (resources, true))]) };
     let mut document = discovery::aggregated_groups(kinds, "v2");
     add_to_aggregated(&mut document, &remotes, &learned);
     let version = |group: &str| {

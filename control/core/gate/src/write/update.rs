@@ -93,7 +93,7 @@ pub fn draft(ctx: &Context<'_>, served: &Kind, name: Name<'_>, mut tree: Tree, p
     settle_form(&mut tree, served);
     let object = existing(ctx, kind, name)?;
     check_version(kind, &tree, &object)?;
-    let old_tree = if part == Part::Status { beside_spec(kind, &object) } else { tree_of(kind, &object) };
+    let old_tree = if part == Part::Status { without_spec(kind, &object) } else { tree_of(kind, &object) };
     fill(ctx, served, Old { object, tree: old_tree }, tree, part)
 }
 
@@ -138,7 +138,7 @@ pub fn draft_patch(ctx: &Context<'_>, served: &Kind, name: Name<'_>, patch: Patc
     let object = existing(ctx, served, name)?;
     let (schema, beside_spec_alone) = (served.schema(), patch.is_beside_spec() && !served.is_custom());
     let stored = served.stored();
-    let old_tree = if beside_spec_alone { beside_spec(stored, &object) } else { tree_of(stored, &object) };
+    let old_tree = if beside_spec_alone { without_spec(stored, &object) } else { tree_of(stored, &object) };
     // A patch is of the object as its client sees it.
     let shown = (!served.is_stored()).then(|| {
         let mut shown = old_tree.clone();
@@ -191,11 +191,11 @@ fn fill_status(tree: &mut Tree) {
 }
 
 /// What a write of the status may look at, in normal form. Of a custom kind that is all: nobody knows where it keeps what.
-fn beside_spec(kind: &Kind, old: &Object) -> Tree {
+fn without_spec(kind: &Kind, old: &Object) -> Tree {
     if kind.is_custom() {
         return tree_of(kind, old);
     }
-    let mut tree = old.beside_spec();
+    let mut tree = old.without_spec();
     decode::normalize(&mut tree, kind.schema(), Whole::No);
     tree
 }

@@ -12,7 +12,7 @@ use http::StatusCode;
 use std::collections::BTreeMap;
 
 /// What else of the cluster the answers depend on.
-pub trait Facts {
+pub trait ClusterLookup {
     /// Whether a service has a port.
     fn has_port(&self, service: &ObjectName, port: u16) -> bool;
     /// Whether a Secret has a key with its certificate.
@@ -22,9 +22,9 @@ pub trait Facts {
 }
 
 /// Believes that all is there: the proxy sees for itself what is not.
-pub struct NoFacts;
+pub struct AssumeResolved;
 
-impl Facts for NoFacts {
+impl ClusterLookup for AssumeResolved {
     fn has_port(&self, _: &ObjectName, _: u16) -> bool {
         true
     }
@@ -73,7 +73,7 @@ fn family(protocol: ListenerProtocol) -> ListenerProtocol {
 
 impl Gateways {
     /// Joins all objects.
-    pub fn resolve(&self, facts: &dyn Facts) -> Resolved {
+    pub fn resolve(&self, facts: &dyn ClusterLookup) -> Resolved {
         let mut resolved = Resolved::default();
         let mut gateways: Vec<&Gateway> =
             self.gateways.values().filter(|gateway| self.classes.contains_key(&gateway.class)).collect();
@@ -111,7 +111,7 @@ impl Gateways {
         &self,
         (gateway, listener): (&'a Gateway, &'a GatewayListener),
         families: &mut BTreeMap<u16, ListenerProtocol>,
-        facts: &dyn Facts,
+        facts: &dyn ClusterLookup,
     ) -> Attachable<'a> {
         let mut accepted = Condition::good("Accepted");
         let mut conflicted = Condition::bad("Conflicted", "NoConflicts", "");
@@ -146,7 +146,7 @@ impl Gateways {
         Attachable { gateway, listener, conditions, is_served, attached: 0 }
     }
 
-    fn resolve_keys(&self, gateway: &Gateway, listener: &GatewayListener, facts: &dyn Facts) -> Condition {
+    fn resolve_keys(&self, gateway: &Gateway, listener: &GatewayListener, facts: &dyn ClusterLookup) -> Condition {
         if listener.protocol == Some(ListenerProtocol::Https) {
             let invalid = |words: String| Condition::bad("ResolvedRefs", "InvalidCertificateRef", words);
             if listener.certificates.is_empty() {
@@ -195,7 +195,7 @@ impl Gateways {
         route: &Route,
         parent: &Parent,
         all: &mut [Attachable<'_>],
-        facts: &dyn Facts,
+        facts: &dyn ClusterLookup,
         resolved: &mut Resolved,
     ) -> Option<ParentStatus> {
         let of_gateway = |one: &Attachable<'_>| parent.is_gateway && one.gateway.name == parent.gateway;
@@ -259,7 +259,7 @@ impl Gateways {
     }
 
     /// Whether all services of a route are there and may be used.
-    fn resolve_backends(&self, route: &Route, facts: &dyn Facts) -> Condition {
+    fn resolve_backends(&self, route: &Route, facts: &dyn ClusterLookup) -> Condition {
         for backend in route.rules.iter().flat_map(|rule| rule.backends.iter().chain(&rule.mirrors)) {
             let name = &backend.service;
             let bad = |reason, words: String| Condition::bad("ResolvedRefs", reason, words);
@@ -330,7 +330,7 @@ fn common_hosts(route: &Route, listener: &GatewayListener) -> Vec<Host> {
     route.hosts.iter().filter_map(|host| host.intersect(&listener.host)).collect()
 }
 
-fn gateway_statuses(all: Vec<Attachable<'_>>, facts: &dyn Facts) -> Vec<(ObjectName, GatewayStatus)> {
+fn gateway_statuses(all: Vec<Attachable<'_>>, facts: &dyn ClusterLookup) -> Vec<(ObjectName, GatewayStatus)> {
     let mut statuses: Vec<(ObjectName, GatewayStatus)> = Vec::new();
     for one in all {
         let Attachable { gateway, listener, conditions, is_served, attached } = one;

@@ -1,6 +1,6 @@
 //! Table tests of Gateways and routes: request routing and reported statuses.
 
-use crate::gateway::{Facts, NoFacts};
+use crate::gateway::{AssumeResolved, ClusterLookup};
 use crate::gateway::{GATEWAY_CONTROLLER, Gateways, RouteKind};
 use crate::{Kind, ObjectName, Objects, Table, Target};
 use dhow_api::Tree;
@@ -30,7 +30,7 @@ fn table(listeners: Tree, rules: Tree) -> Table {
     objects.put(Kind::GatewayClass, &class());
     objects.put(Kind::Gateway, &gateway(listeners));
     objects.put(Kind::Route(RouteKind::Http), &route("a", json!({ "rules": rules })));
-    objects.build(&NoFacts).table
+    objects.build(&AssumeResolved).table
 }
 
 fn answer(table: &Table, port: u16, url: &str, with: &[(&str, &str)]) -> String {
@@ -101,7 +101,7 @@ fn a_route_says_which_requests_are_sent_again() {
 
 struct Few;
 
-impl Facts for Few {
+impl ClusterLookup for Few {
     fn has_port(&self, service: &ObjectName, _: u16) -> bool {
         &*service.name != "gone"
     }

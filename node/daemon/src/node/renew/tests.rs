@@ -15,9 +15,9 @@ use tokio_rustls::TlsAcceptor;
 const DAY_MS: u64 = 86_400_000;
 
 /// A certificate of 90 days that begins at day 100.
-fn facts() -> Facts {
+fn facts() -> CertificateInfo {
     let begin = Time::from_ms(0) + 100 * DAY_MS;
-    Facts {
+    CertificateInfo {
         subject: Subject { common_name: "system:node:n".to_owned(), organizations: Vec::new() },
         usage: None,
         not_before: begin,
@@ -65,7 +65,7 @@ fn attempts_grow_apart_and_a_wrong_clock_does_not_make_a_loop() {
     }
     assert_eq!(looks, 6, "six hours");
     // One of a test's, which is made for six seconds and valid from an hour before.
-    plan.renewed(now, &Facts { not_before: now - HOUR_MS, not_after: now + 6_000, ..facts() });
+    plan.renewed(now, &CertificateInfo { not_before: now - HOUR_MS, not_after: now + 6_000, ..facts() });
     assert_eq!(plan.wait_ms(now, &facts(), true), 2_000);
     assert_eq!(plan.failures, 0);
 }
@@ -165,7 +165,7 @@ async fn a_certificate_that_is_over_is_renewed_and_shown_everywhere_at_once() {
             Err(_) => tokio::task::yield_now().await,
         }
     };
-    assert!(!facts_of_pem(&fresh).unwrap().is_expired(clock::now()));
+    assert!(!certificate_info_pem(&fresh).unwrap().is_expired(clock::now()));
     // The kept certificate fits the key that stays, and the other nodes believe it.
     Endpoint::bind(bind(), &cluster.tls(&Identity { cert_pem: fresh, key_pem: old.key_pem })).unwrap();
     let (made, accepted) = tokio::join!(endpoint.connect(peer.local_addr(), "peer"), peer.accept());

@@ -9,7 +9,7 @@ use crate::views::{Node, Service, resource};
 use dhow_api::kinds::DEFINITIONS;
 use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
-use dhow_routes::gateway::{Facts, GATEWAY_CONTROLLER, GROUP, Gateways, RouteKind, class_status, route_status};
+use dhow_routes::gateway::{ClusterLookup, GATEWAY_CONTROLLER, GROUP, Gateways, RouteKind, class_status, route_status};
 use dhow_routes::{Kind, ObjectName};
 use dhow_state::{Key, Object};
 use serde_json::json;
@@ -126,7 +126,7 @@ fn addresses(cache: &Cache, ports: &[u16]) -> Vec<String> {
 /// The cluster as it is.
 struct Present<'a>(&'a Cache);
 
-impl Facts for Present<'_> {
+impl ClusterLookup for Present<'_> {
     fn has_port(&self, service: &ObjectName, port: u16) -> bool {
         let key = Key::new(resource::SERVICES, Arc::clone(&service.namespace), Arc::clone(&service.name));
         self.0.get::<Service>(&key).is_some_and(|service| service.ports.iter().any(|known| known.number == port))

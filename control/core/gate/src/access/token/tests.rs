@@ -56,7 +56,7 @@ impl World {
         self.ask_as(&User::system("admin"), spec)
     }
 
-    fn holder(&self, grant: &Grant, after_s: i64) -> Result<Holder, TokenFault> {
+    fn holder(&self, grant: &Grant, after_s: i64) -> Result<Holder, TokenError> {
         holder(&grant.claims, &[ISSUER.to_owned()], &self.state, Time::from_secs(NOW + after_s))
     }
 }
@@ -168,10 +168,10 @@ fn a_node_gets_tokens_for_its_own_pods_alone() {
 #[test]
 fn a_token_ends_with_its_time_and_with_what_it_is_bound_to() {
     let mut world = World::new();
-    let gone = |what, name: &str| Err(TokenFault::Gone { what, name: name.to_owned() });
+    let gone = |what, name: &str| Err(TokenError::Gone { what, name: name.to_owned() });
     let plain = world.ask(json!({})).unwrap();
     for (after_s, want) in
-        [(0, None), (-59, None), (-61, Some(TokenFault::Early)), (3659, None), (3661, Some(TokenFault::Expired))]
+        [(0, None), (-59, None), (-61, Some(TokenError::Early)), (3659, None), (3661, Some(TokenError::Expired))]
     {
         assert_eq!(world.holder(&plain, after_s).err(), want, "{after_s}");
     }
@@ -181,7 +181,7 @@ fn a_token_ends_with_its_time_and_with_what_it_is_bound_to() {
     for grant in [&plain, &by_pod, &by_secret, &by_node] {
         assert!(world.holder(grant, 0).is_ok());
     }
-    let drop_user = |found: Result<Holder, TokenFault>| found.map(drop);
+    let drop_user = |found: Result<Holder, TokenError>| found.map(drop);
     // A deletion with a grace period ends in the future.
     let ends = Time::from_secs(NOW + 30).to_rfc3339();
     world.put("pods", "a", "p1", "pod-1", json!({"ends": ends, "spec": {}}));
@@ -229,6 +229,6 @@ fn what_says_something_else_speaks_for_nobody() {
         let mut claims = claims.clone();
         claims[path] = value;
         let found = holder(&claims, &[ISSUER.to_owned()], &world.state, Time::from_secs(NOW));
-        assert_eq!(found, Err(TokenFault::Foreign), "{path}");
+        assert_eq!(found, Err(TokenError::Foreign), "{path}");
     }
 }

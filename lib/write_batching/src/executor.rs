@@ -10,10 +10,10 @@ use std::task::{Context, Poll, Waker};
 
 type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// An executor for what belongs to one connection: all of it runs in the task of [`Crew::driving`], where it costs no
+/// An executor for what belongs to one connection: all of it runs in the task of [`InlineExecutor::driving`], where it costs no
 /// task and no waking of another thread. So it must be short between its waits: while one works, the others stand still.
 #[derive(Clone, Default)]
-pub struct Crew(Arc<Mutex<Waiting>>);
+pub struct InlineExecutor(Arc<Mutex<Waiting>>);
 
 #[derive(Default)]
 struct Waiting {
@@ -23,7 +23,7 @@ struct Waiting {
     is_polled: bool,
 }
 
-impl Crew {
+impl InlineExecutor {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -74,7 +74,7 @@ impl Crew {
     }
 }
 
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Crew {
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for InlineExecutor {
     /// A panic ends this future only, as it does in a task of its own.
     fn execute(&self, future: F) {
         let work = Box::pin(AssertUnwindSafe(future).catch_unwind().unwrap_or_else(drop));
@@ -96,7 +96,7 @@ mod tests {
 
     #[tokio::test]
     async fn all_that_is_given_runs_and_is_waited_for() {
-        let crew = Crew::default();
+        let crew = InlineExecutor::default();
         let (before, inside, nested) = (oneshot::channel(), oneshot::channel(), oneshot::channel());
         crew.execute(async move { before.0.send("before").unwrap() });
         let giver = crew.clone();
@@ -115,7 +115,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_given_from_another_task_wakes_the_crew() {
-        let crew = Crew::default();
+        let crew = InlineExecutor::default();
         let (stop, stopped) = oneshot::channel();
         let driven = tokio::spawn(crew.driving(stopped));
         for _ in 0..3 {
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn what_the_future_held_goes_when_it_ends() {
-        let crew = Crew::default();
+        let crew = InlineExecutor::default();
         let (held, gone) = oneshot::channel::<()>();
         crew.execute(async move { assert!(gone.await.is_err()) });
         let driven = crew.driving(std::future::poll_fn(move |_| Poll::Ready(held.is_closed())));
@@ -140,7 +140,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_ends_only_its_own_future() {
-        let crew = Crew::default();
+        let crew = InlineExecutor::default();
         let (done, told) = oneshot::channel();
         crew.execute(async { panic!("on purpose") });
         crew.execute(async move {
