@@ -477,7 +477,7 @@ fn a_backup_brings_a_cluster_back() {
     let restore =
         |file: &Path| first.try_dhow(&["restore", file.to_str().unwrap(), "--data-dir", new.to_str().unwrap()]);
     let refused = restore(&cut).unwrap_err();
-    assert!(refused.contains("cut"), "{refused}");
+    assert!(refused.contains("is truncated"), "{refused}");
     assert!(!new.exists(), "a backup that is refused changes nothing");
     restore(&file).unwrap();
     let restored = Member::launch(dir.path(), "new", &[]);
