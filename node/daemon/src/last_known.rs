@@ -315,7 +315,7 @@ mod tests {
         OpenOptions::new().append(true).open(&path).unwrap().write_all(b"pod/c\t{\"meta").unwrap();
 
         let second = known(&path);
-        assert_eq!(second.pods(), None, "it waits for a control node");
+        assert!(second.pods().is_none(), "it waits for a control node");
         assert_eq!(second.start_offline().as_deref(), Some("10.64.1.0/24"));
         assert_eq!(names(&second), ["b2"]);
         assert_eq!(second.object::<Value>("ns", "/api/v1/x"), Some(json!({"data": 1})));

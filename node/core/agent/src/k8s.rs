@@ -597,9 +597,14 @@ objects! {
         }
     }
 
-    /// The state of a container. A waiting container has neither field.
+    /// The state of a container.
     struct ContainerState {
-        optional { running: ContainerStateRunning, terminated: ContainerStateTerminated }
+        optional { running: ContainerStateRunning, terminated: ContainerStateTerminated, waiting: ContainerStateWaiting }
+    }
+
+    /// A container that is not running yet.
+    struct ContainerStateWaiting {
+        optional { reason: String }
     }
 
     /// A running container.
