@@ -70,7 +70,7 @@ pub(super) fn grow(ctx: &Ctx<'_>, claim: &Arc<Claim>, volume: &Volume, plan: &mu
 fn waits_for_others(claim: &Arc<Claim>, provisioner: &str) -> Note {
     if provisioner.starts_with("kubernetes.io/") {
         // Names of what is made by hand, or by code that was once a part of Kubernetes.
-        let words = "no persistent volumes available for this claim, and its class has no provisioner: create one";
+        let words = "no persistent volumes available for this claim, and its class does not provision any: create one";
         return Note::normal(&claim.object, "FailedBinding", words);
     }
     let words = format!(
