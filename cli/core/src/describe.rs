@@ -9,6 +9,7 @@ mod common;
 mod config;
 mod containers;
 mod fields;
+mod namespace;
 mod node;
 mod page;
 mod pod;
@@ -65,7 +66,7 @@ static DESCRIBERS: &[Describer] = &[
     describer("v1", "ConfigMap", |_| Vec::new(), config::config_map),
     describer("v1", "ServiceAccount", |_| Vec::new(), config::service_account),
     Describer { tells_events: false, ..describer("v1", "Secret", |_| Vec::new(), config::secret) },
-    Describer { tells_events: false, ..describer("v1", "Namespace", |_| Vec::new(), config::namespace) },
+    Describer { tells_events: false, ..describer("v1", "Namespace", namespace::policies, namespace::namespace) },
 ];
 
 fn describer_of(object: &Tree) -> Option<&'static Describer> {

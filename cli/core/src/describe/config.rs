@@ -1,10 +1,10 @@
-//! Describes ConfigMaps, Secrets, ServiceAccounts and Namespaces.
+//! Describes ConfigMaps, Secrets and ServiceAccounts.
 
 use super::Object;
-use super::common::{annotations, labels, list, names, sorted, text, text_or_none};
+use super::common::{annotations, labels, list, names, sorted, text};
 use super::page::Page;
 
-fn head(page: &mut Page, object: &Object<'_>) {
+pub(super) fn head(page: &mut Page, object: &Object<'_>) {
     names(page, object.tree);
     labels(page, "Labels", &object.tree["metadata"]["labels"]);
     annotations(page, "Annotations", &object.tree["metadata"]["annotations"]);
@@ -50,22 +50,5 @@ pub(super) fn service_account(page: &mut Page, object: &Object<'_>) {
     for (index, secret) in secrets.iter().enumerate() {
         let title = if index == 0 { "Image pull secrets:" } else { "" };
         page.line(0, format!("{title}\t{}", text(&secret["name"])));
-    }
-}
-
-pub(super) fn namespace(page: &mut Page, object: &Object<'_>) {
-    head(page, object);
-    page.line(0, format!("Status:\t{}", text_or_none(&object.tree["status"]["phase"])));
-    let conditions = list(&object.tree["status"]["conditions"]);
-    if !conditions.is_empty() {
-        page.line(0, "Conditions:");
-        page.line(1, "Type\tStatus\tLastTransitionTime\tReason\tMessage");
-        page.line(1, "----\t------\t------------------\t------\t-------");
-    }
-    for condition in conditions {
-        let time = super::common::time(&condition["lastTransitionTime"]);
-        let [ty, status, reason, message] =
-            ["type", "status", "reason", "message"].map(|field| text(&condition[field]));
-        page.line(1, format!("{ty}\t{status}\t{time}\t{reason}\t{message}"));
     }
 }

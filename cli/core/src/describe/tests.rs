@@ -14,6 +14,11 @@ const CASES: &[(&str, &str, &str)] = &[
     ("config-map", include_str!("cases/config-map.json"), include_str!("cases/config-map.txt")),
     ("secret", include_str!("cases/secret.json"), include_str!("cases/secret.txt")),
     ("namespace", include_str!("cases/namespace.json"), include_str!("cases/namespace.txt")),
+    (
+        "namespace-with-quota",
+        include_str!("cases/namespace-with-quota.json"),
+        include_str!("cases/namespace-with-quota.txt"),
+    ),
     ("service-account", include_str!("cases/service-account.json"), include_str!("cases/service-account.txt")),
     ("lease", include_str!("cases/lease.json"), include_str!("cases/lease.txt")),
 ];
