@@ -9,7 +9,7 @@ declare -A nodes=() # process by name
 
 make() {
     local name=$pool-$(date +%s)-$RANDOM
-    dhow agent --server "$server" --token "$(dhow token create)" --name "$name" --data-dir "$dir/$name" \
+    dhow agent --server "$server" --token "$(dhow token create --agent)" --name "$name" --data-dir "$dir/$name" \
         --node-labels "dhow.dev/node-group=$pool" "${flags[@]}" &
     nodes[$name]=$!
 }
