@@ -411,7 +411,7 @@ mod tests {
             ("registries: [{prefix: a, mirrors: ['m:5000']}]", "the mirror `m:5000`"),
             ("registries: [{prefix: a, mirrors: ['https://u@m']}]", "the mirror `https://u@m`"),
             ("registries: [{prefix: a, mirrors: ['https://m/x?y']}]", "the mirror `https://m/x?y`"),
-            ("registries: [{prefix: a, proxy: 'socks5://p'}]", "`proxy`: the address of a proxy"),
+            ("registries: [{prefix: a, proxy: 'socks5://p'}]", "`proxy`: a proxy address must"),
             ("registries: [{prefix: a, username: u}]", "must be set together"),
             ("registries: [{prefix: a}, {prefix: a/}]", "two entries"),
             ("registries: [{prefix: a, caFile: none.pem}]", "none.pem"),

@@ -37,7 +37,7 @@ async fn members_are_listed_promoted_and_removed() {
     acknowledged(trio.server(leader), "two-are-enough").await;
     // It learns of it, now and at every later start.
     let why = tokio::time::timeout(PATIENCE, trio.server(victim).removed()).await.unwrap().to_string();
-    assert!(why.contains("which was removed from its cluster: remove its data directory"), "{why}");
+    assert!(why.contains("which was removed from its cluster: remove or move its data directory"), "{why}");
     trio.servers[victim].take().unwrap().stop().await;
     let again = config(trio.dirs[victim].path(), &format!("m{}", victim + 1), anywhere());
     assert_eq!(Server::start(again).await.err().unwrap().to_string(), why);
