@@ -20,4 +20,4 @@ cp "$out/tool3.wasm" tool3.wasm
 rustc --edition 2024 --crate-name lines --target wasm32-wasip2 -g -C opt-level=s -C panic=abort \
     -C link-self-contained=no -C link-arg=--export=_start --remap-path-prefix="$PWD=" -o lines.wasm lines/src/main.rs
 # A test compares this record with the files, so that a changed source without its .wasm is noticed.
-sha256sum -- Cargo.toml Cargo.lock */Cargo.toml */src/* *.wasm >built.txt
+sha256sum Cargo.toml Cargo.lock */Cargo.toml */src/* *.wasm >built.txt
