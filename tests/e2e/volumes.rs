@@ -210,6 +210,8 @@ fn running_guests_see_new_content_except_in_parts_of_volumes() {
         let on_disk = files(&dir.path().join("nodes/dhow-1/pods"));
         assert!(on_disk.iter().any(|text| text == "third"), "the ConfigMap's");
         assert!(!on_disk.iter().any(|text| text.ends_with("secret")), "{on_disk:?}");
+    } else {
+        dhow_testing::skip_unsupported(dhow_testing::Capability::Tmpfs);
     }
 }
 

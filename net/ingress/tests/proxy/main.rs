@@ -61,6 +61,9 @@ async fn clients_come_by_both_families() {
     let port = world.serve(&[ingress(&[("", "/", "shop")])]).await;
     let addresses = world.addresses(80).await;
     let has_ipv6 = std::net::UdpSocket::bind("[::1]:0").is_ok();
+    if !has_ipv6 {
+        dhow_testing::skip_unsupported(dhow_testing::Capability::Ipv6);
+    }
     assert_eq!(addresses.len(), if has_ipv6 { 2 } else { 1 });
     for at in &addresses {
         assert_eq!(at.port(), port);
