@@ -156,7 +156,7 @@ mod tests {
             (connect(io::ErrorKind::ConnectionRefused.into()), "is the cluster running?"),
             (refused(503, "node m2 is not connected to the control plane"), "--node-ip"),
             (refused(503, "there is no leader"), "a majority"),
-            (refused(401, "Unauthorized"), "is not the one in the kubeconfig"),
+            (refused(401, "Unauthorized"), "belongs to another cluster"),
             (
                 refused(403, "forbidden: User \\\"system:anonymous\\\" cannot get path \\\"/api\\\""),
                 "neither a certificate",

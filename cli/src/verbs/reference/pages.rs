@@ -10,11 +10,17 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The pages that people read, each with its text.
 fn pages() -> Vec<(PathBuf, String)> {
     let root = Path::new(ROOT);
-    let mut paths: Vec<PathBuf> =
-        ["README.md", "ARCHITECTURE.md", "benches/README.md", "samples/README.md", "tests/guests/README.md"]
-            .iter()
-            .map(|page| root.join(page))
-            .collect();
+    let mut paths: Vec<PathBuf> = [
+        "README.md",
+        "SECURITY.md",
+        "ARCHITECTURE.md",
+        "benches/README.md",
+        "samples/README.md",
+        "tests/guests/README.md",
+    ]
+    .iter()
+    .map(|page| root.join(page))
+    .collect();
     let mut folders = vec![root.join("docs")];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).unwrap() {
