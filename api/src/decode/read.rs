@@ -46,10 +46,11 @@ pub(super) fn yaml_with_booleans(body: &[u8]) -> Option<Tree> {
     root.deserialize(serde_yaml::Deserializer::from_slice(body)).ok()
 }
 
-/// Whether a scalar that borrows from `body` has no quotes. The YAML reader does not report a scalar's style.
+/// Whether a scalar that borrows from `body` has neither quotes nor the tag `!!str`. The YAML reader reports neither.
 fn is_unquoted(scalar: &str, body: &[u8]) -> bool {
     let offset = scalar.as_ptr().addr().wrapping_sub(body.as_ptr().addr());
-    body.get(..offset).is_some_and(|before| !matches!(before.last(), Some(b'"' | b'\'')))
+    let Some(before) = body.get(..offset) else { return false };
+    !matches!(before.last(), Some(b'"' | b'\'')) && !before.trim_ascii_end().ends_with(b"!!str")
 }
 
 /// Where a key of YAML stands for the second time, in upstream's words.

@@ -114,6 +114,7 @@ mod tests {
             ("y", Some(true)),
             ("'yes'", None),
             ("\"no\"", None),
+            ("!!str yes", None),
             ("yEs", None),
         ] {
             let body = format!(
