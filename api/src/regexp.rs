@@ -10,6 +10,9 @@ pub use regex::Regex;
 /// pattern is an error.
 const COMPILED_BYTES_MAX: usize = 10 << 20;
 
+/// The same for the `pattern` of a CRD, which is compiled once: enough for the 1,000 repetitions that RE2 allows.
+const SCHEMA_COMPILED_BYTES_MAX: usize = 24 << 20;
+
 /// A pattern that cannot be compiled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegexpError {
@@ -23,7 +26,16 @@ pub enum RegexpError {
 
 /// Compiles a pattern in RE2's syntax. Matching takes time linear in the length of the text.
 pub fn compile(pattern: &str) -> Result<Regex, RegexpError> {
-    regex::RegexBuilder::new(&translate(pattern)).size_limit(COMPILED_BYTES_MAX).build().map_err(|error| match error {
+    compile_within(pattern, COMPILED_BYTES_MAX)
+}
+
+/// Compiles the `pattern` of a CRD's schema, which may be larger than one in CEL.
+pub(crate) fn compile_for_schema(pattern: &str) -> Result<Regex, RegexpError> {
+    compile_within(pattern, SCHEMA_COMPILED_BYTES_MAX)
+}
+
+fn compile_within(pattern: &str, bytes_max: usize) -> Result<Regex, RegexpError> {
+    regex::RegexBuilder::new(&translate(pattern)).size_limit(bytes_max).build().map_err(|error| match error {
         regex::Error::CompiledTooBig(_) => RegexpError::TooLarge,
         // The lines before the last one quote the rewritten pattern, which the user never saw.
         error => {
@@ -200,6 +212,12 @@ mod tests {
             let regex = compile(pattern).unwrap_or_else(|error| panic!("{pattern}: {error}"));
             assert!(regex.is_match(matching) && !regex.is_match(other), "{pattern}");
         }
+    }
+
+    #[test]
+    fn a_schema_may_repeat_a_unicode_class_as_often_as_re2_allows() {
+        let regex = compile_for_schema(r"^[\p{L}\p{M}\p{Z}\p{S}\p{N}\p{P}]{1,1000}$").unwrap();
+        assert!(regex.is_match("é 1") && !regex.is_match("\n"));
     }
 
     #[test]

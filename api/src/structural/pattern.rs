@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::OnceLock;
 
-use crate::regexp::{Regex, compile};
+use crate::regexp::{Regex, compile_for_schema};
 
 /// A regular expression, compiled when it is needed first.
 pub struct Pattern {
@@ -24,7 +24,10 @@ impl Pattern {
 
     /// Whether the text contains a match. A stored CRD may have a pattern that does not compile; it accepts every text.
     pub(super) fn is_match(&self, text: &str) -> bool {
-        self.compiled.get_or_init(|| compile(&self.text).ok()).as_ref().is_none_or(|regex| regex.is_match(text))
+        self.compiled
+            .get_or_init(|| compile_for_schema(&self.text).ok())
+            .as_ref()
+            .is_none_or(|regex| regex.is_match(text))
     }
 }
 

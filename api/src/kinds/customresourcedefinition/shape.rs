@@ -141,7 +141,7 @@ fn conditions(path: &Path<'_>, schema: &Tree, skips: Skips, faults: &mut Faults)
     }
     let pattern = meta::text(schema, "pattern");
     if !pattern.is_empty()
-        && let Err(why) = regexp::compile(pattern)
+        && let Err(why) = regexp::compile_for_schema(pattern)
     {
         let words = format!("{BAD_PATTERN}: {why}");
         faults.push(Fault::invalid(path.field("pattern"), pattern, words));
