@@ -13,6 +13,9 @@ const COMPILED_BYTES_MAX: usize = 10 << 20;
 /// The same for the `pattern` of a CRD, which is compiled once: enough for the 1,000 repetitions that RE2 allows.
 const SCHEMA_COMPILED_BYTES_MAX: usize = 24 << 20;
 
+/// Maximum size of a pattern that is cheap to compile: a few large classes, or a thousand ASCII ones.
+const SMALL_COMPILED_BYTES_MAX: usize = 128 << 10;
+
 /// A pattern that cannot be compiled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegexpError {
@@ -27,6 +30,11 @@ pub enum RegexpError {
 /// Compiles a pattern in RE2's syntax. Matching takes time linear in the length of the text.
 pub fn compile(pattern: &str) -> Result<Regex, RegexpError> {
     compile_within(pattern, COMPILED_BYTES_MAX)
+}
+
+/// Like [`compile`], but fails early with [`RegexpError::TooLarge`] if the pattern is expensive to compile.
+pub fn compile_small(pattern: &str) -> Result<Regex, RegexpError> {
+    compile_within(pattern, SMALL_COMPILED_BYTES_MAX)
 }
 
 /// Compiles the `pattern` of a CRD's schema, which may be larger than one in CEL.

@@ -1,7 +1,7 @@
 //! The cost budget of an evaluation.
 
 use crate::Error;
-use dhow_api::regexp::Regex;
+use dhow_api::regexp::{self, Regex, RegexpError};
 
 /// How much may be gone through or made for each unit of cost. Kubernetes' costs do not count everything: comparing two
 /// objects costs little there, however large they are.
@@ -10,6 +10,9 @@ const WORK_PER_COST: u64 = 8;
 /// The work charged for compiling a pattern at run time, which Kubernetes' costs ignore but which takes as long as visiting
 /// thousands of values. It allows 8,000 compilations within a cost limit of 1,000,000; one more exceeds the limit.
 const WORK_PER_PATTERN: usize = 1_000;
+
+/// The additional work for a pattern that is not small, and may be 80 times as large. It allows about 100 compilations.
+const WORK_PER_LARGE_PATTERN: usize = 80 * WORK_PER_PATTERN;
 
 /// What an evaluation has cost so far, and where it ends.
 #[derive(Debug)]
@@ -60,7 +63,11 @@ impl Budget {
             Some(last) if last.0 == text => last,
             _ => {
                 self.work(WORK_PER_PATTERN)?;
-                (text.to_owned(), compile(text)?)
+                let small = regexp::compile_small(text);
+                if matches!(small, Err(RegexpError::TooLarge)) {
+                    self.work(WORK_PER_LARGE_PATTERN)?;
+                }
+                (text.to_owned(), small.or_else(|_| compile(text))?)
             }
         };
         Ok(&self.pattern.insert(compiled).1)

@@ -43,6 +43,14 @@ fn what_costs_too_much_ends() {
 }
 
 #[test]
+fn large_patterns_cost_more_than_small_ones() {
+    let with_class =
+        |class: &str| format!("lists.range(10).all(a, !'-'.matches(r'{class}{{' + string(a + 20) + '}}'))");
+    assert_eq!(run_for(&with_class("[a-z]"), 50_000).as_deref(), Ok("true"));
+    assert_eq!(run_for(&with_class(r"\pL"), 50_000), Err(dhow_cel::Error::Exceeded.to_string()));
+}
+
+#[test]
 fn a_repeated_pattern_is_compiled_once() {
     let text = "object.l.all(a, string(a).matches('^[0-9]' + '+$'))";
     assert_eq!(run_for(text, 50_000).as_deref(), Ok("true"));
