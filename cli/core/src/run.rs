@@ -272,7 +272,7 @@ mod tests {
                 pod("web:2", waiting("ImagePullBackOff", "it was not found")),
                 "cannot start: ImagePullBackOff: it was not found",
             ),
-            (pod("web:2", waiting("CrashLoopBackOff", "")), "exit code 3 (Error); see `dhow logs p --previous`"),
+            (pod("web:2", waiting("CrashLoopBackOff", "")), "exited with code 3 (Error); see `dhow logs p --previous`"),
             (
                 pod("web:2", json!({"containerStatuses": [{"state": {"terminated": {"exitCode": 0}}}]})),
                 "exited successfully",

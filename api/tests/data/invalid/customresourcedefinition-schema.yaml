@@ -47,7 +47,7 @@ spec:
                     - properties: {a: {type: string, default: x}, b: {minLength: 1}}
 ---
 spec.versions[0].schema.openAPIV3Schema.properties[metadata]: Forbidden: must not specify anything other than name and generateName, but metadata is implicitly specified
-spec.versions[0].schema.openAPIV3Schema.properties[spec].properties[badPattern].pattern: Invalid value: "(": must be a valid regular expression, but isn't: found open group without closing ')'
+spec.versions[0].schema.openAPIV3Schema.properties[spec].properties[badPattern].pattern: Invalid value: "(": must be a valid regular expression, but isn't: unclosed group
 spec.versions[0].schema.openAPIV3Schema.properties[spec].properties[embedded].properties: Required value: must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields
 spec.versions[0].schema.openAPIV3Schema.properties[spec].properties[list].items: Required value: must be specified
 spec.versions[0].schema.openAPIV3Schema.properties[spec].properties[logic].anyOf[0].properties[a].default: Forbidden: must be undefined to be structural

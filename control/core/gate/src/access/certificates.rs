@@ -227,7 +227,7 @@ mod tests {
             (NODE_SERVING, node(&["n1"]), vec![sign, server, "key encipherment"], None),
             (NODE_SERVING, node(&[]), vec![sign, server], Some("DNS or IP subjectAltName is required")),
             (NODE_SERVING, node(&["n1", "Dhow-Control"]), vec![sign, server], Some("the name dhow-control")),
-            ("example.com/x", node(&["n1"]), vec![sign, server], Some("the signer example.com/x is not")),
+            ("example.com/x", node(&["n1"]), vec![sign, server], Some("example.com/x is not one of")),
         ] {
             let tree = json!({"spec": {"signerName": signer, "usages": usages}});
             match (uses(&tree, &request), want) {

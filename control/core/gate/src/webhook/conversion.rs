@@ -157,7 +157,7 @@ mod tests {
             (with("kind", "L"), "invalid kind (expected K, received L)"),
             (with("metadata.name", "m"), "must have the same name: n != m"),
             (with("metadata.uid", "v"), "must have the same UID: u != v"),
-            (with("metadata.labels", "v"), "metadata.labels is no map of texts"),
+            (with("metadata.labels", "v"), "metadata.labels of the converted object is not a map of strings"),
             (of_answer("response.uid", json!("2")), "expected response.uid=\"1\", got \"2\""),
             (of_answer("response.convertedObjects", json!([])), "returned 0 objects, expected 1"),
             (of_answer("response.result", json!({"status": "Failure", "message": "cannot"})), "failed: cannot"),
