@@ -32,6 +32,8 @@ use crate::files::Files;
 use crate::http::{HttpClient, Outgoing};
 use crate::kubernetes::Caller;
 use crate::pod::{PodInfo, StopNotice};
+use crate::services::dial::Dialer;
+use crate::services::state::State;
 use crate::tls::Trust;
 
 /// Handles that one instance may have open: sockets, streams, files, pollables. A program that needs more than 64 Ki
@@ -114,6 +116,14 @@ pub struct Template {
     shared: Option<Arc<Shared>>,
     stop: Arc<StopNotice>,
     accounts: Accounts,
+    services: Arc<Services>,
+}
+
+/// What the host services of one container share.
+pub(crate) struct Services {
+    pub(crate) dialer: Dialer,
+    /// Connection pools and the like.
+    pub(crate) state: State,
 }
 
 impl Template {
@@ -140,8 +150,11 @@ impl Template {
         let variables = last_of_each_name(env);
         let caller = cluster_api.map(|cluster| Arc::new(Caller::new(cluster, net.identity().uid.clone())));
         let access = api_access.map(|(path, node)| Arc::new(AccessDir::new(path, net.identity().uid.clone(), node)));
+        let trust = Trust::new(&variables, &mounts, access.as_ref());
+        let dialer = Dialer { net: net.clone(), trust: trust.clone(), grants: Arc::default() };
         Ok(Self {
-            http: Arc::new(HttpClient::new(net.clone(), Trust::new(&variables, &mounts, access.as_ref()))),
+            http: Arc::new(HttpClient::new(net.clone(), trust)),
+            services: Arc::new(Services { dialer, state: State::default() }),
             environment: Arc::new(Environment {
                 args: args.into(),
                 variables,
@@ -210,6 +223,8 @@ impl Template {
             #[cfg(feature = "keyvalue")]
             shared: self.shared.clone(),
             stop: self.stop.clone(),
+            services: self.services.clone(),
+            state: State::default(),
             memory,
         }
     }
@@ -247,6 +262,9 @@ pub struct Guest {
     #[cfg(feature = "keyvalue")]
     pub(crate) shared: Option<Arc<Shared>>,
     pub(crate) stop: Arc<StopNotice>,
+    pub(crate) services: Arc<Services>,
+    /// What host services keep for this instance.
+    pub(crate) state: State,
     /// Its share of the container's memory; the engine makes it the Store's limiter.
     pub memory: MemoryMeter,
 }

@@ -28,9 +28,11 @@ mod guest;
 mod http;
 mod kubernetes;
 mod link;
+mod optional;
 mod p2;
 mod p3;
 mod pod;
+mod services;
 mod socket;
 mod tls;
 

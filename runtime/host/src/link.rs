@@ -14,7 +14,7 @@ use crate::files::Directories;
 use crate::guest::{Guest, Sockets};
 use crate::p2::bindings::wasi::sockets as ours;
 use crate::p2::filesystem::Filesystem;
-use crate::{environment, kubernetes, p3, pod};
+use crate::{environment, kubernetes, optional, p3, pod};
 
 /// Which WASI a program is made for. That of 0.3 includes that of 0.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,8 +72,11 @@ fn wasi_of(version: &str) -> Option<Wasi> {
 }
 
 impl Wasi {
-    /// Which WASI the interface with this name belongs to; an interface of another family says nothing.
+    /// The WASI version that an engine needs for this interface; `None` if any will do.
     pub fn of(interface: &str) -> Option<Self> {
+        if optional::find(interface).is_some_and(|row| row.wasi == Self::P3) {
+            return Some(Self::P3);
+        }
         let (_, version) = interface.strip_prefix("wasi:")?.split_once('@')?;
         wasi_of(version)
     }
@@ -82,7 +85,7 @@ impl Wasi {
 /// Whether the host has something behind an import such as `wasi:cli/exit@0.2.3`. Versions of one minor line are
 /// compatible, as the linker itself sees it.
 pub fn is_known_import(name: &str) -> bool {
-    if drafts().any(|draft| draft == name) {
+    if optional::find(name).is_some() {
         return true;
     }
     let (interface, version) = name.split_once('@').unwrap_or((name, "0.2.0"));
@@ -98,21 +101,6 @@ pub fn is_known_import(name: &str) -> bool {
             version.rsplit_once('.').is_some_and(|(line, _)| line == offered)
         }
     }
-}
-
-/// Interfaces of drafts, which are compatible with nothing but themselves.
-fn drafts() -> impl Iterator<Item = &'static str> {
-    let all: Vec<&[&'static str]> = vec![
-        #[cfg(feature = "config")]
-        crate::drafts::config::INTERFACES,
-        #[cfg(feature = "logging")]
-        crate::drafts::logging::INTERFACES,
-        #[cfg(feature = "keyvalue")]
-        crate::drafts::keyvalue::INTERFACES,
-        #[cfg(feature = "blobstore")]
-        crate::drafts::blobstore::INTERFACES,
-    ];
-    all.into_iter().flatten().copied()
 }
 
 /// Whether a program with these imports expects to be notified before it is terminated.
@@ -167,14 +155,7 @@ pub fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     ours::udp_create_socket::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ours::udp::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ours::ip_name_lookup::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
-    #[cfg(feature = "config")]
-    crate::drafts::config::add_to_linker(l)?;
-    #[cfg(feature = "logging")]
-    crate::drafts::logging::add_to_linker(l)?;
-    #[cfg(feature = "keyvalue")]
-    crate::drafts::keyvalue::add_to_linker(l)?;
-    #[cfg(feature = "blobstore")]
-    crate::drafts::blobstore::add_to_linker(l)?;
+    optional::add_to_linker(l, Wasi::P2)?;
     pod::add_to_linker(l)?;
     kubernetes::add_to_linker(l)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(l)

@@ -101,6 +101,7 @@ pub fn add_to_linker(l: &mut Linker<Guest>) -> wasmtime::Result<()> {
     wasi::cli::terminal_stderr::add_to_linker::<Guest, WasiCli>(l, Guest::cli)?;
     types::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
     ip_name_lookup::add_to_linker::<Guest, Sockets>(l, Guest::pod_sockets)?;
+    crate::optional::add_to_linker(l, crate::link::Wasi::P3)?;
     wasmtime_wasi_http::p3::add_to_linker(l)
 }
 

@@ -30,6 +30,7 @@ pub(crate) const HTTP_2: &[u8] = b"h2";
 static OF_NODE: Mutex<Option<Loaded>> = Mutex::new(None);
 
 /// Whom a container trusts.
+#[derive(Clone)]
 pub(crate) enum Trust {
     Node,
     Own(Arc<OwnBundle>),

@@ -21,13 +21,17 @@ use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, OutputStream, Pollable,
 
 use crate::drafts::stores::{Dir, Locked, StoreLocation, Stores, blocking, change, encode, modified_s};
 use crate::guest::Guest;
+use crate::link::Wasi;
+use crate::optional::Row;
 
 /// Every interface that is offered.
-pub(crate) const INTERFACES: &[&str] = &[
+const INTERFACES: &[&str] = &[
     "wasi:blobstore/blobstore@0.2.0-draft",
     "wasi:blobstore/container@0.2.0-draft",
     "wasi:blobstore/types@0.2.0-draft",
 ];
+
+pub(crate) const ROWS: &[Row] = &[Row { names: INTERFACES, wasi: Wasi::P2, add_to_linker }];
 
 /// The largest object that is handed over in one piece; a larger one is read as a stream.
 const PIECE_BYTES_MAX: u64 = 32 << 20;
@@ -292,7 +296,7 @@ type Store<'a> = StoreContextMut<'a, Guest>;
 type Of = Resource<Container>;
 
 /// Links the draft.
-pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     link_values(&mut linker.instance("wasi:blobstore/types@0.2.0-draft")?)?;
     let mut container = linker.instance("wasi:blobstore/container@0.2.0-draft")?;
     link_container(&mut container)?;

@@ -5,15 +5,19 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Linker, Lower};
 
 use crate::guest::Guest;
+use crate::link::Wasi;
+use crate::optional::Row;
 
 /// Every name under which guests look for it: that of the release candidate, Spin's, and the two of wasmCloud's draft. All
 /// are of one shape.
-pub(crate) const INTERFACES: &[&str] = &[
+const INTERFACES: &[&str] = &[
     "wasi:config/runtime@0.2.0-draft",
     "wasi:config/store@0.2.0-draft",
     "wasi:config/store@0.2.0-draft-2024-09-27",
     "wasi:config/store@0.2.0-rc.1",
 ];
+
+pub(crate) const ROWS: &[Row] = &[Row { names: INTERFACES, wasi: Wasi::P2, add_to_linker }];
 
 /// A failure that the guest sees; the environment has none.
 #[derive(ComponentType, Lower)]
@@ -27,7 +31,7 @@ enum Error {
 }
 
 /// Links it under all its names.
-pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     for interface in INTERFACES {
         let mut l = linker.instance(interface)?;
         l.func_wrap("get", |store: StoreContextMut<'_, Guest>, (key,): (String,)| {

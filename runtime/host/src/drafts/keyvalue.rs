@@ -15,11 +15,13 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Linker, LinkerInstance, Lower, Resource, ResourceType};
 
 use crate::guest::Guest;
+use crate::link::Wasi;
+use crate::optional::Row;
 use bucket::{Bucket, Swapped, ValueDigest, seen};
 pub(crate) use shared::Shared;
 
 /// Every interface that is offered.
-pub(crate) const INTERFACES: &[&str] = &[
+const INTERFACES: &[&str] = &[
     "wasi:keyvalue/atomics@0.2.0-draft",
     "wasi:keyvalue/atomics@0.2.0-draft2",
     "wasi:keyvalue/batch@0.2.0-draft",
@@ -27,6 +29,8 @@ pub(crate) const INTERFACES: &[&str] = &[
     "wasi:keyvalue/store@0.2.0-draft",
     "wasi:keyvalue/store@0.2.0-draft2",
 ];
+
+pub(crate) const ROWS: &[Row] = &[Row { names: INTERFACES, wasi: Wasi::P2, add_to_linker }];
 
 /// Keys that one answer lists; a guest asks again for more.
 const KEYS_MAX: usize = 1000;
@@ -94,7 +98,7 @@ fn opened(store: &mut Store<'_>, this: &Of) -> wasmtime::Result<Bucket> {
 }
 
 /// Links all drafts.
-pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     for draft in ["0.2.0-draft", "0.2.0-draft2"] {
         let mut store = linker.instance(&format!("wasi:keyvalue/store@{draft}"))?;
         link_store(&mut store)?;

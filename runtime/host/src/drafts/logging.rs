@@ -5,9 +5,13 @@ use wasmtime::component::{ComponentType, Lift, Linker};
 use wasmtime_wasi::p2::StreamError;
 
 use crate::guest::Guest;
+use crate::link::Wasi;
+use crate::optional::Row;
 
 /// The names under which guests look for it; some toolchains drop the version of the draft.
-pub(crate) const INTERFACES: &[&str] = &["wasi:logging/logging", "wasi:logging/logging@0.1.0-draft"];
+const INTERFACES: &[&str] = &["wasi:logging/logging", "wasi:logging/logging@0.1.0-draft"];
+
+pub(crate) const ROWS: &[Row] = &[Row { names: INTERFACES, wasi: Wasi::P2, add_to_linker }];
 
 /// How bad it is.
 #[derive(Clone, ComponentType, Copy, Debug, Lift)]
@@ -30,7 +34,7 @@ enum Level {
 }
 
 /// Links it under both names.
-pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     for interface in INTERFACES {
         let mut l = linker.instance(interface)?;
         l.func_wrap_async(

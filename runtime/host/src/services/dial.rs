@@ -1,0 +1,74 @@
+//! Connections from the host's database and broker clients. They use the Pod's network, so that Service names and
+//! network policies apply.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_switch::{NetError, PodNet, Stream};
+use rustls::ClientConfig;
+use rustls_pki_types::ServerName;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::services::grants::Grants;
+use crate::tls::Trust;
+
+/// The time limit for a connection, and again for its TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why there is no connection.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DialError {
+    #[error("`{0}` is not in the component's `allowed_outbound_hosts`")]
+    NotAllowed(String),
+    #[error("connecting to `{0}` failed: {1}")]
+    Net(String, NetError),
+    #[error("connecting to `{0}` timed out")]
+    TimedOut(String),
+    #[error("the TLS handshake with `{0}` failed: {1}")]
+    Tls(String, String),
+}
+
+/// Opens connections for one program.
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    pub(crate) net: PodNet,
+    pub(crate) trust: Trust,
+    pub(crate) grants: Arc<Grants>,
+}
+
+impl Dialer {
+    /// Checks an address that the guest chose. Call it before taking a connection from a pool, too.
+    pub(crate) fn check(&self, scheme: &str, host: &str, port: u16) -> Result<(), DialError> {
+        match self.grants.allows_host(scheme, host, port) {
+            true => Ok(()),
+            false => Err(DialError::NotAllowed(format!("{scheme}://{host}:{port}"))),
+        }
+    }
+
+    /// Connects to an address that has passed [`Self::check`], or that the Pod's configuration names.
+    pub(crate) async fn connect(&self, host: &str, port: u16) -> Result<Stream, DialError> {
+        match tokio::time::timeout(CONNECT_TIMEOUT, self.net.connect_host(host, port)).await {
+            Ok(connected) => connected.map_err(|error| DialError::Net(format!("{host}:{port}"), error)),
+            Err(_) => Err(DialError::TimedOut(format!("{host}:{port}"))),
+        }
+    }
+
+    /// TLS settings with the container's CAs, and without ALPN.
+    pub(crate) async fn tls_config(&self) -> Result<ClientConfig, String> {
+        let mut config = ClientConfig::clone(&*self.trust.client_config().await?);
+        config.alpn_protocols.clear();
+        Ok(config)
+    }
+
+    /// Starts TLS on a connection, and verifies that the server's certificate is valid for `host`.
+    pub(crate) async fn start_tls(&self, host: &str, stream: Stream) -> Result<TlsStream<Stream>, DialError> {
+        let failed = |reason: String| DialError::Tls(host.to_owned(), reason);
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|e| failed(e.to_string()))?;
+        let connector = TlsConnector::from(Arc::new(self.tls_config().await.map_err(failed)?));
+        match tokio::time::timeout(CONNECT_TIMEOUT, connector.connect(name, stream)).await {
+            Ok(connected) => connected.map_err(|error| failed(error.to_string())),
+            Err(_) => Err(failed("timed out".to_owned())),
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! State that a service keeps for a container or an instance, created on first use.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+/// At most one value of each type, such as a connection pool. It allocates nothing until a service uses it.
+#[derive(Default)]
+pub(crate) struct State(Mutex<Vec<Arc<dyn Any + Send + Sync>>>);
+
+impl State {
+    /// The value of this type. `create` must not use this `State`.
+    pub(crate) fn get_or_init<T: Any + Send + Sync>(&self, create: impl FnOnce() -> T) -> Arc<T> {
+        let mut values = self.0.lock();
+        if let Some(found) = values.iter().find_map(|value| value.clone().downcast().ok()) {
+            return found;
+        }
+        let created = Arc::new(create());
+        values.push(created.clone());
+        created
+    }
+}
