@@ -3,6 +3,7 @@
 
 mod device;
 mod files;
+mod forward;
 mod guests;
 mod http2;
 mod life;
