@@ -2,4 +2,6 @@
 
 pub(crate) mod dial;
 pub(crate) mod grants;
+#[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
+pub(crate) mod pool;
 pub(crate) mod state;

@@ -1,0 +1,227 @@
+//! A bounded pool of connections to databases or brokers. A container has one for each protocol.
+
+use std::collections::VecDeque;
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+/// Connections of one pool, in use or idle. This is less than the 100 that PostgreSQL accepts by default. Further
+/// callers wait.
+const OPEN_MAX: usize = 64;
+/// Idle connections of one pool. Beyond it, the one that has been idle longest is closed.
+const IDLE_MAX: usize = 32;
+/// How long a connection stays idle. Load balancers and NAT gateways drop silent connections after a few minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a caller waits while all connections are in use. It then gets [`Exhausted`].
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// A connection that can be pooled. Dropping it closes it.
+pub(crate) trait Connection: Send + 'static {
+    /// Everything that distinguishes connections: the address, the credentials and the TLS settings.
+    type Key: Clone + Eq + Send + Sync + 'static;
+
+    /// Whether an idle connection can be used again. It must return within a bounded time.
+    fn is_usable(&mut self) -> impl Future<Output = bool> + Send;
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("all {OPEN_MAX} connections of the container were in use for {} s", WAIT_MAX.as_secs())]
+pub(crate) struct Exhausted;
+
+pub(crate) struct Pool<C: Connection> {
+    /// One permit for each connection that is in use or being opened.
+    slots: Arc<Semaphore>,
+    idle: Mutex<IdleConnections<C>>,
+}
+
+struct IdleConnections<C: Connection> {
+    /// The oldest is first.
+    queue: VecDeque<Idle<C>>,
+    /// The task that closes expired connections. It runs only while there are idle ones.
+    reaper: Option<JoinSet<()>>,
+}
+
+struct Idle<C: Connection> {
+    key: C::Key,
+    connection: C,
+    expires: Instant,
+}
+
+/// A connection in use. Dropping the lease closes the connection, because its state is unknown.
+pub(crate) struct Lease<C: Connection> {
+    connection: C,
+    key: C::Key,
+    pool: Weak<Pool<C>>,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl<C: Connection> Default for Pool<C> {
+    fn default() -> Self {
+        let idle = IdleConnections { queue: VecDeque::new(), reaper: None };
+        Self { slots: Arc::new(Semaphore::new(OPEN_MAX)), idle: Mutex::new(idle) }
+    }
+}
+
+impl<C: Connection> Pool<C> {
+    /// Takes an idle connection with this key, or else runs `connect`.
+    pub(crate) async fn get<E: From<Exhausted>>(
+        self: &Arc<Self>,
+        key: &C::Key,
+        connect: impl Future<Output = Result<C, E>>,
+    ) -> Result<Lease<C>, E> {
+        let slot = tokio::time::timeout(WAIT_MAX, self.slots.clone().acquire_owned()).await;
+        let slot = slot.map_err(|_| Exhausted)?.expect("the semaphore is never closed");
+        let connection = loop {
+            let Some(mut idle) = self.take_idle(key) else { break connect.await? };
+            if idle.is_usable().await {
+                break idle;
+            }
+        };
+        Ok(Lease { connection, key: key.clone(), pool: Arc::downgrade(self), _slot: slot })
+    }
+
+    /// Takes the most recently used connection with this key. If there is none, makes room for a new one.
+    fn take_idle(&self, key: &C::Key) -> Option<C> {
+        let queue = &mut self.idle.lock().queue;
+        if let Some(at) = queue.iter().rposition(|idle| idle.key == *key) {
+            return queue.remove(at).map(|idle| idle.connection);
+        }
+        let excess = queue.len().saturating_sub(self.slots.available_permits());
+        queue.drain(..excess);
+        None
+    }
+
+    fn put_idle(self: &Arc<Self>, key: C::Key, connection: C) {
+        // An instance can be dropped outside the runtime, when the engine shuts down.
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let mut idle = self.idle.lock();
+        if idle.queue.len() == IDLE_MAX {
+            idle.queue.pop_front();
+        }
+        idle.queue.push_back(Idle { key, connection, expires: Instant::now() + IDLE_TIMEOUT });
+        if idle.reaper.is_none() {
+            let pool = Arc::downgrade(self);
+            let reap = async move {
+                while let Some(next) = pool.upgrade().and_then(|pool| pool.close_expired()) {
+                    tokio::time::sleep_until(next).await;
+                }
+            };
+            idle.reaper.insert(JoinSet::new()).spawn_on(reap, &runtime);
+        }
+    }
+
+    /// Returns when the next connection expires.
+    fn close_expired(&self) -> Option<Instant> {
+        let (mut idle, now) = (self.idle.lock(), Instant::now());
+        idle.queue.retain(|idle| idle.expires > now);
+        if idle.queue.is_empty() {
+            idle.reaper = None;
+        }
+        idle.queue.front().map(|idle| idle.expires)
+    }
+}
+
+impl<C: Connection> Lease<C> {
+    /// Returns the connection to the pool.
+    pub(crate) fn release(self) {
+        if let Some(pool) = self.pool.upgrade() {
+            pool.put_idle(self.key, self.connection);
+        }
+    }
+}
+
+impl<C: Connection> Deref for Lease<C> {
+    type Target = C;
+
+    fn deref(&self) -> &C {
+        &self.connection
+    }
+}
+
+impl<C: Connection> DerefMut for Lease<C> {
+    fn deref_mut(&mut self) -> &mut C {
+        &mut self.connection
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Counted {
+        is_usable: bool,
+        _open: Arc<()>,
+    }
+
+    impl Connection for Counted {
+        type Key = usize;
+
+        async fn is_usable(&mut self) -> bool {
+            self.is_usable
+        }
+    }
+
+    #[derive(Default)]
+    struct Fixture {
+        pool: Arc<Pool<Counted>>,
+        open: Arc<()>,
+    }
+
+    impl Fixture {
+        async fn get(&self, key: usize) -> Result<Lease<Counted>, Exhausted> {
+            self.pool.get(&key, async { Ok(Counted { is_usable: true, _open: self.open.clone() }) }).await
+        }
+
+        async fn get_many(&self, key: usize, count: usize) -> Vec<Lease<Counted>> {
+            futures_util::future::try_join_all((0..count).map(|_| self.get(key))).await.unwrap()
+        }
+
+        fn open(&self) -> usize {
+            Arc::strong_count(&self.open) - 1
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_released_and_usable_connection_with_the_same_key_is_reused() {
+        let fixture = Fixture::default();
+        fixture.get(1).await.unwrap().release();
+        let (other, mut same) = (fixture.get(2).await.unwrap(), fixture.get(1).await.unwrap());
+        assert_eq!(fixture.open(), 2);
+        drop(other);
+        assert_eq!(fixture.open(), 1);
+        same.is_usable = false;
+        same.release();
+        assert!(fixture.get(1).await.unwrap().is_usable);
+        assert_eq!(fixture.open(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn open_and_idle_connections_are_bounded() {
+        let fixture = Fixture::default();
+        let leases = fixture.get_many(1, OPEN_MAX).await;
+        let started = Instant::now();
+        assert!(fixture.get(1).await.is_err());
+        assert_eq!(started.elapsed(), WAIT_MAX);
+        leases.into_iter().for_each(Lease::release);
+        assert_eq!(fixture.open(), IDLE_MAX);
+        let _others = fixture.get_many(2, OPEN_MAX - 1).await;
+        assert_eq!(fixture.open(), OPEN_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_connections_expire() {
+        let fixture = Fixture::default();
+        for _ in 0..2 {
+            fixture.get(1).await.unwrap().release();
+            tokio::time::sleep(IDLE_TIMEOUT - Duration::from_secs(1)).await;
+            assert_eq!(fixture.open(), 1);
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            assert_eq!(fixture.open(), 0);
+        }
+    }
+}
