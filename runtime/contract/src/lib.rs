@@ -3,11 +3,15 @@
 //! Invariants: types only. Nothing here does I/O, reads a clock or depends on an engine, so the pure agent can refer to
 //! containers and the simulator can stand in for the runtime.
 
+mod spin;
+
 use dhow_types::{Time, Uid};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+pub use spin::{SpinComponent, SpinTrigger, StaticResponse};
 
 /// The port that an HTTP container serves when its Pod names none.
 pub const HTTP_PORT_DEFAULT: u16 = 8080;
@@ -52,8 +56,8 @@ pub struct ContainerSpec {
     pub http_ports: Vec<u16>,
     /// How the instances of an HTTP container are used.
     pub http: HttpServing,
-    /// Which requests its HTTP program is asked, as Spin writes routes; all, if there are none.
-    pub routes: Vec<String>,
+    /// What the manifest says about its program, if that is a component of a Spin application.
+    pub spin: Option<Arc<SpinComponent>>,
     /// The node's name.
     pub node: String,
     /// The Pod's labels when the container was started.

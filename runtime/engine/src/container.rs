@@ -13,7 +13,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dhow_host::{Accounts, FileAccount, MemoryBounds, PodInfo, Setup, SetupError, Template};
 use dhow_runtime_contract::{
-    Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, HttpServing, MemoryInUse, RequestFault, Usage,
+    Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, HttpServing, MemoryInUse, RequestFault,
+    SpinComponent, Usage,
 };
 use dhow_switch::PodNet;
 use dhow_types::Time;
@@ -314,10 +315,10 @@ pub(crate) async fn killed(desired_state: &mut watch::Receiver<DesiredState>) {
     }
 }
 
-/// A program of a container, and which requests it is asked.
+/// A program of a container, and its routes and triggers if it is a Spin component.
 pub(crate) struct Routed {
     pub(crate) program: Program,
-    pub(crate) routes: Vec<String>,
+    pub(crate) spin: Option<Arc<SpinComponent>>,
 }
 
 pub(crate) fn start(
@@ -366,9 +367,9 @@ pub(crate) fn start(
     let (ports, serving) = (spec.http_ports.clone(), spec.http);
     let count = 1 + others.len();
     let (mut programs, mut setups) = (Vec::with_capacity(count), Vec::with_capacity(count));
-    for (program, mut spec) in iter::once((program.clone(), spec)).chain(others) {
-        programs.push(Routed { program, routes: std::mem::take(&mut spec.routes) });
-        setups.push(setup(engine, spec, net.clone(), shared.accounts.clone()));
+    for (program, spec) in iter::once((program.clone(), spec)).chain(others) {
+        programs.push(Routed { program, spin: spec.spin.clone() });
+        setups.push(setup(engine, spec, net.clone(), shared.accounts.clone(), sink.clone()));
     }
     // Not in the task itself, here and below, because that keeps room for all that it ever moves: for ten thousand idle
     // containers each kilobyte counts.
@@ -455,7 +456,7 @@ async fn run(
 }
 
 /// What its guests are granted.
-fn setup(engine: &Engine, spec: ContainerSpec, net: PodNet, accounts: Accounts) -> Setup {
+fn setup(engine: &Engine, spec: ContainerSpec, net: PodNet, accounts: Accounts, sink: Sink) -> Setup {
     Setup {
         args: spec.args,
         env: spec.env,
@@ -468,6 +469,8 @@ fn setup(engine: &Engine, spec: ContainerSpec, net: PodNet, accounts: Accounts) 
         about: PodInfo { node: spec.node, container: spec.name, labels: spec.labels },
         stores: spec.stores,
         buckets: engine.buckets().filter(|_| spec.cluster_buckets).cloned(),
+        spin: spec.spin,
+        notes: Arc::new(move |line| sink.note(line)),
         accounts,
     }
 }

@@ -99,10 +99,11 @@ pub(crate) async fn run(
         Err(end) => return end,
     };
     drop(claims);
-    let application = Routes::new(programs.iter().map(|program| &program.routes)).map(|routes| {
-        let others = instances[1..].iter().map(|instances| Server::new(engine, instances, shared, None)).collect();
-        Box::new(Application { routes, others })
-    });
+    let application =
+        Routes::new(programs.iter().filter_map(|program| Some(&program.spin.as_ref()?.routes))).map(|routes| {
+            let others = instances[1..].iter().map(|instances| Server::new(engine, instances, shared, None)).collect();
+            Box::new(Application { routes, others })
+        });
     let server = Server::new(engine, &instances[0], shared, application);
     let mut keeper = JoinSet::new();
     if serving.reuse > 1 {

@@ -5,7 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use dhow_runtime_contract::{Mount, Scratch};
+use dhow_runtime_contract::{Mount, Scratch, SpinComponent};
+use dhow_spin::{HostError, VARIABLE_PREFIX, Variables};
 #[cfg(feature = "keyvalue")]
 use dhow_switch::PodIdentity;
 use dhow_switch::PodNet;
@@ -33,12 +34,16 @@ use crate::http::{HttpClient, Outgoing};
 use crate::kubernetes::Caller;
 use crate::pod::{PodInfo, StopNotice};
 use crate::services::dial::Dialer;
+use crate::services::grants::Grants;
 use crate::services::state::State;
 use crate::tls::Trust;
 
 /// Handles that one instance may have open: sockets, streams, files, pollables. A program that needs more than 64 Ki
 /// leaks; it traps with "table full".
 const HANDLES_MAX: usize = 65_536;
+
+/// Writes a line from the host to a container's log.
+pub type Notes = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// What a container grants its guests.
 #[derive(Clone)]
@@ -65,6 +70,10 @@ pub struct Setup {
     pub stores: Option<PathBuf>,
     /// Who keeps the buckets that it mounts no volume for, if not the container.
     pub buckets: Option<Arc<dyn ClusterBuckets>>,
+    /// What the manifest says about the program, if it is a component of a Spin application.
+    pub spin: Option<Arc<SpinComponent>>,
+    /// Where the host explains a failure to the container's user.
+    pub notes: Notes,
     /// What its guests draw on.
     pub accounts: Accounts,
 }
@@ -100,6 +109,14 @@ pub enum SetupError {
         /// What the host said.
         detail: String,
     },
+    /// The variables or allowed hosts of a Spin component cannot be resolved.
+    #[error("the component `{id}` cannot start: {problem}")]
+    Component {
+        /// The component's name.
+        id: String,
+        /// What is wrong.
+        problem: HostError,
+    },
 }
 
 /// What every instance of one container has in common.
@@ -122,6 +139,8 @@ pub struct Template {
 /// What the host services of one container share.
 pub(crate) struct Services {
     pub(crate) dialer: Dialer,
+    /// The variables of a Spin component.
+    pub(crate) variables: Option<Box<Variables>>,
     /// Connection pools and the like.
     pub(crate) state: State,
 }
@@ -141,20 +160,31 @@ impl Template {
             about,
             stores,
             buckets,
+            spin,
+            notes,
             accounts,
         } = setup;
         #[cfg(not(any(feature = "keyvalue", feature = "blobstore")))]
         drop(stores);
         #[cfg(not(feature = "keyvalue"))]
         drop(buckets);
-        let variables = last_of_each_name(env);
+        let mut variables = last_of_each_name(env);
+        let (spin_variables, grants) = match spin {
+            Some(component) => {
+                let (own, grants) = resolve_component(component, &variables, notes)?;
+                // These belong to the whole application, and a component sees only what its manifest passes on.
+                variables = variables.iter().filter(|(name, _)| !name.starts_with(VARIABLE_PREFIX)).cloned().collect();
+                (Some(Box::new(own)), Arc::new(grants))
+            }
+            None => (None, Arc::default()),
+        };
         let caller = cluster_api.map(|cluster| Arc::new(Caller::new(cluster, net.identity().uid.clone())));
         let access = api_access.map(|(path, node)| Arc::new(AccessDir::new(path, net.identity().uid.clone(), node)));
         let trust = Trust::new(&variables, &mounts, access.as_ref());
-        let dialer = Dialer { net: net.clone(), trust: trust.clone(), grants: Arc::default() };
+        let dialer = Dialer { net: net.clone(), trust: trust.clone(), grants: grants.clone() };
         Ok(Self {
-            http: Arc::new(HttpClient::new(net.clone(), trust)),
-            services: Arc::new(Services { dialer, state: State::default() }),
+            http: Arc::new(HttpClient::new(net.clone(), trust, grants)),
+            services: Arc::new(Services { dialer, variables: spin_variables, state: State::default() }),
             environment: Arc::new(Environment {
                 args: args.into(),
                 variables,
@@ -174,6 +204,11 @@ impl Template {
             stop: Arc::default(),
             accounts,
         })
+    }
+
+    /// Fills a template from the settings of a Spin component's triggers.
+    pub fn resolve(&self, template: &str) -> Result<String, dhow_spin::VariableError> {
+        self.services.variables.as_ref().map_or_else(|| Ok(template.to_owned()), |variables| variables.fill(template))
     }
 
     /// The account that all instances draw on.
@@ -228,6 +263,17 @@ impl Template {
             memory,
         }
     }
+}
+
+fn resolve_component(
+    component: Arc<SpinComponent>,
+    env: &[(String, String)],
+    notes: Notes,
+) -> Result<(Variables, Grants), SetupError> {
+    let failed = |problem| SetupError::Component { id: component.id.clone(), problem };
+    let variables = Variables::new(&component, env).map_err(|error| failed(error.into()))?;
+    let grants = Grants::new(component.clone(), &variables, notes).map_err(failed)?;
+    Ok((variables, grants))
 }
 
 /// Kubernetes lets a later variable replace an earlier one of the same name; a guest must not see both.
@@ -285,7 +331,7 @@ impl Guest {
     }
 
     pub(crate) fn pod_sockets(&mut self) -> SocketsView<'_> {
-        SocketsView { table: &mut self.table, net: &self.net }
+        SocketsView { table: &mut self.table, net: &self.net, grants: &self.services.dialer.grants }
     }
 }
 
@@ -305,6 +351,7 @@ impl WasiHttpView for Guest {
 pub(crate) struct SocketsView<'a> {
     pub(crate) table: &'a mut ResourceTable,
     pub(crate) net: &'a PodNet,
+    pub(crate) grants: &'a Grants,
 }
 
 impl network::Host for SocketsView<'_> {

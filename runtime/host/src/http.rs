@@ -24,6 +24,7 @@ use wasmtime_wasi_http::p2::bindings::http::types::ErrorCode;
 use wasmtime_wasi_http::p3::bindings::http::types::ErrorCode as ErrorCodeP3;
 use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, Error, RequestOptions, WasiBody, WasiHttpHooks};
 
+use crate::services::grants::Grants;
 use crate::tls::{self, Trust};
 use connections::{Connections, Destination, Duplex, Lease, SendFailure, repeated};
 
@@ -38,12 +39,13 @@ static FORBIDDEN: [HeaderName; 9] = DEFAULT_FORBIDDEN_HEADERS;
 pub(crate) struct HttpClient {
     net: PodNet,
     trust: Trust,
+    grants: Arc<Grants>,
     connections: Arc<Connections>,
 }
 
 impl HttpClient {
-    pub(crate) fn new(net: PodNet, trust: Trust) -> Self {
-        Self { net, trust, connections: Arc::default() }
+    pub(crate) fn new(net: PodNet, trust: Trust, grants: Arc<Grants>) -> Self {
+        Self { net, trust, grants, connections: Arc::default() }
     }
 }
 
@@ -124,6 +126,9 @@ impl WasiHttpHooks for Outgoing {
 
 async fn send(client: Arc<HttpClient>, request: Request<WasiBody>, options: RequestOptions) -> Sent {
     let to = Destination::of(&request)?;
+    if !client.grants.allows_host(if to.secure { "https" } else { "http" }, &to.host, to.port) {
+        return Err(Error::HttpRequestDenied);
+    }
     match client.net.governed(&to.host, to.port) {
         Some(service) => Box::pin(governed::send(&client, &to, service, request, &options)).await,
         None => attempt(&client, &to, request, &options, &mut Way::default()).await,
@@ -353,7 +358,7 @@ mod tests {
     fn client(trust: Trust) -> (Switch, HttpClient) {
         let switch = Switch::new(Config::new(NodeName::new("n1"), IpAddr::from([127, 0, 0, 1])));
         let net = switch.add_pod(identity(2));
-        (switch, HttpClient::new(net, trust))
+        (switch, HttpClient::new(net, trust, Arc::default()))
     }
 
     fn identity(last: u8) -> PodIdentity {

@@ -45,7 +45,7 @@ pub use api_access::{ApiAccess, ApiFiles};
 pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
 pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart, ApiSelection, ApiWatch, ClusterApi};
 pub use device::{HostInterface, Value};
-pub use guest::{Accounts, Guest, Setup, SetupError, Template};
+pub use guest::{Accounts, Guest, Notes, Setup, SetupError, Template};
 pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, imports_lifecycle, is_known_import};
 pub use p3::add_to_linker as add_p3_to_linker;
 pub use pod::{PodInfo, StopNotice};

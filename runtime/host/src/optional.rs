@@ -15,6 +15,8 @@ pub(crate) struct Row {
 }
 
 const ROWS: &[&[Row]] = &[
+    #[cfg(feature = "variables")]
+    crate::services::variables::ROWS,
     #[cfg(feature = "config")]
     crate::drafts::config::ROWS,
     #[cfg(feature = "logging")]

@@ -130,6 +130,9 @@ impl<T: Send> ip_name_lookup::HostWithStore<T> for Sockets {
         if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.is_ascii() {
             return Ok(Err(LookupError::InvalidArgument));
         }
+        if !store.with(|mut access| access.get().grants.allows_lookup(&name)) {
+            return Ok(Err(LookupError::AccessDenied));
+        }
         let resolving = store.with(|mut access| access.get().net.resolve(&name));
         Ok(match resolving.await {
             Ok(addresses) => Ok(addresses.into_iter().map(IpAddress::from).collect()),

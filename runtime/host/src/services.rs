@@ -5,3 +5,5 @@ pub(crate) mod grants;
 #[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
 pub(crate) mod pool;
 pub(crate) mod state;
+#[cfg(feature = "variables")]
+pub(crate) mod variables;

@@ -1,7 +1,9 @@
 //! Manifests, indices and configurations of images, as the OCI image specification defines them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use dhow_runtime_contract::SpinComponent;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -211,8 +213,11 @@ pub struct Defaults {
     pub env: Vec<(String, String)>,
     /// The absolute path of the directory that it starts in.
     pub working_dir: Option<String>,
-    /// Which requests it is asked, as Spin writes routes; all, if there are none.
+    /// The public routes of a Spin component. Records from earlier releases have these and no `spin`.
     pub routes: Vec<String>,
+    /// What the manifest says about it, if it is a component of a Spin application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spin: Option<Arc<SpinComponent>>,
 }
 
 impl ImageConfig {
@@ -238,7 +243,7 @@ impl ImageConfig {
         let env = env.unwrap_or_default();
         let env = env.iter().filter_map(|pair| pair.split_once('=')).map(|(k, v)| (k.to_owned(), v.to_owned()));
         let working_dir = (!working_dir.is_empty()).then(|| format!("/{}", clean(&working_dir)));
-        (program, Defaults { entrypoint, args, env: env.collect(), working_dir, routes: Vec::new() })
+        (program, Defaults { entrypoint, args, env: env.collect(), working_dir, ..Defaults::default() })
     }
 }
 

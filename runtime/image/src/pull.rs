@@ -1,6 +1,7 @@
 //! Pulls an image from a registry into the store.
 
 mod layers;
+mod lock;
 mod spin;
 
 use std::collections::BTreeSet;
@@ -219,9 +220,14 @@ fn repository(reference: &Reference) -> String {
     }
 }
 
-/// Asks the registries what the name means and fetches what the store lacks of it.
-pub(crate) async fn fetch(store: &Store, sources: Sources<'_>, reference: &Reference) -> Result<Image, PullError> {
-    let (name, full, repository) = (reference.to_string(), full_name(reference), repository(reference));
+/// Resolves `reference` at its registries, fetches what the store lacks, and records the image under `name`.
+pub(crate) async fn fetch(
+    store: &Store,
+    sources: Sources<'_>,
+    reference: &Reference,
+    name: String,
+) -> Result<Image, PullError> {
+    let (full, repository) = (full_name(reference), repository(reference));
     let keys = sources.registries.keys(&full);
     let pull = |from| Pull { store, name: &name, reference, repository: &repository, keys, from };
     let Some(registry) = &reference.registry else {
@@ -295,7 +301,7 @@ impl Pull<'_> {
     async fn unchanged(&mut self) -> Result<Option<Image>, PullError> {
         let Source::Remote(remote) = &mut self.from else { return Ok(None) };
         let Some(record) = self.store.record(self.name) else { return Ok(None) };
-        if !record.parts.complete || !is_signed(self.keys, &record) || !self.store.has(&record.parts).await? {
+        if !record.parts.is_current() || !is_signed(self.keys, &record) || !self.store.has(&record.parts).await? {
             return Ok(None);
         }
         let path = format!("manifests/{}", self.reference.wanted());

@@ -35,6 +35,8 @@ const SCRATCH: &str = "unpacking";
 const LAYERS: &str = "layers";
 /// An image whose layers are older has been given up; they go with the next layer that comes.
 const LAYERS_AGE: Duration = Duration::from_secs(3600);
+/// How long a container waits for an image that is already here to be read again.
+const REREAD_TIMEOUT: Duration = Duration::from_secs(10);
 const FILE_SCHEME: &str = "file://";
 
 /// A program that is on the node, or several that are one application.
@@ -102,6 +104,8 @@ struct State {
     used: BTreeMap<String, SystemTime>,
     /// Digests whose files have been checked since the start.
     checked: BTreeSet<String>,
+    /// Names whose records predate grants, and whose registries have been tried since the start.
+    reread: BTreeSet<String>,
     /// Files on the node that were read, and their state then.
     files: BTreeMap<PathBuf, SeenFile>,
 }
@@ -153,6 +157,9 @@ impl Store {
         }
         let parsed = Reference::parse(reference)?;
         let name = parsed.to_string();
+        if policy == PullPolicy::IfNotPresent {
+            self.reread(&parsed, &name, sources).await;
+        }
         if policy != PullPolicy::Always
             && let Some(image) = self.present(&parsed, &name, sources).await?
         {
@@ -170,11 +177,32 @@ impl Store {
         };
         let image = match fetched {
             Some(image) => Ok(image),
-            None => pull::fetch(self, sources, &parsed).await,
+            None => pull::fetch(self, sources, &parsed, name).await,
         };
         drop(held);
         self.inner.fetching.lock().retain(|_, turn| Arc::strong_count(turn) > 1);
         image
+    }
+
+    /// The digest of an image whose record predates grants, unless its registry has been tried.
+    fn to_reread(&self, name: &str) -> Option<String> {
+        let state = self.inner.state.lock();
+        let record = state.names.get(name).filter(|record| !record.parts.grants_read && !state.reread.contains(name));
+        record.map(|record| record.manifest.clone())
+    }
+
+    /// Reads such an image again by its digest, because it may be a Spin application. If that fails, the old record
+    /// stays in use unless it [lacks grants](Parts::lacks_grants).
+    async fn reread(&self, reference: &Reference, name: &str, sources: Sources<'_>) {
+        let Some(digest) = self.to_reread(name) else { return };
+        let pinned = Reference { digest: Some(digest), ..reference.clone() };
+        let fetched = tokio::time::timeout(REREAD_TIMEOUT, pull::fetch(self, sources, &pinned, name.to_owned())).await;
+        match fetched {
+            Ok(Ok(_)) => {}
+            Ok(Err(error)) => tracing::debug!(name, error = pull::chain(&error), "reading an image again failed"),
+            Err(_) => tracing::debug!(name, "reading an image again timed out"),
+        }
+        self.inner.state.lock().reread.insert(name.to_owned());
     }
 
     /// What a pull by this policy would come to.
@@ -183,7 +211,8 @@ impl Store {
             return PullPlan::AsksNobody;
         }
         let Ok(parsed) = Reference::parse(reference) else { return PullPlan::AsksNobody };
-        if policy == PullPolicy::Always {
+        let rereads = policy == PullPolicy::IfNotPresent && self.to_reread(&parsed.to_string()).is_some();
+        if policy == PullPolicy::Always || rereads {
             return PullPlan::Asks;
         }
         match self.present(&parsed, &parsed.to_string(), sources).await {
@@ -201,7 +230,7 @@ impl Store {
         sources: Sources<'_>,
     ) -> Result<Option<Image>, PullError> {
         let Some(record) = self.record(name) else { return Ok(None) };
-        if !sources.is_authorized(reference, &record) {
+        if record.parts.lacks_grants() || !sources.is_authorized(reference, &record) {
             return Ok(None);
         }
         Ok(self.has(&record.parts).await?.then(|| self.image(name, &record, true)))
@@ -224,7 +253,7 @@ impl Store {
 
     /// What an image with this digest comes to, if all of it is here under any name.
     pub(crate) async fn parts_of(&self, manifest: &str) -> Result<Option<Parts>, PullError> {
-        let is_it = |record: &&Record| record.manifest == manifest && record.parts.complete;
+        let is_it = |record: &&Record| record.manifest == manifest && record.parts.is_current();
         let found = self.inner.state.lock().names.values().find(is_it).cloned();
         let Some(Record { parts, .. }) = found else { return Ok(None) };
         Ok(self.has(&parts).await?.then_some(parts))

@@ -108,7 +108,7 @@ pub fn container_spec(
             .filter_map(|p| u16::try_from(p.container_port).ok())
             .collect(),
         http: serving(meta.annotations.as_ref()),
-        routes: Vec::new(),
+        spin: None,
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
         labels: meta.labels.clone().into_iter().flatten().collect(),
         stores: None,

@@ -105,6 +105,10 @@ pub(crate) async fn start(
     let which = program_of(&words, &view);
     let is_toolbox = matches!(which, Program::Toolbox) || (matches!(which, Program::Own) && toolbox::is_toolbox(&own));
     let is_file = matches!(which, Program::File(_));
+    if !matches!(which, Program::Own) {
+        // The manifest describes the image's own program only.
+        spec.spin = None;
+    }
     let image = match which {
         Program::File(file) => shared.images.in_container(file).await?,
         Program::Toolbox => shared.images.toolbox().await?,

@@ -261,7 +261,7 @@ fn has_no_program(name: &str, err: &PullError) -> bool {
 
 fn not_loaded(image: &Image, err: LoadError) -> StartFault {
     // An application may have several programs.
-    let which = image.defaults.routes.first().map(|route| format!("the handler of `{route}`: ")).unwrap_or_default();
+    let which = image.defaults.spin.as_ref().map(|spin| format!("the component `{}`: ", spin.id)).unwrap_or_default();
     let why = format!("{which}{}", Chain(&err));
     match err {
         LoadError::Io { .. } => StartFault::Run(why),
@@ -321,7 +321,14 @@ pub(crate) fn apply_defaults(defaults: &Defaults, container: &Container, spec: &
         spec.args.extend(words.chain(own.iter().cloned()).chain(tail));
     }
     spec.working_dir = spec.working_dir.take().or_else(|| defaults.working_dir.clone());
-    spec.routes.clone_from(&defaults.routes);
+    spec.spin.clone_from(&defaults.spin);
+    if let Some(spin) = &mut spec.spin {
+        for (name, value) in spec.env.iter() {
+            if spin.variables.contains_key(name) {
+                Arc::make_mut(spin).overrides.insert(name.clone(), value.clone());
+            }
+        }
+    }
     // Programs written in Go do not ask WASI for it.
     let pwd = spec.working_dir.clone().map(|dir| ("PWD".to_owned(), dir));
     let is_missing = |(name, _): &&(String, String)| !spec.env.iter().any(|(given, _)| given == name);
@@ -349,7 +356,11 @@ mod tests {
             args: vec!["a".to_owned()],
             env: vec![("A".to_owned(), "image".to_owned()), ("B".to_owned(), "image".to_owned())],
             working_dir: Some("/srv".to_owned()),
-            routes: vec!["/a/...".to_owned()],
+            spin: Some(Arc::new(dhow_runtime_contract::SpinComponent {
+                variables: ["A", "B"].map(|name| (name.to_owned(), String::new())).into(),
+                ..Default::default()
+            })),
+            ..Defaults::default()
         };
         for (fields, expected, dir) in [
             (serde_json::json!({}), &["hello", "-e", "a"][..], "/srv"),
@@ -365,7 +376,8 @@ mod tests {
             let mut spec = dhow_agent::spec::container_spec(&pod, &container, 0, env, Default::default());
             apply_defaults(&defaults, &container, &mut spec);
             assert_eq!(spec.args, expected);
-            assert_eq!((spec.working_dir.as_deref(), &spec.routes), (Some(dir), &defaults.routes));
+            assert_eq!(spec.working_dir.as_deref(), Some(dir));
+            assert_eq!(spec.spin.unwrap().overrides, [("B".to_owned(), "pod".to_owned())].into());
             let env: Vec<_> = spec.env.iter().map(|(name, value)| format!("{name}={value}")).collect();
             assert_eq!(env, ["A=image", &format!("PWD={dir}"), "B=pod"]);
         }

@@ -2,11 +2,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dhow_engine::{Config, Container, Engine, Io, LoadError, Program};
-use dhow_runtime_contract::{Bounds, ContainerSpec, Exit, HttpServing, Mount, PodLimits};
+use dhow_runtime_contract::{Bounds, ContainerSpec, Exit, HttpServing, Mount, PodLimits, SpinComponent};
 use dhow_switch::{PodIdentity, PodNet, Switch};
 use dhow_testing::Deadline;
 use dhow_types::{NodeName, Uid};
@@ -136,7 +136,7 @@ pub(crate) fn spec(args: &[&str]) -> ContainerSpec {
         pod_limits: PodLimits::default(),
         http_ports: Vec::new(),
         http: HttpServing::default(),
-        routes: Vec::new(),
+        spin: None,
         node: "n1".to_owned(),
         labels: [("app".to_owned(), "test".to_owned())].into(),
         stores: None,
@@ -207,4 +207,10 @@ pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
         deadline.check();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
+}
+
+/// A Spin component with these routes and no grants.
+pub(crate) fn routes(routes: &[&str]) -> Option<Arc<SpinComponent>> {
+    let routes = routes.iter().map(|route| (*route).to_owned()).collect();
+    Some(Arc::new(SpinComponent { routes, ..SpinComponent::default() }))
 }

@@ -12,7 +12,9 @@ use futures_util::future::join_all;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::rig::{Net, Rig, guests, idle, load, memory_limit, request, rig, serve, spec, start, until, with_data};
+use crate::rig::{
+    Net, Rig, guests, idle, load, memory_limit, request, rig, routes, serve, spec, start, until, with_data,
+};
 
 /// An instance waits for the next request a moment after its answer: a long one if its container has computed much and its
 /// neighbours do too. Whoever needs it to wait tries again with so many milliseconds between.
@@ -148,7 +150,7 @@ async fn makes_room(bounds: Bounds, pod_limits: PodLimits) {
         http: HttpServing { reuse: 1000, concurrency: 1, ..HttpServing::default() },
         bounds,
         pod_limits,
-        routes: vec![route.to_owned()],
+        spin: routes(&[route]),
         ..spec(&[])
     };
     let (others, io) = (vec![(http.clone(), routed("/upper"))], Io::Capture { max_bytes: 1024 });
@@ -512,7 +514,7 @@ async fn sample(name: &str) -> Program {
 #[tokio::test]
 async fn the_programs_of_an_application_answer_by_their_routes() {
     let net = Net::new();
-    let routed = |spec: ContainerSpec, route: &str| ContainerSpec { routes: vec![route.to_owned()], ..spec };
+    let routed = |spec: ContainerSpec, route: &str| ContainerSpec { spin: routes(&[route]), ..spec };
     let (http, hello, visits) = (load("http").await, sample("hello-p3").await, sample("visits").await);
     let io = || Io::Capture { max_bytes: 1024 };
     // An instance a request, and instances that are used again.
@@ -520,7 +522,7 @@ async fn the_programs_of_an_application_answer_by_their_routes() {
         [(2, HttpServing::default()), (3, HttpServing { reuse: 10, concurrency: 4, ..HttpServing::default() })]
     {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-        let first = ContainerSpec { http: serving, routes: vec!["/env".to_owned(), "/header".to_owned()], ..spec(&[]) };
+        let first = ContainerSpec { http: serving, spin: routes(&["/env", "/header"]), ..spec(&[]) };
         let cart = ContainerSpec { env: [("HOSTNAME".to_owned(), "cart".to_owned())].into(), ..spec(&[]) };
         let others = vec![
             (hello.clone(), routed(cart, "/cart/...")),

@@ -1,5 +1,5 @@
 //! `wasi:config`: serves the container's environment variables as configuration. Values can therefore come from any
-//! source of variables: literals, ConfigMaps, Secrets and Pod fields.
+//! source of variables: literals, ConfigMaps, Secrets and Pod fields. A Spin component gets its own variables instead.
 
 use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Linker, Lower};
@@ -35,12 +35,19 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     for interface in INTERFACES {
         let mut l = linker.instance(interface)?;
         l.func_wrap("get", |store: StoreContextMut<'_, Guest>, (key,): (String,)| {
-            let variables = &store.data().environment.variables;
-            let value = variables.iter().find(|(name, _)| *name == key).map(|(_, value)| value.clone());
+            let guest = store.data();
+            let value = match &guest.services.variables {
+                Some(variables) => variables.own().get(&key).cloned(),
+                None => guest.environment.variables.iter().find(|(name, _)| *name == key).map(|(_, it)| it.clone()),
+            };
             Ok((Ok::<_, Error>(value),))
         })?;
         l.func_wrap("get-all", |store: StoreContextMut<'_, Guest>, (): ()| {
-            Ok((Ok::<_, Error>(store.data().environment.variables.clone()),))
+            let all = match &store.data().services.variables {
+                Some(variables) => variables.own().clone().into_iter().collect(),
+                None => store.data().environment.variables.clone(),
+            };
+            Ok((Ok::<_, Error>(all),))
         })?;
     }
     Ok(())

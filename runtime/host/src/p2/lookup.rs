@@ -66,6 +66,7 @@ impl Host for SocketsView<'_> {
             Err(_) if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.is_ascii() => {
                 return Err(ErrorCode::InvalidArgument.into());
             }
+            Err(_) if !self.grants.allows_lookup(&name) => return Err(ErrorCode::AccessDenied.into()),
             Err(_) => Addresses::Asked(Box::pin(self.net.resolve(&name))),
         };
         Ok(self.table.push(addresses)?)

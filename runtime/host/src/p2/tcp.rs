@@ -134,6 +134,9 @@ impl HostTcpSocket for SocketsView<'_> {
         _network: Resource<Network>,
         address: IpSocketAddress,
     ) -> SocketResult<()> {
+        if !self.grants.allows_tcp_bind() {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         let address = SocketAddr::from(address);
         let net = self.net;
         let socket = self.table.get_mut(&this)?;
@@ -174,6 +177,9 @@ impl HostTcpSocket for SocketsView<'_> {
             return Err(ErrorCode::InvalidState.into());
         }
         let to = destination(socket.family(), to)?;
+        if !self.grants.allows_address("tcp", to) {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         let connecting = match std::mem::replace(&mut socket.state, State::Closed) {
             State::Bound(bound) => bound.connect(to),
             _ => net.connect(to),

@@ -15,6 +15,7 @@ use crate::p2::bindings::wasi::sockets::udp::{
     Host, HostIncomingDatagramStream, HostOutgoingDatagramStream, HostUdpSocket, IncomingDatagram, OutgoingDatagram,
 };
 use crate::p2::bindings::wasi::sockets::udp_create_socket;
+use crate::services::grants::Grants;
 use crate::socket::{SocketFamily, Tunables, destination, error_code, local_towards, positive_options, set_positive};
 
 /// Datagrams that one call hands over in either direction.
@@ -122,6 +123,9 @@ impl HostUdpSocket for SocketsView<'_> {
             State::Bound(_) => return Err(ErrorCode::InvalidState.into()),
         }
         let address = socket.tunables.family.to_network(address).ok_or(ErrorCode::InvalidArgument)?;
+        if !self.grants.allows_address("udp", address) {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         socket.state = State::Binding(Arc::new(net.udp_bind(address).map_err(error_code)?));
         Ok(())
     }
@@ -147,6 +151,9 @@ impl HostUdpSocket for SocketsView<'_> {
         let socket = self.table.get_mut(&this)?;
         let family = socket.tunables.family;
         let remote = remote.map(|to| destination(family, to.into())).transpose()?;
+        if remote.is_some_and(|to| !self.grants.allows_address("udp", to)) {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         let bound = socket.bound()?.clone();
         socket.remote = remote;
         let incoming = IncomingDatagrams { family, socket: bound.clone(), remote };
@@ -232,7 +239,7 @@ impl HostOutgoingDatagramStream for SocketsView<'_> {
         let mut sent = 0;
         for datagram in datagrams {
             // Once something has gone out, a failure is left for the next call to find.
-            match send_one(stream, datagram) {
+            match send_one(stream, datagram, self.grants) {
                 Ok(true) => sent += 1,
                 Ok(false) => break,
                 Err(_) if sent > 0 => break,
@@ -253,12 +260,15 @@ impl HostOutgoingDatagramStream for SocketsView<'_> {
 }
 
 /// `Ok(false)`: the network takes nothing now.
-fn send_one(stream: &OutgoingDatagrams, datagram: OutgoingDatagram) -> Result<bool, ErrorCode> {
+fn send_one(stream: &OutgoingDatagrams, datagram: OutgoingDatagram, grants: &Grants) -> Result<bool, ErrorCode> {
     let named = datagram.remote_address.map(|to| destination(stream.family, to.into())).transpose()?;
     let to = match (stream.remote, named) {
         (None, Some(to)) | (Some(to), None) => to,
         (Some(remote), Some(to)) if remote == to => to,
         _ => return Err(ErrorCode::InvalidArgument),
     };
+    if !grants.allows_address("udp", to) {
+        return Err(ErrorCode::AccessDenied);
+    }
     stream.socket.try_send_to(Bytes::from(datagram.data), to).map_err(error_code)
 }

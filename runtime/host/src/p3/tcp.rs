@@ -231,6 +231,9 @@ impl<T: Send> HostTcpSocketWithStore<T> for Sockets {
             let view = access.get();
             let socket = view.table.get_mut(&this).map_err(SocketError::trap)?;
             let to = destination(socket.family(), to.into())?;
+            if !view.grants.allows_address("tcp", to) {
+                return Err(ErrorCode::AccessDenied.into());
+            }
             let connecting = match std::mem::replace(&mut socket.state, State::Connecting) {
                 State::Unbound => view.net.connect(to),
                 State::Bound(bound) => bound.connect(to),
@@ -263,6 +266,9 @@ impl<T: Send> HostTcpSocketWithStore<T> for Sockets {
     ) -> SocketResult<StreamReader<Resource<TcpSocket>>> {
         let getter = store.getter();
         let view = store.get();
+        if !view.grants.allows_tcp_bind() {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         let socket = view.table.get_mut(&this).map_err(SocketError::trap)?;
         let options = socket.options;
         let bound = match std::mem::replace(&mut socket.state, State::Closed) {
@@ -356,6 +362,9 @@ impl HostTcpSocket for SocketsView<'_> {
     }
 
     fn bind(&mut self, this: Resource<TcpSocket>, address: IpSocketAddress) -> SocketResult<()> {
+        if !self.grants.allows_tcp_bind() {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         let (address, net) = (SocketAddr::from(address), self.net);
         let socket = self.tcp(&this)?;
         match socket.state {

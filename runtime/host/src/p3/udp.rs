@@ -62,6 +62,9 @@ impl<T: Send> HostUdpSocketWithStore<T> for Sockets {
             let view = access.get();
             let socket = view.table.get_mut(&this).map_err(SocketError::trap)?;
             let to = socket.destination(to.map(SocketAddr::from))?;
+            if !view.grants.allows_address("udp", to) {
+                return Err(ErrorCode::AccessDenied.into());
+            }
             Ok((socket.bound_anywhere(view.net)?, to))
         })?;
         let data = Bytes::from(data);
@@ -121,6 +124,9 @@ impl HostUdpSocket for SocketsView<'_> {
     }
 
     fn bind(&mut self, this: Resource<UdpSocket>, address: IpSocketAddress) -> SocketResult<()> {
+        if !self.grants.allows_address("udp", address.into()) {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         let (address, net) = (SocketAddr::from(address), self.net);
         let socket = self.udp(&this)?;
         if socket.bound.is_some() {
@@ -132,9 +138,12 @@ impl HostUdpSocket for SocketsView<'_> {
     }
 
     fn connect(&mut self, this: Resource<UdpSocket>, to: IpSocketAddress) -> SocketResult<()> {
-        let net = self.net;
+        let (net, grants) = (self.net, self.grants);
         let socket = self.udp(&this)?;
         let to = destination(socket.tunables.family, to.into())?;
+        if !grants.allows_address("udp", to) {
+            return Err(ErrorCode::AccessDenied.into());
+        }
         socket.bound_anywhere(net)?;
         socket.remote = Some(to);
         Ok(())

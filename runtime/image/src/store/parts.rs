@@ -31,6 +31,9 @@ pub(crate) struct Parts {
     /// Whether other files were looked for: agents once took programs alone.
     #[serde(default)]
     pub(crate) complete: bool,
+    /// Whether the image was checked for a Spin manifest with grants, which earlier releases did not read.
+    #[serde(default)]
+    pub(crate) grants_read: bool,
     /// The other programs of an application.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) others: Vec<Parts>,
@@ -39,7 +42,19 @@ pub(crate) struct Parts {
 impl Parts {
     /// Of an image that is nothing but a program.
     pub(crate) fn bare(program: String, size: u64) -> Self {
-        Self { program, size, files: None, defaults: Defaults::default(), complete: true, others: Vec::new() }
+        let defaults = Defaults::default();
+        Self { program, size, files: None, defaults, complete: true, grants_read: true, others: Vec::new() }
+    }
+
+    /// Whether the record has everything that this release takes from an image.
+    pub(crate) fn is_current(&self) -> bool {
+        self.complete && self.grants_read
+    }
+
+    /// Whether it is a Spin application without its grants, as far as the record shows.
+    pub(super) fn lacks_grants(&self) -> bool {
+        let is_spin = !self.defaults.routes.is_empty() || self.all_files().any(|files| files.below.is_some());
+        is_spin && !self.grants_read
     }
 
     /// Each program, with what belongs to it.

@@ -1,6 +1,7 @@
 //! Tests Spin applications, in the layout that Spin's registry client pushes.
 
-use dhow_image::Image;
+use dhow_image::{Image, Keyring, Store};
+use dhow_runtime_contract::PullPolicy;
 use serde_json::{Value, json};
 
 use crate::registry::{AccessRules, Kind, TestRegistry, digest_of};
@@ -112,14 +113,21 @@ async fn each_component_has_its_own_program_routes_files_and_variables() {
         "variables": {"who": {"default": "you"}, "token": {"secret": true}},
         // Of two equal routes the last one counts.
         "triggers": [http("front", &json!("/copy")), http("front", &json!("/")), http("cart", &json!("/cart/...")),
-            http("front", &json!("/about")), http("hidden", &json!({"private": true})), http("copy", &json!("/copy"))],
+            http("front", &json!("/about")), http("hidden", &json!({"private": true})), http("copy", &json!("/copy")),
+            {"trigger_type": "redis", "trigger_config": {"component": "hidden", "channel": "{{ who }}"}},
+            {"trigger_type": "cron", "trigger_config": {"component": "hidden", "cron_expression": "0 * * * * *"}},
+            {"trigger_type": "http", "trigger_config": {"route": "/ok", "static_response": {"body": "fine"}}}],
+        "metadata": {"triggers": {"redis": {"address": "redis://r"}}},
         "components": [
-            {"id": "hidden", "source": source(0)},
             {"id": "cart", "source": source(1), "env": {"MODE": "fast"},
+                "metadata": {"allowed_outbound_hosts": ["https://a"], "key_value_stores": ["k"], "databases": ["d"],
+                    "ai_models": ["m"]},
                 "config": {"greeting": "hello {{ who }}!", "token": "{{ token }}"}, "files": [file("page", &page["digest"])]},
             {"id": "front", "source": source(0),
                 "files": [file("page", &json!(digest_of(b"another"))), file("same", &page["digest"])]},
             {"id": "copy", "source": source(1), "host_requirements": {"middleware": "required"}},
+            {"id": "hidden", "source": source(0), "metadata": {"allowed_http_hosts": ["a.example"]}},
+            {"id": "unused", "source": source(0)},
         ],
     });
     let application = registry.blob("app", APPLICATION, application.to_string().as_bytes()).await;
@@ -131,10 +139,25 @@ async fn each_component_has_its_own_program_routes_files_and_variables() {
 
     let seen: Vec<_> = [&image].into_iter().chain(&image.others).collect();
     let routes: Vec<_> = seen.iter().map(|one| one.defaults.routes.join(" ")).collect();
-    assert_eq!(routes, ["/cart/...", "/ /about", "/copy"]);
+    assert_eq!(routes, ["/cart/...", "/ /about", "/copy", ""]);
     let programs: Vec<_> = seen.iter().map(|one| std::fs::read(&one.path).unwrap()).collect();
-    assert_eq!(programs, [&other, WASM, &other]);
-    let env = [("MODE", "fast"), ("greeting", "hello you!")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+    assert_eq!(programs, [&other, WASM, &other, WASM]);
+    let described: Vec<_> = seen.iter().map(|one| json!(one.defaults.spin)).collect();
+    let cart = json!({
+        "id": "cart", "variables": {"greeting": "hello {{ who }}!", "token": "{{ token }}"},
+        "application_variables": {"token": null, "who": "you"}, "allowed_outbound_hosts": ["https://a"],
+        "key_value_stores": ["k"], "sqlite_databases": ["d"], "ai_models": ["m"], "routes": ["/cart/..."],
+        "private_route": false, "static_responses": [{"route": "/ok", "status": 200, "headers": [], "body": "fine"}],
+        "triggers": [],
+    });
+    assert_eq!(described[0], cart);
+    let triggers = json!([{"Redis": {"address": "redis://r", "channel": "{{ who }}"}},
+        {"Cron": {"expression": "0 * * * * *"}}]);
+    let hidden = &described[3];
+    assert_eq!((&hidden["triggers"], &hidden["private_route"]), (&triggers, &json!(true)));
+    assert_eq!(hidden["application_variables"], json!({"who": "you"}));
+    assert_eq!(hidden["allowed_outbound_hosts"][1], "https://a.example");
+    let env = [("MODE".to_owned(), "fast".to_owned())];
     assert_eq!((&seen[0].defaults.env[..], seen[1].defaults.env.is_empty()), (&env[..], true));
     assert_eq!(
         (read(&node, seen[0], "page"), read(&node, seen[1], "page")),
@@ -168,23 +191,29 @@ async fn an_application_that_would_run_in_part_is_refused() {
     let (all, trigger) =
         (json!("/..."), |fields: Value| json!({"id": "t", "trigger_type": "http", "trigger_config": fields}));
     for (number, (triggers, more, part)) in [
-        (vec![], json!({}), "has no route to a component"),
-        (vec![http("a", &json!({"private": true}))], json!({}), "has no route to a component"),
+        (vec![], json!({}), "has no trigger for a component"),
+        (vec![http("a", &all), http("c", &json!("/c"))], json!({}), "the unknown component `c`"),
+        (vec![http("a", &all)], json!({"config": {"v": "{{ w }}"}}), "`a` uses the variable `w`, which the"),
         (
-            vec![http("a", &all), json!({"id": "r", "trigger_type": "redis", "trigger_config": {"component": "b"}})],
+            vec![http("a", &all), json!({"id": "r", "trigger_type": "sqs", "trigger_config": {"component": "b"}})],
             json!({}),
-            "the trigger `r` of its Spin application has the unsupported type `redis`",
+            "the trigger `r` of its Spin application has the unsupported type `sqs`",
+        ),
+        (
+            vec![json!({"trigger_type": "redis", "trigger_config": {"component": "b", "channel": "c"}})],
+            json!({}),
+            "has no `address`",
         ),
         (
             vec![trigger(json!({"component": "a", "route": "/", "executor": {"type": "wagi"}}))],
             json!({}),
             "the trigger `t` of its Spin application is for Wagi",
         ),
-        (vec![trigger(json!({"static_response": {}, "route": "/"}))], json!({}), "`static_response` is not supported"),
+        (vec![trigger(json!({"static_response": {"status_code": 7}, "route": "/"}))], json!({}), "7 is not the"),
         (
             vec![http("a", &all)],
-            json!({"host_requirements": {"local_service_chaining": "required"}}),
-            "its component `a` needs Spin's `local_service_chaining`",
+            json!({"host_requirements": {"teleport": "required"}}),
+            "its component `a` needs Spin's `teleport`",
         ),
         (vec![http("a", &all)], json!({"dependencies": {"x:y": {}}}), "its component `a` is not composed with `x:y`"),
         (
@@ -231,4 +260,32 @@ async fn the_programs_of_an_application_are_not_larger_together_than_other_image
     registry.manifest("app", "1", MANIFEST, &json!({"config": config, "layers": layers})).await;
     let refusal = node.refusal(&format!("{}/app:1", registry.authority)).await;
     assert!(refusal.contains("the programs of its Spin application total 1073741"), "{refusal}");
+}
+
+#[tokio::test]
+async fn an_application_that_an_earlier_release_pulled_does_not_run_without_its_grants() {
+    let (registry, mut node) = set_up().await;
+    let program = registry.blob("app", PROGRAM, WASM).await;
+    let config = registry.blob("app", CONFIG, b"{}").await;
+    let name = format!("{}/app:1", registry.authority);
+    for triggers in [json!([http("a", &json!("/..."))]), json!([])] {
+        let push = async |id: &str| {
+            let triggers = triggers.to_string().replace("\"a\"", &format!("\"{id}\""));
+            let application = format!(r#"{{"triggers": {triggers}, "components": [{{"id": "{id}"}}]}}"#);
+            let application = registry.blob("app", APPLICATION, application.as_bytes()).await;
+            registry.manifest("app", "1", MANIFEST, &json!({"config": config, "layers": [program, application]})).await;
+        };
+        push("a").await;
+        node.pull_with(&name, PullPolicy::Always, &Keyring::default()).await.unwrap();
+        let names = node.store.dir().join("names.json");
+        let mut records: Value = serde_json::from_slice(&std::fs::read(&names).unwrap()).unwrap();
+        records[&name].as_object_mut().unwrap().remove("grants_read").unwrap();
+        records[&name]["defaults"].as_object_mut().unwrap().remove("spin").unwrap();
+        std::fs::write(&names, records.to_string()).unwrap();
+        node.store = Store::open(node.store.dir()).unwrap();
+        let offline = node.pull_with(&name, PullPolicy::Never, &Keyring::default()).await;
+        assert_eq!(offline.is_ok(), triggers == json!([]), "only a record with routes is known to be an application");
+        push("newer").await;
+        assert_eq!(node.pull(&name).await.unwrap().defaults.spin.unwrap().id, "a", "the tag is not resolved again");
+    }
 }

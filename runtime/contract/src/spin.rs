@@ -1,0 +1,73 @@
+//! A component of a Spin application, as its manifest describes it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// One component. The image store keeps it on disk, so its field names are fixed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SpinComponent {
+    /// Its name in the application.
+    pub id: String,
+    /// Its variables. Each value is a template, in which `{{ name }}` stands for a variable of the application.
+    pub variables: BTreeMap<String, String>,
+    /// Values that the Pod gives to some of these variables directly, in place of their templates.
+    #[serde(skip)]
+    pub overrides: BTreeMap<String, String>,
+    /// The variables of the application that its templates use, with their defaults. One without a default is required.
+    pub application_variables: BTreeMap<String, Option<String>>,
+    /// The destinations that it may connect to. Each is a template.
+    pub allowed_outbound_hosts: Vec<String>,
+    /// The key-value stores that it may open.
+    pub key_value_stores: Vec<String>,
+    /// The SQLite databases that it may open.
+    pub sqlite_databases: Vec<String>,
+    /// The language models that it may use.
+    pub ai_models: Vec<String>,
+    /// Its public HTTP routes.
+    pub routes: Vec<String>,
+    /// Whether it has an HTTP trigger that only the application's components can reach.
+    pub private_route: bool,
+    /// The application's routes that need no component. Only the first component has them.
+    pub static_responses: Vec<StaticResponse>,
+    /// Its triggers other than HTTP.
+    pub triggers: Vec<SpinTrigger>,
+}
+
+impl SpinComponent {
+    /// Whether it has an HTTP trigger, public or private.
+    pub fn serves_http(&self) -> bool {
+        self.private_route || !self.routes.is_empty()
+    }
+}
+
+/// A source of events for a component.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SpinTrigger {
+    /// The messages of a Redis channel.
+    Redis {
+        /// A template for the server's URL.
+        address: String,
+        /// A template for the channel's name.
+        channel: String,
+    },
+    /// A timer.
+    Cron {
+        /// The schedule: six or seven fields, seconds first.
+        expression: String,
+    },
+}
+
+/// A fixed response to the requests for a route.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StaticResponse {
+    /// The route.
+    pub route: String,
+    /// The status code.
+    pub status: u16,
+    /// The names and values of the headers.
+    pub headers: Vec<(String, String)>,
+    /// The body.
+    pub body: String,
+}
