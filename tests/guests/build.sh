@@ -16,6 +16,8 @@ cp "$out/tool.wasm" tool.wasm
 cp "$out/http3.wasm" http3.wasm
 cp "$out/stores.wasm" stores.wasm
 cp "$out/tool3.wasm" tool3.wasm
+cp "$out/outbound.wasm" outbound.wasm
+cp "$out/tls3.wasm" tls3.wasm
 # Its debug information stays, with paths as they are from here.
 rustc --edition 2024 --crate-name lines --target wasm32-wasip2 -g -C opt-level=s -C panic=abort \
     -C link-self-contained=no -C link-arg=--export=_start --remap-path-prefix="$PWD=" -o lines.wasm lines/src/main.rs

@@ -1,6 +1,7 @@
 //! Starts spans and queues finished ones for the exporter.
 
 use crate::context::Context;
+use crate::program::ProgramSpan;
 use dhow_types::Rng;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 use std::fmt;
@@ -13,7 +14,7 @@ static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 static TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 
 /// The longest value of an attribute; the rest is cut off.
-const VALUE_BYTES_MAX: usize = 1024;
+pub(crate) const VALUE_BYTES_MAX: usize = 1024;
 
 /// Makes spans. Cheap to clone. The default one has no collector, and makes none.
 #[derive(Clone, Default)]
@@ -63,16 +64,20 @@ pub struct Span {
     attributes: Vec<(&'static str, String)>,
 }
 
-/// A request that has been worked on.
+/// A span that waits for the exporter.
 pub(crate) struct Ended {
-    pub(crate) context: Context,
-    pub(crate) parent: Option<u64>,
-    pub(crate) begun_ns: u64,
-    pub(crate) ended_ns: u64,
     pub(crate) owner: Owner,
-    pub(crate) name: String,
+    /// The attributes that Dhow sets.
     pub(crate) attributes: Vec<(&'static str, String)>,
-    pub(crate) status: u16,
+    pub(crate) work: Work,
+}
+
+/// What a span covers.
+pub(crate) enum Work {
+    /// A request that Dhow has served.
+    Request { context: Context, parent: Option<u64>, begun_ns: u64, ended_ns: u64, name: String, status: u16 },
+    /// Whatever a program has reported.
+    Program(Box<ProgramSpan>),
 }
 
 impl Tracer {
@@ -130,6 +135,19 @@ impl Tracer {
         context.is_sampled.then(span)
     }
 
+    /// Queues a program's own span. `owner` and `attributes` say where it is from; the program cannot override them.
+    /// These spans use at most half of the queue, so that they never displace those of requests.
+    pub fn record(&self, owner: Owner, attributes: Vec<(&'static str, String)>, mut span: ProgramSpan) {
+        let Some(Inner { queue, dropped, .. }) = self.0.as_deref() else { return };
+        match queue.try_reserve() {
+            Ok(place) if queue.capacity() >= queue.max_capacity() / 2 => {
+                span.trim();
+                place.send(Ended { owner, attributes, work: Work::Program(Box::new(span)) });
+            }
+            _ => drop(dropped.fetch_add(1, Ordering::Relaxed)),
+        }
+    }
+
     /// What became of the spans; `None` if there is no collector.
     pub fn counts(&self) -> Option<Counts> {
         let Inner { exported, dropped, .. } = &**self.0.as_ref()?;
@@ -174,7 +192,8 @@ impl Span {
     pub fn end(self, owner: Owner, status: u16) {
         let Span { tracer, context, parent, begun_ns, name, attributes } = self;
         let ended_ns = now_ns().max(begun_ns);
-        let ended = Ended { context, parent, begun_ns, ended_ns, owner, name, attributes, status };
+        let work = Work::Request { context, parent, begun_ns, ended_ns, name, status };
+        let ended = Ended { owner, attributes, work };
         if tracer.queue.try_send(ended).is_err() {
             tracer.dropped.fetch_add(1, Ordering::Relaxed);
         }
@@ -222,11 +241,19 @@ mod tests {
             assert_eq!(context.is_sampled, has_span);
             let Some(span) = span else { continue };
             span.end(Owner { namespace: String::new(), name: "x".to_owned() }, 200);
-            let ended = ended.try_recv().unwrap();
-            assert_eq!((ended.context, ended.parent), (context, goes_on.then_some(parent.span)));
+            let Work::Request { context: own, parent: above, .. } = ended.try_recv().unwrap().work else { panic!() };
+            assert_eq!((own, above), (context, goes_on.then_some(parent.span)));
         }
         let mut none = headers("");
         assert!(Tracer::default().join(&mut none).is_none() && traceparent(&none).is_none());
+    }
+
+    #[test]
+    fn programs_leave_half_of_the_queue_to_requests() {
+        let (queue, ended) = mpsc::channel(8);
+        let tracer = Tracer::new(queue, 1.0);
+        (0..8).for_each(|_| tracer.record(Owner::of_cluster("x"), Vec::new(), crate::program::tests::span()));
+        assert_eq!((ended.len(), tracer.counts().unwrap().dropped), (4, 4));
     }
 
     #[test]

@@ -371,6 +371,11 @@ impl PodNet {
         &self.pod.identity
     }
 
+    /// The workload that the Pod belongs to.
+    pub fn workload(&self) -> Arc<Workload> {
+        self.pod.workload()
+    }
+
     /// Whether the node itself is at the other end of a connection that came to the pod, as it is for probes; not one of its
     /// clients, as for an ingress.
     pub fn is_from_node(&self, stream: &Stream) -> bool {

@@ -471,6 +471,7 @@ fn setup(engine: &Engine, spec: ContainerSpec, net: PodNet, accounts: Accounts, 
         buckets: engine.buckets().filter(|_| spec.cluster_buckets).cloned(),
         spin: spec.spin,
         notes: Arc::new(move |line| sink.note(line)),
+        spans: engine.spans().clone(),
         accounts,
     }
 }

@@ -74,6 +74,8 @@ pub struct Setup {
     pub spin: Option<Arc<SpinComponent>>,
     /// Where the host explains a failure to the container's user.
     pub notes: Notes,
+    /// Receives the spans that its guests report.
+    pub spans: dhow_spans::Tracer,
     /// What its guests draw on.
     pub accounts: Accounts,
 }
@@ -141,6 +143,8 @@ pub(crate) struct Services {
     pub(crate) dialer: Dialer,
     /// The variables of a Spin component.
     pub(crate) variables: Option<Box<Variables>>,
+    #[cfg(feature = "otel")]
+    pub(crate) spans: dhow_spans::Tracer,
     /// Connection pools and the like.
     pub(crate) state: State,
 }
@@ -162,8 +166,11 @@ impl Template {
             buckets,
             spin,
             notes,
+            spans,
             accounts,
         } = setup;
+        #[cfg(not(feature = "otel"))]
+        drop(spans);
         #[cfg(not(any(feature = "keyvalue", feature = "blobstore")))]
         drop(stores);
         #[cfg(not(feature = "keyvalue"))]
@@ -184,7 +191,13 @@ impl Template {
         let dialer = Dialer { net: net.clone(), trust: trust.clone(), grants: grants.clone() };
         Ok(Self {
             http: Arc::new(HttpClient::new(net.clone(), trust, grants)),
-            services: Arc::new(Services { dialer, variables: spin_variables, state: State::default() }),
+            services: Arc::new(Services {
+                dialer,
+                variables: spin_variables,
+                #[cfg(feature = "otel")]
+                spans,
+                state: State::default(),
+            }),
             environment: Arc::new(Environment {
                 args: args.into(),
                 variables,
@@ -260,6 +273,8 @@ impl Template {
             stop: self.stop.clone(),
             services: self.services.clone(),
             state: State::default(),
+            #[cfg(feature = "tls")]
+            tls: None,
             memory,
         }
     }
@@ -288,10 +303,10 @@ fn last_of_each_name(env: Arc<[(String, String)]>) -> Arc<[(String, String)]> {
 
 /// The data of one Store: what its imports act on.
 pub struct Guest {
-    table: ResourceTable,
+    pub(crate) table: ResourceTable,
     wasi: WasiCtx,
     http: WasiHttpCtx,
-    outgoing: Outgoing,
+    pub(crate) outgoing: Outgoing,
     net: PodNet,
     pub(crate) files: Files,
     pub(crate) file_account: Arc<FileAccount>,
@@ -311,6 +326,9 @@ pub struct Guest {
     pub(crate) services: Arc<Services>,
     /// What host services keep for this instance.
     pub(crate) state: State,
+    /// Created when the guest first uses `wasi:tls`.
+    #[cfg(feature = "tls")]
+    pub(crate) tls: Option<wasmtime_wasi_tls::WasiTlsCtx>,
     /// Its share of the container's memory; the engine makes it the Store's limiter.
     pub memory: MemoryMeter,
 }

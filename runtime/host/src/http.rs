@@ -4,6 +4,8 @@
 
 mod connections;
 mod governed;
+#[cfg(any(feature = "llm", feature = "otel"))]
+mod services;
 
 use std::net::SocketAddr;
 use std::pin::Pin;

@@ -25,6 +25,12 @@ const ROWS: &[&[Row]] = &[
     crate::drafts::keyvalue::ROWS,
     #[cfg(feature = "blobstore")]
     crate::drafts::blobstore::ROWS,
+    #[cfg(feature = "llm")]
+    crate::services::llm::ROWS,
+    #[cfg(feature = "otel")]
+    crate::services::otel::ROWS,
+    #[cfg(feature = "tls")]
+    crate::services::tls::ROWS,
 ];
 
 fn rows() -> impl Iterator<Item = &'static Row> {

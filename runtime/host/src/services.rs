@@ -2,8 +2,14 @@
 
 pub(crate) mod dial;
 pub(crate) mod grants;
+#[cfg(feature = "llm")]
+pub(crate) mod llm;
+#[cfg(feature = "otel")]
+pub(crate) mod otel;
 #[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
 pub(crate) mod pool;
 pub(crate) mod state;
+#[cfg(feature = "tls")]
+pub(crate) mod tls;
 #[cfg(feature = "variables")]
 pub(crate) mod variables;

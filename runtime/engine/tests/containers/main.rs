@@ -8,6 +8,7 @@ mod guests;
 mod http2;
 mod life;
 mod neighbours;
+mod outbound;
 mod p3;
 mod precompiled;
 mod rig;

@@ -56,7 +56,7 @@ fn line(level: Level, context: &str, message: &str) -> String {
 }
 
 /// Waits, as the guest's own writing does, while the log takes nothing.
-async fn write(guest: &mut Guest, line: &str) -> wasmtime::Result<()> {
+pub(crate) async fn write(guest: &mut Guest, line: &str) -> wasmtime::Result<()> {
     let mut rest = bytes::Bytes::copy_from_slice(line.as_bytes());
     while !rest.is_empty() {
         let permit = guest.log.write_ready().await;
