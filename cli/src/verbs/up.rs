@@ -69,6 +69,9 @@ pub(crate) struct Args {
     /// Allow Pods to mount paths under this directory (hostPath); can be repeated
     #[arg(long = "allow-host-path", value_name = "DIR")]
     allow_host_paths: Vec<PathBuf>,
+    /// Allow Pods to reach this TCP port of this machine's loopback as host.dhow.internal; can be repeated
+    #[arg(long = "allow-loopback-port", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    allow_loopback_ports: Vec<u16>,
     /// Memory and disk thresholds that trigger Pod eviction, e.g. memory.available<100Mi,nodefs.available<5%
     #[arg(long, value_name = "THRESHOLDS", value_parser = Thresholds::parse)]
     eviction_hard: Option<Thresholds>,
@@ -173,7 +176,9 @@ async fn start_node(
     if let Some(path) = &args.registry_config {
         config.registries = Registries::load(path)?;
     }
-    Node::start(config).await.with_context(|| format!("starting node `{name}`"))
+    let node = Node::start(config).await.with_context(|| format!("starting node `{name}`"))?;
+    node.allow_loopback_ports(&args.allow_loopback_ports);
+    Ok(node)
 }
 
 /// Waits until each of these nodes is Ready, by a watch.

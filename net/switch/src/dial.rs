@@ -11,7 +11,7 @@ use crate::policy::{Contact, Verdict};
 use crate::splice::splice;
 use crate::stream::{Ends, Stream};
 use crate::switch::{Duplex, Switch};
-use dhow_mesh::{Backends, Call, Exchange, LoadGuard, Origin, Pick, Proto, Route};
+use dhow_mesh::{Backends, Call, Exchange, HOST_IP, LoadGuard, Origin, Pick, Proto, Route};
 use dhow_types::{NodeName, Time};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -86,6 +86,7 @@ impl Dial {
             (Some(backends), _) => Way::Service(backends),
             (None, Some(pod)) => Way::Straight(Target::Pod(pod)),
             (None, None) if switch.is_dns(to, Proto::Tcp) => Way::Straight(Target::Dns),
+            (None, None) if to.ip() == HOST_IP => Way::Straight(Target::Outside),
             (None, None) => match switch.route(to, Proto::Tcp) {
                 Route::Service(backends) => Way::Service(backends),
                 Route::Refused => return Err(NetError::Refused),
@@ -291,6 +292,9 @@ impl Dial {
                     };
                     let remote = self.switch.remote().ok_or(NetError::HostUnreachable)?;
                     Ok(Reached::Duplex(remote.connect(node, from, hop.addr).await?))
+                }
+                Target::Outside if hop.addr.ip() == HOST_IP => {
+                    self.switch.loopback().connect(hop.addr.port()).await.map(Reached::Socket)
                 }
                 Target::Pod(_) | Target::Dns | Target::Outside => {
                     self.switch.check_egress(hop.addr)?;

@@ -36,6 +36,9 @@ pub enum NetError {
     /// Policy forbids it.
     #[error("denied by policy")]
     Denied,
+    /// The port of `host.dhow.internal` has not been opened.
+    #[error("this port of `host.dhow.internal` is closed; open it with `dhow up --allow-loopback-port PORT`")]
+    LoopbackClosed,
     /// The socket is not in a state for it.
     #[error("invalid state")]
     InvalidState,

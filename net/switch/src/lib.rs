@@ -8,8 +8,8 @@
 //!
 //! Invariants: every buffer, queue and list is bounded. A node-local stream has no task. Removing a Pod resets all its
 //! connections and wakes all tasks that wait on them. A Pod can never reach the host's loopback or link-local
-//! addresses, or an unassigned cluster address. Locks are held for lookups and for moving bytes, never across an await
-//! or a waker call. The crate knows nothing about WASI, HTTP or QUIC.
+//! addresses, or an unassigned cluster address, except for the ports that are opened to it. Locks are held for lookups
+//! and for moving bytes, never across an await or a waker call. The crate knows nothing about WASI, HTTP or QUIC.
 
 mod dial;
 mod dns;
@@ -19,6 +19,7 @@ mod error;
 mod held;
 mod host_stream;
 mod listener;
+mod loopback;
 mod node_ports;
 mod pipe;
 mod pod;

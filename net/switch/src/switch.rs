@@ -5,6 +5,7 @@ use crate::dns;
 use crate::egress::{Egress, is_open};
 use crate::error::NetError;
 use crate::held::{Held, Waiting};
+use crate::loopback::Loopback;
 use crate::node_ports::{NodePort, OpenPorts, UdpGate};
 use crate::pod::{Pod, PodIdentity, PodNet};
 use crate::pod_dns::Question;
@@ -101,6 +102,7 @@ struct Inner {
     node: NodeName,
     node_ip: IpAddr,
     egress: RwLock<Egress>,
+    loopback: Loopback,
     runtime: Handle,
     /// Held for a look-up or for taking one update in: microseconds both.
     tables: RwLock<Tables>,
@@ -140,6 +142,7 @@ impl Switch {
             node,
             node_ip,
             egress: RwLock::new(egress),
+            loopback: Loopback::default(),
             runtime: Handle::current(),
             tables: RwLock::new(Tables::new(mesh)),
             pods: RwLock::default(),
@@ -214,6 +217,15 @@ impl Switch {
     /// called as often.
     pub fn allow_egress(&self, to: SocketAddr) {
         self.0.egress.write().allow.push(to);
+    }
+
+    /// Lets Pods reach these TCP ports of the host's loopback as `host.dhow.internal`.
+    pub fn allow_loopback_ports(&self, ports: &[u16]) {
+        self.0.loopback.open(ports);
+    }
+
+    pub(crate) fn loopback(&self) -> &Loopback {
+        &self.0.loopback
     }
 
     /// Takes back what [`Switch::allow_egress`] allowed once.

@@ -317,6 +317,11 @@ impl Node {
         self.proxy
     }
 
+    /// Lets this node's Pods reach these TCP ports of the machine's loopback as `host.dhow.internal`.
+    pub fn allow_loopback_ports(&self, ports: &[u16]) {
+        self.shared.switch.allow_loopback_ports(ports);
+    }
+
     /// Stops in order and leaves the pods' objects as they are: they resume at the next start.
     pub async fn stop(self) {
         let Node { shared, pods, serving, background, endpoint, fabric, node_ports, ingress, lock, .. } = self;

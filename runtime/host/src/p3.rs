@@ -184,7 +184,7 @@ fn error_code(error: NetError) -> ErrorCode {
         NetError::HostUnreachable => ErrorCode::RemoteUnreachable,
         NetError::TimedOut => ErrorCode::Timeout,
         NetError::Reset => ErrorCode::ConnectionReset,
-        NetError::Denied => ErrorCode::AccessDenied,
+        NetError::Denied | NetError::LoopbackClosed => ErrorCode::AccessDenied,
         NetError::InvalidState => ErrorCode::InvalidState,
         NetError::MessageTooLarge => ErrorCode::DatagramTooLarge,
         other => ErrorCode::Other(Some(other.to_string())),

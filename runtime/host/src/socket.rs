@@ -189,7 +189,7 @@ pub(crate) fn error_code(error: NetError) -> ErrorCode {
         NetError::TimedOut => ErrorCode::Timeout,
         NetError::Reset => ErrorCode::ConnectionReset,
         NetError::NameNotFound => ErrorCode::NameUnresolvable,
-        NetError::Denied => ErrorCode::AccessDenied,
+        NetError::Denied | NetError::LoopbackClosed => ErrorCode::AccessDenied,
         NetError::InvalidState => ErrorCode::InvalidState,
         NetError::MessageTooLarge => ErrorCode::DatagramTooLarge,
         NetError::ResolverFailure => ErrorCode::TemporaryResolverFailure,

@@ -34,7 +34,7 @@ pub use conversations::{ConversationState, Conversations, Pair};
 pub use dhow_net_types::{Cidr, CidrError, EjectionRule, Proto, RetryRule, ServiceId, TrafficPolicy};
 pub use flows::{Caller, Flow, Flows, Mask};
 pub use guard::{Direction, Guard, Peer};
-pub use names::Answer;
+pub use names::{Answer, HOST_IP, HOST_NAME};
 pub use path::{PathFinder, PathIn, PathOut};
 pub use policy::PolicySpec;
 pub use records::{Record, RecordKind, Records};

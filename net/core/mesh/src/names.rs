@@ -20,6 +20,11 @@ pub enum Answer {
     NotOurs,
 }
 
+/// The name by which Pods reach the opened ports of their node's loopback.
+pub const HOST_NAME: &str = "host.dhow.internal";
+/// Its address. No connection or datagram is ever sent there.
+pub const HOST_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 68, 1));
+
 /// A longer text is no name (RFC 1035).
 const NAME_LEN_MAX: usize = 253;
 
@@ -39,6 +44,9 @@ impl Tables {
         }
         if name == "localhost" || name.ends_with(".localhost") {
             return Answer::Addresses(vec![Ipv4Addr::LOCALHOST.into()]);
+        }
+        if name == HOST_NAME {
+            return Answer::Addresses(vec![HOST_IP]);
         }
         let inside = self.inside(name);
         let found = if absolute {

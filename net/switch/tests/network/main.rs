@@ -5,6 +5,7 @@
 mod connections;
 mod elsewhere;
 mod families;
+mod loopback;
 mod names;
 mod node_ports;
 mod policies;
