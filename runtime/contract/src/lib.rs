@@ -166,7 +166,7 @@ pub struct Scratch {
 /// How a program is entered, told from what it exports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EntryPoint {
-    /// `wasi:cli/run`, or `_start` of an adapted preview 1 module: runs once, to its end.
+    /// `wasi:cli/run`, or `_start` of a preview 1 module: runs once, to its end.
     Command,
     /// `wasi:http/incoming-handler` (0.2) or `wasi:http/handler` (0.3): the node listens and calls it for each request.
     Http,

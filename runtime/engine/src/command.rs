@@ -96,6 +96,12 @@ async fn call(
     set_running: impl FnOnce(),
 ) -> wasmtime::Result<Result<(), ()>> {
     match pre {
+        CommandPre::P1(pre) => {
+            let instance = pre.instantiate_async(&mut *store).await?;
+            let start = instance.get_typed_func::<(), ()>(&mut *store, "_start")?;
+            set_running();
+            start.call_async(store, ()).await.map(Ok)
+        }
         CommandPre::P2(pre) => {
             let command = pre.instantiate_async(&mut *store).await?;
             set_running();

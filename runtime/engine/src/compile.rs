@@ -5,6 +5,7 @@ mod adapt;
 pub(crate) mod cache;
 pub(crate) mod inspect;
 pub(crate) mod linkers;
+mod module;
 pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod refusals;

@@ -32,6 +32,7 @@ use crate::environment::Environment;
 use crate::files::Files;
 use crate::http::{HttpClient, Outgoing};
 use crate::kubernetes::Caller;
+use crate::p1::Descriptors;
 use crate::pod::{PodInfo, StopNotice};
 use crate::services::dial::Dialer;
 use crate::services::grants::Grants;
@@ -255,6 +256,7 @@ impl Template {
         table.set_max_capacity(HANDLES_MAX);
         Guest {
             table,
+            descriptors: Descriptors::default(),
             wasi,
             http: WasiHttpCtx::new(),
             outgoing: Outgoing::new(self.http.clone()),
@@ -304,6 +306,8 @@ fn last_of_each_name(env: Arc<[(String, String)]>) -> Arc<[(String, String)]> {
 /// The data of one Store: what its imports act on.
 pub struct Guest {
     pub(crate) table: ResourceTable,
+    /// The file descriptors of a preview 1 module.
+    pub(crate) descriptors: Descriptors,
     wasi: WasiCtx,
     http: WasiHttpCtx,
     pub(crate) outgoing: Outgoing,

@@ -6,7 +6,7 @@
 //! sockets, name lookup and outgoing HTTP are implemented here and use the Pod's network. In addition to WASI there are
 //! the draft interfaces that guests of other hosts use, each with a module and a cargo feature (`config`, `logging`,
 //! `keyvalue`, `blobstore`), and `dhow:pod` and `dhow:kubernetes`. A program that embeds a node can provide its own
-//! interfaces ([`HostInterface`]).
+//! interfaces ([`HostInterface`]). Core modules get preview 1 from [`add_p1_to_linker`].
 //!
 //! Invariants:
 //! * No guest ever gets a host socket: an interface that is not listed in [`link`] is a missing import, never a
@@ -29,6 +29,7 @@ mod http;
 mod kubernetes;
 mod link;
 mod optional;
+mod p1;
 mod p2;
 mod p3;
 mod pod;
@@ -47,5 +48,6 @@ pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart
 pub use device::{HostInterface, Value};
 pub use guest::{Accounts, Guest, Notes, Setup, SetupError, Template};
 pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, imports_lifecycle, is_known_import};
+pub use p1::add_to_linker as add_p1_to_linker;
 pub use p3::add_to_linker as add_p3_to_linker;
 pub use pod::{PodInfo, StopNotice};

@@ -19,7 +19,7 @@ use crate::{environment, kubernetes, optional, p3, pod};
 /// Which WASI a program is made for. That of 0.3 includes that of 0.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wasi {
-    /// 0.2, and preview 1 once adapted.
+    /// 0.2, and preview 1.
     P2,
     /// 0.3: functions may wait without holding up others of their instance.
     P3,

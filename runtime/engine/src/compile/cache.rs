@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use wasmtime::component::{Component, Linker};
 
 use crate::compile::linkers::{EngineFamily, Linkers};
+use crate::compile::module;
 use crate::compile::process::{Compiler, read_program};
 use crate::compile::program::{self, Linked, LoadError, Pre};
 use crate::compile::refusals::Refusals;
@@ -213,6 +214,9 @@ impl Cache {
 
     fn open_compiled(&self, path: &Path, digest: &str, family: EngineFamily) -> Result<Linked, LoadError> {
         let mut linker = self.linker(family)?;
+        if module::is_module(path) {
+            return Ok(Linked { digest: digest.to_owned(), pre: module::link(&map_module(linker, path)?)? });
+        }
         let mut component = map(linker, path);
         if component.is_err() && family.entry == EntryPoint::Http {
             // It may be too large for a slot of the pool. The engine of commands takes any size; instances are slower there.
@@ -238,6 +242,12 @@ fn map(linker: &Linker<Guest>, path: &Path) -> wasmtime::Result<Component> {
     // SAFETY: the file was written by this node in its private directory, from the output of this very compiler or of one
     // that `RemoteCompiler::new` vouches for; nothing writes to it afterwards.
     unsafe { Component::deserialize_file(linker.engine(), path) }
+}
+
+fn map_module(linker: &Linker<Guest>, path: &Path) -> Result<wasmtime::Module, LoadError> {
+    // SAFETY: as in `map`.
+    let module = unsafe { wasmtime::Module::deserialize_file(linker.engine(), path) };
+    module.map_err(|error| LoadError::Unfit { detail: format!("{error:#}") })
 }
 
 /// How the name of a program's code for this engine begins.

@@ -46,9 +46,10 @@ pub(crate) struct Command {
     pub(crate) imports_lifecycle: bool,
 }
 
-/// A command of either WASI.
+/// A command of any WASI version.
 #[derive(Clone)]
 pub(crate) enum CommandPre {
+    P1(wasmtime::InstancePre<Guest>),
     P2(p2::CommandPre<Guest>),
     P3(p3::CommandPre<Guest>),
 }
@@ -56,6 +57,7 @@ pub(crate) enum CommandPre {
 impl CommandPre {
     pub(crate) fn engine(&self) -> &wasmtime::Engine {
         match self {
+            Self::P1(pre) => pre.module().engine(),
             Self::P2(pre) => pre.engine(),
             Self::P3(pre) => pre.engine(),
         }
@@ -206,7 +208,7 @@ fn list(names: &[String]) -> String {
 pub(crate) struct Shape {
     /// Of this machine's own code.
     pub(crate) family: EngineFamily,
-    /// A preview 1 module, to be made a component first.
+    /// A core module that must be made a component first.
     pub(crate) adapt: bool,
 }
 
@@ -229,7 +231,12 @@ fn shape_of(wasm: &[u8], offers: impl Fn(&str) -> bool) -> Result<Shape, LoadErr
         return Err(LoadError::UnknownImport { names });
     }
     let family = family_of(&outside).ok_or(LoadError::NoEntryPoint)?;
-    Ok(Shape { family, adapt: outside.encoding == Encoding::Module })
+    Ok(Shape { family, adapt: outside.encoding == Encoding::Module && !is_preview1_command(&outside) })
+}
+
+/// Whether a core module needs nothing but preview 1, so that it runs as it is.
+fn is_preview1_command(outside: &ImportsExports) -> bool {
+    outside.exports.contains("_start") && outside.imports.is_subset(preview1_functions())
 }
 
 /// The imports that no node offers, sorted.
@@ -432,7 +439,7 @@ mod tests {
     fn the_entry_point_is_told_from_the_exports() {
         let start = wat("(module (func (export \"_start\")))");
         let shape = |entry, wasi, adapt| Shape { family: EngineFamily { entry, wasi, code: Code::Native }, adapt };
-        assert_eq!(inspect(&start).unwrap(), shape(EntryPoint::Command, Wasi::P2, true));
+        assert_eq!(inspect(&start).unwrap(), shape(EntryPoint::Command, Wasi::P2, false));
         for library in ["(module (func (export \"_initialize\")))", "(component)"] {
             assert!(matches!(inspect(&wat(library)), Err(LoadError::NoEntryPoint)));
         }

@@ -8,7 +8,7 @@ use crate::RUNTIME_VERSION;
 
 /// Counts changes in what is made of a program, or in the settings that it is compiled with: code of another generation
 /// is not used.
-const GENERATION: u32 = 1;
+const GENERATION: u32 = 2;
 
 /// What the code of a program is for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl FromStr for Target {
 }
 
 /// What must agree between those who compile and those who run: the version of the engine and its settings, and the
-/// target. As text `48.0.11-1-x86_64`.
+/// target. As text `48.0.11-2-x86_64`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CodeSettings {
     version: String,

@@ -26,7 +26,9 @@ pub(crate) fn translate(from: &mut File, target: &Target) -> Result<(EngineFamil
     // From which allocator instances come makes no difference to the code: a pool need not be made for it.
     let settings = settings(shape.family.wasi, target).map_err(refused)?;
     let engine = wasmtime::Engine::new(&settings).map_err(refused)?;
-    let code = engine.precompile_component(&bytes).map_err(refused)?;
+    let is_module = wasmparser::Parser::is_core_wasm(&bytes);
+    let code = if is_module { engine.precompile_module(&bytes) } else { engine.precompile_component(&bytes) };
+    let code = code.map_err(refused)?;
     Ok((EngineFamily { code: target.code(), ..shape.family }, code))
 }
 

@@ -1,4 +1,4 @@
-//! Tests file limits and accounting in WASI 0.2 and 0.3.
+//! Tests file limits and accounting in WASI preview 1, 0.2 and 0.3.
 
 use std::ffi::CString;
 use std::os::unix::ffi::OsStrExt;
@@ -17,16 +17,18 @@ fn with(dir: &Path, args: &[&str]) -> ContainerSpec {
     with_data(dir, false, args)
 }
 
-/// The tool of either WASI, and what it calls a file in the directory.
-async fn tools() -> [(Program, &'static str); 2] {
-    [(load("tool").await, "/data/f"), (load("tool3").await, "f")]
+/// The tool of each WASI version, and what it calls a file in the directory.
+async fn tools() -> [(Program, &'static str); 3] {
+    [(load("tool1").await, "/data/f"), (load("tool").await, "/data/f"), (load("tool3").await, "f")]
 }
 
 #[tokio::test]
 async fn a_container_has_so_many_files_open_and_no_more() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("f"), "text").unwrap();
-    for ((tool, file), error) in tools().await.iter().zip(["OutOfMemory", "ErrorCode::InsufficientMemory"]) {
+    for ((tool, file), error) in
+        tools().await.iter().zip(["OutOfMemory", "OutOfMemory", "ErrorCode::InsufficientMemory"])
+    {
         let (exit, said) = run(tool, with(dir.path(), &["tool", "open", file]), Net::new().pod(2)).await;
         assert_eq!((exit.code, said), (0, format!("1024 files, then {error}; again: true\n")));
     }
@@ -120,7 +122,7 @@ async fn a_pipe_that_never_opens_holds_up_nobody_else() {
     let mut stuck = Vec::new();
     // More than there are threads for the files of all.
     for number in 0..40 {
-        let (tool, file) = &tools().await[number % 2];
+        let (tool, file) = &tools().await[number % 3];
         let spec = ContainerSpec { foreign_files: true, ..with(dir.path(), &["tool", "read", file]) };
         let container = start(tool, spec, net.pod(u8::try_from(number).unwrap() + 10));
         container.running().await.unwrap();
@@ -191,7 +193,9 @@ async fn the_files_for_the_api_are_made_when_a_program_looks_for_them() {
     let dir = tempfile::tempdir().unwrap();
     let node = Arc::new(Node { dir: dir.path().to_owned(), ..Node::default() });
     let rig = Rig::with(|config| config.api_access = Some(node.clone()));
-    for (name, token) in [("tool", format!("{PLACE}/token")), ("tool3", "token".to_owned())] {
+    for (name, token) in
+        [("tool1", format!("{PLACE}/token")), ("tool", format!("{PLACE}/token")), ("tool3", "token".to_owned())]
+    {
         let tool = rig.load(name).await;
         let said = async |args: &[&str]| {
             let spec = ContainerSpec { api_access: Some(PLACE.to_owned()), ..spec(args) };

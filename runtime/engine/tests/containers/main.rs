@@ -11,6 +11,7 @@ mod neighbours;
 mod outbound;
 mod p3;
 mod precompiled;
+mod preview1;
 mod rig;
 mod serving;
 mod sockets;

@@ -59,6 +59,8 @@ async fn exercise(engine: &Engine, spin: &Path) {
         ("tool", &["tool", "env"][..], 0, ExitReason::Completed, "arg env\nenv NAME=value\n"),
         ("tool", &["tool", "exit", "3"], 1, ExitReason::Error, ""),
         ("tool", &["tool", "panic"], 134, ExitReason::Error, "as I was told"),
+        ("tool1", &["tool", "env"], 0, ExitReason::Completed, "arg env\nenv NAME=value\n"),
+        ("tool1", &["tool", "exit", "3"], 3, ExitReason::Error, ""),
         ("tool3", &["tool", "env"], 0, ExitReason::Completed, "arg env\nenv NAME=value\n"),
     ] {
         let program = engine.load(&guest(name), &format!("sha256:{name}")).await.unwrap();
@@ -107,9 +109,12 @@ async fn what_others_compiled_runs_natively_and_under_pulley() {
         exercise(&engine(&cache, code, fetch), &spin).await;
         let mut asked = asked.lock().unwrap().clone();
         asked.sort();
-        assert_eq!(asked, ["sha256:http", "sha256:http3", "sha256:spin", "sha256:tool", "sha256:tool3"]);
+        assert_eq!(
+            asked,
+            ["sha256:http", "sha256:http3", "sha256:spin", "sha256:tool", "sha256:tool1", "sha256:tool3"]
+        );
         let names = compiled(&cache);
-        assert!(names.len() == 5 && kinds.iter().all(|kind| names.iter().any(|n| n.ends_with(kind))), "{names:?}");
+        assert!(names.len() == 6 && kinds.iter().all(|kind| names.iter().any(|n| n.ends_with(kind))), "{names:?}");
         // An engine that compiles nothing and asks nobody runs what is there.
         let config = Config { compiler: Compiler::Nowhere, code, ..Config::new(&cache) };
         let alone = Engine::new(config).unwrap();

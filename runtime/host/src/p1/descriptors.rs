@@ -1,0 +1,194 @@
+//! The file descriptors of a module.
+
+use wasmtime::component::Resource;
+use wasmtime_wasi::cli::WasiCliView;
+use wasmtime_wasi::filesystem::Descriptor;
+use wasmtime_wasi::p1::types::{Errno, Error, Fd, Fdflags, Lookupflags, Oflags, Rights};
+use wasmtime_wasi::p2::bindings::cli::{stderr, stdin, stdout, terminal_stderr, terminal_stdin, terminal_stdout};
+use wasmtime_wasi::p2::bindings::filesystem::types::{DescriptorFlags, DirectoryEntry, HostDescriptor};
+use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
+
+use super::Result;
+use crate::guest::Guest;
+
+/// The number of the first preopened directory, after the standard streams.
+const FIRST_PREOPEN: usize = 3;
+
+/// Descriptors by number. The container's limit on open files bounds the table.
+#[derive(Default)]
+pub(crate) struct Descriptors {
+    /// Empty until the module first uses a descriptor.
+    pub(super) entries: Vec<Option<Entry>>,
+    /// Preopens are added on first use, because that creates the container's scratch directories.
+    has_preopens: bool,
+}
+
+/// What a descriptor refers to.
+pub(super) enum Entry {
+    Input { stream: DynInputStream, is_terminal: bool },
+    Output { stream: DynOutputStream, is_terminal: bool },
+    File(File),
+    Directory(Directory),
+}
+
+pub(super) struct File {
+    pub(super) handle: Handle,
+    pub(super) position: u64,
+    /// `APPEND` and `NONBLOCK`. As in POSIX, the latter has no effect on a file.
+    pub(super) flags: Fdflags,
+}
+
+pub(super) struct Directory {
+    pub(super) handle: Handle,
+    /// The guest's path of a preopened directory.
+    pub(super) preopen: Option<String>,
+    /// The entries that the cookies of `fd_readdir` refer to.
+    pub(super) listing: Option<Vec<DirectoryEntry>>,
+}
+
+/// A file or directory in the instance's resource table, owned by its [`Entry`].
+#[derive(Clone, Copy)]
+pub(super) struct Handle(u32);
+
+impl Handle {
+    pub(super) fn borrow(self) -> Resource<Descriptor> {
+        Resource::new_borrow(self.0)
+    }
+}
+
+/// The arguments of `path_open` that say how to open.
+pub(super) struct OpenOptions {
+    pub(super) lookup: Lookupflags,
+    pub(super) open: Oflags,
+    pub(super) rights: Rights,
+    pub(super) flags: Fdflags,
+}
+
+pub(super) fn index(fd: Fd) -> usize {
+    u32::from(fd) as usize
+}
+
+impl Guest {
+    pub(super) fn entry(&mut self, fd: Fd) -> Result<&mut Entry> {
+        if self.descriptors.entries.is_empty() {
+            self.descriptors.entries = self.standard_streams().map_err(Error::trap)?.map(Some).into();
+        }
+        if index(fd) >= FIRST_PREOPEN && !self.descriptors.has_preopens {
+            for (directory, path) in self.preopens().directories().map_err(Error::trap)? {
+                let directory = Directory { handle: Handle(directory.rep()), preopen: Some(path), listing: None };
+                self.descriptors.entries.push(Some(Entry::Directory(directory)));
+            }
+            self.descriptors.has_preopens = true;
+        }
+        self.descriptors.entries.get_mut(index(fd)).and_then(Option::as_mut).ok_or_else(|| Errno::Badf.into())
+    }
+
+    fn standard_streams(&mut self) -> wasmtime::Result<[Entry; FIRST_PREOPEN]> {
+        let cli = &mut self.cli();
+        let streams = (stdin::Host::get_stdin(cli)?, stdout::Host::get_stdout(cli)?, stderr::Host::get_stderr(cli)?);
+        Ok([
+            Entry::Input {
+                stream: cli.table.delete(streams.0)?,
+                is_terminal: terminal_stdin::Host::get_terminal_stdin(cli)?.is_some(),
+            },
+            Entry::Output {
+                stream: cli.table.delete(streams.1)?,
+                is_terminal: terminal_stdout::Host::get_terminal_stdout(cli)?.is_some(),
+            },
+            Entry::Output {
+                stream: cli.table.delete(streams.2)?,
+                is_terminal: terminal_stderr::Host::get_terminal_stderr(cli)?.is_some(),
+            },
+        ])
+    }
+
+    pub(super) fn file(&mut self, fd: Fd) -> Result<&mut File> {
+        match self.entry(fd)? {
+            Entry::File(file) => Ok(file),
+            _ => Err(Errno::Badf.into()),
+        }
+    }
+
+    /// The file for an operation that takes or changes a position.
+    pub(super) fn seekable(&mut self, fd: Fd) -> Result<&mut File> {
+        match self.entry(fd)? {
+            Entry::File(file) => Ok(file),
+            Entry::Input { .. } | Entry::Output { .. } => Err(Errno::Spipe.into()),
+            Entry::Directory(_) => Err(Errno::Badf.into()),
+        }
+    }
+
+    pub(super) fn directory(&mut self, fd: Fd) -> Result<&mut Directory> {
+        match self.entry(fd)? {
+            Entry::Directory(directory) => Ok(directory),
+            Entry::File(_) => Err(Errno::Notdir.into()),
+            Entry::Input { .. } | Entry::Output { .. } => Err(Errno::Badf.into()),
+        }
+    }
+
+    /// The directory that a path is relative to.
+    pub(super) fn base(&mut self, fd: Fd) -> Result<Resource<Descriptor>> {
+        Ok(self.directory(fd)?.handle.borrow())
+    }
+
+    pub(super) fn file_or_directory(&mut self, fd: Fd) -> Result<Resource<Descriptor>> {
+        match self.entry(fd)? {
+            Entry::File(File { handle, .. }) | Entry::Directory(Directory { handle, .. }) => Ok(handle.borrow()),
+            Entry::Input { .. } | Entry::Output { .. } => Err(Errno::Badf.into()),
+        }
+    }
+
+    pub(super) fn preopen_path(&mut self, fd: Fd) -> Result<&str> {
+        match self.entry(fd)? {
+            Entry::Directory(Directory { preopen: Some(path), .. }) => Ok(path),
+            _ => Err(Errno::Badf.into()),
+        }
+    }
+
+    /// Opens a path under the lowest free number.
+    pub(super) async fn open(&mut self, base: Fd, path: String, options: OpenOptions) -> Result<Fd> {
+        let OpenOptions { lookup, open, rights, flags } = options;
+        let wanted = [
+            (rights.contains(Rights::FD_READ), DescriptorFlags::READ),
+            (rights.contains(Rights::FD_WRITE), DescriptorFlags::WRITE),
+            (flags.contains(Fdflags::SYNC), DescriptorFlags::FILE_INTEGRITY_SYNC),
+            (flags.contains(Fdflags::DSYNC), DescriptorFlags::DATA_INTEGRITY_SYNC),
+            (flags.contains(Fdflags::RSYNC), DescriptorFlags::REQUESTED_WRITE_SYNC),
+        ];
+        let mode = wanted.into_iter().filter(|(is_set, _)| *is_set).fold(DescriptorFlags::empty(), |a, (_, b)| a | b);
+        let base = self.base(base)?;
+        let opened = self.guarded_files().open_at(base, lookup.into(), path, open.into(), mode).await?;
+        let handle = Handle(opened.rep());
+        let entry = match self.table().get(&opened)? {
+            Descriptor::File(_) => Entry::File(File { handle, position: 0, flags }),
+            Descriptor::Dir(_) => Entry::Directory(Directory { handle, preopen: None, listing: None }),
+        };
+        let entries = &mut self.descriptors.entries;
+        let free = entries.iter().position(Option::is_none).unwrap_or_else(|| {
+            entries.push(None);
+            entries.len() - 1
+        });
+        entries[free] = Some(entry);
+        Ok(u32::try_from(free)?.into())
+    }
+
+    pub(super) fn close(&mut self, fd: Fd) -> Result<()> {
+        self.entry(fd)?;
+        if let Some(Entry::File(File { handle, .. }) | Entry::Directory(Directory { handle, .. })) =
+            self.descriptors.entries[index(fd)].take()
+        {
+            self.table().delete(Resource::<Descriptor>::new_own(handle.0))?;
+        }
+        Ok(())
+    }
+
+    /// Closes `to` and gives its number to `from`. Both must be open.
+    pub(super) fn renumber(&mut self, from: Fd, to: Fd) -> Result<()> {
+        self.entry(from)?;
+        if from != to {
+            self.close(to)?;
+            self.descriptors.entries.swap(index(from), index(to));
+        }
+        Ok(())
+    }
+}
