@@ -429,8 +429,8 @@ impl ResourceLimiterAsync for MemoryMeter {
     }
 
     fn table_grow_failed(&mut self, error: wasmtime::Error) -> wasmtime::Result<()> {
+        // Wasmtime reports this only for growth that was not counted: the new size overflows or exceeds the maximum.
         tracing::debug!(%error, "table growth failed");
-        self.undo();
         Ok(())
     }
 
