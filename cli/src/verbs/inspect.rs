@@ -58,6 +58,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             let gap = if number == 0 { "" } else { "\n" };
             output::write_all(format!("{gap}{}", page(&args.program, &description, found)).as_bytes());
         }
+        dhow_engine::check(&found.bytes).with_context(|| format!("`{}`", args.program))?;
     }
     Ok(())
 }

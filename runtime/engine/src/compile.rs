@@ -3,6 +3,7 @@
 #[cfg(feature = "compiler")]
 mod adapt;
 pub(crate) mod cache;
+pub(crate) mod features;
 pub(crate) mod inspect;
 pub(crate) mod linkers;
 mod module;

@@ -32,7 +32,8 @@ mod io;
 mod serve;
 mod trap;
 
-pub use compile::inspect::{Description, check, describe};
+pub use compile::features::check;
+pub use compile::inspect::{Description, describe};
 pub use compile::process::{CompileLimits, Compiler, Worker};
 pub use compile::program::{LoadError, Program};
 pub use compile::refusals::Refusals;

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dhow_files::Access;
-use dhow_host::Guest;
+use dhow_host::{Guest, OutOfMemory};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
-use wasmtime::{FrameInfo, Store, Trap, WasmBacktrace, WasmCoreDump};
+use wasmtime::{FrameInfo, GcHeapOutOfMemory, HeapType, Store, ThrownException, Trap, WasmBacktrace, WasmCoreDump};
 
 use crate::io::output::Sink;
 
@@ -32,6 +32,15 @@ const TEXT_BYTES_MAX: usize = 2048;
 /// A symbol of a generic function can have a thousand characters.
 const NAME_BYTES_MAX: usize = 160;
 
+/// Describes the failure if a guest ran out of memory.
+pub(crate) fn out_of_memory(error: &wasmtime::Error) -> Option<String> {
+    // Wasmtime discards our refusal to grow this heap, collects garbage, and fails with its own error if that is not enough.
+    if error.is::<GcHeapOutOfMemory<()>>() {
+        return Some("memory limit reached: the garbage-collected heap is full and cannot grow".to_owned());
+    }
+    error.downcast_ref::<OutOfMemory>().map(ToString::to_string)
+}
+
 /// A trap with its cause and the functions it happened in.
 pub(crate) fn describe(error: &wasmtime::Error) -> String {
     let mut text = match error.downcast_ref::<Trap>() {
@@ -40,6 +49,7 @@ pub(crate) fn describe(error: &wasmtime::Error) -> String {
             format!("{trap}; rebuild the program and its SDK with `wit-bindgen` 0.59 or later")
         }
         Some(trap) => trap.to_string(),
+        None if error.is::<ThrownException>() => "uncaught exception".to_owned(),
         None => error.root_cause().to_string(),
     };
     let trace = error.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::frames);
@@ -87,6 +97,17 @@ async fn core_turn() -> Option<SemaphorePermit<'static>> {
 /// (<https://github.com/WebAssembly/tool-conventions/blob/main/Coredump.md>).
 fn write_core(mut store: Store<Guest>, error: &wasmtime::Error, path: &Path) -> io::Result<()> {
     let Some(dump) = error.downcast_ref::<WasmCoreDump>() else { return Ok(()) };
+    // Wasmtime panics when it serializes such a global.
+    let holds_exceptions = |global: &wasmtime::Global| {
+        global
+            .ty(&store)
+            .content()
+            .as_ref()
+            .is_some_and(|reference| matches!(reference.heap_type().top(), HeapType::Exn))
+    };
+    if dump.globals().iter().any(holds_exceptions) {
+        return Err(io::Error::other("the program has a global of the type `exnref`"));
+    }
     let bytes = dump.serialize(&mut store, "program");
     drop(store);
     if let Some(dir) = path.parent() {

@@ -2,7 +2,7 @@
 
 use dhow_runtime_contract::EntryPoint;
 use serde::Serialize;
-use wasmparser::{Encoding, KnownCustom, Parser, Payload, Validator, WasmFeatures};
+use wasmparser::{Encoding, KnownCustom, Parser, Payload};
 
 use crate::compile::program::{self, ImportsExports, LoadError};
 
@@ -73,19 +73,6 @@ fn may_be_of_a_device(import: &str) -> bool {
     import.split_once(':').is_some_and(|(owner, rest)| !["wasi", "dhow"].contains(&owner) && rest.contains('/'))
 }
 
-/// Finds out whether a file is a whole and valid program, before it is shipped. Every feature of WebAssembly is taken for
-/// allowed, since other nodes may have another version.
-pub fn check(wasm: &[u8]) -> Result<(), LoadError> {
-    if let Some(detail) = program::non_wasm_reason(wasm) {
-        return Err(LoadError::NotWasm { detail });
-    }
-    let checked = Validator::new_with_features(WasmFeatures::all()).validate_all(wasm);
-    checked.map(drop).map_err(|error| {
-        let (what, at, len) = (error.message(), error.offset(), wasm.len());
-        LoadError::NotWasm { detail: format!("{what} at byte {at} of {len}") }
-    })
-}
-
 impl Description {
     fn note(&mut self, payload: &Payload<'_>) {
         match payload {
@@ -149,24 +136,5 @@ mod tests {
 
         assert_eq!(describe(&wat::parse_str("(component)").unwrap()).unwrap().entry, None);
         assert!(matches!(describe(b"text"), Err(LoadError::NotWasm { .. })));
-    }
-
-    #[test]
-    fn a_file_that_is_cut_off_or_wrong_further_in_is_told_from_a_program() {
-        let whole = wat::parse_str("(component (core module (func (result i32) i32.const 1)))").unwrap();
-        check(&whole).unwrap();
-        let detail = |wasm: &[u8]| match check(wasm) {
-            Err(LoadError::NotWasm { detail }) => detail,
-            other => panic!("{other:?}"),
-        };
-        let cut = detail(&whole[..whole.len() - 3]);
-        assert!(cut.contains(&format!(" of {}", whole.len() - 3)) && cut.contains("at byte"), "{cut}");
-        let wrong = wat::parse_str("(component (core module (func (result i32) i64.const 1)))").unwrap();
-        assert!(detail(&wrong).starts_with("type mismatch: expected i32, found i64 at byte "));
-        assert!(!detail(b"text").is_empty());
-        for cut in 0..whole.len() {
-            // Where a section ends, the file is a smaller program; nowhere does it panic.
-            let _checked = check(&whole[..cut]);
-        }
     }
 }

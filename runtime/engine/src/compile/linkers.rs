@@ -19,9 +19,9 @@ use crate::trap::FRAMES_FOUND_MAX;
 pub(crate) const HTTP_INSTANCES_MAX: u32 = 512;
 /// A component is several core instances (the program and its adapters), with a table each.
 const CORE_INSTANCES_MAX: u32 = 4 * HTTP_INSTANCES_MAX;
-/// Most components have one memory, composed ones several. Each slot reserves 4 GiB of address space: 2.5 TiB of the
-/// 128 TiB that a process has, so that some twenty agents fit into one, even with programs of both WASIs.
-const MEMORIES_MAX: u32 = HTTP_INSTANCES_MAX + HTTP_INSTANCES_MAX / 4;
+/// Most components have one memory, and a second for the heap if they use garbage collection or exceptions. Each slot
+/// reserves 4 GiB of address space, so a pool takes 4 TiB of the 128 TiB that a process has.
+const MEMORIES_MAX: u32 = 2 * HTTP_INSTANCES_MAX;
 /// What a program may need of the pool, as Spin has it. Programs of .NET, Kotlin and Go need more than Wasmtime's defaults.
 /// All of it is address space that is touched only if it is used; a larger program runs without the pool.
 const TABLE_ELEMENTS_MAX: usize = 100_000;
@@ -158,6 +158,7 @@ fn pool() -> InstanceAllocationStrategy {
         .total_core_instances(CORE_INSTANCES_MAX)
         .total_tables(CORE_INSTANCES_MAX)
         .total_memories(MEMORIES_MAX)
+        .total_gc_heaps(HTTP_INSTANCES_MAX)
         .table_elements(TABLE_ELEMENTS_MAX)
         .max_tables_per_module(TABLES_MAX)
         .max_memories_per_module(MEMORIES_OF_MODULE_MAX)

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Resource, Rlimit, setpriority_process, setrlimit};
 
 use crate::compile::adapt;
+use crate::compile::features::refuse_shared_memory;
 use crate::compile::linkers::{EngineFamily, settings};
 use crate::compile::process::{CODE_TIME, CompileLimits, CompileReport, REPORT_PREFIX, read};
 use crate::compile::program::{self, LoadError};
@@ -22,6 +23,7 @@ const NICE: i32 = 10;
 pub(crate) fn translate(from: &mut File, target: &Target) -> Result<(EngineFamily, Vec<u8>), LoadError> {
     let bytes = read(from)?;
     let shape = program::inspect_for_others(&bytes)?;
+    refuse_shared_memory(&bytes)?;
     let bytes = if shape.adapt { adapt::adapt(&bytes)? } else { bytes };
     // From which allocator instances come makes no difference to the code: a pool need not be made for it.
     let settings = settings(shape.family.wasi, target).map_err(refused)?;

@@ -1,18 +1,17 @@
 //! Exit codes and reasons of containers.
 
-use dhow_host::OutOfMemory;
 use dhow_runtime_contract::ExitReason;
-use wasmtime::Trap;
+use wasmtime::{ThrownException, Trap};
 use wasmtime_wasi::I32Exit;
 
 use super::DesiredState;
-use crate::trap::describe;
+use crate::trap::{describe, out_of_memory};
 
 /// The exit code of a container that was stopped: 128 + SIGTERM.
 const CODE_STOPPED: i32 = 143;
 /// The exit code of a container that was killed or ran out of memory: 128 + SIGKILL.
 pub(super) const CODE_KILLED: i32 = 137;
-/// The exit code of a program that gave up by itself (a Rust panic, `abort`): 128 + SIGABRT.
+/// The exit code of a program that gave up by itself (a Rust panic, `abort`, an uncaught exception): 128 + SIGABRT.
 const CODE_ABORTED: i32 = 134;
 /// The exit code of every other trap: 128 + SIGSEGV.
 const CODE_TRAPPED: i32 = 139;
@@ -54,8 +53,11 @@ impl End {
         if let Some(exit) = error.downcast_ref::<I32Exit>() {
             return Self::exited(exit.0);
         }
-        if let Some(refusal) = error.downcast_ref::<OutOfMemory>() {
-            return Self { code: CODE_KILLED, reason: ExitReason::OomKilled, message: refusal.to_string() };
+        if let Some(message) = out_of_memory(error) {
+            return Self { code: CODE_KILLED, reason: ExitReason::OomKilled, message };
+        }
+        if error.is::<ThrownException>() {
+            return Self { code: CODE_ABORTED, reason: ExitReason::Error, message: describe(error) };
         }
         match error.downcast_ref::<Trap>() {
             Some(Trap::UnreachableCodeReached) => {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use dhow_host::{Guest, OutOfMemory, StopNotice, Template};
+use dhow_host::{Guest, StopNotice, Template};
 use dhow_runtime_contract::{FaultReason, HttpServing};
 use dhow_switch::PodNet;
 use http::uri::{Authority, Scheme};
@@ -422,9 +422,9 @@ impl Instance {
 
 /// In one word, why an instance ended; `other` if it neither trapped nor lacked memory.
 fn reason(error: &wasmtime::Error, other: FaultReason) -> FaultReason {
-    if error.is::<OutOfMemory>() {
+    if crate::trap::out_of_memory(error).is_some() {
         FaultReason::OomKilled
-    } else if error.is::<Trap>() {
+    } else if error.is::<Trap>() || error.is::<wasmtime::ThrownException>() {
         FaultReason::Trapped
     } else {
         other
