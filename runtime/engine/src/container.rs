@@ -436,6 +436,13 @@ async fn run(
     sink: &Sink,
     shared: &Arc<Shared>,
 ) -> End {
+    // The output of probes and `exec` commands is read by programs, so nothing is added to it.
+    if let Sink::Log { .. } = sink {
+        for template in &templates {
+            let sink = sink.clone();
+            template.log_failed_requests(move |line| sink.note(line));
+        }
+    }
     let end = tokio::select! {
         end = async {
             match programs {

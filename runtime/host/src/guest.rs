@@ -230,6 +230,11 @@ impl Template {
         &self.accounts.memory
     }
 
+    /// Reports the reason of each failed outgoing HTTP request to `log`, at a limited rate.
+    pub fn log_failed_requests(&self, log: impl Fn(&str) + Send + Sync + 'static) {
+        self.http.failures.set_writer(Box::new(log));
+    }
+
     /// The Pod's network.
     pub fn net(&self) -> &PodNet {
         &self.net

@@ -3,6 +3,7 @@
 //! Connections use HTTP/1, or HTTP/2 if the server negotiates it over TLS or the request is gRPC, which requires it.
 
 mod connections;
+mod failures;
 mod governed;
 #[cfg(any(feature = "llm", feature = "otel"))]
 mod services;
@@ -29,6 +30,7 @@ use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, Error, RequestOptions, WasiB
 use crate::services::grants::Grants;
 use crate::tls::{self, Trust};
 use connections::{Connections, Destination, Duplex, Lease, SendFailure, repeated};
+use failures::{FailureLog, Origin};
 
 /// How long a connection may take when the guest names no limit.
 const CONNECT_DEFAULT: Duration = Duration::from_secs(60);
@@ -43,11 +45,12 @@ pub(crate) struct HttpClient {
     trust: Trust,
     grants: Arc<Grants>,
     connections: Arc<Connections>,
+    pub(crate) failures: FailureLog,
 }
 
 impl HttpClient {
     pub(crate) fn new(net: PodNet, trust: Trust, grants: Arc<Grants>) -> Self {
-        Self { net, trust, grants, connections: Arc::default() }
+        Self { net, trust, grants, connections: Arc::default(), failures: FailureLog::default() }
     }
 }
 
@@ -90,7 +93,9 @@ impl WasiHttpHooks for Outgoing {
         if !request.headers().contains_key(&TRACE[0]) {
             request.headers_mut().extend(self.trace.iter().cloned());
         }
-        Box::new(send(self.client.clone(), request, options.unwrap_or_default()))
+        let (client, origin) = (self.client.clone(), Origin::of(&request));
+        let sent = send(self.client.clone(), request, options.unwrap_or_default());
+        Box::new(async move { sent.await.inspect_err(|error| client.failures.log(&origin, error)) })
     }
 
     // The failures below are the guest's to handle; the defaults would write each one into the node's log.
