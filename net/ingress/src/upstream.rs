@@ -213,7 +213,7 @@ impl SelectedEndpoint<'_> {
 
 impl Peer {
     async fn connect(&self, switch: &Switch, host: &str) -> Result<Link, NetError> {
-        let stream = switch.dial_for_client(self.addr).await?;
+        let stream = switch.dial_for_ingress(self.addr).await?;
         match self.protocol {
             Protocol::Https => Link::secure(stream, host).await.map_err(|error| {
                 tracing::debug!(%error, addr = %self.addr, "TLS handshake with an endpoint failed");

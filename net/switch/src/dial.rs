@@ -244,6 +244,10 @@ impl Dial {
 
     fn try_here(&self, mut hop: Hop, from: SocketAddr) -> Tried {
         let addr = hop.addr;
+        let from = match self.origin {
+            Origin::Inside => from,
+            Origin::Outside => self.switch.outside_source(from),
+        };
         let ends = Ends { from, called: self.to, to: addr };
         let connect = || match &hop.target {
             Target::Pod(pod) => pod.connect(ends),
@@ -288,7 +292,7 @@ impl Dial {
                 Target::Node(node) => {
                     let from = match self.origin {
                         Origin::Inside => from,
-                        Origin::Outside => self.switch.shown(from, hop.addr, node).await?,
+                        Origin::Outside => self.switch.outside_source(self.switch.shown(from, hop.addr, node).await?),
                     };
                     let remote = self.switch.remote().ok_or(NetError::HostUnreachable)?;
                     Ok(Reached::Duplex(remote.connect(node, from, hop.addr).await?))

@@ -7,7 +7,7 @@ use crate::pod_dns::PodDns;
 use crate::policy::Contact;
 use crate::ports::Ports;
 use crate::stream::{Breaker, Ends, Stream};
-use crate::switch::{CLIENT_PORTS, Connecting, Resolving, Switch, connect_any};
+use crate::switch::{Connecting, NODE_PORTS, Resolving, Switch, connect_any};
 use crate::udp::{Mailbox, UdpSocket};
 use dhow_mesh::{Backends, Conversations, LoadGuard, Proto, Workload};
 use dhow_types::{IpPair, Time, Uid};
@@ -380,7 +380,12 @@ impl PodNet {
     /// clients, as for an ingress.
     pub fn is_from_node(&self, stream: &Stream) -> bool {
         let peer = stream.peer_addr();
-        stream.is_in_memory() && peer.ip() == self.switch.node_ip() && !CLIENT_PORTS.contains(&peer.port())
+        stream.is_in_memory() && peer.ip() == self.switch.node_ip() && NODE_PORTS.contains(&peer.port())
+    }
+
+    /// Whether an incoming connection comes from the Ingress proxy of this node or another.
+    pub fn is_from_ingress(&self, stream: &Stream) -> bool {
+        stream.is_in_memory() && self.switch.is_ingress(stream.peer_addr())
     }
 
     /// What the pod at the other end of a connection that came is. `None`: it is no pod, or its node does not say.

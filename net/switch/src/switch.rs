@@ -22,6 +22,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
@@ -35,8 +36,13 @@ use tokio::task::JoinSet;
 /// How many `ExternalName`s may point to each other before we call it a circle.
 pub(crate) const ALIASES_MAX: usize = 8;
 
-/// The ports by which pods know connections that a node makes for others: its own come from higher ones.
-pub(crate) const CLIENT_PORTS: std::ops::Range<u16> = 1024..32_768;
+/// Source ports of a node's HTTP proxy for Ingresses and Gateways. A Pod recognizes what a node connects for by the
+/// source port, which also works across nodes.
+pub(crate) const INGRESS_PORTS: Range<u16> = 1024..32_768;
+/// Source ports of the node's own requests, such as probes.
+pub(crate) const NODE_PORTS: Range<u16> = 32_768..61_000;
+/// Source ports of connections whose bytes the node relays unchanged for a client.
+const CLIENT_PORTS: Range<u16> = 61_000..65_535;
 
 /// A future in a box.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -248,8 +254,12 @@ impl Switch {
 
     /// Connects for a client outside of the cluster, which the pod is to take for one and not for a probe.
     pub fn dial_for_client(&self, to: SocketAddr) -> Connecting {
-        let port = CLIENT_PORTS.start + self.0.node_port.fetch_add(1, Ordering::Relaxed) % CLIENT_PORTS.len() as u16;
-        self.connect_from(None, Some(SocketAddr::new(self.0.node_ip, port)), to, &[])
+        self.connect_from(None, Some(self.node_source(CLIENT_PORTS)), to, &[])
+    }
+
+    /// Connects for the Ingress proxy. The Pod trusts the `X-Forwarded-Proto` header of requests on this connection.
+    pub fn dial_for_ingress(&self, to: SocketAddr) -> Connecting {
+        self.connect_from(None, Some(self.node_source(INGRESS_PORTS)), to, &[])
     }
 
     /// Connects from the node itself to a host by its name, as a pod of the namespace `default` knows it, or by its address.
@@ -271,7 +281,7 @@ impl Switch {
     pub fn dial_pod(&self, uid: &Uid, port: u16) -> Result<Stream, NetError> {
         let pod = self.0.pods.read().by_uid.get(uid).cloned().ok_or(NetError::HostUnreachable)?;
         let to = pod.listening_on(port).ok_or(NetError::Refused)?;
-        pod.connect(Ends { from: self.node_from(), called: to, to })
+        pod.connect(Ends { from: self.node_source(CLIENT_PORTS), called: to, to })
     }
 
     /// Connects a caller on another node with a pod here. `peer` is the node that the caller's address is believed to
@@ -356,7 +366,7 @@ impl Switch {
             (Some(bound), _) if bound.ip().is_unspecified() => SocketAddr::new(ip, bound.port()),
             (Some(bound), _) => bound,
             (None, Some(pod)) => SocketAddr::new(ip, pod.ephemeral(ip)),
-            (None, None) => self.node_from(),
+            (None, None) => self.node_source(NODE_PORTS),
         };
         match dial.start(from) {
             Started::Done(result) => Connecting(State::Done(Some(result))),
@@ -670,10 +680,21 @@ impl Switch {
         Time::from_ms(i64::try_from(self.0.began.elapsed().as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// An address for a connection of the node itself.
-    pub(crate) fn node_from(&self) -> SocketAddr {
-        let port = 32_768 + self.0.node_port.fetch_add(1, Ordering::Relaxed) % 28_232;
+    /// The next source address of the node within these ports.
+    fn node_source(&self, ports: Range<u16>) -> SocketAddr {
+        let port = ports.start + self.0.node_port.fetch_add(1, Ordering::Relaxed) % ports.len() as u16;
         SocketAddr::new(self.0.node_ip, port)
+    }
+
+    /// Whether this is a source address of the Ingress proxy of any node.
+    pub(crate) fn is_ingress(&self, from: SocketAddr) -> bool {
+        INGRESS_PORTS.contains(&from.port()) && (from.ip() == self.0.node_ip || self.tables().is_node(from.ip()))
+    }
+
+    /// The address under which a Pod sees a client of a node port. A client on a node's machine, or behind its NAT, has
+    /// that node's address and can choose its port, so it gets another one if it would pass for the Ingress proxy.
+    pub(crate) fn outside_source(&self, from: SocketAddr) -> SocketAddr {
+        if self.is_ingress(from) { SocketAddr::new(from.ip(), self.node_source(CLIENT_PORTS).port()) } else { from }
     }
 }
 

@@ -38,9 +38,14 @@ async fn a_pod_tells_the_clients_of_an_ingress_from_probes() {
     let server = pod(&switch, 2);
     let listener = server.listen(at("0.0.0.0:80"), 16).unwrap();
     let to = at("10.64.0.2:80");
-    for (call, is_from_node) in [(switch.dial(to), true), (switch.dial_for_client(to), false)] {
+    for (call, expected) in [
+        (switch.dial(to), (true, false)),
+        (switch.dial_for_client(to), (false, false)),
+        (switch.dial_for_ingress(to), (false, true)),
+    ] {
         let _call = call.await.unwrap();
-        assert_eq!(server.is_from_node(&listener.accept().await.unwrap()), is_from_node);
+        let stream = listener.accept().await.unwrap();
+        assert_eq!((server.is_from_node(&stream), server.is_from_ingress(&stream)), expected);
     }
 }
 

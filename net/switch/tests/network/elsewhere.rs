@@ -113,3 +113,19 @@ async fn egress_reaches_what_is_allowed() {
     assert!(reading.await.unwrap().is_err());
     server.abort();
 }
+
+#[tokio::test]
+async fn the_ingress_proxy_of_another_node_is_recognized() {
+    let switch = switch();
+    let status = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]});
+    let node = json!({"metadata": {"name": "n2"}, "spec": {"podCIDRs": ["10.64.64.0/18"]}, "status": status});
+    switch.apply(dhow_mesh::Update::node(&node).unwrap());
+    let server = pod(&switch, 2);
+    let listener = server.listen(at("0.0.0.0:80"), 16).unwrap();
+    for (from, is_ingress) in
+        [("192.0.2.2:4000", true), ("192.0.2.2:62000", false), ("10.64.64.9:4000", false), ("192.0.2.77:4000", false)]
+    {
+        let _call = switch.accept_remote(&NodeName::new("n2"), at(from), at("10.64.0.2:80")).await.unwrap();
+        assert_eq!(server.is_from_ingress(&listener.accept().await.unwrap()), is_ingress, "{from}");
+    }
+}

@@ -366,3 +366,25 @@ async fn a_taken_udp_node_port_is_reported_and_its_number_is_free_for_tcp() {
     assert_eq!(events.recv().await, Some(NodePortEvent::Open { port }));
     ports.stop().await;
 }
+
+#[tokio::test]
+async fn a_client_on_the_machine_of_a_node_does_not_pass_for_the_ingress_proxy() {
+    let (switch, local) = (switch(), IpAddr::from([127, 0, 0, 1]));
+    let status = json!({"addresses": [{"type": "InternalIP", "address": local}]});
+    switch.apply(Update::node(&json!({"metadata": {"name": "n3"}, "status": status})).unwrap());
+    let (ports, mut events) = NodePorts::start(&switch, local);
+    let port = free_port().await;
+    // A connection that has waited for its Pod arrives in memory, like those of the proxy.
+    service(&switch, "web", with_node_port(port), &[]);
+    asleep(&switch, "web", &[]);
+    assert_eq!(events.recv().await, Some(NodePortEvent::Open { port: tcp(port) }));
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    assert!((20_000..21_000).any(|source| socket.bind((local, source).into()).is_ok()));
+    let _client = socket.connect((local, port).into()).await.unwrap();
+    switch.waiting().wait_for(|services| !services.is_empty()).await.unwrap();
+    let server = pod(&switch, 2);
+    let listener = server.listen(at("0.0.0.0:8080"), 16).unwrap();
+    asleep(&switch, "web", &["10.64.0.2"]);
+    assert!(!server.is_from_ingress(&listener.accept().await.unwrap()));
+    ports.stop().await;
+}
