@@ -207,7 +207,7 @@ pub struct MemoryAccount {
     own: MemoryTally,
     /// What all containers of its pod draw on, if that has a limit as a whole.
     pod: Option<Arc<MemoryTally>>,
-    oom_kill: SetOnce<NodeOutOfMemory>,
+    oom_kill: Arc<SetOnce<NodeOutOfMemory>>,
 }
 
 /// A container's memory request and limit.
@@ -233,10 +233,28 @@ impl MemoryAccount {
             request: AtomicU64::new(terms.request()),
             own: MemoryTally::new(terms.limit),
             pod,
-            oom_kill: SetOnce::new(),
+            oom_kill: Arc::default(),
         });
         node.open(&account);
         account
+    }
+
+    /// A second account of the same container, with the same limit. The node counts it like any other.
+    pub fn reserve(&self) -> Arc<Self> {
+        let account = Arc::new(Self {
+            node: self.node.clone(),
+            request: AtomicU64::new(self.request()),
+            own: MemoryTally::new(self.effective_limit()),
+            pod: None,
+            oom_kill: self.oom_kill.clone(),
+        });
+        self.node.open(&account);
+        account
+    }
+
+    /// The lower of the container's limit and its Pod's.
+    pub fn effective_limit(&self) -> Option<u64> {
+        self.tallies().filter_map(MemoryTally::limit).min()
     }
 
     /// Waits until the container must be killed because the node is out of memory.
