@@ -37,8 +37,10 @@ use crate::serve::instance_slots::InstanceSlots;
 const COMPILERS_MAX: usize = 1;
 /// Threads for guests' file operations. A slow disk fills them and then makes guests wait, not the node.
 const FILE_THREADS_MAX: usize = 32;
-/// Default of [`Config::linger_max`]: enough for a program to write its log or notify other services.
+/// Default of [`Config::linger_max`]: enough for a handler to finish its work, and a Pod's default grace period.
 const LINGER_MAX: Duration = Duration::from_secs(30);
+/// Default of [`Config::queue_max`].
+const QUEUE_MAX: Duration = Duration::from_secs(10);
 /// How long containers have to end at shutdown after they were killed.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
 
@@ -55,6 +57,8 @@ pub struct Config {
     pub code: Code,
     /// Maximum time that an HTTP instance may keep running after its clients have disconnected.
     pub linger_max: Duration,
+    /// Maximum time that an HTTP request waits for its turn, for memory and for an instance. Then it gets a 503.
+    pub queue_max: Duration,
     /// Who keeps the buckets of containers whose specification says that they are the cluster's.
     pub buckets: Option<Arc<dyn ClusterBuckets>>,
     /// Who makes the files by which containers call the API server.
@@ -76,6 +80,7 @@ impl Config {
             compiler: Compiler::default(),
             code: Code::default(),
             linger_max: LINGER_MAX,
+            queue_max: QUEUE_MAX,
             buckets: None,
             api_access: None,
             cluster_api: None,
@@ -146,6 +151,7 @@ impl Engine {
             compiler,
             code,
             linger_max,
+            queue_max,
             buckets,
             api_access,
             cluster_api,
@@ -174,7 +180,7 @@ impl Engine {
                 programs: Mutex::default(),
                 containers: Mutex::default(),
                 next_id: AtomicU64::new(0),
-                instance_slots: InstanceSlots::new(HTTP_INSTANCES_MAX),
+                instance_slots: InstanceSlots::new(HTTP_INSTANCES_MAX, queue_max),
                 file_threads: FileThreadsByDirectory::default(),
                 memory: Arc::default(),
                 pods: Pods::default(),

@@ -7,14 +7,17 @@
 //! selected by request path ([`routes`]).
 
 pub(crate) mod client_requests;
+mod clients;
 mod concurrent_instances;
 pub(crate) mod connection_timeouts;
 mod http1;
 mod http2;
 pub(crate) mod instance_slots;
 mod instances;
+mod probe_reserve;
 mod request_body;
 mod routes;
+mod scheme;
 mod truncated_responses;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -33,7 +36,7 @@ use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use wasmtime_wasi_http::WasiBody;
 
 use crate::compile::program::Pre;
@@ -44,10 +47,12 @@ use crate::cpu::ticker::Ticker;
 use crate::engine::Engine;
 use crate::io::output::Sink;
 use client_requests::OpenRequest;
-use concurrent_instances::{ConcurrentInstances, InstanceClient};
+use clients::{Guests, InlineHandler};
+use concurrent_instances::ConcurrentInstances;
 use connection_timeouts::{Protocol, TimedStream};
 use instance_slots::Requester;
 use instances::{Answer, Failure, IdlePool, Instances, Reply};
+use probe_reserve::ProbeReserve;
 use request_body::RequestBody;
 use routes::Routes;
 use truncated_responses::is_truncated;
@@ -64,8 +69,7 @@ const KEPT_BYTES_MAX: usize = 64 << 10;
 /// How long a client that has connected and asked nothing is waited for when the container is to stop: its request may be on
 /// its way.
 const FIRST_MAX: Duration = Duration::from_millis(100);
-/// How long a guest may take to answer a client that waits. One that goes ends its guest at once, unless that works for
-/// others as well.
+/// Maximum time that a handler may take to respond to a client that waits.
 const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// How long nothing may come for a client that has ended its own side of the connection. Some do that and still listen, but
 /// most have given up, and their guests would keep those of others waiting.
@@ -84,10 +88,11 @@ pub(crate) async fn run(
         Err(end) => return end,
     };
     let (claims, pool) = (engine.instance_slots().claims(serving.requests), Arc::<IdlePool>::default());
+    let reserve = Arc::new(ProbeReserve::new());
     let numbered = programs.iter().zip(templates).enumerate();
     let made = numbered.map(|(number, (Routed { program, .. }, template))| match &program.inner.pre {
         Pre::Http(pre) => {
-            let room = (claims.of_program(), pool.clone());
+            let room = (claims.of_program(), pool.clone(), reserve.clone());
             Ok(Instances::new((number, pre), template, sink.clone(), serving, room, shared.clone()))
         }
         Pre::Command(_) => {
@@ -114,7 +119,6 @@ pub(crate) async fn run(
         ports.spawn(accept(server.clone(), listener, shared.desired_state()));
     }
     shared.set_running();
-    drop(server);
 
     let mut desired_state = shared.desired_state();
     tokio::select! {
@@ -131,8 +135,12 @@ pub(crate) async fn run(
     match desired {
         DesiredState::Stop(deadline) => {
             instances.iter().for_each(|instances| instances.stop_notice().give(deadline));
+            let drained = async {
+                all(&mut ports).await;
+                Box::pin(server.finish()).await;
+            };
             tokio::select! {
-                drained = timeout_at(deadline, all(&mut ports)) => match drained {
+                drained = timeout_at(deadline, drained) => match drained {
                     Ok(()) => End::completed(),
                     Err(_) => End::requested(DesiredState::Kill),
                 },
@@ -213,7 +221,8 @@ async fn serve_connection(server: Arc<Server>, stream: Stream, mut desired_state
     let requester = if server.instances.net().is_from_node(&stream) { Requester::Node } else { Requester::Client };
     let wants_identity = server.instances.serving().client_identity;
     let identity = if wants_identity { identity_of(server.instances.net(), &stream).await } else { None };
-    let caller = Caller { addr: stream.peer_addr(), requester, identity, edge: stream.edge() };
+    let is_ingress = server.instances.net().is_from_ingress(&stream);
+    let caller = Caller { addr: stream.peer_addr(), requester, is_ingress, identity, edge: stream.edge() };
     let late = async {
         stop_requested(&mut desired_state).await;
         sleep(FIRST_MAX).await;
@@ -242,6 +251,8 @@ fn note_end(result: hyper::Result<()>) {
 struct Caller {
     addr: SocketAddr,
     requester: Requester,
+    /// Whether it is the Ingress proxy of a node.
+    is_ingress: bool,
     /// What [`CLIENT_IDENTITY`] says of it.
     identity: Option<HeaderValue>,
     /// Its counters.
@@ -253,15 +264,6 @@ async fn identity_of(net: &PodNet, stream: &Stream) -> Option<HeaderValue> {
     let caller = net.caller(stream).await?;
     let (domain, namespace, account) = (net.domain(), &caller.namespace, &caller.service_account);
     HeaderValue::try_from(format!("URI=spiffe://{domain}/ns/{namespace}/sa/{account}")).ok()
-}
-
-/// The instances that go on working for one client, which is a connection of HTTP/1 or a stream of HTTP/2, after their
-/// response has begun.
-#[derive(Default)]
-struct Guests {
-    own: JoinSet<()>,
-    /// The client's part in one that answers others as well.
-    shared: Option<InstanceClient>,
 }
 
 /// What all requests of one program share.
@@ -317,6 +319,9 @@ impl Server {
             // What the client says of itself counts for nothing.
             request.headers_mut().remove(&CLIENT_IDENTITY);
             request.headers_mut().extend(caller.identity.iter().map(|value| (CLIENT_IDENTITY.clone(), value.clone())));
+        }
+        if caller.is_ingress {
+            scheme::trust_proxy(&mut request);
         }
         let (begun, edge) = (Instant::now(), caller.edge.clone());
         // Probes would be most of all.
@@ -388,6 +393,7 @@ impl Server {
             Ok(response) => response,
             Err(Failure::Late) => page(StatusCode::GATEWAY_TIMEOUT, "the program did not respond in time\n"),
             Err(Failure::NoRoom) => come_again("no capacity for another instance\n"),
+            Err(Failure::NoMemory) => come_again("the program is at its memory limit\n"),
             Err(Failure::Busy) => come_again("the program is at its limit of concurrent requests\n"),
             Err(Failure::NoAnswer | Failure::Again(_)) => {
                 page(StatusCode::INTERNAL_SERVER_ERROR, "the program failed; see its log\n")
@@ -426,21 +432,18 @@ impl Server {
     ) -> Answer {
         let (reply, mut answer) = Reply::new();
         let work = self.instances.clone().work(request, requester, reply);
-        let mut guest = self.metered(async move {
+        let guest = self.metered(async move {
             work.await;
             // Its body may have been longer on its way than its head.
             drop(open);
         });
+        let mut guest = InlineHandler::new(guest, guests);
         // The guest runs in the client's own task until it answers: most are done by then, and never need a task or
-        // another thread. A client that goes before that takes its guest with it.
+        // another thread.
         let answer = tokio::select! {
             biased;
             answer = &mut answer => {
-                let own = &mut guests.lock().own;
-                while let Some(ended) = own.try_join_next() {
-                    report_panic(ended);
-                }
-                own.spawn(guest);
+                guest.spawn();
                 answer
             }
             () = &mut guest => match answer.await {
@@ -449,7 +452,10 @@ impl Server {
                 answer => answer,
             },
             // The sleep is made when there is something to wait for.
-            () = async { sleep(ANSWER_MAX).await } => return self.late(),
+            () = async { sleep(ANSWER_MAX).await } => {
+                guest.terminate();
+                return self.late();
+            }
         };
         answer.unwrap_or(Err(Failure::NoAnswer))
     }
@@ -461,11 +467,12 @@ impl Server {
         requester: Requester,
         guests: &Mutex<Guests>,
     ) -> Answer {
-        let Some(_slot) = self.instances.slot(requester).await else { return Err(self.instances.note_busy()) };
+        let ticket = self.instances.ticket(requester);
+        let Some(_slot) = self.instances.slot(ticket).await else { return Err(self.instances.note_busy()) };
         let deadline = Instant::now() + ANSWER_MAX;
         loop {
             let (reply, answer) = Reply::new();
-            let client = self.crowd.give(&self.instances, (request, requester), reply, |work| self.metered(work));
+            let client = self.crowd.give(&self.instances, (request, ticket), reply, |work| self.metered(work));
             match timeout_at(deadline, answer).await {
                 Ok(Ok(Err(Failure::Again(again)))) => request = *again,
                 Ok(answer) => {
@@ -496,12 +503,19 @@ impl Server {
         }
     }
 
-    /// Waits for the guests of a client that has gone, but not for long.
+    /// Lets the handlers of a client that has left run to their end, for a limited time.
     async fn see_off(&self, guests: &Mutex<Guests>) {
-        let Guests { mut own, shared } = std::mem::take(&mut *guests.lock());
-        drop(shared);
-        if timeout(self.linger_max, all(&mut own)).await.is_err() {
-            self.instances.note_linger_timeout();
+        let guests = std::mem::take(&mut *guests.lock());
+        if !guests.finish(self.linger_max).await {
+            self.instances.note_linger_timeout(self.linger_max);
+        }
+    }
+
+    /// Waits for the shared instances of all programs, which outlive the connections of their clients.
+    async fn finish(&self) {
+        self.crowd.finish().await;
+        for other in self.application.iter().flat_map(|application| &application.others) {
+            other.crowd.finish().await;
         }
     }
 

@@ -6,7 +6,7 @@
 //! canceled on its own; an instance that keeps running without any client is terminated.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -19,7 +19,8 @@ use tokio::time::{Instant, sleep};
 use wasmtime_wasi_http::handler::Proxy;
 
 use crate::command::discard;
-use crate::serve::instance_slots::Requester;
+use crate::serve::all;
+use crate::serve::instance_slots::{Requester, Ticket};
 use crate::serve::instances::{Failure, IDLE_MAX, Instances, Reply, done, respond};
 use crate::serve::request_body::RequestBody;
 use crate::serve::truncated_responses::OpenResponses;
@@ -59,6 +60,8 @@ struct Load {
     busy: AtomicU32,
     /// How many clients wait for an answer, or read the rest of one.
     clients: AtomicU32,
+    /// Set while it waits for memory or a slot on behalf of a client. Probes must not wait with it.
+    is_queued: AtomicBool,
 }
 
 /// A client's part in an instance.
@@ -118,7 +121,7 @@ impl ConcurrentInstances {
     pub(crate) fn give<F: Future<Output = ()> + Send + 'static>(
         &self,
         instances: &Arc<Instances>,
-        (mut request, requester): (Request<RequestBody>, Requester),
+        (mut request, ticket): (Request<RequestBody>, Ticket),
         reply: Reply,
         meter: impl FnOnce(Work) -> F,
     ) -> InstanceClient {
@@ -128,7 +131,11 @@ impl ConcurrentInstances {
         while tasks.try_join_next().is_some() {}
         let open_max = self.linger_max * OPEN_LINGERS;
         open.retain(|worker| !worker.jobs.is_closed() && worker.since.elapsed() < open_max);
-        let has_room = |worker: &Worker| worker.load.busy.load(Ordering::Relaxed) < serving.concurrency;
+        let is_client = ticket.requester == Requester::Client;
+        let has_room = |Worker { load, .. }: &Worker| {
+            load.busy.load(Ordering::Relaxed) < serving.concurrency
+                && (is_client || !load.is_queued.load(Ordering::Relaxed))
+        };
         while let Some(at) = open.iter().position(has_room) {
             let worker = &open[at];
             let client = InstanceClient::new(&worker.load, worker.task.clone());
@@ -149,17 +156,25 @@ impl ConcurrentInstances {
                 }
             }
         }
-        let load = Arc::new(Load { taken: AtomicU32::new(1), ..Load::default() });
+        let load =
+            Arc::new(Load { taken: AtomicU32::new(1), is_queued: AtomicBool::new(is_client), ..Load::default() });
         let first = Job { request, reply, _busy: Busy::new(&load) };
         // No more are ever given than may be worked on at a time.
         let (jobs, queue) = mpsc::channel(serving.concurrency.min(serving.reuse) as usize);
-        let deserted = deserted(load.clone(), self.linger_max);
-        let task = tasks.spawn(meter(Box::pin(work(instances.clone(), (first, requester), queue, deserted))));
+        let work = work(instances.clone(), (first, ticket), queue, load.clone(), self.linger_max);
+        let task = tasks.spawn(meter(Box::pin(work)));
         let client = InstanceClient::new(&load, task.clone());
         if serving.reuse > 1 {
             open.push(Worker { jobs, since: Instant::now(), load, task });
         }
         client
+    }
+
+    /// Waits until all instances have finished their requests, including those whose clients have left.
+    pub(crate) async fn finish(&self) {
+        let Workers { open, mut tasks } = std::mem::take(&mut *self.workers.lock());
+        drop(open);
+        all(&mut tasks).await;
     }
 }
 
@@ -168,21 +183,23 @@ pub(crate) type Work = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
 async fn work(
     instances: Arc<Instances>,
-    (first, requester): (Job, Requester),
+    (first, ticket): (Job, Ticket),
     mut queue: mpsc::Receiver<Job>,
-    deserted: impl Future<Output = ()>,
+    load: Arc<Load>,
+    linger_max: Duration,
 ) {
-    let mut instance = match instances.obtain(requester).await {
+    let mut instance = match instances.obtain(ticket).await {
         Ok(instance) => instance,
         Err(error) => {
             instances.note_start_failure(&error, &first.reply);
-            queue.close();
-            while let Some(job) = queue.recv().await {
-                instances.note_start_failure(&error, &job.reply);
-            }
-            return;
+            // They arrived later, so they may wait longer.
+            return redirect(&mut queue).await;
         }
     };
+    load.is_queued.store(false, Ordering::Relaxed);
+    if instance.is_in_reserve() {
+        redirect(&mut queue).await;
+    }
     let Proxy::P3(service) = &instance.proxy else { return };
     let answers = OpenResponses::default();
     let ended = instance.store.run_concurrent(async |accessor| {
@@ -209,8 +226,8 @@ async fn work(
     let ended = tokio::select! {
         biased;
         ended = ended => ended.and_then(|result| result),
-        () = deserted => {
-            instances.note_linger_timeout();
+        () = deserted(&load, linger_max) => {
+            instances.note_linger_timeout(linger_max);
             Ok(())
         }
     };
@@ -219,10 +236,7 @@ async fn work(
         instances.note_failure(error);
     }
     // Those that came while it ended have nothing to do with why.
-    queue.close();
-    while let Some(Job { request, reply, .. }) = queue.recv().await {
-        reply.send(Err(Failure::Again(Box::new(request))));
-    }
+    redirect(&mut queue).await;
     match ended {
         Ok(()) => {
             let held = instance.store.data().memory.held();
@@ -232,9 +246,17 @@ async fn work(
     }
 }
 
+/// Closes the queue, and sends the requests in it to other instances.
+async fn redirect(queue: &mut mpsc::Receiver<Job>) {
+    queue.close();
+    while let Some(Job { request, reply, .. }) = queue.recv().await {
+        reply.send(Err(Failure::Again(Box::new(request))));
+    }
+}
+
 /// Waits until an instance has had no client for so long. It takes up to twice that time to notice, and costs a busy
 /// instance no more than a look now and then.
-async fn deserted(load: Arc<Load>, max: Duration) {
+async fn deserted(load: &Load, max: Duration) {
     let mut last = None;
     loop {
         sleep(max).await;

@@ -82,7 +82,7 @@ pub(super) async fn serve_connection(
             () = server.forsaken(ended, &writes) => {}
             never = unread.drain() => match never {},
         }
-        // The connection goes here, and with it the guests that nobody waits for any more.
+        // The connection is dropped here, which moves an unfinished handler to `guests`.
     }
     server.see_off(&guests).await;
 }

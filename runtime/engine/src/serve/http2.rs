@@ -143,7 +143,7 @@ impl Streams {
                 () = EXCHANGE.scope(exchange.clone(), stream) => {}
                 () = exchange.stalled() => {}
             }
-            // The stream has gone, and with it the guest that has not answered yet.
+            // The stream has ended; its handler may still be running.
             server.see_off(&exchange.guests).await;
             if timeout(2 * STALL_MAX, exchange.written()).await.is_err() {
                 stuck.notify_one();

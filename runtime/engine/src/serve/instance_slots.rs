@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 /// Instances that a container may have without competing for them. Of 512 slots that leaves a quarter for the first
 /// instances of sixteen containers, whatever the others do.
@@ -21,8 +21,6 @@ const REQUESTS_SURE: usize = 8;
 const NODE_REQUESTS: usize = 2;
 /// Instances for requests of the node itself. Probes are short, so these serve many containers.
 const NODE_INSTANCES: usize = 8;
-/// How long a request waits for its turn. Then its client is told to come again.
-pub(crate) const QUEUE_MAX: Duration = Duration::from_secs(10);
 
 /// All slots of the node.
 #[derive(Clone)]
@@ -35,6 +33,8 @@ pub(crate) struct InstanceSlots {
     warm: Arc<Semaphore>,
     /// For requests of the node itself.
     node: Arc<Semaphore>,
+    /// Maximum time that a request waits before its handler starts.
+    queue_max: Duration,
 }
 
 /// One container's way to them, which its programs share.
@@ -67,8 +67,16 @@ pub(crate) enum Requester {
     Node,
 }
 
+/// A request that waits for its handler to start.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ticket {
+    pub(crate) requester: Requester,
+    /// All its waits end at this time.
+    pub(crate) deadline: Instant,
+}
+
 impl InstanceSlots {
-    pub(crate) fn new(instances_max: u32) -> Self {
+    pub(crate) fn new(instances_max: u32, queue_max: Duration) -> Self {
         let max = instances_max as usize;
         let semaphore = |permits| Arc::new(Semaphore::new(permits));
         Self {
@@ -76,6 +84,7 @@ impl InstanceSlots {
             contested: semaphore(max / 4 * 3),
             warm: semaphore(max / 2),
             node: semaphore(NODE_INSTANCES),
+            queue_max,
         }
     }
 
@@ -107,8 +116,17 @@ impl SlotClaims {
         }
     }
 
-    /// Waits until the program may work on one more request. `None` if it takes longer than [`QUEUE_MAX`].
-    pub(crate) async fn request(&self, requester: Requester) -> Option<SemaphorePermit<'_>> {
+    pub(crate) fn queue_max(&self) -> Duration {
+        self.slots.queue_max
+    }
+
+    /// The ticket of a request that arrives now.
+    pub(crate) fn ticket(&self, requester: Requester) -> Ticket {
+        Ticket { requester, deadline: Instant::now() + self.slots.queue_max }
+    }
+
+    /// Waits until the program may work on one more request. `None` if the deadline passes first.
+    pub(crate) async fn request(&self, Ticket { requester, deadline }: Ticket) -> Option<SemaphorePermit<'_>> {
         // The sleep of a time limit is made only when there is something to wait for.
         if let Ok(request) = self.own_requests.try_acquire() {
             return Some(request);
@@ -121,11 +139,11 @@ impl SlotClaims {
                 request = self.node_requests.acquire(), if requester == Requester::Node => request,
             }
         };
-        timeout(QUEUE_MAX, request).await.ok()?.ok()
+        timeout_at(deadline, request).await.ok()?.ok()
     }
 
-    /// Waits for a slot. `None` if it takes longer than [`QUEUE_MAX`].
-    pub(crate) async fn take(&self, requester: Requester) -> Option<InstanceSlot> {
+    /// Waits for a slot. `None` if the deadline passes first.
+    pub(crate) async fn take(&self, Ticket { requester, deadline }: Ticket) -> Option<InstanceSlot> {
         let client = async {
             let (sure, contested) = (self.sure.clone(), self.slots.contested.clone());
             let share = tokio::select! {
@@ -147,7 +165,7 @@ impl SlotClaims {
                 slot = node, if requester == Requester::Node => slot,
             }
         };
-        timeout(QUEUE_MAX, taken).await.ok()?
+        timeout_at(deadline, taken).await.ok()?
     }
 
     /// A slot among those that may be kept for a next request, if there is one.
@@ -163,19 +181,21 @@ mod tests {
     use tokio::task::unconstrained;
 
     const REQUESTS_MAX: u32 = 128;
+    const QUEUE_MAX: Duration = Duration::from_secs(10);
 
     #[tokio::test]
     async fn who_wants_a_few_gets_them_whatever_others_hold() {
-        let slots = InstanceSlots::new(136);
+        let slots = InstanceSlots::new(136, QUEUE_MAX);
         let greedy: Vec<SlotClaims> = (0..2).map(|_| slots.claims(REQUESTS_MAX)).collect();
-        let take = |claims: &SlotClaims| unconstrained(claims.take(Requester::Client)).now_or_never().flatten();
+        let take =
+            |claims: &SlotClaims| unconstrained(claims.take(claims.ticket(Requester::Client))).now_or_never().flatten();
         let mut held: Vec<InstanceSlot> =
             greedy.iter().flat_map(|claims| std::iter::from_fn(|| take(claims))).collect();
         assert_eq!(held.len(), 102 + 2 * SURE, "the second one finds nothing but what it is sure of");
         let modest = slots.claims(REQUESTS_MAX);
         held.extend((0..SURE).map(|_| take(&modest).unwrap()));
         assert!(take(&modest).is_none());
-        assert!(modest.take(Requester::Node).now_or_never().flatten().is_some(), "a probe finds a slot");
+        assert!(modest.take(modest.ticket(Requester::Node)).now_or_never().flatten().is_some(), "a probe finds a slot");
         held.truncate(1);
         assert!(take(&modest).is_some());
     }
@@ -183,14 +203,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_program_is_asked_while_others_of_its_container_wait_for_it() {
         for limit in [1, 8, 9, REQUESTS_MAX] {
-            let callee = InstanceSlots::new(128).claims(limit);
+            let callee = InstanceSlots::new(128, QUEUE_MAX).claims(limit);
             let caller = callee.of_program();
-            let ask = |requester| unconstrained(caller.request(requester)).now_or_never().flatten();
+            let ask = |requester| unconstrained(caller.request(caller.ticket(requester))).now_or_never().flatten();
             let held: Vec<_> = std::iter::from_fn(|| ask(Requester::Client)).collect();
             assert_eq!(held.len(), limit as usize);
-            assert!(callee.request(Requester::Client).now_or_never().flatten().is_some());
+            assert!(callee.request(callee.ticket(Requester::Client)).now_or_never().flatten().is_some());
             assert!(ask(Requester::Node).is_some(), "a probe is answered");
-            assert!(caller.request(Requester::Client).await.is_none(), "nobody waits for ever");
+            assert!(caller.request(caller.ticket(Requester::Client)).await.is_none(), "nobody waits for ever");
         }
     }
 }

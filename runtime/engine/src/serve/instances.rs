@@ -7,16 +7,17 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
-use dhow_host::{Guest, StopNotice, Template};
+use dhow_host::{Guest, MemoryMeter, StopNotice, Template};
 use dhow_runtime_contract::{FaultReason, HttpServing};
 use dhow_switch::PodNet;
 use http::uri::{Authority, Scheme};
 use http::{Request, Response, header};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, SemaphorePermit, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use wasmtime::component::Accessor;
 use wasmtime::{Store, Trap};
 use wasmtime_wasi_http::handler::{Proxy, ProxyPre};
@@ -30,8 +31,10 @@ use crate::command::{discard, new_store};
 use crate::container::Shared;
 use crate::io::input::Input;
 use crate::io::output::Sink;
-use crate::serve::instance_slots::{InstanceSlot, QUEUE_MAX, Requester, SlotClaims};
+use crate::serve::instance_slots::{InstanceSlot, Requester, SlotClaims, Ticket};
+use crate::serve::probe_reserve::ProbeReserve;
 use crate::serve::request_body::RequestBody;
+use crate::serve::scheme;
 use crate::serve::truncated_responses::OpenResponses;
 use crate::trap::{describe, should_dump_core, write_core_dump};
 
@@ -52,12 +55,28 @@ pub(crate) enum Failure {
     NoAnswer,
     /// There was no room for an instance.
     NoRoom,
+    /// Other requests use the memory that the container's limit allows.
+    NoMemory,
     /// The program works on as many requests as it may.
     Busy,
     /// It took too long.
     Late,
     /// The instance ended before it was asked: another one is to be asked.
     Again(Box<Request<RequestBody>>),
+}
+
+/// A request waited for memory until its deadline.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "it waited {waited:?} for memory: an instance needs {} MiB, and other requests use the memory limit of {} MiB; \
+     raise `resources.limits.memory` or add replicas",
+    .needed.div_ceil(1 << 20),
+    .limit.div_ceil(1 << 20)
+)]
+struct NoMemory {
+    waited: Duration,
+    needed: u64,
+    limit: u64,
 }
 
 /// Where the answer to one request goes; the first one counts.
@@ -77,6 +96,11 @@ impl Reply {
         }
     }
 
+    /// Waits until the client has left without an answer.
+    async fn abandoned(&self) {
+        poll_fn(|cx| self.0.lock().as_mut().map_or(Poll::Pending, |sender| sender.poll_closed(cx))).await;
+    }
+
     /// What the answer goes to, if there has been none.
     fn take(&self) -> Option<oneshot::Sender<Answer>> {
         self.0.lock().take()
@@ -93,6 +117,15 @@ pub(crate) struct Instance {
     _place: InstanceSlot,
     /// Its place among those that may be kept, once it has been.
     warm: Option<OwnedSemaphorePermit>,
+    /// Set if its memory comes from the container's [`ProbeReserve`].
+    reserve: Option<OwnedSemaphorePermit>,
+}
+
+/// What a new instance needs.
+struct Room {
+    memory: MemoryMeter,
+    place: InstanceSlot,
+    reserve: Option<OwnedSemaphorePermit>,
 }
 
 /// An instance that waits for a request.
@@ -129,6 +162,7 @@ pub(crate) struct Instances {
     /// When the memory of an instance that trapped was written to a file last.
     cored: Mutex<Option<Instant>>,
     pool: Arc<IdlePool>,
+    reserve: Arc<ProbeReserve>,
 }
 
 impl Instances {
@@ -137,7 +171,7 @@ impl Instances {
         template: Template,
         sink: Sink,
         serving: HttpServing,
-        (slot_claims, pool): (SlotClaims, Arc<IdlePool>),
+        (slot_claims, pool, reserve): (SlotClaims, Arc<IdlePool>, Arc<ProbeReserve>),
         shared: Arc<Shared>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -154,6 +188,7 @@ impl Instances {
             shared,
             cored: Mutex::default(),
             pool,
+            reserve,
         })
     }
 
@@ -176,16 +211,21 @@ impl Instances {
         self.template.net()
     }
 
+    /// The ticket of a request that arrives now.
+    pub(crate) fn ticket(&self, requester: Requester) -> Ticket {
+        self.slot_claims.ticket(requester)
+    }
+
     /// Waits until the program may work on one more request; not for ever.
-    pub(crate) async fn slot(&self, requester: Requester) -> Option<SemaphorePermit<'_>> {
-        self.slot_claims.request(requester).await
+    pub(crate) async fn slot(&self, ticket: Ticket) -> Option<SemaphorePermit<'_>> {
+        self.slot_claims.request(ticket).await
     }
 
     /// Says why a request found no slot.
     pub(crate) fn note_busy(&self) -> Failure {
-        let requests = self.serving.requests;
+        let (requests, waited) = (self.serving.requests, self.slot_claims.queue_max());
         let why = format!(
-            "it was queued for {QUEUE_MAX:?} while the program handled {requests} other requests; the annotation \
+            "it was queued for {waited:?} while the program handled {requests} other requests; the annotation \
              `dhow.dev/http-requests` sets the limit"
         );
         self.note_fault(FaultReason::NoRoom, &why);
@@ -194,10 +234,17 @@ impl Instances {
 
     /// Works on one request, from before its instance is there until that is given back.
     pub(crate) async fn work(self: Arc<Self>, request: Request<RequestBody>, requester: Requester, reply: Reply) {
-        let Some(_slot) = self.slot(requester).await else { return reply.send(Err(self.note_busy())) };
-        let mut instance = match self.obtain(requester).await {
-            Ok(instance) => instance,
-            Err(error) => return self.note_start_failure(&error, &reply),
+        let ticket = self.ticket(requester);
+        let admitted = async { Some((self.slot(ticket).await?, self.obtain(ticket).await)) };
+        let (_slot, mut instance) = tokio::select! {
+            biased;
+            admitted = admitted => match admitted {
+                Some((slot, Ok(instance))) => (slot, instance),
+                Some((_, Err(error))) => return self.note_start_failure(&error, &reply),
+                None => return reply.send(Err(self.note_busy())),
+            },
+            // The handler has not started, so nothing is left half done.
+            () = reply.abandoned() => return,
         };
         instance.served += 1;
         let result = instance.call(request, &reply).await;
@@ -222,6 +269,10 @@ impl Instances {
     }
 
     pub(crate) fn note_start_failure(&self, error: &wasmtime::Error, reply: &Reply) {
+        if let Some(no_memory) = error.downcast_ref::<NoMemory>() {
+            self.note_fault(FaultReason::NoRoom, &no_memory.to_string());
+            return reply.send(Err(Failure::NoMemory));
+        }
         let why = describe(error);
         self.sink.note(&format!("starting an instance failed: {why}"));
         self.shared.requests().note_fault(reason(error, FaultReason::NoRoom), &why);
@@ -239,8 +290,8 @@ impl Instances {
         self.shared.requests().note_fault(reason, why);
     }
 
-    pub(crate) fn note_linger_timeout(&self) {
-        self.sink.note("terminated an instance that kept running long after its clients disconnected");
+    pub(crate) fn note_linger_timeout(&self, max: Duration) {
+        self.sink.note(&format!("terminated a handler that was still running {max:?} after its client had left"));
     }
 
     /// Gives back an instance that failed, after keeping what a debugger may want of it.
@@ -264,10 +315,22 @@ impl Instances {
         may
     }
 
-    /// An instance: one that waits, or a new one as soon as there is room.
-    pub(crate) async fn obtain(&self, requester: Requester) -> wasmtime::Result<Instance> {
+    /// An instance: an idle one, or a new one as soon as there is room.
+    pub(crate) async fn obtain(&self, ticket: Ticket) -> wasmtime::Result<Instance> {
+        let is_size_known = || self.largest.load(Ordering::Relaxed) > 0;
+        let was_size_known = is_size_known();
+        match self.obtain_once(ticket).await {
+            // The first requests of a burst could not wait for memory, but one of them has shown how much is needed.
+            Err(error) if !was_size_known && is_size_known() && crate::trap::out_of_memory(&error).is_some() => {
+                Box::pin(self.obtain_once(ticket)).await
+            }
+            obtained => obtained,
+        }
+    }
+
+    async fn obtain_once(&self, ticket: Ticket) -> wasmtime::Result<Instance> {
         if self.serving.reuse <= 1 {
-            return self.make_in(self.room(requester).await).await;
+            return self.make_in(self.room(ticket).await?).await;
         }
         if let Some(instance) = self.pool.take(self.program) {
             return Ok(instance);
@@ -287,23 +350,36 @@ impl Instances {
             // Who waits for memory or a place also waits for others of this container that hold theirs.
             tokio::select! {
                 biased;
-                room = self.room(requester) => return self.make_in(room).await,
+                room = self.room(ticket) => return self.make_in(room?).await,
                 Some(other) = async { self.pool.take_other(self.program) } => other.end().await,
                 () = one_more => {}
             }
         }
     }
 
-    async fn room(&self, requester: Requester) -> (dhow_host::MemoryMeter, Option<InstanceSlot>) {
-        let memory = self.template.memory().meter(self.largest.load(Ordering::Relaxed)).await;
-        (memory, self.slot_claims.take(requester).await)
+    /// Waits for memory and a slot until the ticket's deadline.
+    async fn room(&self, ticket: Ticket) -> wasmtime::Result<Room> {
+        let (account, needed) = (self.template.memory(), self.largest.load(Ordering::Relaxed));
+        let memory = async {
+            tokio::select! {
+                biased;
+                memory = account.meter(needed) => (memory, None),
+                (memory, permit) = self.reserve.meter(account, needed), if ticket.requester == Requester::Node => {
+                    (memory, Some(permit))
+                }
+            }
+        };
+        let (memory, reserve) = timeout_at(ticket.deadline, memory).await.map_err(|_| NoMemory {
+            waited: self.slot_claims.queue_max(),
+            needed,
+            limit: account.effective_limit().unwrap_or_default(),
+        })?;
+        let place = self.slot_claims.take(ticket).await;
+        let place = place.ok_or_else(|| wasmtime::Error::msg("the node has reached its instance limit"))?;
+        Ok(Room { memory, place, reserve })
     }
 
-    async fn make_in(
-        &self,
-        (memory, place): (dhow_host::MemoryMeter, Option<InstanceSlot>),
-    ) -> wasmtime::Result<Instance> {
-        let place = place.ok_or_else(|| wasmtime::Error::msg("the node has reached its instance limit"))?;
+    async fn make_in(&self, Room { memory, place, reserve }: Room) -> wasmtime::Result<Instance> {
         let (stdout, stderr) = self.sink.outputs();
         let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
         let engine = match &self.pre {
@@ -312,12 +388,13 @@ impl Instances {
         };
         let mut store = new_store(engine, guest);
         let proxy = self.pre.instantiate_async(&mut store).await?;
-        Ok(Instance { store, proxy, served: 0, _place: place, warm: None })
+        self.largest.fetch_max(store.data().memory.held(), Ordering::Relaxed);
+        Ok(Instance { store, proxy, served: 0, _place: place, warm: None, reserve })
     }
 
     /// Keeps an instance for a next request; gives it back if it has served its time or there are enough.
     fn keep(&self, mut instance: Instance) -> Option<Instance> {
-        if instance.served >= self.serving.reuse {
+        if instance.served >= self.serving.reuse || instance.is_in_reserve() {
             return Some(instance);
         }
         if instance.warm.is_none() {
@@ -380,6 +457,11 @@ impl IdlePool {
 }
 
 impl Instance {
+    /// Whether it runs outside the container's memory limit, and so must not serve clients.
+    pub(crate) fn is_in_reserve(&self) -> bool {
+        self.reserve.is_some()
+    }
+
     async fn end(self) {
         let held = self.store.data().memory.held();
         discard(self, held).await;
@@ -392,7 +474,8 @@ impl Instance {
         let result = match &self.proxy {
             Proxy::P2(proxy) => {
                 let mut http = self.store.data_mut().http();
-                let request = http.new_incoming_request(SchemeP2::Http, request)?;
+                let scheme = if scheme::of(&request) == Scheme::HTTPS { SchemeP2::Https } else { SchemeP2::Http };
+                let request = http.new_incoming_request(scheme, request)?;
                 let (for_guest, adopt) = (reply.clone(), answers.adopt());
                 let out = http.new_response_outparam_from_callback(move |answer| {
                     for_guest.send(answer.map(adopt).map_err(|code| Failure::Refused(code.to_string())));
@@ -444,13 +527,13 @@ pub(crate) async fn respond(
     reply: &Reply,
     answers: &OpenResponses,
 ) -> wasmtime::Result<()> {
+    let scheme = Some(scheme::of(&request));
     let (parts, body) = request.into_parts();
     let uri = parts.uri.into_parts();
     // A guest looks for the host that it is asked for in the address.
     let host = parts.headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let authority = uri.authority.or(host);
     let headers = accessor.with(|mut access| FieldMap::new_immutable(access.data_mut().http().hooks, parts.headers));
-    let scheme = Some(Scheme::HTTP);
     let (request, processed) = RequestP3::new(parts.method, scheme, authority, uri.path_and_query, headers, None, body);
     match service.handle(accessor, request).await? {
         Ok(response) => {

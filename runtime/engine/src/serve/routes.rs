@@ -69,7 +69,8 @@ impl Routes {
         let program = route.program;
         let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
         let host = request.uri().authority().map(|authority| authority.as_str()).or(host).unwrap_or_default();
-        let url = format!("http://{host}{}", request.uri().path_and_query().map_or(path, |path| path.as_str()));
+        let scheme = super::scheme::of(request);
+        let url = format!("{scheme}://{host}{}", request.uri().path_and_query().map_or(path, |path| path.as_str()));
         let value = |text: String| HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
         let told = [
             ("spin-path-info", value(rest.to_owned())),

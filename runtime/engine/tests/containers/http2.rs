@@ -189,7 +189,7 @@ async fn guests_call_other_containers_by_grpc() {
 }
 
 #[tokio::test]
-async fn a_guest_ends_with_its_stream_and_all_with_their_connection() {
+async fn a_guest_ends_soon_after_its_stream_and_all_after_their_connection() {
     let net = Net::new();
     let rig = Rig::with(|config| config.linger_max = Duration::from_millis(20));
     let container = rig.start(&rig.load("http").await, spec(&[]), net.pod(2));

@@ -466,10 +466,11 @@ async fn http_containers_answer_from_a_fresh_instance_each_time() {
 }
 
 #[tokio::test]
-async fn an_http_container_bounds_memory_and_ends_guests_with_their_clients() {
+async fn an_http_container_bounds_memory_and_ends_guests_after_their_clients() {
     let net = Net::new();
     let spec = ContainerSpec { bounds: memory_limit(20 << 20), http_ports: vec![80, 81], ..spec(&[]) };
-    let container = start(&load("http").await, spec, net.pod(2));
+    let rig = Rig::with(|config| config.linger_max = Duration::from_millis(500));
+    let container = rig.start(&rig.load("http").await, spec, net.pod(2));
     container.running().await.unwrap();
     assert_eq!(net.request("10.64.0.2:80", "/hog?1", "").await.0, 200);
     assert_eq!(net.request("10.64.0.2:81", "/hog?30", "").await.0, 500);
@@ -480,7 +481,7 @@ async fn an_http_container_bounds_memory_and_ends_guests_with_their_clients() {
     for (status, text) in futures_util::future::join_all(all).await {
         assert_eq!((status, text.as_str()), (200, "8388608"));
     }
-    // A client that leaves takes its spinning guest with it.
+    // A spinning guest does not outlive its client for long.
     let (mut sender, driver) = net.connect("10.64.0.2:80").await;
     let answer = tokio::spawn(async move { sender.send_request(request("/spin", "")).await.map(|_| ()) });
     until(|| container.usage().memory_bytes > 0).await;

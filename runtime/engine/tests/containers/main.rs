@@ -19,3 +19,4 @@ mod sockets;
 mod stores;
 mod toolbox;
 mod toolchains;
+mod traffic;

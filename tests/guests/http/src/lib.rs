@@ -46,6 +46,7 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                 panic!("as I was told");
             }
             "/silent" => {}
+            "/scheme" => respond(out, if matches!(request.scheme(), Some(Scheme::Https)) { "https" } else { "http" }),
             "/spin" => loop {
                 std::hint::spin_loop();
             },
@@ -73,6 +74,8 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
             }
             // Calls `query`, such as `web:80/path`, and answers with what it says.
             "/fetch" => respond(out, &fetch(query)),
+            // Calls it twice, one after the other.
+            "/twice" => respond(out, &(fetch(query) + &fetch(query))),
             // Calls it by gRPC, with what is asked here.
             "/relay" => relay(request.consume().expect("the body is read once"), query, out),
             _ => respond(out, "no such path\n"),

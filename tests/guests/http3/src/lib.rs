@@ -29,6 +29,12 @@ impl wasip3::exports::http::handler::Guest for Handler {
                 Ok(respond(now.to_string()))
             }
             "/panic" => panic!("as I was told"),
+            "/scheme" => {
+                let is_secure = matches!(request.get_scheme(), Some(Scheme::Https));
+                Ok(respond(if is_secure { "https" } else { "http" }.to_owned()))
+            }
+            // Calls `query` twice, one after the other.
+            "/twice" => Ok(respond(fetch(query).await + &fetch(query).await)),
             "/refuse" => Err(ErrorCode::HttpRequestDenied),
             "/upper" => Ok(respond(read_request(request).await.to_uppercase())),
             "/echo" => Ok(echo(request)),
