@@ -3,6 +3,7 @@
 //! Invariants: types only. Nothing here does I/O, reads a clock or depends on an engine, so the pure agent can refer to
 //! containers and the simulator can stand in for the runtime.
 
+pub mod bundle;
 mod spin;
 
 use dhow_types::{Time, Uid};

@@ -2,11 +2,18 @@
 
 #[cfg(feature = "compiler")]
 mod adapt;
+pub(crate) mod bundle;
 pub(crate) mod cache;
+#[cfg(feature = "compiler")]
+mod candidates;
+#[cfg(feature = "compiler")]
+mod compose;
 pub(crate) mod features;
 pub(crate) mod inspect;
+mod interfaces;
 pub(crate) mod linkers;
 mod module;
+pub(crate) mod pod;
 pub(crate) mod process;
 pub(crate) mod program;
 pub(crate) mod refusals;
@@ -14,3 +21,4 @@ pub(crate) mod remote_compiler;
 pub(crate) mod target;
 #[cfg(feature = "compiler")]
 pub(crate) mod translate;
+mod type_imports;

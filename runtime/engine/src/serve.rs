@@ -10,6 +10,7 @@ pub(crate) mod client_requests;
 mod clients;
 mod concurrent_instances;
 pub(crate) mod connection_timeouts;
+pub(crate) mod handler;
 mod http1;
 mod http2;
 pub(crate) mod instance_slots;

@@ -58,6 +58,18 @@ const INTERFACES: [&str; 29] = [
     "wasi:sockets/udp-create-socket",
 ];
 
+/// Release candidates of WASI whose types are those of the release. In the one of 0.2, the timeouts of requests, the
+/// result of `future-trailers.get` and `ipv6-only` differ; a program that imports these fails to link.
+const CANDIDATES: [(&str, &str); 2] = [("@0.2.0", "rc-2023-11-10"), ("@0.3.0", "rc-2026-03-15")];
+
+/// The name of an interface without the suffix of a release candidate that is linked as its release.
+pub fn released_name(name: &str) -> &str {
+    let release = |(version, candidate): &(&str, &str)| {
+        name.strip_suffix(candidate)?.strip_suffix(['-', '+']).filter(|release| release.ends_with(version))
+    };
+    CANDIDATES.iter().find_map(release).filter(|_| name.starts_with("wasi:")).unwrap_or(name)
+}
+
 /// Which WASI has to be linked for an import or export such as `wasi:cli/exit@0.2.3`; `None` if its version is of no
 /// WASI that the host knows.
 fn wasi_of(version: &str) -> Option<Wasi> {
@@ -77,7 +89,7 @@ impl Wasi {
         if optional::find(interface).is_some_and(|row| row.wasi == Self::P3) {
             return Some(Self::P3);
         }
-        let (_, version) = interface.strip_prefix("wasi:")?.split_once('@')?;
+        let (_, version) = released_name(interface).strip_prefix("wasi:")?.split_once('@')?;
         wasi_of(version)
     }
 }
@@ -88,7 +100,7 @@ pub fn is_known_import(name: &str) -> bool {
     if optional::find(name).is_some() {
         return true;
     }
-    let (interface, version) = name.split_once('@').unwrap_or((name, "0.2.0"));
+    let (interface, version) = released_name(name).split_once('@').unwrap_or((name, "0.2.0"));
     match wasi_of(version) {
         Some(Wasi::P2) => INTERFACES.contains(&interface),
         Some(Wasi::P3) => p3::INTERFACES.contains(&interface),
@@ -178,6 +190,8 @@ mod tests {
             "wasi:logging/logging",
             "wasi:keyvalue/store@0.2.0-draft2",
             "wasi:http/client@0.3.2",
+            "wasi:http/client@0.3.0-rc-2026-03-15",
+            "wasi:io/poll@0.2.0-rc-2023-11-10",
         ] {
             assert!(is_known_import(name), "{name}");
         }
@@ -187,6 +201,7 @@ mod tests {
             "wasi:nn/graph@0.2.0",
             "env",
             "wasi:cli/exit@0.2.0-rc-2023",
+            "wasi:io/poll@0.2.0-rc-2023-10-18",
             "acme:x/y@1.0.0",
             "dhow:kubernetes/client@0.2.0",
             "dhow:kubernetes/server@0.1.0",

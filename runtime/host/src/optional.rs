@@ -15,6 +15,7 @@ pub(crate) struct Row {
 }
 
 const ROWS: &[&[Row]] = &[
+    crate::services::spin_http::ROWS,
     #[cfg(feature = "variables")]
     crate::services::variables::ROWS,
     #[cfg(feature = "config")]
@@ -39,7 +40,7 @@ fn rows() -> impl Iterator<Item = &'static Row> {
 
 /// The row that serves an import.
 pub(crate) fn find(import: &str) -> Option<&'static Row> {
-    rows().find(|row| row.names.iter().any(|name| name == &import || compatible(name, import)))
+    rows().find(|row| row.names.iter().any(|name| name == &import || is_compatible(name, import)))
 }
 
 /// Links the rows for this WASI version, without those of the other.
@@ -48,7 +49,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<Guest>, wasi: Wasi) -> wasmtime:
 }
 
 /// Whether the linker matches two names with different versions. A pre-release version matches only itself.
-fn compatible(a: &str, b: &str) -> bool {
+pub fn is_compatible(a: &str, b: &str) -> bool {
     fn track(name: &str) -> Option<(&str, u32, u32)> {
         let (interface, version) = name.split_once('@')?;
         let numbers: Vec<u32> = version.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
@@ -78,7 +79,7 @@ mod tests {
             ("a:b/c@1.0.0", "a:b/d@1.0.0", false),
             ("a:b/c@1.0.0", "a:b/c", false),
         ] {
-            assert_eq!(compatible(a, b), expected, "{a} {b}");
+            assert_eq!(is_compatible(a, b), expected, "{a} {b}");
         }
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod llm;
 pub(crate) mod otel;
 #[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
 pub(crate) mod pool;
+pub(crate) mod spin_http;
 pub(crate) mod state;
 #[cfg(feature = "tls")]
 pub(crate) mod tls;

@@ -1,16 +1,19 @@
-//! Turns WASI preview 1 modules into components.
+//! Turns core modules that import or export interfaces into components.
 //!
 //! The standard adapter translates preview 1 calls to WASI 0.2, but its `proc_exit` reports only success or failure. A
 //! Pod's status shows the exit code and scripts depend on it, so that import goes to a custom adapter that calls
 //! `exit-with-code`.
 
+mod spin;
+
 use std::borrow::Cow;
 
+use wasi_preview1_component_adapter_provider::WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER;
 use wasmparser::{Parser, Payload};
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
-use crate::compile::program::{ADAPTER, LoadError, PREVIEW1};
+use crate::compile::program::{ADAPTER, ImportsExports, LoadError, PREVIEW1};
 
 /// The import that is redirected, and where to. Both names have one length, so that nothing else in the module moves.
 const PROC_EXIT: &[u8] = b"\x16wasi_snapshot_preview1\x09proc_exit";
@@ -37,9 +40,14 @@ const EXIT_WIT: &str = "package wasi:cli@0.2.12;
 
 /// Makes a component of a preview 1 module.
 pub(crate) fn adapt(module: &[u8]) -> Result<Vec<u8>, LoadError> {
-    let module = redirect_exit(module);
+    // TinyGo gives a handler a `_start` too, which Spin does not call.
+    let outside = ImportsExports::read_one(module)?;
+    let is_command = outside.exports.contains("_start") && outside.family().is_none();
+    let adapter = if is_command { ADAPTER } else { WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER };
+    let modernized = spin::modernize(module)?;
+    let module = redirect_exit(modernized.as_deref().unwrap_or(module));
     let encoder = ComponentEncoder::default().module(&module).map_err(failed)?;
-    let mut encoder = encoder.adapter(PREVIEW1, ADAPTER).map_err(failed)?;
+    let mut encoder = encoder.adapter(PREVIEW1, adapter).map_err(failed)?;
     if matches!(module, Cow::Owned(_)) {
         encoder = encoder.adapter(OURS, &exit_adapter()?).map_err(failed)?;
     }

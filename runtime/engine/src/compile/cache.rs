@@ -226,9 +226,9 @@ impl Cache {
             }
         }
         let component = component.map_err(|error| LoadError::Unfit { detail: format!("{error:#}") })?;
-        let pre = linker
-            .instantiate_pre(&component)
-            .map_err(|e| LoadError::UnknownImport { names: vec![format!("{e:#}")] })?;
+        let pre = dhow_host::instantiate_pre(linker, &component).map_err(|error| LoadError::Compile {
+            detail: format!("an import differs from the node's; rebuild it with a current SDK: {error:#}"),
+        })?;
         let pre = Pre::new(pre, family).map_err(|error| {
             tracing::debug!(%error, "the entry point has the wrong type");
             LoadError::NoEntryPoint

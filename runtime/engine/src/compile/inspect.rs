@@ -25,7 +25,7 @@ pub struct Description {
     pub imports: Vec<String>,
     /// Those imports that no node offers.
     pub missing: Vec<String>,
-    /// Those that a device may offer to its own Pods, and no other node does.
+    /// Those that a device or another container of the Pod may provide.
     pub of_devices: Vec<String>,
     /// What it exports on its outermost level, sorted.
     pub exports: Vec<String>,
@@ -67,10 +67,9 @@ pub fn describe(wasm: &[u8]) -> Result<Description, LoadError> {
     Ok(description)
 }
 
-/// Whether an import has the form of an interface that a program with a node in it can offer: of a package that is neither
-/// WASI's nor ours.
+/// Whether an import is an interface that a device or another container may provide: one of no known origin.
 fn may_be_of_a_device(import: &str) -> bool {
-    import.split_once(':').is_some_and(|(owner, rest)| !["wasi", "dhow"].contains(&owner) && rest.contains('/'))
+    import.split_once(':').is_some_and(|(_, rest)| rest.contains('/')) && dhow_host::origin_of(import).is_none()
 }
 
 impl Description {

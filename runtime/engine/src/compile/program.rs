@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
-use dhow_host::{Guest, HostInterface, Wasi, imports_lifecycle, is_known_import};
+use dhow_host::{
+    Guest, HostInterface, SpinHandlerPre, Wasi, imports_lifecycle, is_known_import, is_stubbed_import, origin_of,
+    released_name,
+};
 use dhow_runtime_contract::EntryPoint;
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER,
@@ -12,11 +15,12 @@ use wasi_preview1_component_adapter_provider::{
 use wasmparser::{Encoding, Parser, Payload};
 use wasmtime::component::InstancePre;
 use wasmtime_wasi::{p2::bindings as p2, p3::bindings as p3};
-use wasmtime_wasi_http::handler::ProxyPre;
-use wasmtime_wasi_http::{p2::bindings as http_p2, p3::bindings as http_p3};
 
 use crate::compile::linkers::EngineFamily;
 use crate::compile::target::Code;
+use crate::compile::type_imports::TypeImports;
+use crate::compile::{bundle, interfaces};
+use crate::serve::handler::ProxyPre;
 
 /// The module that preview 1 functions are imported from.
 pub(crate) const PREVIEW1: &str = WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME;
@@ -37,7 +41,7 @@ pub(crate) struct Linked {
 /// A program by how it is entered.
 pub(crate) enum Pre {
     Command(Command),
-    Http(ProxyPre<Guest>),
+    Http(ProxyPre),
 }
 
 /// A command, and whether it wants to be told of its end.
@@ -77,11 +81,7 @@ impl Pre {
                 Ok(pre) => CommandPre::P3(pre),
                 Err(_) => CommandPre::P2(p2::CommandPre::new(pre)?),
             }),
-            (EntryPoint::Http, Wasi::P2) => Self::Http(ProxyPre::P2(http_p2::ProxyPre::new(pre)?)),
-            (EntryPoint::Http, Wasi::P3) => Self::Http(match http_p3::ServicePre::new(pre.clone()) {
-                Ok(pre) => ProxyPre::P3(pre),
-                Err(_) => ProxyPre::P2(http_p2::ProxyPre::new(pre)?),
-            }),
+            (EntryPoint::Http, wasi) => Self::Http(ProxyPre::new(pre, wasi)?),
         })
     }
 }
@@ -111,11 +111,7 @@ pub enum LoadError {
         detail: String,
     },
     /// The program needs what no node offers.
-    #[error(
-        "the program has imports that no node provides: {}; a container may import the interfaces of WASI 0.2 and \
-         0.3 (or preview 1, as a core module)",
-        list(.names)
-    )]
+    #[error("the program has imports that no node provides: {}", explain_imports(.names).join("; "))]
     UnknownImport {
         /// All missing imports, sorted.
         names: Vec<String>,
@@ -199,8 +195,33 @@ impl LoadError {
     }
 }
 
-fn list(names: &[String]) -> String {
-    names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
+/// Lists missing imports, one line for each origin, with an alternative.
+pub fn explain_imports(names: &[String]) -> Vec<String> {
+    /// The imports that a line names; a module for a browser has hundreds.
+    const NAMED_MAX: usize = 5;
+    let mut origins: Vec<(String, Vec<String>)> = Vec::new();
+    for name in names {
+        let is_mangled = name.rsplit_once('@').is_some_and(|(_, version)| version.matches('.').count() > 2)
+            && !name.contains("-rc.");
+        let origin = match origin_of(name) {
+            _ if is_mangled => "the module lacks its `component-type` section; build it without stripping custom sections",
+            Some(ref origin) => origin,
+            None if name.contains(':') => {
+                "not an interface of Dhow; add a container that exports it to the Pod, or run it on a device that provides it"
+            }
+            None => "from the program's own host, or an undefined symbol; link a definition into the program",
+        }
+        .to_owned();
+        match origins.iter_mut().find(|(known, _)| *known == origin) {
+            Some((_, names)) => names.push(format!("`{name}`")),
+            None => origins.push((origin, vec![format!("`{name}`")])),
+        }
+    }
+    let line = |(origin, names): (String, Vec<String>)| match names.split_at_checked(NAMED_MAX) {
+        Some((named, more @ [_, ..])) => format!("{} and {} more ({origin})", named.join(", "), more.len()),
+        _ => format!("{} ({origin})", names.join(", ")),
+    };
+    origins.into_iter().map(line).collect()
 }
 
 /// A program's outside, with everything it imports known to be there.
@@ -226,7 +247,7 @@ pub(crate) fn inspect_for_others(wasm: &[u8]) -> Result<Shape, LoadError> {
 fn shape_of(wasm: &[u8], offers: impl Fn(&str) -> bool) -> Result<Shape, LoadError> {
     let outside = ImportsExports::read_program(wasm)?;
     let mut names = missing(&outside);
-    names.retain(|name| outside.encoding == Encoding::Module || !offers(name));
+    names.retain(|name| !offers(name));
     if !names.is_empty() {
         return Err(LoadError::UnknownImport { names });
     }
@@ -234,28 +255,25 @@ fn shape_of(wasm: &[u8], offers: impl Fn(&str) -> bool) -> Result<Shape, LoadErr
     Ok(Shape { family, adapt: outside.encoding == Encoding::Module && !is_preview1_command(&outside) })
 }
 
-/// Whether a core module needs nothing but preview 1, so that it runs as it is.
+/// Whether a core module with an entry point needs nothing but preview 1, so that it runs as it is.
 fn is_preview1_command(outside: &ImportsExports) -> bool {
-    outside.exports.contains("_start") && outside.imports.is_subset(preview1_functions())
+    outside.family().is_none() && outside.imports.is_subset(preview1_functions())
 }
 
 /// The imports that no node offers, sorted.
 pub(crate) fn missing(outside: &ImportsExports) -> Vec<String> {
-    let known = |name: &str| match outside.encoding {
-        Encoding::Component => is_known_import(name),
-        Encoding::Module => preview1_functions().contains(name),
+    let known = |name: &str| {
+        is_known_import(name)
+            || is_stubbed_import(name)
+            || outside.only_types.contains(name)
+            || preview1_functions().contains(name)
     };
     outside.imports.iter().filter(|name| !known(name)).cloned().collect()
 }
 
 fn family_of(outside: &ImportsExports) -> Option<EngineFamily> {
-    match outside.encoding {
-        Encoding::Component => outside.family(),
-        Encoding::Module => {
-            let command = EngineFamily { entry: EntryPoint::Command, wasi: Wasi::P2, code: Code::Native };
-            outside.exports.contains("_start").then_some(command)
-        }
-    }
+    let command = EngineFamily { entry: EntryPoint::Command, wasi: outside.imported_wasi(), code: Code::Native };
+    outside.family().or_else(|| outside.exports.contains("_start").then_some(command))
 }
 
 /// How the program is entered, if it can be.
@@ -293,34 +311,48 @@ fn damaged(error: &wasmparser::BinaryReaderError, len: usize) -> String {
     }
 }
 
-/// The top-level import and export names of a module or component. Imports of a module are `module.name`.
+/// The top-level import and export names of a module or component. Imports of a module are `module.name`, or
+/// the interfaces that it has as a component.
 pub(crate) struct ImportsExports {
     pub(crate) encoding: Encoding,
     pub(crate) imports: BTreeSet<String>,
     pub(crate) exports: BTreeSet<String>,
+    /// The imports that consist only of types, and so need no provider.
+    pub(crate) only_types: BTreeSet<String>,
 }
 
 impl ImportsExports {
     /// How a component is entered, and what it must be linked with: WASI 0.3 as soon as anything of it is mentioned. One
     /// that can be entered in several ways is an HTTP program before a command, and of 0.3 before 0.2.
-    fn family(&self) -> Option<EngineFamily> {
-        // A draft of a version, `0.3.0-rc-1`, is something else than the version.
+    pub(crate) fn family(&self) -> Option<EngineFamily> {
+        // Other release candidates, such as `0.3.0-rc-1`, are incompatible with the release.
         let released = |patch: &str| !patch.contains('-');
-        let exports = |interface: &str| self.exports.iter().any(|n| n.strip_prefix(interface).is_some_and(released));
+        let exports = |interface: &str| {
+            self.exports.iter().any(|name| released_name(name).strip_prefix(interface).is_some_and(released))
+        };
         let (entry, of) = [
             ("wasi:http/handler@0.3.", EntryPoint::Http, Wasi::P3),
             ("wasi:http/incoming-handler@0.2.", EntryPoint::Http, Wasi::P2),
+            (SpinHandlerPre::INTERFACE, EntryPoint::Http, Wasi::P2),
             ("wasi:cli/run@0.3.", EntryPoint::Command, Wasi::P3),
             ("wasi:cli/run@0.2.", EntryPoint::Command, Wasi::P2),
         ]
         .into_iter()
         .find_map(|(interface, entry, wasi)| exports(interface).then_some((entry, wasi)))?;
-        let imported = self.imports.iter().filter_map(|name| Wasi::of(name)).max();
-        Some(EngineFamily { entry, wasi: imported.map_or(of, |imported| imported.max(of)), code: Code::Native })
+        Some(EngineFamily { entry, wasi: self.imported_wasi().max(of), code: Code::Native })
+    }
+
+    fn imported_wasi(&self) -> Wasi {
+        self.imports.iter().filter_map(|name| Wasi::of(name)).max().unwrap_or(Wasi::P2)
     }
 
     /// Reads a file that may be anything.
     pub(crate) fn read_program(wasm: &[u8]) -> Result<Self, LoadError> {
+        bundle::read(wasm)?.map_or_else(|| Self::read_one(wasm), |members| Ok(bundle::outside(&members)))
+    }
+
+    /// Reads a file without looking into a bundle.
+    pub(crate) fn read_one(wasm: &[u8]) -> Result<Self, LoadError> {
         match non_wasm_reason(wasm) {
             Some(detail) => Err(LoadError::NotWasm { detail }),
             None => Self::read(wasm).map_err(|e| LoadError::NotWasm { detail: damaged(&e, wasm.len()) }),
@@ -328,22 +360,29 @@ impl ImportsExports {
     }
 
     fn read(wasm: &[u8]) -> Result<Self, wasmparser::BinaryReaderError> {
-        let mut outside = Self { encoding: Encoding::Module, imports: BTreeSet::new(), exports: BTreeSet::new() };
-        let mut depth = 0_u32;
+        let [imports, exports, only_types] = Default::default();
+        let mut outside = Self { encoding: Encoding::Module, imports, exports, only_types };
+        let (mut core_imports, mut core_exports, mut has_metadata) = (Vec::new(), Vec::new(), false);
+        let (mut depth, mut types) = (0_u32, TypeImports::default());
         for payload in Parser::new(0).parse_all(wasm) {
-            match payload? {
+            let payload = payload?;
+            if depth == 0 {
+                types.note(&payload)?;
+            }
+            match payload {
+                Payload::CustomSection(section) => has_metadata |= section.name().starts_with(interfaces::METADATA),
                 Payload::Version { encoding, .. } if depth == 0 => outside.encoding = encoding,
                 Payload::ModuleSection { .. } | Payload::ComponentSection { .. } => depth += 1,
                 Payload::End(_) => depth = depth.saturating_sub(1),
                 Payload::ImportSection(section) if depth == 0 => {
                     for import in section.into_imports() {
                         let import = import?;
-                        outside.imports.insert(format!("{}.{}", import.module, import.name));
+                        core_imports.push((import.module, import.name));
                     }
                 }
                 Payload::ExportSection(section) if depth == 0 => {
                     for export in section {
-                        outside.exports.insert(export?.name.to_owned());
+                        core_exports.push(export?.name);
                     }
                 }
                 Payload::ComponentImportSection(section) if depth == 0 => {
@@ -359,7 +398,10 @@ impl ImportsExports {
                 _ => {}
             }
         }
-        Ok(outside)
+        if outside.encoding == Encoding::Module {
+            (outside.imports, outside.exports) = interfaces::of_module(&core_imports, &core_exports, has_metadata);
+        }
+        Ok(Self { only_types: types.names, ..outside })
     }
 }
 
@@ -418,6 +460,31 @@ mod tests {
         let component = wat(r#"(component (import "wasi:nn/graph@0.2.0" (instance)) (import "acme" (func)))"#);
         let Err(LoadError::UnknownImport { names }) = inspect(&component) else { panic!("accepted") };
         assert_eq!(names, ["acme", "wasi:nn/graph@0.2.0"]);
+    }
+
+    #[test]
+    fn missing_imports_are_grouped_by_origin() {
+        let imports: String = (1..=7).map(|n| format!(r#"(import "wbg" "f{n}" (func))"#)).collect();
+        let others = r#"(import "env" "magic" (func)) (import "wasi:http/types@0.2.0" "f" (func))"#;
+        let message = refusal(&wat(&format!("(module {imports} {others})")));
+        for part in [
+            "`env.magic` (from the program's own host",
+            "`wasi:http/types@0.2.0.f` (the module lacks its `component-type` section",
+            "`wbg.f5` and 2 more (from wasm-bindgen",
+        ] {
+            assert!(message.contains(part), "{message}");
+        }
+    }
+
+    #[test]
+    fn an_import_of_only_types_needs_no_provider() {
+        let component = wat(r#"(component
+            (import "a:b/resources" (instance $r (export "r" (type (sub resource)))))
+            (alias export $r "r" (type $r))
+            (import "a:b/types" (instance (type $t (enum "x")) (export "t" (type (eq $t))) (export "r" (type (eq $r)))))
+            (import "a:b/functions" (instance (type $t u8) (export "t" (type (eq $t))) (export "f" (func)))))"#);
+        let Err(LoadError::UnknownImport { names }) = inspect(&component) else { panic!("accepted") };
+        assert_eq!(names, ["a:b/functions", "a:b/resources"]);
     }
 
     #[test]

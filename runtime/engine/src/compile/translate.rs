@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, setpriority_process, setrlimit};
 
-use crate::compile::adapt;
 use crate::compile::features::refuse_shared_memory;
 use crate::compile::linkers::{EngineFamily, settings};
 use crate::compile::process::{CODE_TIME, CompileLimits, CompileReport, REPORT_PREFIX, read};
 use crate::compile::program::{self, LoadError};
 use crate::compile::target::Target;
+use crate::compile::{adapt, bundle, candidates, compose};
 
 /// How often the child looks whether its parent is there, and at the clock.
 const WATCH_EVERY: Duration = Duration::from_millis(250);
@@ -24,7 +24,12 @@ pub(crate) fn translate(from: &mut File, target: &Target) -> Result<(EngineFamil
     let bytes = read(from)?;
     let shape = program::inspect_for_others(&bytes)?;
     refuse_shared_memory(&bytes)?;
-    let bytes = if shape.adapt { adapt::adapt(&bytes)? } else { bytes };
+    let mut bytes = match bundle::read(&bytes)? {
+        Some(members) => compose::compose(&members)?,
+        None if shape.adapt => adapt::adapt(&bytes)?,
+        None => bytes,
+    };
+    candidates::release(&mut bytes).map_err(|error| refused(error.into()))?;
     // From which allocator instances come makes no difference to the code: a pool need not be made for it.
     let settings = settings(shape.family.wasi, target).map_err(refused)?;
     let engine = wasmtime::Engine::new(&settings).map_err(refused)?;

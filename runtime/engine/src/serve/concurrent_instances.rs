@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
-use wasmtime_wasi_http::handler::Proxy;
 
 use crate::command::discard;
 use crate::serve::all;
+use crate::serve::handler::Proxy;
 use crate::serve::instance_slots::{Requester, Ticket};
 use crate::serve::instances::{Failure, IDLE_MAX, Instances, Reply, done, respond};
 use crate::serve::request_body::RequestBody;

@@ -20,7 +20,6 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, SemaphorePermit, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use wasmtime::component::Accessor;
 use wasmtime::{Store, Trap};
-use wasmtime_wasi_http::handler::{Proxy, ProxyPre};
 use wasmtime_wasi_http::p2::bindings::http::types::Scheme as SchemeP2;
 use wasmtime_wasi_http::p2::body::HostOutgoingBody;
 use wasmtime_wasi_http::p3::Request as RequestP3;
@@ -31,6 +30,7 @@ use crate::command::{discard, new_store};
 use crate::container::Shared;
 use crate::io::input::Input;
 use crate::io::output::Sink;
+use crate::serve::handler::{Proxy, ProxyPre};
 use crate::serve::instance_slots::{InstanceSlot, Requester, SlotClaims, Ticket};
 use crate::serve::probe_reserve::ProbeReserve;
 use crate::serve::request_body::RequestBody;
@@ -149,7 +149,7 @@ pub(crate) struct IdlePool {
 
 /// The instances of one program.
 pub(crate) struct Instances {
-    pre: ProxyPre<Guest>,
+    pre: ProxyPre,
     /// The number of the program in its container.
     program: usize,
     template: Template,
@@ -167,7 +167,7 @@ pub(crate) struct Instances {
 
 impl Instances {
     pub(crate) fn new(
-        (program, pre): (usize, &ProxyPre<Guest>),
+        (program, pre): (usize, &ProxyPre),
         template: Template,
         sink: Sink,
         serving: HttpServing,
@@ -175,10 +175,7 @@ impl Instances {
         shared: Arc<Shared>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            pre: match pre {
-                ProxyPre::P2(pre) => ProxyPre::P2(pre.clone()),
-                ProxyPre::P3(pre) => ProxyPre::P3(pre.clone()),
-            },
+            pre: pre.clone(),
             program,
             template,
             sink,
@@ -382,11 +379,7 @@ impl Instances {
     async fn make_in(&self, Room { memory, place, reserve }: Room) -> wasmtime::Result<Instance> {
         let (stdout, stderr) = self.sink.outputs();
         let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
-        let engine = match &self.pre {
-            ProxyPre::P2(pre) => pre.engine(),
-            ProxyPre::P3(pre) => pre.engine(),
-        };
-        let mut store = new_store(engine, guest);
+        let mut store = new_store(self.pre.engine(), guest);
         let proxy = self.pre.instantiate_async(&mut store).await?;
         self.largest.fetch_max(store.data().memory.held(), Ordering::Relaxed);
         Ok(Instance { store, proxy, served: 0, _place: place, warm: None, reserve })
@@ -482,6 +475,7 @@ impl Instance {
                 })?;
                 proxy.wasi_http_incoming_handler().call_handle(&mut self.store, request, out).await
             }
+            Proxy::Spin(handler) => handler.handle(&mut self.store, request).await.map(|answer| reply.send(Ok(answer))),
             Proxy::P3(service) => self
                 .store
                 .run_concurrent(async |accessor| {

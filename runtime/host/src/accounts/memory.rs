@@ -368,6 +368,13 @@ impl MemoryMeter {
         Self { account, held: 0, set_aside: 0, last: 0, lasting: true }
     }
 
+    /// An empty meter on the same account, for a buffer that the host holds for this Store.
+    pub(crate) fn for_buffer(&self) -> Self {
+        let mut meter = Self::new(self.account.clone());
+        meter.lasting = self.lasting;
+        meter
+    }
+
     /// Bytes that this Store holds.
     pub fn held(&self) -> u64 {
         self.held
