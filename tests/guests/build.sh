@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Rebuilds the .wasm files of the test guests and records which sources they were built from.
 # Needs the WASI targets (`rustup target add wasm32-wasip1 wasm32-wasip2`).
+# Needs the targets wasm32-wasip1 and wasm32-wasip2 (`rustup target add wasm32-wasip1 wasm32-wasip2`).
 set -euo pipefail
 cd "$(dirname "$0")"
 # Panic messages name source files: without where they lie on this machine.
@@ -21,6 +22,8 @@ cp "$out/tls3.wasm" tls3.wasm
 cargo build --release --locked --target wasm32-wasip1 -p posix -p tool
 cp "$out/../../wasm32-wasip1/release/posix.wasm" posix.wasm
 cp "$out/../../wasm32-wasip1/release/tool.wasm" tool1.wasm
+cargo build --release --locked --target wasm32-wasip1 -p spin_module
+cp "$out/../../wasm32-wasip1/release/spin_module.wasm" spin_module.wasm
 # Its debug information stays, with paths as they are from here.
 rustc --edition 2024 --crate-name lines --target wasm32-wasip2 -g -C opt-level=s -C panic=abort \
     -C link-self-contained=no -C link-arg=--export=_start --remap-path-prefix="$PWD=" -o lines.wasm lines/src/main.rs
