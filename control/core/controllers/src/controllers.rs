@@ -17,6 +17,7 @@ pub use network::address_pool::is_pool;
 pub use nodes::node_ipam::is_cluster_cidr;
 pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
 pub(crate) use scaling::node_groups::NodeGroupMemory;
+pub use workloads::spin_app::spin_app_definition;
 
 use crate::plan::Controller;
 
@@ -62,4 +63,5 @@ pub(crate) static CONTROLLERS: &[Controller] = &[
     storage::volume_protection::CLAIMS,
     storage::volume_protection::VOLUMES,
     storage::ephemeral_volume::CONTROLLER,
+    workloads::spin_app::CONTROLLER,
 ];

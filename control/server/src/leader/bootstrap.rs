@@ -1,6 +1,6 @@
 //! Creates the default objects of a cluster: the token signing key, the namespaces, the Service `kubernetes` and its
-//! ServiceCIDR, a StorageClass, an IngressClass, the Gateway API's kinds, the system PriorityClasses and the default
-//! roles.
+//! ServiceCIDR, a StorageClass, an IngressClass, the Gateway API's kinds and SpinApp, the system PriorityClasses and
+//! the default roles.
 
 use crate::access::accounts;
 use crate::aggregation;
@@ -33,7 +33,7 @@ const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-no
 pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
     // In a task of their own, for another processor: they cost as much as all the others.
     let mut definitions = JoinSet::new();
-    definitions.spawn(define_gateways(leader.clone()));
+    definitions.spawn(define_kinds(leader.clone()));
     let namespace = |name| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
     let namespaces = try_join_all(NAMESPACES.map(|name| create_missing(leader, namespace(name))));
     try_join!(
@@ -46,14 +46,14 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
     let flows = default_flows().map(|tree| (tree, refresh_default_flow as Refresh));
     let classes = system_priority_classes().chain([ingress_class(), local_class()]).map(|tree| (tree, keep as Refresh));
     let renewed = try_join_all(classes.chain(roles).chain(flows).map(|(tree, refresh)| renew(leader, tree, refresh)));
-    let gateways = async {
+    let kinds = async {
         // A cluster is of use without them.
         if let Some(Ok(Err(error))) = definitions.join_next().await {
-            tracing::warn!(error = error.message, "creating the Gateway API's CustomResourceDefinitions failed");
+            tracing::warn!(error = error.message, "creating the default CustomResourceDefinitions failed");
         }
         Ok(())
     };
-    try_join!(renewed, gateways, publish_service_range(leader), publish_authentication(leader)).map(drop)
+    try_join!(renewed, kinds, publish_service_range(leader), publish_authentication(leader)).map(drop)
 }
 
 /// The ranges that the addresses of Services are from. A cluster that began with one keeps it until somebody adds the second.
@@ -259,8 +259,8 @@ fn api_slices(members: &[(Member, bool)]) -> Vec<Tree> {
     slices.collect()
 }
 
-/// Defines the kinds of the Gateway API, unless somebody has done it.
-async fn define_gateways(leader: Arc<Leader>) -> Result<(), ApiError> {
+/// Defines the kinds of the Gateway API and SpinApp, unless somebody has done it.
+async fn define_kinds(leader: Arc<Leader>) -> Result<(), ApiError> {
     let name = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let Some(kind) = Kinds::built_in().by_kind(name.0, name.1) else { return Ok(()) };
     let define = async |tree: Tree| {
@@ -271,7 +271,8 @@ async fn define_gateways(leader: Arc<Leader>) -> Result<(), ApiError> {
         let apply = plan::Apply { config: &tree, manager: gateway_api::MANAGER, force: true, of: plan::Part::Main };
         leader.admission.write(kind, false, |ctx| plan::apply(ctx, kind, name, apply)).await.map(drop)
     };
-    try_join_all(gateway_api::definitions().map(define)).await.map(drop)
+    let definitions = gateway_api::definitions().chain([dhow_controllers::spin_app_definition()]);
+    try_join_all(definitions.map(define)).await.map(drop)
 }
 
 /// The class of Ingresses that nodes serve, and of those that name none. Deleted, it comes back with the next leader.

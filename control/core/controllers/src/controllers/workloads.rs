@@ -11,5 +11,6 @@ pub(super) mod job;
 pub(super) mod pod_gc;
 pub(super) mod pods;
 pub(super) mod replicaset;
+pub(super) mod spin_app;
 pub(super) mod statefulset;
 pub(super) mod ttl_after_finished;
