@@ -170,7 +170,10 @@ async fn spans_of_a_guest_join_its_request_under_its_own_name() {
     let (rig, net) = (Rig::with(|config| config.spans = tracer), Net::new());
     let _llm = net.forward("llm", 80, server.port);
     let container = start(&rig, &net, with_llm()).await;
-    let (mut sender, _driver) = net.connect(GUEST).await;
+    // Requests from the node itself count as probes, which have no spans.
+    let stream = net.pod(3).connect(GUEST.parse().unwrap()).await.unwrap();
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
+    let _driver = tokio::spawn(connection);
     let mut traced = request("/traced-infer", "");
     traced.headers_mut().insert("traceparent", format!("00-{TRACE}-00000000000000cc-01").parse().unwrap());
     let parents = sender.send_request(traced).await.unwrap().into_body().collect().await.unwrap().to_bytes();
@@ -200,7 +203,8 @@ async fn spans_of_a_guest_join_its_request_under_its_own_name() {
     // An outgoing request is a child of the guest's span while that is open, and of the request's span afterwards.
     let outer = outer["spanId"].as_str().unwrap();
     assert_eq!(parents, format!("00-{TRACE}-00000000000000aa-01 3+5 00-{TRACE}-{outer}-01 3+5"));
-    net.request(GUEST, "/spans/5000", "").await;
+    sender.ready().await.unwrap();
+    sender.send_request(request("/spans/5000", "")).await.unwrap();
     assert_eq!(output(&container), "WARN  wasi:otel: spans beyond 512 a second are dropped\n");
 }
 
