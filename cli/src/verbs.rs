@@ -61,6 +61,8 @@ pub(crate) mod scale;
 pub(crate) mod server;
 #[cfg(feature = "control")]
 pub(crate) mod set;
+#[cfg(feature = "control")]
+mod site;
 pub(crate) mod spans;
 #[cfg(feature = "control")]
 pub(crate) mod status;

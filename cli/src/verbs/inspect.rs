@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail};
 use dhow_engine::Description;
 use dhow_image::{Image, Keyring, Registries, Sources, Store};
 use dhow_runtime_contract::{EntryPoint, HTTP_PORT_DEFAULT, PullPolicy};
+use dhow_toolbox::static_server;
 use serde_json::{Value as Tree, json};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -48,6 +49,10 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             let image = (dhow_toolbox::IMAGE.to_owned(), dhow_toolbox::digest());
             vec![Found { bytes: dhow_toolbox::wasm(), image: Some(image), ..Found::default() }]
         }
+        Source::StaticServer => {
+            let image = (static_server::IMAGE.to_owned(), static_server::digest());
+            vec![Found { bytes: static_server::wasm(), image: Some(image), ..Found::default() }]
+        }
         Source::Image => pull(&args, global).await?,
     };
     for (number, found) in all.iter().enumerate() {
@@ -68,6 +73,7 @@ enum Source<'a> {
     File(&'a Path),
     /// What every node has, and no registry.
     Toolbox,
+    StaticServer,
     Image,
 }
 
@@ -81,6 +87,8 @@ fn source(program: &str) -> Source<'_> {
         Source::File(path)
     } else if dhow_toolbox::is_image(program) {
         Source::Toolbox
+    } else if static_server::is_image(program) {
+        Source::StaticServer
     } else {
         Source::Image
     }

@@ -2,6 +2,7 @@
 
 use crate::kube::{Global, Session};
 use crate::output;
+use crate::verbs::site;
 use anyhow::{Context as _, bail};
 use dhow_engine::{Description, LoadError};
 use dhow_image::{IMAGE_BYTES_MAX, Reference, Upload};
@@ -20,6 +21,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let upload = match args.file.is_dir() {
+        true if site::is_site(&args.file) => site::pack(&args.file)?,
         true => dhow_image::pack(&args.file)?,
         false => read(&args.file)?.into(),
     };

@@ -5,7 +5,7 @@
 
 use crate::kube::{Global, Session, escape, items};
 use crate::output;
-use crate::verbs::{inspect, push, rollout};
+use crate::verbs::{inspect, push, rollout, site};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::run::{Application, RunOptions, StartupState};
 use dhow_client::{ClientError, Event, PatchType, resource_path};
@@ -49,12 +49,19 @@ pub(crate) struct Args {
     no_wait: bool,
 }
 
-pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    check_image(&args.image)?;
+pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
+    let is_site = site::is_site(Path::new(&args.image));
+    if !is_site {
+        check_image(&args.image)?;
+    }
     let shape = RunOptions { port: args.port, replicas: args.replicas, is_internal: args.internal };
     // A name that the server would refuse is refused before anything is pushed.
     Application::check_name(&args.name)?;
     let session = global.session()?;
+    if is_site {
+        let dir = std::mem::replace(&mut args.image, format!("{}:site", args.name));
+        push::push(&session, (Path::new(&dir), site::pack(Path::new(&dir))?), &args.image).await?;
+    }
     let program = Program::find(&session, &args).await?;
     let application = Application {
         name: args.name.clone(),
@@ -102,7 +109,10 @@ impl Program {
             return Ok(Self { image, is_pinned: true, entry });
         }
         let others = Self { image: args.image.clone(), is_pinned: false, entry: None };
-        if args.image.starts_with("file://") || dhow_toolbox::is_image(&args.image) {
+        if args.image.starts_with("file://")
+            || dhow_toolbox::is_image(&args.image)
+            || dhow_toolbox::static_server::is_image(&args.image)
+        {
             return Ok(others);
         }
         let reference: Reference = args.image.parse()?;

@@ -4,6 +4,7 @@
 //! `prepare` and `images`) start a container, `sandbox` tracks running containers, and `container_files` builds a
 //! container's file system. `exec` and `toolbox` run commands alongside it.
 
+mod built_in;
 pub(crate) mod compact_pod;
 pub(crate) mod container_files;
 mod env_files;

@@ -29,7 +29,7 @@ mod store;
 pub use config::{ConfigError, Registries, Thresholds};
 pub use credentials::{Credential, InvalidKeyring, Keyring};
 pub use manifest::Defaults;
-pub use pack::{PackError, pack};
+pub use pack::{PackError, pack, pack_site};
 pub use pull::{PullError, Sources};
 pub use push::{PushError, Upload, push};
 pub use reference::{InvalidReference, Reference};

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use tar::{Builder, HeaderMode};
+use tar::{Builder, Header, HeaderMode};
 
 use crate::IMAGE_BYTES_MAX;
 use crate::push::{Layer, Upload};
@@ -45,14 +45,37 @@ pub fn pack(dir: &Path) -> Result<Upload, PackError> {
     let [program] = programs.as_slice() else {
         return Err(PackError::Programs { dir: dir.to_owned(), found: programs.len() });
     };
-    let mut archive = Builder::new(Vec::new());
-    archive.mode(HeaderMode::Deterministic);
-    archive.follow_symlinks(false);
-    add(&mut archive, dir, dir)?;
+    let mut archive = new_archive();
+    add(&mut archive, dir, dir, &|name| Some(name.to_owned()))?;
     let archive = archive.into_inner().map_err(|source| PackError::Io { path: dir.to_owned(), source })?;
     let entrypoint = format!("/{}", program.file_name().unwrap_or_default().to_string_lossy());
     let program = fs::read(program).map_err(|source| PackError::Io { path: program.clone(), source })?;
     Ok(Upload { program: program.into(), files: Some(Layer { archive: Bytes::from(archive), entrypoint }) })
+}
+
+/// Packs a static site as `/www`, with `server` as the program. Dot files such as `.git` and `.env` are left out, except
+/// for `.well-known`.
+pub fn pack_site(dir: &Path, server: Vec<u8>) -> Result<Upload, PackError> {
+    const SERVER: &str = "static.wasm";
+    let failed = |source| PackError::Io { path: dir.to_owned(), source };
+    let (mut archive, mut header) = (new_archive(), Header::new_gnu());
+    header.set_size(server.len() as u64);
+    header.set_mode(0o644);
+    archive.append_data(&mut header, SERVER, &server[..]).map_err(failed)?;
+    let place = |name: &Path| {
+        let is_hidden = name.file_name().is_some_and(|last| last.as_encoded_bytes().starts_with(b"."));
+        (!is_hidden || name == Path::new(".well-known")).then(|| Path::new("www").join(name))
+    };
+    add(&mut archive, dir, dir, &place)?;
+    let layer = Layer { archive: archive.into_inner().map_err(failed)?.into(), entrypoint: format!("/{SERVER}") };
+    Ok(Upload { program: server.into(), files: Some(layer) })
+}
+
+fn new_archive() -> Builder<Vec<u8>> {
+    let mut archive = Builder::new(Vec::new());
+    archive.mode(HeaderMode::Deterministic);
+    archive.follow_symlinks(false);
+    archive
 }
 
 /// The paths of what is in a directory, in the order of their names.
@@ -64,17 +87,23 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>, PackError> {
     Ok(found)
 }
 
-fn add(archive: &mut Builder<Vec<u8>>, root: &Path, dir: &Path) -> Result<(), PackError> {
+/// `place` maps a path below `root` to its path in the archive, or leaves it out.
+fn add(
+    archive: &mut Builder<Vec<u8>>,
+    root: &Path,
+    dir: &Path,
+    place: &dyn Fn(&Path) -> Option<PathBuf>,
+) -> Result<(), PackError> {
     for path in entries(dir)? {
         let failed = |source| PackError::Io { path: path.clone(), source };
-        let name = path.strip_prefix(root).unwrap_or(&path);
+        let Some(name) = place(path.strip_prefix(root).unwrap_or(&path)) else { continue };
         let meta = fs::symlink_metadata(&path).map_err(failed)?;
         if meta.is_file() && archive.get_ref().len() as u64 + meta.len() > IMAGE_BYTES_MAX {
             return Err(PackError::TooLarge { dir: root.to_owned() });
         }
         archive.append_path_with_name(&path, name).map_err(failed)?;
         if meta.is_dir() {
-            add(archive, root, &path)?;
+            add(archive, root, &path, place)?;
         }
     }
     Ok(())
@@ -83,6 +112,21 @@ fn add(archive: &mut Builder<Vec<u8>>, root: &Path, dir: &Path) -> Result<(), Pa
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_site_is_packed_without_its_dot_files() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["index.html", ".env", ".git/config", ".well-known/id", "a/.secret"] {
+            let path = dir.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, "x")).unwrap();
+        }
+        let layer = pack_site(dir.path(), b"server".to_vec()).unwrap().files.unwrap();
+        let mut archive = tar::Archive::new(&*layer.archive);
+        let files =
+            archive.entries().unwrap().map(Result::unwrap).filter(|entry| entry.header().entry_type().is_file());
+        let names: Vec<String> = files.map(|entry| entry.path().unwrap().display().to_string()).collect();
+        assert_eq!(names, ["static.wasm", "www/.well-known/id", "www/index.html"]);
+    }
 
     #[test]
     fn a_directory_with_one_program_is_an_image() {

@@ -3,9 +3,11 @@
 //!
 //! `guest/` holds the source. `build.sh` builds it into `toolbox.wasm.gz`, which is committed with the checksums of its
 //! sources. A container uses it through the image [`IMAGE`]; a command executed in any container resolves to it by the
-//! names in [`APPLETS`].
+//! names in [`APPLETS`]. [`static_server`] is a second built-in image.
 //!
 //! Invariants: data only. The caller that starts the program provides the sandbox.
+
+pub mod static_server;
 
 use std::io::Read;
 
@@ -19,8 +21,12 @@ static PACKED: &[u8] = include_bytes!("../toolbox.wasm.gz");
 
 /// The program. It is unpacked at each call.
 pub fn wasm() -> Vec<u8> {
+    unpack(PACKED)
+}
+
+fn unpack(packed: &[u8]) -> Vec<u8> {
     let mut wasm = Vec::new();
-    GzDecoder::new(PACKED).read_to_end(&mut wasm).expect("the embedded program is valid gzip");
+    GzDecoder::new(packed).read_to_end(&mut wasm).expect("the embedded program is valid gzip");
     wasm
 }
 
@@ -38,8 +44,12 @@ const RECORD: &str = include_str!("../built.txt");
 
 /// The digest of [`wasm`], `sha256:…`.
 pub fn digest() -> String {
-    let line = RECORD.lines().find(|line| line.ends_with("  toolbox.wasm"));
-    let hash = line.and_then(|line| line.split(' ').next()).expect("`built.txt` records the program's digest");
+    recorded_digest(RECORD, "toolbox.wasm")
+}
+
+fn recorded_digest(record: &str, file: &str) -> String {
+    let hash = record.lines().find_map(|line| line.strip_suffix(file)?.strip_suffix("  "));
+    let hash = hash.expect("`built.txt` records the program's digest");
     format!("sha256:{hash}")
 }
 

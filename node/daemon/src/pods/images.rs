@@ -16,6 +16,7 @@ use dhow_types::Chain;
 use tokio::sync::{Notify, Semaphore, mpsc};
 
 use crate::objects::ObjectReader;
+use crate::pods::built_in::BuiltIn;
 use crate::pods::container_files::WritableFile;
 use crate::pods::toolbox::{self, Toolbox};
 use crate::singleflight::Singleflight;
@@ -43,6 +44,7 @@ pub(crate) struct Images {
     pulls: Singleflight<Key, Pulled>,
     pulling: Semaphore,
     toolbox: Toolbox,
+    static_server: BuiltIn,
 }
 
 /// One image for one container.
@@ -62,8 +64,19 @@ impl Images {
         (registries, allow_files): (Registries, bool),
     ) -> Self {
         let (pulls, pulling) = (Singleflight::new(), Semaphore::new(PULLS_MAX));
-        let toolbox = Toolbox::new(store.dir());
-        Self { store, opened: Instant::now(), client, registries, engine, allow_files, pulls, pulling, toolbox }
+        let (toolbox, static_server) = (Toolbox::new(store.dir()), BuiltIn::static_server(store.dir()));
+        Self {
+            store,
+            opened: Instant::now(),
+            client,
+            registries,
+            engine,
+            allow_files,
+            pulls,
+            pulling,
+            toolbox,
+            static_server,
+        }
     }
 
     /// The node's store.
@@ -91,7 +104,10 @@ impl Images {
     ) -> Result<(Image, PulledImage), PullFault> {
         let PullRequest { image: name, policy, pod, warn } = wanted;
         if dhow_toolbox::is_image(name) {
-            return self.toolbox.pulled().await.map_err(|err| PullFault::Failed(err.to_string()));
+            return self.toolbox.built_in.pulled().await.map_err(|err| PullFault::Failed(err.to_string()));
+        }
+        if dhow_toolbox::static_server::is_image(name) {
+            return self.static_server.pulled().await.map_err(|err| PullFault::Failed(err.to_string()));
         }
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
         // A node without its control nodes has no secrets to show, and pods go on with what they had.
@@ -161,7 +177,7 @@ impl Images {
     /// The toolbox, for an image that it stands in for.
     async fn toolbox_for(&self, name: &str) -> Result<(Image, PulledImage), PullFault> {
         let failed = |err: std::io::Error| PullFault::Failed(err.to_string());
-        let (_, pulled) = self.toolbox.pulled().await.map_err(failed)?;
+        let (_, pulled) = self.toolbox.built_in.pulled().await.map_err(failed)?;
         Ok((self.toolbox.stand_in(name).await.map_err(failed)?, pulled))
     }
 
@@ -191,7 +207,7 @@ impl Images {
 
     /// The image that every node has.
     pub(crate) async fn toolbox(&self) -> Result<Image, String> {
-        let image = self.toolbox.image().await;
+        let image = self.toolbox.built_in.image().await;
         image.map_err(|err| format!("cannot write the toolbox to the node's disk: {err}"))
     }
 

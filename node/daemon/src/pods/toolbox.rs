@@ -6,21 +6,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use dhow_agent::ContainerRef;
 use dhow_agent::ephemeral::is_ephemeral;
 use dhow_agent::eviction::{Availability, memory_volume_limits};
 use dhow_agent::k8s::Pod;
-use dhow_agent::{ContainerRef, PulledImage};
 use dhow_engine::Container;
-use dhow_files::{Access, walk};
+use dhow_files::walk;
 use dhow_image::{Defaults, Image};
 use dhow_runtime_contract::{Exit, Mount};
 use parking_lot::Mutex;
 use tokio::fs;
-use tokio::sync::OnceCell;
 
 use crate::layout::Layout;
 use crate::node::disk_use::{self, DiskUse};
 use crate::node::host;
+use crate::pods::built_in::BuiltIn;
 use crate::pods::container_files::ContainerFiles;
 use crate::pods::sandbox::Sandbox;
 use crate::shared::Shared;
@@ -42,11 +42,9 @@ const ABSENT_FOR: Duration = Duration::from_secs(600);
 /// Names of which that is remembered; when it is full, it starts over.
 const ABSENT_MAX: usize = 64;
 
-/// The program, as an image of the node. It is written to the disk when it is first asked for: compiled code is kept by
-/// files and their digests.
+/// The program, as an image of the node.
 pub(crate) struct Toolbox {
-    file: PathBuf,
-    image: OnceCell<Image>,
+    pub(crate) built_in: BuiltIn,
     /// The images that it stands in for, and since when.
     absent: Mutex<BTreeMap<String, Instant>>,
 }
@@ -54,38 +52,12 @@ pub(crate) struct Toolbox {
 impl Toolbox {
     /// To be kept in this directory.
     pub(crate) fn new(dir: &Path) -> Self {
-        Self { file: dir.join("toolbox.wasm"), image: OnceCell::new(), absent: Mutex::default() }
-    }
-
-    /// The image.
-    pub(crate) async fn image(&self) -> io::Result<Image> {
-        let image = self.image.get_or_try_init(|| async {
-            let file = self.file.clone();
-            let write = move || {
-                let wasm = dhow_toolbox::wasm();
-                dhow_files::write(&file, &wasm, Access::Public)?;
-                Ok::<_, io::Error>(wasm.len() as u64)
-            };
-            let size = tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??;
-            let digest = dhow_toolbox::digest();
-            Ok::<_, io::Error>(Image {
-                reference: dhow_toolbox::IMAGE.to_owned(),
-                manifest: digest.clone(),
-                digest,
-                path: self.file.clone(),
-                files: None,
-                size,
-                already_present: true,
-                defaults: Defaults::default(),
-                others: Vec::new(),
-            })
-        });
-        image.await.cloned()
+        Self { built_in: BuiltIn::toolbox(dir), absent: Mutex::default() }
     }
 
     /// The toolbox in the place of another image; without a command it is a shell.
     pub(crate) async fn stand_in(&self, name: &str) -> io::Result<Image> {
-        let image = self.image().await?;
+        let image = self.built_in.image().await?;
         let mut absent = self.absent.lock();
         if absent.len() >= ABSENT_MAX {
             absent.clear();
@@ -98,19 +70,6 @@ impl Toolbox {
     pub(crate) fn stands_in_for(&self, name: &str) -> bool {
         let absent = self.absent.lock();
         absent.get(name).is_some_and(|since| since.elapsed() < ABSENT_FOR)
-    }
-
-    /// The image, as something that was pulled.
-    pub(crate) async fn pulled(&self) -> io::Result<(Image, PulledImage)> {
-        let image = self.image().await?;
-        let name = dhow_toolbox::IMAGE.trim_end_matches(":latest");
-        let pulled = PulledImage {
-            image_id: format!("{name}@{}", image.digest),
-            size: image.size,
-            already_present: true,
-            took_ms: 0,
-        };
-        Ok((image, pulled))
     }
 }
 

@@ -18,6 +18,7 @@ mod rig;
 mod serving;
 mod sockets;
 mod spin_programs;
+mod static_server;
 mod stores;
 mod toolbox;
 mod toolchains;

@@ -11,7 +11,13 @@ const WASM_BYTES_MAX: usize = 1_200_000;
 
 #[test]
 fn the_program_is_built_from_the_sources_beside_it() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+    check("", "guest/", "toolbox.wasm", &dhow_toolbox::wasm());
+    check("static/", "", "static.wasm", &dhow_toolbox::static_server::wasm());
+}
+
+/// `home` holds `build.sh` and `built.txt`, and `sources` is relative to it.
+fn check(home: &str, sources: &str, name: &str, wasm: &[u8]) {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join(home);
     let record = fs::read_to_string(dir.join("built.txt")).unwrap();
     let recorded: BTreeMap<PathBuf, String> = record
         .lines()
@@ -19,9 +25,8 @@ fn the_program_is_built_from_the_sources_beside_it() {
         .map(|(hash, name)| (PathBuf::from(name), hash.to_owned()))
         .collect();
     let hash = |bytes: &[u8]| Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let wasm = dhow_toolbox::wasm();
-    let mut found = BTreeMap::from([(PathBuf::from("toolbox.wasm"), hash(&wasm))]);
-    let mut open = ["guest/src", "guest/Cargo.toml", "guest/Cargo.lock"].map(PathBuf::from).to_vec();
+    let mut found = BTreeMap::from([(PathBuf::from(name), hash(wasm))]);
+    let mut open = ["src", "Cargo.toml", "Cargo.lock"].map(|path| Path::new(sources).join(path)).to_vec();
     while let Some(path) = open.pop() {
         if dir.join(&path).is_dir() {
             let entries = fs::read_dir(dir.join(&path)).unwrap();
@@ -31,6 +36,6 @@ fn the_program_is_built_from_the_sources_beside_it() {
         let bytes = fs::read(dir.join(&path)).unwrap();
         found.insert(path, hash(&bytes));
     }
-    assert_eq!(found, recorded, "run `runtime/toolbox/build.sh`");
+    assert_eq!(found, recorded, "run `runtime/toolbox/{home}build.sh`");
     assert!(wasm.len() < WASM_BYTES_MAX, "{} bytes", wasm.len());
 }

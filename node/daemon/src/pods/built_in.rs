@@ -1,0 +1,66 @@
+//! Images whose program is part of the binary.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use dhow_agent::PulledImage;
+use dhow_files::Access;
+use dhow_image::{Defaults, Image};
+use dhow_toolbox::static_server;
+use tokio::sync::OnceCell;
+
+/// One such image. Its program is written to the disk on first use, because the engine loads programs from files.
+pub(crate) struct BuiltIn {
+    name: &'static str,
+    wasm: fn() -> Vec<u8>,
+    digest: fn() -> String,
+    file: PathBuf,
+    image: OnceCell<Image>,
+}
+
+impl BuiltIn {
+    /// The toolbox, to be kept in this directory.
+    pub(crate) fn toolbox(dir: &Path) -> Self {
+        let (file, image) = (dir.join("toolbox.wasm"), OnceCell::new());
+        Self { name: dhow_toolbox::IMAGE, wasm: dhow_toolbox::wasm, digest: dhow_toolbox::digest, file, image }
+    }
+
+    /// The static file server, to be kept in this directory.
+    pub(crate) fn static_server(dir: &Path) -> Self {
+        let (file, image) = (dir.join("static.wasm"), OnceCell::new());
+        Self { name: static_server::IMAGE, wasm: static_server::wasm, digest: static_server::digest, file, image }
+    }
+
+    pub(crate) async fn image(&self) -> io::Result<Image> {
+        let image = self.image.get_or_try_init(|| async {
+            let (file, wasm) = (self.file.clone(), self.wasm);
+            let write = move || {
+                let wasm = wasm();
+                dhow_files::write(&file, &wasm, Access::Public)?;
+                Ok::<_, io::Error>(wasm.len() as u64)
+            };
+            let size = tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??;
+            let digest = (self.digest)();
+            Ok::<_, io::Error>(Image {
+                reference: self.name.to_owned(),
+                manifest: digest.clone(),
+                digest,
+                path: self.file.clone(),
+                files: None,
+                size,
+                already_present: true,
+                defaults: Defaults::default(),
+                others: Vec::new(),
+            })
+        });
+        image.await.cloned()
+    }
+
+    /// The image, as the result of a pull.
+    pub(crate) async fn pulled(&self) -> io::Result<(Image, PulledImage)> {
+        let image = self.image().await?;
+        let image_id = format!("{}@{}", self.name.trim_end_matches(":latest"), image.digest);
+        let pulled = PulledImage { image_id, size: image.size, already_present: true, took_ms: 0 };
+        Ok((image, pulled))
+    }
+}

@@ -1,0 +1,46 @@
+//! Media types by file extension.
+
+/// The content type of a file, and whether compressing it pays.
+pub(crate) fn of(path: &str) -> (&'static str, bool) {
+    let extension = path.rsplit_once('.').map_or("", |(_, extension)| extension).to_ascii_lowercase();
+    match extension.as_str() {
+        "html" | "htm" => ("text/html; charset=utf-8", true),
+        "css" => ("text/css; charset=utf-8", true),
+        "js" | "mjs" | "cjs" => ("text/javascript; charset=utf-8", true),
+        "txt" => ("text/plain; charset=utf-8", true),
+        "md" => ("text/markdown; charset=utf-8", true),
+        "csv" => ("text/csv; charset=utf-8", true),
+        "ics" => ("text/calendar; charset=utf-8", true),
+        "vtt" => ("text/vtt; charset=utf-8", true),
+        "json" | "map" => ("application/json", true),
+        "webmanifest" => ("application/manifest+json", true),
+        "yaml" | "yml" => ("application/yaml", true),
+        "xml" => ("application/xml", true),
+        "xhtml" => ("application/xhtml+xml", true),
+        "rss" => ("application/rss+xml", true),
+        "atom" => ("application/atom+xml", true),
+        "wasm" => ("application/wasm", true),
+        "svg" => ("image/svg+xml", true),
+        "ico" => ("image/x-icon", true),
+        "bmp" => ("image/bmp", true),
+        "ttf" => ("font/ttf", true),
+        "otf" => ("font/otf", true),
+        "woff" => ("font/woff", false),
+        "woff2" => ("font/woff2", false),
+        "png" => ("image/png", false),
+        "jpg" | "jpeg" => ("image/jpeg", false),
+        "gif" => ("image/gif", false),
+        "webp" => ("image/webp", false),
+        "avif" => ("image/avif", false),
+        "mp3" => ("audio/mpeg", false),
+        "m4a" => ("audio/mp4", false),
+        "ogg" | "opus" => ("audio/ogg", false),
+        "wav" => ("audio/wav", false),
+        "mp4" => ("video/mp4", false),
+        "webm" => ("video/webm", false),
+        "pdf" => ("application/pdf", false),
+        "zip" => ("application/zip", false),
+        "gz" | "tgz" => ("application/gzip", false),
+        _ => ("application/octet-stream", false),
+    }
+}
