@@ -22,6 +22,7 @@ mod operators;
 mod pods;
 mod policies;
 mod released;
+mod sites;
 mod traces;
 mod volumes;
 mod webhooks;
