@@ -14,14 +14,15 @@ use dhow_spans::Tracer;
 use dhow_switch::PodNet;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::mpsc;
 
 use crate::compile::cache::Cache;
-use crate::compile::linkers::{EngineFamily, HTTP_INSTANCES_MAX, Linkers};
+use crate::compile::linkers::{HTTP_INSTANCES_MAX, Linkers};
+use crate::compile::loader::Loader;
 use crate::compile::process::Compiler;
-use crate::compile::program::{Linked, LoadError, Program};
-use crate::compile::remote_compiler::{CodeRequest, NotCompiled, RemoteCompiler};
-use crate::compile::target::{Code, CodeSettings};
+use crate::compile::program::{LoadError, Program};
+use crate::compile::progress::CompileStage;
+use crate::compile::target::Code;
 use crate::container::{self, Container, Io};
 use crate::cpu::balance::Balance;
 use crate::cpu::lane::Lane;
@@ -33,8 +34,6 @@ use crate::io::logs::LogWriter;
 use crate::serve::connection_timeouts::begin_turn;
 use crate::serve::instance_slots::InstanceSlots;
 
-/// Programs that are compiled at a time. One uses all cores by itself and, for 12 MiB, 370 MB of memory.
-const COMPILERS_MAX: usize = 1;
 /// Threads for guests' file operations. A slow disk fills them and then makes guests wait, not the node.
 const FILE_THREADS_MAX: usize = 32;
 /// Default of [`Config::linger_max`]: enough for a handler to finish its work, and a Pod's default grace period.
@@ -116,10 +115,7 @@ pub struct Engine {
 }
 
 struct Inner {
-    cache: Arc<Cache>,
-    compilers: Arc<Semaphore>,
-    /// Programs by digest, as long as something uses them.
-    programs: Mutex<BTreeMap<String, Slot>>,
+    loader: Arc<Loader>,
     containers: Mutex<BTreeMap<u64, Container>>,
     next_id: AtomicU64,
     instance_slots: InstanceSlots,
@@ -138,9 +134,6 @@ struct Inner {
     handle: Handle,
     runtime: Mutex<Option<Runtime>>,
 }
-
-/// The place of one program. Its lock makes those who ask at the same time wait for one compilation.
-type Slot = Arc<tokio::sync::Mutex<Weak<Linked>>>;
 
 impl Engine {
     /// Makes the engines and starts the threads.
@@ -175,9 +168,7 @@ impl Engine {
             .map_err(failed)?;
         let engine = Engine {
             inner: Arc::new(Inner {
-                cache: Arc::new(cache),
-                compilers: Arc::new(Semaphore::new(COMPILERS_MAX)),
-                programs: Mutex::default(),
+                loader: Loader::new(cache, runtime.handle().clone()),
                 containers: Mutex::default(),
                 next_id: AtomicU64::new(0),
                 instance_slots: InstanceSlots::new(HTTP_INSTANCES_MAX, queue_max),
@@ -204,103 +195,28 @@ impl Engine {
     /// Makes the program in the file `wasm`, whose content has this digest, ready to be started. Compiles it unless
     /// that has been done before.
     pub async fn load(&self, wasm: &Path, digest: &str) -> Result<Program, LoadError> {
-        self.load_with_notify(wasm, digest, Arc::default()).await
+        self.inner.loader.load(wasm, digest, None).await
     }
 
-    /// As [`load`](Self::load), and notifies `compiling` when the program begins to be compiled for this call.
-    pub async fn load_with_notify(
+    /// As [`load`](Self::load), and sends `observer` each stage if the program has to be compiled. A stage that the
+    /// channel has no room for is dropped.
+    pub async fn load_with_progress(
         &self,
         wasm: &Path,
         digest: &str,
-        compiling: Arc<Notify>,
+        observer: mpsc::Sender<CompileStage>,
     ) -> Result<Program, LoadError> {
-        let slot = self.slot(digest);
-        let mut program = slot.lock().await;
-        if let Some(inner) = program.upgrade() {
-            return Ok(Program { inner });
-        }
-        // In a box of its own, so that who starts one more container of a program does not carry the room for this.
-        let inner = Arc::new(Box::pin(self.find_or_compile(wasm, digest, compiling)).await?);
-        *program = Arc::downgrade(&inner);
-        Ok(Program { inner })
-    }
-
-    async fn find_or_compile(&self, wasm: &Path, digest: &str, compiling: Arc<Notify>) -> Result<Linked, LoadError> {
-        let (cache, wasm, digest) = (self.inner.cache.clone(), wasm.to_owned(), digest.to_owned());
-        let found = {
-            let (cache, digest) = (cache.clone(), digest.clone());
-            self.blocking(&wasm, move || cache.find(&digest)).await?
-        };
-        if let Some(linked) = found {
-            return Ok(linked);
-        }
-        let turn = self.inner.compilers.clone().acquire_owned().await;
-        let path = wasm.clone();
-        match cache.compiler().clone() {
-            Compiler::Nowhere => Err(LoadError::NoCompiler),
-            Compiler::Remote(elsewhere) => {
-                let fetched = self.fetch(&elsewhere, path, digest.clone(), compiling).await;
-                fetched.inspect_err(|error| cache.note_refusal(&digest, error))
-            }
-            // Who gives up waiting does not end the compiler, so the turn is the compiler's; and who comes then finds what
-            // it made.
-            _ => {
-                let compile = move || {
-                    let _turn = turn;
-                    if let Some(linked) = cache.find(&digest)? {
-                        return Ok(linked);
-                    }
-                    compiling.notify_one();
-                    cache.compile(&path, &digest)
-                };
-                self.blocking(&wasm, compile).await
-            }
-        }
-    }
-
-    /// Has a program compiled by somebody else.
-    async fn fetch(
-        &self,
-        elsewhere: &RemoteCompiler,
-        wasm: PathBuf,
-        digest: String,
-        compiling: Arc<Notify>,
-    ) -> Result<Linked, LoadError> {
-        let cache = self.inner.cache.clone();
-        let (path, own) = (wasm.clone(), cache.clone());
-        // What cannot run is refused without asking anybody.
-        self.blocking(&wasm, move || own.check(&path)).await?;
-        let to = cache.unnamed(&digest);
-        let settings: Vec<CodeSettings> = cache.codes().iter().map(|code| code.settings()).collect();
-        let wanted = CodeRequest { wasm: wasm.clone(), digest: digest.clone(), settings, to: to.clone(), compiling };
-        let delivered = elsewhere.fetch(wanted).await.map_err(|error| match error {
-            NotCompiled::Refused(detail) => LoadError::Compile { detail },
-            NotCompiled::Failed(why) => LoadError::NotCompiled { why },
-        })?;
-        let family = EngineFamily::of_suffix(&delivered.kind).ok_or_else(|| {
-            let detail = format!("its kind `{}` is unknown to this node", delivered.kind);
-            LoadError::Unfit { detail }
-        })?;
-        self.blocking(&wasm, move || cache.install(&to, &digest, family)).await
+        self.inner.loader.load(wasm, digest, Some(observer)).await
     }
 
     /// The code that was made of programs, by their digests: bytes, and when it was made. Blocks.
     pub fn compiled(&self) -> io::Result<BTreeMap<String, (u64, SystemTime)>> {
-        self.inner.cache.list()
+        self.inner.loader.cache().list()
     }
 
     /// Removes the code of a program, unless it is in use.
     pub async fn forget(&self, digest: &str) {
-        let slot = self.slot(digest);
-        let program = slot.lock().await;
-        if program.strong_count() > 0 {
-            return;
-        }
-        let (cache, of) = (self.inner.cache.clone(), digest.to_owned());
-        let removed = self.inner.handle.spawn_blocking(move || cache.remove(&of)).await;
-        if let Err(error) = removed.unwrap_or_else(|error| Err(io::Error::other(error))) {
-            tracing::warn!(digest, %error, "removing compiled code failed");
-        }
+        self.inner.loader.forget(digest).await;
     }
 
     /// Starts a container. What goes wrong from here on is its exit.
@@ -354,26 +270,6 @@ impl Engine {
         if tokio::time::timeout(SHUTDOWN_MAX, ended).await.is_err() {
             tracing::warn!(left = self.inner.containers.lock().len(), "containers did not exit in time");
         }
-    }
-
-    fn slot(&self, digest: &str) -> Slot {
-        let mut programs = self.inner.programs.lock();
-        programs.retain(|_, slot| {
-            Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|program| program.strong_count() > 0)
-        });
-        programs.entry(digest.to_owned()).or_default().clone()
-    }
-
-    async fn blocking<T: Send + 'static>(
-        &self,
-        wasm: &Path,
-        work: impl FnOnce() -> Result<T, LoadError> + Send + 'static,
-    ) -> Result<T, LoadError> {
-        let done = self.inner.handle.spawn_blocking(work).await;
-        done.unwrap_or_else(|error| {
-            let source = io::Error::other(format!("the compiler aborted: {error}"));
-            Err(LoadError::Io { path: wasm.to_owned(), source })
-        })
     }
 
     pub(crate) fn register(&self, container: Container) -> u64 {
@@ -441,6 +337,7 @@ impl Engine {
 
 impl Drop for Inner {
     fn drop(&mut self) {
+        self.loader.cancel_optimization();
         self.ticker.stop();
         self.lane.stop();
         if let Some(runtime) = self.runtime.lock().take() {

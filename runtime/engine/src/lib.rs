@@ -37,6 +37,7 @@ pub use compile::inspect::{Description, describe};
 pub use compile::pod::{PodComponent, PodProgram, link_in_pod};
 pub use compile::process::{CompileLimits, Compiler, Worker};
 pub use compile::program::{LoadError, Program, explain_imports};
+pub use compile::progress::CompileStage;
 pub use compile::refusals::Refusals;
 pub use compile::remote_compiler::{CodeRequest, CompiledCode, NotCompiled, RemoteCompiler};
 pub use compile::target::{Code, CodeSettings, Target};

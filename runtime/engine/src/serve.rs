@@ -92,9 +92,9 @@ pub(crate) async fn run(
     let reserve = Arc::new(ProbeReserve::new());
     let numbered = programs.iter().zip(templates).enumerate();
     let made = numbered.map(|(number, (Routed { program, .. }, template))| match &program.inner.pre {
-        Pre::Http(pre) => {
+        Pre::Http(_) => {
             let room = (claims.of_program(), pool.clone(), reserve.clone());
-            Ok(Instances::new((number, pre), template, sink.clone(), serving, room, shared.clone()))
+            Ok(Instances::new((number, program.clone()), template, sink.clone(), serving, room, shared.clone()))
         }
         Pre::Command(_) => {
             Err(End::cannot_run("one of its programs is a command and cannot serve requests".to_owned()))

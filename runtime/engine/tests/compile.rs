@@ -1,21 +1,26 @@
 //! Tests compilation in a subprocess. This test re-executes itself as that subprocess, so it has its own `main`.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "helpers of tests fail as tests do, and say what runs")]
 
+#[path = "containers/rig.rs"]
+#[allow(dead_code, reason = "the container tests use the rest")]
+mod rig;
+#[path = "compile/tiers.rs"]
+mod tiers;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 
-use dhow_engine::{CompileLimits, Compiler, Config, Engine, LoadError, Worker, compile_worker};
-use futures_util::FutureExt;
-use tokio::sync::Notify;
+use dhow_engine::{CompileLimits, CompileStage, Compiler, Config, Engine, LoadError, Worker, compile_worker};
+use tokio::sync::mpsc;
 
 const VERB: &str = "compile-worker";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    if let [verb, limits, target] = args.as_slice()
+    if let [verb, control @ .., limits, target] = args.as_slice()
         && verb == VERB
     {
+        control.iter().for_each(|control| tiers::pause_if_asked(control.as_ref(), target));
         return compile_worker(limits.parse().unwrap(), &target.parse().unwrap()).into();
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -24,8 +29,18 @@ fn main() -> ExitCode {
         what_a_child_refuses_is_told_as_by_the_engine().await;
         a_program_that_is_too_costly_ends_its_child_only().await;
         a_refusal_stands_and_a_fault_of_the_node_does_not().await;
+        // Together, because most of their time is the pause before an optimization.
+        tokio::join!(
+            tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http.wasm"),
+            tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http3.wasm"),
+            tiers::quick_code_is_interrupted_metered_and_limited(),
+            tiers::a_program_with_a_feature_that_winch_lacks_is_optimized_at_once(),
+            tiers::a_small_program_does_not_wait_for_large_ones(),
+            tiers::optimization_gives_way_to_a_first_compile_and_outlives_its_command(),
+            tiers::a_handler_that_was_replaced_is_not_optimized(),
+        );
     });
-    println!("test result: ok. 4 passed");
+    println!("test result: ok. 11 passed");
     ExitCode::SUCCESS
 }
 
@@ -57,9 +72,9 @@ async fn a_child_makes_the_same_code_and_is_not_asked_again() {
     );
     let engine = engine(dir.path(), CompileLimits::default());
     for first in [true, false] {
-        let compiling = Arc::new(Notify::new());
-        engine.load_with_notify(&wasm, "sha256:a", compiling.clone()).await.unwrap();
-        assert_eq!(compiling.notified().now_or_never().is_some(), first, "it is told when it is compiled");
+        let (observer, mut stages) = mpsc::channel(2);
+        engine.load_with_progress(&wasm, "sha256:a", observer).await.unwrap();
+        assert_eq!(stages.try_recv().ok(), first.then_some(CompileStage::Compiling), "it is told when it is compiled");
     }
     let names = compiled(dir.path());
     assert!(matches!(names.as_slice(), [one] if one.starts_with("sha256-a.") && one.ends_with(".command.cwasm")));
@@ -146,9 +161,9 @@ async fn a_refusal_stands_and_a_fault_of_the_node_does_not() {
     assert!(matches!(first, LoadError::Compile { .. }), "{first}");
     // Whoever asked the compiler now would not get that answer.
     std::fs::remove_file(&compiler).unwrap();
-    let compiling = Arc::new(Notify::new());
-    let again = engine.load_with_notify(&invalid, "sha256:invalid", compiling.clone()).await.err().unwrap();
-    assert_eq!((again.to_string(), compiling.notified().now_or_never()), (first.to_string(), None));
+    let (observer, mut stages) = mpsc::channel(2);
+    let again = engine.load_with_progress(&invalid, "sha256:invalid", observer).await.err().unwrap();
+    assert_eq!((again.to_string(), stages.try_recv().ok()), (first.to_string(), None));
     assert!(matches!(engine.load(&good, "sha256:good").await, Err(LoadError::Io { .. })));
     std::os::unix::fs::symlink(&this, &compiler).unwrap();
     engine.load(&good, "sha256:good").await.unwrap();

@@ -24,13 +24,18 @@ use wasmtime::component::{Component, Linker};
 
 use crate::compile::linkers::{EngineFamily, Linkers};
 use crate::compile::module;
-use crate::compile::process::{Compiler, read_program};
+use crate::compile::process::{CompileLimits, Compiler, Worker, read_program};
 use crate::compile::program::{self, Linked, LoadError, Pre};
+use crate::compile::queue::Cancellation;
 use crate::compile::refusals::Refusals;
-use crate::compile::target::Code;
+use crate::compile::target::{Code, Target};
 
 /// What code is called whose engine is not known yet.
 const UNNAMED: &str = "unnamed";
+
+/// How many times longer than a first compile an optimization may take by the clock: an hour. Nobody waits for it, and
+/// on a busy node it gets little processor time.
+const OPTIMIZE_WALL_FACTOR: u64 = 12;
 
 /// The directory of compiled code and the engines it is for.
 pub(crate) struct Cache {
@@ -176,14 +181,69 @@ impl Cache {
     /// Compiles a program and keeps the code. Takes seconds and hundreds of MiB for a big program: the caller bounds
     /// how many run at once.
     pub(crate) fn compile(&self, wasm: &Path, digest: &str) -> Result<Linked, LoadError> {
+        let compiled =
+            self.check(wasm).and_then(|()| self.compile_with(&self.compiler, wasm, digest, &Cancellation::default()));
+        compiled.inspect_err(|error| self.note_refusal(digest, error))
+    }
+
+    /// Compiles a program without optimization, and does not keep the code on disk. `None` if that is not possible, as
+    /// for a program with a feature that Winch lacks.
+    pub(crate) fn compile_quickly(&self, wasm: &Path, digest: &str) -> Result<Option<Linked>, LoadError> {
+        // Optimizing in this process could not give way to a first compile.
+        if !cfg!(feature = "compiler") || !matches!(self.compiler, Compiler::Worker(_)) || self.codes[0] != Code::Native
+        {
+            return Ok(None);
+        }
+        self.check(wasm).inspect_err(|error| self.note_refusal(digest, error))?;
+        let file = self.unnamed(digest);
+        let family = self.compiler.compile(wasm, &file, &Target::HostQuick, &Cancellation::default());
+        let linked = family.and_then(|family| {
+            let linker = self.linkers.get_quick(family.wasi).map_err(|why| LoadError::Failed { why })?;
+            self.link(linker, &file, digest, family)
+        });
+        // The mapping outlives the name. A file that cannot be removed is replaced by the optimized code.
+        let _removed = fs::remove_file(&file);
+        match linked {
+            Ok(linked) => Ok(Some(linked)),
+            // Optimizing would cost even more.
+            Err(error @ LoadError::TooCostly { .. }) => {
+                self.note_refusal(digest, &error);
+                Err(error)
+            }
+            Err(error) => {
+                tracing::debug!(digest, %error, "the quick compile failed");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Compiles a program that already runs from quick code, and keeps the result.
+    pub(crate) fn optimize(&self, wasm: &Path, digest: &str, cancellation: &Cancellation) -> Result<Linked, LoadError> {
+        let Compiler::Worker(worker) = &self.compiler else { return Err(LoadError::NoCompiler) };
+        // A refusal under the digest itself would keep the program from starting at all.
+        let key = format!("{digest} optimized");
+        if let Some(refusal) = self.refusals.find(&key, Instant::now()) {
+            return Err(refusal);
+        }
+        let wall_s = worker.limits.wall_s.saturating_mul(OPTIMIZE_WALL_FACTOR);
+        let patient = Compiler::Worker(Worker { limits: CompileLimits { wall_s, ..worker.limits }, ..worker.clone() });
+        self.compile_with(&patient, wasm, digest, cancellation).inspect_err(|error| self.note_refusal(&key, error))
+    }
+
+    fn compile_with(
+        &self,
+        compiler: &Compiler,
+        wasm: &Path,
+        digest: &str,
+        cancellation: &Cancellation,
+    ) -> Result<Linked, LoadError> {
         let unnamed = self.unnamed(digest);
-        let family = self.check(wasm).and_then(|()| self.compiler.compile(wasm, &unnamed, self.codes[0]));
-        let compiled = family.and_then(|family| self.install(&unnamed, digest, family)).map_err(|error| match error {
+        let family = compiler.compile(wasm, &unnamed, &Target::here(self.codes[0]), cancellation);
+        family.and_then(|family| self.install(&unnamed, digest, family)).map_err(|error| match error {
             // It was made for this engine a moment ago: another attempt would come to the same.
             LoadError::Unfit { detail } => LoadError::Compile { detail: format!("its code cannot be used: {detail}") },
             error => error,
-        });
-        compiled.inspect_err(|error| self.note_refusal(digest, error))
+        })
     }
 
     /// Where code is put before it has its name: what it is to be called is known when it is there, for the engine
@@ -213,7 +273,16 @@ impl Cache {
     }
 
     fn open_compiled(&self, path: &Path, digest: &str, family: EngineFamily) -> Result<Linked, LoadError> {
-        let mut linker = self.linker(family)?;
+        self.link(self.linker(family)?, path, digest, family)
+    }
+
+    fn link<'a>(
+        &'a self,
+        mut linker: &'a Linker<Guest>,
+        path: &Path,
+        digest: &str,
+        family: EngineFamily,
+    ) -> Result<Linked, LoadError> {
         if module::is_module(path) {
             return Ok(Linked { digest: digest.to_owned(), pre: module::link(&map_module(linker, path)?)? });
         }

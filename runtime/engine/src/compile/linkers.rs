@@ -77,6 +77,8 @@ impl EngineFamily {
 pub(crate) struct Linkers {
     /// In the order of [`EngineFamily::ALL`].
     made: [OnceLock<Made>; EngineFamily::ALL.len()],
+    /// For quickly compiled programs of WASI 0.2 and 0.3. That code is short-lived, so it gets no pool.
+    quick: [OnceLock<Made>; 2],
     ticker: Arc<Ticker>,
     code: Code,
     /// What the machine itself offers.
@@ -89,10 +91,10 @@ type Made = Result<Linker<Guest>, String>;
 impl Linkers {
     /// Makes those of WASI 0.2 for this kind of code.
     pub(crate) fn new(ticker: Arc<Ticker>, code: Code, interfaces: Vec<HostInterface>) -> wasmtime::Result<Self> {
-        let linkers = Self { made: Default::default(), ticker, code, interfaces };
+        let linkers = Self { made: Default::default(), quick: Default::default(), ticker, code, interfaces };
         for (family, made) in EngineFamily::ALL.into_iter().zip(&linkers.made) {
             if !linkers.is_lazy(family) {
-                let linker = make(family, &linkers.ticker, &linkers.interfaces)?;
+                let linker = make(family, &Target::here(family.code), &linkers.ticker, &linkers.interfaces)?;
                 made.get_or_init(|| Ok(linker));
             }
         }
@@ -113,7 +115,22 @@ impl Linkers {
     pub(crate) fn get(&self, family: EngineFamily) -> Result<&Linker<Guest>, String> {
         let mut all = EngineFamily::ALL.into_iter().zip(&self.made);
         let (_, made) = all.find(|(one, _)| *one == family).expect("all families are listed");
-        made.get_or_init(|| make(family, &self.ticker, &self.interfaces).map_err(|error| format!("{error:#}")))
+        self.get_or_make(made, family, &Target::here(family.code))
+    }
+
+    /// The linker for quickly compiled code. Wasmtime loads it only into an engine that is configured for Winch.
+    pub(crate) fn get_quick(&self, wasi: Wasi) -> Result<&Linker<Guest>, String> {
+        let family = EngineFamily { entry: EntryPoint::Command, wasi, code: Code::Native };
+        self.get_or_make(&self.quick[usize::from(wasi == Wasi::P3)], family, &Target::HostQuick)
+    }
+
+    fn get_or_make<'a>(
+        &self,
+        made: &'a OnceLock<Made>,
+        family: EngineFamily,
+        target: &Target,
+    ) -> Result<&'a Linker<Guest>, String> {
+        made.get_or_init(|| make(family, target, &self.ticker, &self.interfaces).map_err(|error| format!("{error:#}")))
             .as_ref()
             .map_err(Clone::clone)
     }
@@ -125,6 +142,10 @@ pub(crate) fn settings(wasi: Wasi, target: &Target) -> wasmtime::Result<wasmtime
     if let Some(triple) = target.triple() {
         config.target(&triple)?;
     }
+    #[cfg(feature = "compiler")]
+    if *target == Target::HostQuick {
+        config.strategy(wasmtime::Strategy::Winch);
+    }
     config.epoch_interruption(true);
     config.concurrency_support(wasi == Wasi::P3);
     // What a dump needs is noted when a guest traps; it is written only for those that want it.
@@ -135,8 +156,13 @@ pub(crate) fn settings(wasi: Wasi, target: &Target) -> wasmtime::Result<wasmtime
     Ok(config)
 }
 
-fn make(family: EngineFamily, ticker: &Ticker, interfaces: &[HostInterface]) -> wasmtime::Result<Linker<Guest>> {
-    let mut config = settings(family.wasi, &Target::here(family.code))?;
+fn make(
+    family: EngineFamily,
+    target: &Target,
+    ticker: &Ticker,
+    interfaces: &[HostInterface],
+) -> wasmtime::Result<Linker<Guest>> {
+    let mut config = settings(family.wasi, target)?;
     if family.entry == EntryPoint::Http {
         config.allocation_strategy(pool());
     }

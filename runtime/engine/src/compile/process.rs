@@ -14,21 +14,24 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use dhow_files::{Access, NewFile};
 use serde::{Deserialize, Serialize};
 
 use crate::compile::linkers::EngineFamily;
 use crate::compile::program::LoadError;
+use crate::compile::queue::Cancellation;
 use crate::compile::remote_compiler::RemoteCompiler;
-use crate::compile::target::{Code, CodeSettings, Target};
+use crate::compile::target::{CodeSettings, Target};
 
 /// The largest program that is read: a guard against filling memory, far above the biggest seen (a JavaScript engine
 /// with its program, 13 MiB).
 const WASM_BYTES_MAX: u64 = 256 << 20;
 /// How long the parent waits beyond the child's own time: then the child hangs, and is killed.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// How often the parent checks whether the compile has been canceled.
+const CANCELLATION_CHECK: Duration = Duration::from_millis(20);
 /// What a child may say; the rest is thrown away.
 const WORDS_BYTES_MAX: u64 = 256 << 10;
 /// Prefix of the line on standard error that carries the child's report.
@@ -121,20 +124,23 @@ pub(crate) enum CompileReport {
 }
 
 impl Compiler {
-    /// Makes the code of a program that this node itself is to run, and puts it into `target`, whole. Blocks for seconds.
-    pub(crate) fn compile(&self, wasm: &Path, to: &Path, code: Code) -> Result<EngineFamily, LoadError> {
-        self.make(wasm, to, &Target::here(code))
-    }
-
     /// Makes the code of a program for another node, which has asked for such settings, and puts it into the file `to`,
     /// whole. Gives its kind. Blocks for seconds.
     pub fn compile_for(&self, settings: &CodeSettings, wasm: &Path, to: &Path) -> Result<String, LoadError> {
         let target = settings.target();
         let target = target.map_err(|why| LoadError::OtherSettings { settings: settings.to_string(), why })?;
-        self.make(wasm, to, &target).map(|family| family.suffix().to_owned())
+        self.compile(wasm, to, &target, &Cancellation::default()).map(|family| family.suffix().to_owned())
     }
 
-    fn make(&self, wasm: &Path, to: &Path, target: &Target) -> Result<EngineFamily, LoadError> {
+    /// Compiles a program into the file `to`, which appears complete or not at all. Blocks for seconds. Only a worker
+    /// process can be canceled.
+    pub(crate) fn compile(
+        &self,
+        wasm: &Path,
+        to: &Path,
+        target: &Target,
+        cancellation: &Cancellation,
+    ) -> Result<EngineFamily, LoadError> {
         let failed = |path: &Path| {
             let path = path.to_owned();
             move |source| LoadError::Io { path, source }
@@ -151,7 +157,7 @@ impl Compiler {
             }
             Self::Worker(worker) => {
                 let into = file.try_clone().map_err(failed(to))?;
-                worker.run(from, into, target).map_err(failed(&worker.program))??
+                worker.run(from, into, target, cancellation).map_err(failed(&worker.program))??
             }
             Self::Remote(_) | Self::Nowhere => return Err(LoadError::NoCompiler),
         };
@@ -161,7 +167,13 @@ impl Compiler {
 }
 
 impl Worker {
-    fn run(&self, from: File, to: File, target: &Target) -> io::Result<Result<EngineFamily, LoadError>> {
+    fn run(
+        &self,
+        from: File,
+        to: File,
+        target: &Target,
+        cancellation: &Cancellation,
+    ) -> io::Result<Result<EngineFamily, LoadError>> {
         let mut child = Command::new(&self.program)
             .args(&self.args)
             .arg(self.limits.to_string())
@@ -174,7 +186,7 @@ impl Worker {
             .stdout(to)
             .stderr(Stdio::piped())
             .spawn()?;
-        let ended = self.attend(&mut child);
+        let ended = self.attend(&mut child, cancellation);
         // Whatever went wrong, no child is left behind.
         if ended.is_err() {
             child.kill().ok();
@@ -185,7 +197,7 @@ impl Worker {
     }
 
     /// Waits for a child, and kills it when it hangs. Gives what it said.
-    fn attend(&self, child: &mut Child) -> io::Result<(ExitStatus, String)> {
+    fn attend(&self, child: &mut Child, cancellation: &Cancellation) -> io::Result<(ExitStatus, String)> {
         let mut said = child.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let (sender, words) = mpsc::channel();
         thread::Builder::new().name("compile-words".to_owned()).spawn(move || {
@@ -198,15 +210,21 @@ impl Worker {
             }
             sender.send(String::from_utf8_lossy(&text).into_owned()).ok();
         })?;
-        let deadline = Duration::from_secs(self.limits.wall_s) + PATIENCE;
-        let text = match words.recv_timeout(deadline) {
-            Ok(text) => text,
-            Err(RecvTimeoutError::Timeout) => {
-                child.kill()?;
-                child.wait()?;
-                return Ok((ExitStatus::from_raw(CODE_TIME << 8), String::new()));
+        let (began, max) = (Instant::now(), Duration::from_secs(self.limits.wall_s) + PATIENCE);
+        let text = loop {
+            match words.recv_timeout(CANCELLATION_CHECK) {
+                Ok(text) => break text,
+                Err(RecvTimeoutError::Disconnected) => break String::new(),
+                Err(RecvTimeoutError::Timeout) if cancellation.is_requested() => {
+                    return Err(io::ErrorKind::Interrupted.into());
+                }
+                Err(RecvTimeoutError::Timeout) if began.elapsed() >= max => {
+                    child.kill()?;
+                    child.wait()?;
+                    return Ok((ExitStatus::from_raw(CODE_TIME << 8), String::new()));
+                }
+                Err(RecvTimeoutError::Timeout) => {}
             }
-            Err(RecvTimeoutError::Disconnected) => String::new(),
         };
         Ok((child.wait()?, text))
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use dhow_host::{
     Guest, HostInterface, SpinHandlerPre, Wasi, imports_lifecycle, is_known_import, is_stubbed_import, origin_of,
@@ -31,6 +31,8 @@ pub(crate) const ADAPTER: &[u8] = WASI_SNAPSHOT_PREVIEW1_COMMAND_ADAPTER;
 #[derive(Clone)]
 pub struct Program {
     pub(crate) inner: Arc<Linked>,
+    /// Set if `inner` comes from a quick compile: where its optimized replacement will appear.
+    pub(crate) optimized: Option<Arc<OnceLock<Program>>>,
 }
 
 pub(crate) struct Linked {
@@ -87,6 +89,20 @@ impl Pre {
 }
 
 impl Program {
+    pub(crate) fn of(linked: Linked) -> Self {
+        Self { inner: Arc::new(linked), optimized: None }
+    }
+
+    /// The best code that exists now. New instances should use it.
+    pub(crate) fn current(&self) -> &Self {
+        self.optimized.as_ref().and_then(|optimized| optimized.get()).unwrap_or(self)
+    }
+
+    /// Whether new instances run optimized code. A large program starts from a quick compile.
+    pub fn is_optimized(&self) -> bool {
+        self.current().optimized.is_none()
+    }
+
     /// How it is entered.
     pub fn entry(&self) -> EntryPoint {
         match self.inner.pre {

@@ -44,6 +44,8 @@ const PULLEY_32: &str = "pulley32";
 pub enum Target {
     /// This very machine, with all that its processor can do.
     Host,
+    /// The same, with Winch: a quick compile without optimization, which lacks some WebAssembly features.
+    HostQuick,
     /// Any machine of this one's architecture.
     Architecture,
     /// Pulley, for addresses of so many bits.
@@ -63,7 +65,7 @@ impl Target {
     #[cfg(feature = "compiler")]
     pub(crate) fn code(&self) -> Code {
         match self {
-            Self::Host | Self::Architecture => Code::Native,
+            Self::Host | Self::HostQuick | Self::Architecture => Code::Native,
             Self::Pulley(_) => Code::Pulley,
         }
     }
@@ -71,7 +73,7 @@ impl Target {
     /// As the engine is told; nothing for this very machine.
     pub(crate) fn triple(&self) -> Option<String> {
         match self {
-            Self::Host => None,
+            Self::Host | Self::HostQuick => None,
             Self::Architecture => Some(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)),
             Self::Pulley(_) => Some(self.to_string()),
         }
@@ -82,6 +84,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Host => f.write_str("host"),
+            Self::HostQuick => f.write_str("quick"),
             Self::Architecture => f.write_str(std::env::consts::ARCH),
             Self::Pulley(bits) => write!(f, "pulley{bits}"),
         }
@@ -94,12 +97,13 @@ impl FromStr for Target {
     fn from_str(text: &str) -> Result<Self, String> {
         match text {
             "host" => Ok(Self::Host),
+            "quick" => Ok(Self::HostQuick),
             std::env::consts::ARCH => Ok(Self::Architecture),
             PULLEY_64 => Ok(Self::Pulley(64)),
             PULLEY_32 => Ok(Self::Pulley(32)),
             _ => {
                 let here = std::env::consts::ARCH;
-                Err(format!("`{text}` is not one of `host`, `{here}`, `{PULLEY_64}` or `{PULLEY_32}`"))
+                Err(format!("`{text}` is not one of `host`, `quick`, `{here}`, `{PULLEY_64}` or `{PULLEY_32}`"))
             }
         }
     }
@@ -129,7 +133,7 @@ impl CodeSettings {
             ));
         }
         match self.target.parse() {
-            Ok(Target::Host) | Err(_) => {
+            Ok(Target::Host | Target::HostQuick) | Err(_) => {
                 let (target, here) = (&self.target, std::env::consts::ARCH);
                 Err(format!("it compiles for `{here}` and Pulley, not for `{target}`"))
             }
@@ -175,6 +179,7 @@ mod tests {
             ("1.2.3-1-pulley64".to_owned(), "`1.2.3-1` was requested"),
             (format!("{own}-vax"), "not for `vax`"),
             (format!("{own}-host"), "not for `host`"),
+            (format!("{own}-quick"), "not for `quick`"),
         ] {
             let why = text.parse::<CodeSettings>().unwrap().target().unwrap_err();
             assert!(why.contains(part), "{why}");

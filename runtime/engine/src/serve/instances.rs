@@ -27,6 +27,7 @@ use wasmtime_wasi_http::p3::bindings::Service;
 use wasmtime_wasi_http::{FieldMap, WasiBody, WasiHttpView};
 
 use crate::command::{discard, new_store};
+use crate::compile::program::{Pre, Program};
 use crate::container::Shared;
 use crate::io::input::Input;
 use crate::io::output::Sink;
@@ -149,7 +150,8 @@ pub(crate) struct IdlePool {
 
 /// The instances of one program.
 pub(crate) struct Instances {
-    pre: ProxyPre,
+    /// It exports an HTTP handler.
+    code: Program,
     /// The number of the program in its container.
     program: usize,
     template: Template,
@@ -167,7 +169,7 @@ pub(crate) struct Instances {
 
 impl Instances {
     pub(crate) fn new(
-        (program, pre): (usize, &ProxyPre),
+        (program, code): (usize, Program),
         template: Template,
         sink: Sink,
         serving: HttpServing,
@@ -175,7 +177,7 @@ impl Instances {
         shared: Arc<Shared>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            pre: pre.clone(),
+            code,
             program,
             template,
             sink,
@@ -189,6 +191,14 @@ impl Instances {
         })
     }
 
+    /// What new instances are made of: optimized code as soon as it exists.
+    fn pre(&self) -> &ProxyPre {
+        match &self.code.current().inner.pre {
+            Pre::Http(pre) => pre,
+            _ => unreachable!("both compiles of a program have the same exports"),
+        }
+    }
+
     pub(crate) fn serving(&self) -> HttpServing {
         self.serving
     }
@@ -200,7 +210,7 @@ impl Instances {
 
     /// Whether one instance answers several requests at a time.
     pub(crate) fn are_shared(&self) -> bool {
-        self.serving.concurrency > 1 && self.serving.reuse > 1 && matches!(self.pre, ProxyPre::P3(_))
+        self.serving.concurrency > 1 && self.serving.reuse > 1 && matches!(self.pre(), ProxyPre::P3(_))
     }
 
     /// The network of the container's pod.
@@ -377,10 +387,10 @@ impl Instances {
     }
 
     async fn make_in(&self, Room { memory, place, reserve }: Room) -> wasmtime::Result<Instance> {
-        let (stdout, stderr) = self.sink.outputs();
+        let (pre, (stdout, stderr)) = (self.pre(), self.sink.outputs());
         let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
-        let mut store = new_store(self.pre.engine(), guest);
-        let proxy = self.pre.instantiate_async(&mut store).await?;
+        let mut store = new_store(pre.engine(), guest);
+        let proxy = pre.instantiate_async(&mut store).await?;
         self.largest.fetch_max(store.data().memory.held(), Ordering::Relaxed);
         Ok(Instance { store, proxy, served: 0, _place: place, warm: None, reserve })
     }

@@ -1,0 +1,263 @@
+//! Loads each program once: from memory, from the cache on disk, or by compiling it.
+//!
+//! A large program is first compiled with Winch, which takes a seventh of Cranelift's time. A background task then
+//! optimizes it and hands the result to its containers. Only optimized code is kept on disk.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use dhow_runtime_contract::EntryPoint;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, mpsc, oneshot};
+
+use crate::compile::cache::Cache;
+use crate::compile::linkers::EngineFamily;
+use crate::compile::process::Compiler;
+use crate::compile::program::{Linked, LoadError, Program};
+use crate::compile::progress::{CompileStage, Progress};
+use crate::compile::queue::{CompileQueue, Size};
+use crate::compile::remote_compiler::{CodeRequest, NotCompiled, RemoteCompiler};
+use crate::compile::target::CodeSettings;
+
+/// The pause before each attempt to optimize, in which the program starts and serves its first requests undisturbed.
+const OPTIMIZE_AFTER: Duration = Duration::from_secs(2);
+/// Maximum failures of an optimization for reasons outside the program, such as a full disk. After that the program
+/// keeps its quick code until it is loaded again.
+const OPTIMIZE_FAILURES_MAX: u32 = 3;
+
+/// The programs of a node.
+pub(crate) struct Loader {
+    cache: Cache,
+    queue: Arc<CompileQueue>,
+    /// Programs by digest, as long as something uses them.
+    slots: Mutex<BTreeMap<String, Arc<Slot>>>,
+    runtime: Handle,
+}
+
+/// The place of one program.
+#[derive(Default)]
+struct Slot {
+    /// Its lock makes concurrent loads wait for one compilation.
+    program: Arc<tokio::sync::Mutex<WeakProgram>>,
+    progress: Progress,
+}
+
+#[derive(Default)]
+struct WeakProgram {
+    inner: Weak<Linked>,
+    optimized: Weak<OnceLock<Program>>,
+}
+
+impl WeakProgram {
+    fn of(program: &Program) -> Self {
+        let optimized = program.optimized.as_ref().map(Arc::downgrade).unwrap_or_default();
+        Self { inner: Arc::downgrade(&program.inner), optimized }
+    }
+
+    fn upgrade(&self) -> Option<Program> {
+        let optimized = self.optimized.upgrade();
+        Some(Program { inner: self.inner.upgrade()?, optimized })
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.inner.strong_count() > 0
+    }
+}
+
+/// A program's file and its digest.
+struct Source {
+    wasm: PathBuf,
+    digest: String,
+}
+
+impl Loader {
+    pub(crate) fn new(cache: Cache, runtime: Handle) -> Arc<Self> {
+        Arc::new(Self { cache, queue: CompileQueue::new(), slots: Mutex::default(), runtime })
+    }
+
+    pub(crate) fn cache(&self) -> &Cache {
+        &self.cache
+    }
+
+    pub(crate) async fn load(
+        self: &Arc<Self>,
+        wasm: &Path,
+        digest: &str,
+        observer: Option<mpsc::Sender<CompileStage>>,
+    ) -> Result<Program, LoadError> {
+        let slot = self.slot(digest);
+        if let Some(program) = slot.program.try_lock().ok().and_then(|program| program.upgrade()) {
+            return Ok(program);
+        }
+        if let Some(observer) = observer {
+            slot.progress.subscribe(observer);
+        }
+        let mut loaded = slot.program.clone().lock_owned().await;
+        if let Some(program) = loaded.upgrade() {
+            return Ok(program);
+        }
+        let (loader, source) = (self.clone(), Arc::new(Source { wasm: wasm.to_owned(), digest: digest.to_owned() }));
+        // The task holds the lock, so that the next caller gets its result even if this one gives up.
+        let (mut sender, receiver) = oneshot::channel();
+        self.runtime.spawn(async move {
+            let result = loader.find_or_compile(&source, &slot.progress, sender.closed()).await;
+            slot.progress.finish(result.is_ok());
+            let quick = result.as_ref().ok().filter(|program| program.optimized.is_some()).cloned();
+            *loaded = result.as_ref().map(WeakProgram::of).unwrap_or_default();
+            drop(loaded);
+            sender.send(result).ok();
+            if let Some(quick) = quick {
+                loader.optimize(&source, &slot, quick).await;
+            }
+        });
+        receiver.await.unwrap_or_else(|_| Err(aborted(wasm)))
+    }
+
+    /// Gives up its place in the queue when `abandoned` completes; a compiler that has started runs to its end.
+    async fn find_or_compile(
+        self: &Arc<Self>,
+        source: &Arc<Source>,
+        progress: &Progress,
+        abandoned: impl Future<Output = ()>,
+    ) -> Result<Program, LoadError> {
+        if let Some(linked) = self.blocking(source, |cache, source| cache.find(&source.digest)).await? {
+            return Ok(Program::of(linked));
+        }
+        if let Compiler::Nowhere = self.cache.compiler() {
+            return Err(LoadError::NoCompiler);
+        }
+        let file = tokio::fs::metadata(&source.wasm).await;
+        let size = Size::of(file.map_err(|error| LoadError::Io { path: source.wasm.clone(), source: error })?.len());
+        let _turn = tokio::select! {
+            biased;
+            turn = self.queue.turn(size, || progress.report(CompileStage::Queued)) => turn,
+            () = abandoned => return Err(LoadError::Failed { why: "it is no longer needed".to_owned() }),
+        };
+        if let Compiler::Remote(remote) = self.cache.compiler() {
+            let fetched = self.fetch(remote, source, progress).await;
+            return fetched.map(Program::of).inspect_err(|error| self.cache.note_refusal(&source.digest, error));
+        }
+        progress.report(CompileStage::Compiling);
+        if size == Size::Large
+            && let Some(quick) =
+                self.blocking(source, |cache, source| cache.compile_quickly(&source.wasm, &source.digest)).await?
+        {
+            return Ok(Program { inner: Arc::new(quick), optimized: Some(Arc::default()) });
+        }
+        self.blocking(source, |cache, source| cache.compile(&source.wasm, &source.digest)).await.map(Program::of)
+    }
+
+    /// Gets the code from a control node.
+    async fn fetch(
+        self: &Arc<Self>,
+        remote: &RemoteCompiler,
+        source: &Arc<Source>,
+        progress: &Progress,
+    ) -> Result<Linked, LoadError> {
+        // A program that cannot run is refused without a request.
+        self.blocking(source, |cache, source| cache.check(&source.wasm)).await?;
+        let (to, compiling) = (self.cache.unnamed(&source.digest), Arc::new(Notify::new()));
+        let settings: Vec<CodeSettings> = self.cache.codes().iter().map(|code| code.settings()).collect();
+        let (wasm, digest) = (source.wasm.clone(), source.digest.clone());
+        let request = CodeRequest { wasm, digest, settings, to: to.clone(), compiling: compiling.clone() };
+        let mut delivery = std::pin::pin!(remote.fetch(request));
+        let delivered = tokio::select! {
+            biased;
+            () = compiling.notified() => {
+                progress.report(CompileStage::Compiling);
+                delivery.await
+            }
+            delivered = &mut delivery => delivered,
+        };
+        let delivered = delivered.map_err(|error| match error {
+            NotCompiled::Refused(detail) => LoadError::Compile { detail },
+            NotCompiled::Failed(why) => LoadError::NotCompiled { why },
+        })?;
+        let family = EngineFamily::of_suffix(&delivered.kind).ok_or_else(|| {
+            let detail = format!("its kind `{}` is unknown to this node", delivered.kind);
+            LoadError::Unfit { detail }
+        })?;
+        self.blocking(source, move |cache, source| cache.install(&to, &source.digest, family)).await
+    }
+
+    /// Replaces the quick code of a program. Holding `quick` keeps it loaded for commands that run again meanwhile.
+    async fn optimize(self: &Arc<Self>, source: &Arc<Source>, slot: &Slot, quick: Program) {
+        let mut failures = 0;
+        let optimized = loop {
+            tokio::time::sleep(OPTIMIZE_AFTER).await;
+            let turn = self.queue.background_turn().await;
+            {
+                // A server without containers has been replaced by a newer version.
+                let mut loaded = slot.program.lock().await;
+                if quick.entry() != EntryPoint::Command && Arc::strong_count(&quick.inner) == 1 {
+                    *loaded = WeakProgram::default();
+                    return;
+                }
+            }
+            let cancellation = turn.cancellation.clone();
+            let optimize =
+                move |cache: &Cache, source: &Source| cache.optimize(&source.wasm, &source.digest, &cancellation);
+            match self.blocking(source, optimize).await {
+                Ok(linked) => break Program::of(linked),
+                Err(_) if turn.cancellation.is_requested() => {}
+                Err(error) => {
+                    failures += 1;
+                    if failures == OPTIMIZE_FAILURES_MAX || error.clone_if_permanent().is_some() {
+                        let digest = &source.digest;
+                        return tracing::warn!(digest, %error, "optimizing a program failed; it keeps its quick code");
+                    }
+                }
+            }
+        };
+        *slot.program.lock().await = WeakProgram::of(&optimized);
+        if let Some(successor) = &quick.optimized {
+            successor.get_or_init(|| optimized);
+        }
+        tracing::info!(digest = source.digest, "optimized a program");
+    }
+
+    /// Removes the code of a program, unless it is in use.
+    pub(crate) async fn forget(self: &Arc<Self>, digest: &str) {
+        let slot = self.slot(digest);
+        let program = slot.program.lock().await;
+        if program.is_in_use() {
+            return;
+        }
+        let (loader, of) = (self.clone(), digest.to_owned());
+        let removed = self.runtime.spawn_blocking(move || loader.cache.remove(&of)).await;
+        if let Err(error) = removed.unwrap_or_else(|error| Err(io::Error::other(error))) {
+            tracing::warn!(digest, %error, "removing compiled code failed");
+        }
+    }
+
+    /// Stops the optimization that is running, if any.
+    pub(crate) fn cancel_optimization(&self) {
+        self.queue.cancel_optimization();
+    }
+
+    fn slot(&self, digest: &str) -> Arc<Slot> {
+        let mut slots = self.slots.lock();
+        slots.retain(|_, slot| {
+            Arc::strong_count(slot) > 1 || slot.program.try_lock().is_ok_and(|program| program.is_in_use())
+        });
+        slots.entry(digest.to_owned()).or_default().clone()
+    }
+
+    async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        source: &Arc<Source>,
+        work: impl FnOnce(&Cache, &Source) -> Result<T, LoadError> + Send + 'static,
+    ) -> Result<T, LoadError> {
+        let (loader, own) = (self.clone(), source.clone());
+        let done = self.runtime.spawn_blocking(move || work(&loader.cache, &own)).await;
+        done.unwrap_or_else(|_| Err(aborted(&source.wasm)))
+    }
+}
+
+fn aborted(wasm: &Path) -> LoadError {
+    LoadError::Io { path: wasm.to_owned(), source: io::Error::other("the compiler aborted") }
+}
