@@ -182,6 +182,8 @@ impl Application {
         let waiting = &status["state"]["waiting"];
         let message = waiting["message"].as_str().unwrap_or_default();
         match waiting["reason"].as_str().unwrap_or_default() {
+            // The message says that the image is queued or being compiled, which is the same for all replicas.
+            "ContainerCreating" | "PodInitializing" if !message.is_empty() => StartupState::Waiting(message.to_owned()),
             "" | "ContainerCreating" | "PodInitializing" => StartupState::Nothing,
             "CrashLoopBackOff" => StartupState::Failure(ended(name, &status["lastState"]["terminated"])),
             reason => StartupState::Failure(format!("pod {name} cannot start: {reason}: {message}")),
@@ -279,6 +281,7 @@ mod tests {
             ),
             (pod("web:2", unschedulable), "no room"),
             (pod("web:2", waiting("ContainerCreating", "")), ""),
+            (pod("web:2", waiting("ContainerCreating", "Compiling image")), "Compiling image"),
             (pod("web:1", waiting("ImagePullBackOff", "old")), ""),
             (pod("web:2", json!({})), ""),
         ] {

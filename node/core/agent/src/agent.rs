@@ -156,6 +156,7 @@ fn uid_of(input: &In) -> Option<Uid> {
         | In::Deleted { uid, .. } => Some(uid.clone()),
         In::PullBegan { at }
         | In::Pulled { at, .. }
+        | In::CompileQueued { at }
         | In::CompileBegan { at }
         | In::Compiled { at, .. }
         | In::Started { at, .. }

@@ -161,6 +161,8 @@ pub enum In {
     PullBegan { at: ContainerRef },
     /// A pull ended.
     Pulled { at: ContainerRef, result: Result<PulledImage, PullFault> },
+    /// The program of a container that is to be started waits for the compiler.
+    CompileQueued { at: ContainerRef },
     /// The program of a container that is to be started is not just fetched or found, but compiled.
     CompileBegan { at: ContainerRef },
     /// That is done.
@@ -168,6 +170,8 @@ pub enum In {
         at: ContainerRef,
         /// How long it took.
         took_ms: u64,
+        /// If not, it was a quick compile, and optimized code follows.
+        is_optimized: bool,
     },
     /// A container runs.
     Started { at: ContainerRef, attempt: u32 },

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, PullFault, PulledImage, StartFault};
 use dhow_client::Client;
-use dhow_engine::{Engine, LoadError, Program};
+use dhow_engine::{CompileStage, Engine, LoadError, Program};
 use dhow_image::{Defaults, Image, Keyring, PullError, PullPlan, Registries, Sources, Store};
 use dhow_runtime_contract::{ContainerSpec, PullPolicy};
 use dhow_types::Chain;
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 
 use crate::objects::ObjectReader;
 use crate::pods::built_in::BuiltIn;
@@ -246,18 +246,31 @@ impl Images {
         image: &Image,
         answers: &mpsc::Sender<In>,
     ) -> Result<Program, StartFault> {
-        let compiling = Arc::new(Notify::new());
-        let mut loading = pin!(self.engine.load_with_notify(&image.path, &image.digest, compiling.clone()));
-        let began = tokio::select! {
-            biased;
-            () = compiling.notified() => Instant::now(),
-            loaded = &mut loading => return loaded.map_err(|err| not_loaded(image, err)),
+        // It has room for both stages.
+        let (observer, mut stages) = mpsc::channel(2);
+        let mut loading = pin!(self.engine.load_with_progress(&image.path, &image.digest, observer));
+        let mut began = None;
+        let loaded = loop {
+            let stage = tokio::select! {
+                biased;
+                Some(stage) = stages.recv() => stage,
+                loaded = &mut loading => break loaded,
+            };
+            let news = match stage {
+                CompileStage::Queued => In::CompileQueued { at: at.clone() },
+                CompileStage::Compiling => {
+                    began = Some(Instant::now());
+                    In::CompileBegan { at: at.clone() }
+                }
+            };
+            // This fails only when the agent is stopping.
+            answers.send(news).await.ok();
         };
-        // Only a loop that ends does not hear it.
-        answers.send(In::CompileBegan { at: at.clone() }).await.ok();
-        let program = loading.await.map_err(|err| not_loaded(image, err))?;
-        let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        answers.send(In::Compiled { at: at.clone(), took_ms }).await.ok();
+        let program = loaded.map_err(|err| not_loaded(image, err))?;
+        if let Some(began) = began {
+            let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            answers.send(In::Compiled { at: at.clone(), took_ms, is_optimized: program.is_optimized() }).await.ok();
+        }
         Ok(program)
     }
 }

@@ -72,12 +72,13 @@ pub(crate) async fn prepare<'a>(
     if toolbox::is_debug_container(shared, &pod, at) {
         spec.mounts.extend(toolbox::window(shared, at, attempt, &view).await);
     }
-    let permit = starts.acquire().await.expect("the semaphore is never closed");
     let program = shared.images.program_for(at, &image, answers).await?;
     let mut others = Vec::new();
     for (image, spec) in image.others.iter().zip(specs) {
         others.push((shared.images.program_for(at, image, answers).await?, spec));
     }
+    // Only now, or the replicas of a program that is being compiled would hold up all other starts.
+    let permit = starts.acquire().await.expect("the semaphore is never closed");
     let logs = shared.layout.logs(&pod, &at.container).ok_or_else(gone)?;
     // As a kubelet, it keeps those of the previous attempt.
     if attempt > 1 {

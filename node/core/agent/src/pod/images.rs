@@ -11,6 +11,10 @@ const ERR_IMAGE_PULL_SHOWN_MS: u64 = 2_000;
 const ERR_IMAGE_PULL: &str = "ErrImagePull";
 const UNSIGNED: &str = "SignatureValidationFailed";
 
+/// How long the status may omit that a container waits for the compiler. Small programs run before that, and need one
+/// write instead of two.
+const COMPILING_WRITE_MS: u64 = 300;
+
 impl PodRun {
     pub(super) fn begin_pull(&mut self, at: usize, out: &mut Vec<Out>) {
         let pod = self.pod.clone();
@@ -69,16 +73,44 @@ impl PodRun {
         out.push(Out::Start { at: reference, attempt: container.next_attempt(), pod: self.pod.clone() });
     }
 
+    pub(super) fn compile_queued(&mut self, now: Time, at: &ContainerRef, out: &mut Vec<Out>) {
+        let Some(at) = self.find(at, |step| matches!(step, ContainerStep::Starting { .. })) else { return };
+        let message = format!("Image \"{}\" is queued for compiling behind other programs", self.containers[at].image);
+        self.wait_for_compiler(now, at, "CompileQueued", message, out);
+    }
+
     pub(super) fn compile_began(&mut self, now: Time, at: &ContainerRef, out: &mut Vec<Out>) {
         let Some(at) = self.find(at, |step| matches!(step, ContainerStep::Starting { .. })) else { return };
         let message = format!("Compiling image \"{}\"", self.containers[at].image);
-        self.event(now, Some(at), EventKind::Normal, "Compiling", message, out);
+        self.wait_for_compiler(now, at, "Compiling", message, out);
     }
 
-    pub(super) fn compiled(&mut self, now: Time, at: &ContainerRef, took_ms: u64, out: &mut Vec<Out>) {
+    /// Reports a stage of the compile as an event and in the container's status.
+    fn wait_for_compiler(&mut self, now: Time, at: usize, event: &'static str, message: String, out: &mut Vec<Out>) {
+        let waiting = &mut self.containers[at].waiting;
+        // The reason of an earlier failure stays until this attempt has a result.
+        if is_first_start(waiting) {
+            waiting.message.clone_from(&message);
+            self.report.touch_later(now + COMPILING_WRITE_MS);
+        }
+        self.event(now, Some(at), EventKind::Normal, event, message, out);
+    }
+
+    pub(super) fn compiled(
+        &mut self,
+        now: Time,
+        at: &ContainerRef,
+        (took_ms, is_optimized): (u64, bool),
+        out: &mut Vec<Out>,
+    ) {
         let Some(at) = self.find(at, |step| matches!(step, ContainerStep::Starting { .. })) else { return };
-        let (image, took) = (&self.containers[at].image, short_duration(took_ms));
-        let message = format!("Successfully compiled image \"{image}\" in {took}");
+        let container = &mut self.containers[at];
+        if is_first_start(&container.waiting) {
+            container.waiting.message.clear();
+        }
+        let (image, took) = (&container.image, short_duration(took_ms));
+        let later = if is_optimized { "" } else { "; optimized code follows in the background" };
+        let message = format!("Successfully compiled image \"{image}\" in {took}{later}");
         self.event(now, Some(at), EventKind::Normal, "Compiled", message, out);
     }
 
@@ -112,4 +144,9 @@ impl PodRun {
         container.waiting = WaitingReason { reason, message };
         self.report.touch(now);
     }
+}
+
+/// Whether a container waits without having failed before.
+fn is_first_start(waiting: &WaitingReason) -> bool {
+    matches!(waiting.reason, "ContainerCreating" | "PodInitializing")
 }

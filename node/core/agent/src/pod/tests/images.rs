@@ -45,16 +45,21 @@ fn who_causes_a_program_to_be_compiled_says_so() {
     let mut sim = Sim::new(pod(json!({})));
     sim.stuck = "start";
     sim.apply();
+    sim.feed(In::CompileQueued { at: sim.at("c") });
     sim.feed(In::CompileBegan { at: sim.at("c") });
-    sim.feed(In::Compiled { at: sim.at("c"), took_ms: 2_345 });
+    sim.pass(400);
+    let waiting = json!({"reason": "ContainerCreating", "message": "Compiling image \"hello:1.0\""});
+    assert_eq!(sim.status()["containerStatuses"][0]["state"]["waiting"], waiting);
+    sim.feed(In::Compiled { at: sim.at("c"), took_ms: 2_345, is_optimized: false });
     sim.feed(In::Started { at: sim.at("c"), attempt: 0 });
     let said = [
         "Pulled: Container image \"hello:1.0\" already present on machine",
+        "CompileQueued: Image \"hello:1.0\" is queued for compiling behind other programs",
         "Compiling: Compiling image \"hello:1.0\"",
-        "Compiled: Successfully compiled image \"hello:1.0\" in 2.345s",
+        "Compiled: Successfully compiled image \"hello:1.0\" in 2.345s; optimized code follows in the background",
         "Created: Created container: c",
     ];
-    assert_eq!(sim.events[..4], said);
+    assert_eq!(sim.events[..5], said);
 }
 
 #[test]
