@@ -19,6 +19,7 @@ use dhow_pki::CodeStatement;
 use http::header::{CONTENT_LENGTH, HeaderName, HeaderValue};
 use http::{Method, Request};
 use http_body_util::BodyExt;
+use hyper::body::Body;
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -34,8 +35,10 @@ use tracing::{debug, info, warn};
 const PROGRAM_BYTES_MAX: u64 = 256 << 20;
 /// How long a program may take to come; others wait behind it.
 const UPLOAD_MAX: Duration = Duration::from_secs(120);
-/// Programs that wait to be compiled. One is compiled at a time, for it uses all cores and hundreds of MiB; agents
-/// beyond this are told to ask again.
+/// The size from which a program is compiled in the lane of large ones, so that it does not hold up small ones.
+const LARGE_BYTES: u64 = 2 << 20;
+/// Programs that wait to be compiled. Each lane compiles one at a time, for it uses all cores and hundreds of MiB;
+/// agents beyond this are told to ask again.
 const WAITING_MAX: usize = 256;
 /// What the code of all programs may take on the disk. Beyond it goes what was asked for the longest ago: who needs
 /// that again has it compiled again.
@@ -101,7 +104,8 @@ pub(crate) struct Compiled {
     certs: Arc<Certs>,
     dir: PathBuf,
     compile: Option<Compile>,
-    turn: Arc<Mutex<()>>,
+    /// For small programs and for large ones.
+    lanes: [Arc<Mutex<()>>; 2],
     waiting: Semaphore,
 }
 
@@ -130,7 +134,7 @@ impl Compiled {
                 fs::remove_file(entry.path())?;
             }
         }
-        Ok(Self { certs, dir, compile, turn: Arc::default(), waiting: Semaphore::new(WAITING_MAX) })
+        Ok(Self { certs, dir, compile, lanes: Default::default(), waiting: Semaphore::new(WAITING_MAX) })
     }
 
     fn find(&self, wanted: &Wanted) -> io::Result<Option<Found>> {
@@ -259,11 +263,12 @@ async fn make(compiled: &Arc<Compiled>, user: &User, wanted: &Wanted, body: Requ
             "{WAITING_MAX} programs are already waiting to be compiled on this control node"
         )));
     };
-    let turn = compiled.turn.clone().lock_owned().await;
+    let lane = usize::from(body.size_hint().upper().is_none_or(|bytes| bytes >= LARGE_BYTES));
+    let turn = compiled.lanes[lane].clone().lock_owned().await;
     if let Some(found) = find(compiled, wanted).await? {
         return Ok(found);
     }
-    let program = receive(compiled, wanted, body).await?;
+    let program = receive(compiled, wanted, lane, body).await?;
     let Wanted { program: digest, settings } = wanted;
     info!(user = %user.name, digest, settings, "compiling a program for an agent");
     let (doing, wanted) = (compiled.clone(), wanted.clone());
@@ -279,8 +284,13 @@ async fn make(compiled: &Arc<Compiled>, user: &User, wanted: &Wanted, body: Requ
 }
 
 /// Takes a program in and sees whether it is the one.
-async fn receive(compiled: &Compiled, wanted: &Wanted, mut body: RequestBody) -> Result<PathBuf, ApiError> {
-    let path = compiled.dir.join(format!("{}.program", hex(&wanted.program)));
+async fn receive(
+    compiled: &Compiled,
+    wanted: &Wanted,
+    lane: usize,
+    mut body: RequestBody,
+) -> Result<PathBuf, ApiError> {
+    let path = compiled.dir.join(format!("{}-{lane}.program", hex(&wanted.program)));
     let mut file = NewFile::create(&path, Access::Private).map_err(failed)?;
     let receiving = async {
         let (mut hash, mut bytes) = (Sha256::new(), 0);
