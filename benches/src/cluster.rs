@@ -66,6 +66,14 @@ impl Cluster {
         resident_kib(self.process.id())
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
+    pub(crate) fn data_dir(&self) -> &Path {
+        self.dir.path()
+    }
+
     fn kubeconfig(&self) -> PathBuf {
         self.dir.path().join("dhow.kubeconfig")
     }

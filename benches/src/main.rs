@@ -68,6 +68,10 @@ enum What {
     Replicas,
     /// Part of `runtime`: requests per second through a NodePort, compared with `wasmtime serve`
     Http,
+    /// Part of `runtime`: handlers in Rust, JavaScript and Python, compared with `wasmtime serve`
+    Languages,
+    /// Part of `runtime`: processor time from a changed JavaScript component to its first response
+    Change,
     /// The agent's size, HTTP, ten thousand idle programs, CPU limits, termination of spinning programs
     Runtime,
     /// Requests per second through an Ingress, compared with `nginx` and `traefik`
@@ -119,6 +123,8 @@ async fn main() -> anyhow::Result<()> {
     match args.what {
         What::Http => runtime::http(args.seconds).await?,
         What::All | What::Ingress => runtime::ingress(args.seconds).await?,
+        What::Languages => runtime::languages(args.seconds).await?,
+        What::Change => runtime::change().await?,
         What::Density => runtime::density().await?,
         What::Limits => runtime::limits().await?,
         What::Neighbours => runtime::neighbours().await?,

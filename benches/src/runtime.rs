@@ -4,6 +4,7 @@
 mod density;
 mod http;
 mod ingress;
+mod languages;
 mod limits;
 mod neighbours;
 mod weights;
@@ -20,6 +21,7 @@ use std::time::Duration;
 pub(crate) use density::measure as density;
 pub(crate) use http::measure as http;
 pub(crate) use ingress::measure as ingress;
+pub(crate) use languages::{change, http as languages};
 pub(crate) use limits::measure as limits;
 pub(crate) use neighbours::measure as neighbours;
 pub(crate) use weights::measure as weights;
@@ -38,6 +40,8 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     footprint(&std::env::temp_dir()).await?;
     http(seconds).await?;
+    languages(seconds).await?;
+    change().await?;
     limits().await?;
     neighbours().await?;
     weights().await?;

@@ -9,13 +9,14 @@ use crate::figure;
 use anyhow::{Context as _, bail};
 use serde_json::{Value as Tree, json};
 use std::net::{TcpListener, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 pub(super) const COMPONENT: &str = "samples/hello-http/hello-http.wasm";
 
 /// Each server is measured this often, in turns, so that a drift of the machine's speed hits all.
-const ROUNDS: usize = 3;
+pub(super) const ROUNDS: usize = 3;
 
 /// The settings of `wasmtime serve` with which it answers this component fastest: its pool keeps memory from one
 /// request to the next, and an instance answers many.
@@ -37,7 +38,10 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     let program = std::env::var("WASMTIME").unwrap_or_else(|_| "wasmtime".to_owned());
     let mut peers = Vec::new();
     if runs(&program, "--version") {
-        peers = vec![Peer::start(&program, &[])?, Peer::start(&program, &PEER_BEST)?];
+        peers = vec![
+            Peer::start(&program, &[], COMPONENT.as_ref())?,
+            Peer::start(&program, &PEER_BEST, COMPONENT.as_ref())?,
+        ];
         servers.extend(peers.iter().map(|peer| peer.port));
     } else {
         println!("SKIPPED: the comparison with `wasmtime serve`: install wasmtime 48, or set WASMTIME");
@@ -66,12 +70,22 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
 
 /// Makes a Deployment with limits behind a node port, and gives the port once something listens there.
 pub(super) async fn deploy(cluster: &Cluster, name: &str, annotations: Tree) -> anyhow::Result<u16> {
+    deploy_image(cluster, name, ("hello-http:1.0", "64Mi"), annotations).await
+}
+
+/// The same for another image, with its memory limit.
+pub(super) async fn deploy_image(
+    cluster: &Cluster,
+    name: &str,
+    (image, memory): (&str, &str),
+    annotations: Tree,
+) -> anyhow::Result<u16> {
     let client = cluster.client()?;
     let labels = json!({"app": name});
     // The limits are on, and not reached: the load has the other core. Without requests, they would be as large.
     let container = json!({
-        "name": "hello", "image": "hello-http:1.0", "ports": [{"containerPort": 8080}],
-        "resources": {"limits": {"cpu": "2", "memory": "64Mi"}, "requests": {"cpu": "10m"}},
+        "name": "hello", "image": image, "ports": [{"containerPort": 8080}],
+        "resources": {"limits": {"cpu": "2", "memory": memory}, "requests": {"cpu": "10m", "memory": "64Mi"}},
     });
     let deployment = json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
@@ -97,18 +111,18 @@ pub(super) async fn deploy(cluster: &Cluster, name: &str, annotations: Tree) -> 
 }
 
 /// A `wasmtime serve` of the same component.
-struct Peer {
+pub(super) struct Peer {
     process: Child,
-    port: u16,
+    pub(super) port: u16,
 }
 
 impl Peer {
-    fn start(program: &str, settings: &[&str]) -> anyhow::Result<Self> {
+    pub(super) fn start(program: &str, settings: &[&str], component: &Path) -> anyhow::Result<Self> {
         let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
         let process = Command::new(program)
             .args(["serve", "-Scli", "--addr", &format!("127.0.0.1:{port}")])
             .args(settings)
-            .arg(COMPONENT)
+            .arg(component)
             .current_dir(root())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -132,11 +146,11 @@ pub(super) fn runs(program: &str, argument: &str) -> bool {
     Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
 }
 
-/// Waits until something listens.
+/// Waits until something listens. The peer compiles its component first.
 fn answering(port: u16) -> anyhow::Result<()> {
     let start = Instant::now();
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
-        if start.elapsed() > Duration::from_secs(20) {
+        if start.elapsed() > super::TIMEOUT {
             bail!("nothing is listening on port {port}");
         }
         std::thread::sleep(Duration::from_millis(20));
