@@ -181,10 +181,10 @@ fn page(program: &str, found: &Description, Found { image, routes, .. }: &Found)
     list(&mut text, "Exports", &found.exports);
     list(&mut text, "A Pod needs", &needs(found));
     if !found.missing.is_empty() {
-        list(&mut text, "Unsupported imports", &found.missing);
+        list(&mut text, "Unsupported imports", &dhow_engine::explain_imports(&found.missing));
     }
     if !found.of_devices.is_empty() {
-        list(&mut text, "Device imports (only for Pods on that device)", &found.of_devices);
+        list(&mut text, "Imports that another container of the Pod, or a device, must provide", &found.of_devices);
     }
     text
 }
@@ -202,7 +202,7 @@ fn entry(entry: Option<EntryPoint>) -> &'static str {
     match entry {
         Some(EntryPoint::Http) => "HTTP: called for each request",
         Some(EntryPoint::Command) => "command: runs once, to completion",
-        None => "none: it was built as a library and cannot run",
+        None => "none: it was built as a library, and runs only if another container of its Pod imports it",
     }
 }
 
@@ -262,7 +262,7 @@ mod tests {
             "Imports:\n  env.magic\n  wasi_snapshot_preview1.path_open\n",
             "at least 2Mi",
             "volumeMounts",
-            "Unsupported imports:\n  env.magic\n",
+            "Unsupported imports:\n  `env.magic` (from the program's own host",
         ] {
             assert!(text.contains(part), "{part} in:\n{text}");
         }

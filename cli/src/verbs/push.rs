@@ -36,10 +36,10 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 /// Why pods cannot run a program, though its file is sound.
 fn warning(description: &Description) -> Option<String> {
     if description.entry.is_none() {
-        return Some("no pod can run it: it was built as a library".to_owned());
+        return Some("no pod can run it on its own: it was built as a library".to_owned());
     }
-    let missing = &description.missing;
-    (!missing.is_empty()).then(|| format!("no pod can run it: no node provides {}", missing.join(", ")))
+    let missing = dhow_engine::explain_imports(&description.missing);
+    (!missing.is_empty()).then(|| format!("no pod can run it on its own: no node provides {}", missing.join("; ")))
 }
 
 /// The content of a program's file, which need not be one that ends.

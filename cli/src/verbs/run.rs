@@ -135,7 +135,8 @@ fn runnable(name: &str, bytes: &[u8]) -> anyhow::Result<Option<EntryPoint>> {
         bail!("`{name}` cannot run: it was built as a library\nhint: `dhow inspect {name}` shows what it exports");
     }
     if !description.missing.is_empty() {
-        bail!("`{name}` cannot run: no node provides {}", description.missing.join(", "));
+        let missing = dhow_engine::explain_imports(&description.missing);
+        bail!("`{name}` cannot run: no node provides {}", missing.join("; "));
     }
     Ok(description.entry)
 }
@@ -333,7 +334,10 @@ mod tests {
         let module = |text: &str| wat::parse_str(text).unwrap();
         for (text, says) in [
             ("(module (func (export \"add\")))", "built as a library"),
-            ("(module (import \"env\" \"magic\" (func)) (func (export \"_start\")))", "no node provides env.magic"),
+            (
+                "(module (import \"env\" \"magic\" (func)) (func (export \"_start\")))",
+                "no node provides `env.magic` (from",
+            ),
         ] {
             let err = runnable("x.wasm", &module(text)).unwrap_err().to_string();
             assert!(err.contains(says), "{err}");
