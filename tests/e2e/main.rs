@@ -13,6 +13,7 @@ mod harness;
 mod images;
 mod ingress;
 mod limits;
+mod linking;
 mod lost;
 mod manifests;
 mod members;

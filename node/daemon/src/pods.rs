@@ -13,6 +13,7 @@ mod hooks;
 mod host_ports;
 pub(crate) mod images;
 mod limit_files;
+mod linking;
 mod panics;
 mod prepare;
 mod probes;

@@ -24,6 +24,14 @@ pub fn has_read_only_root(container: &Container) -> bool {
     container.security_context.as_ref().is_some_and(|context| context.read_only_root_filesystem == Some(true))
 }
 
+/// When a container's image is pulled.
+pub fn pull_policy(container: &Container) -> dhow_runtime_contract::PullPolicy {
+    crate::container::pull_policy(
+        container.image_pull_policy.as_deref(),
+        container.image.as_deref().unwrap_or_default(),
+    )
+}
+
 /// How much of a resource a container asks for, if it says so.
 pub fn request(container: &Container, name: &str) -> Option<Quantity> {
     amount(container.resources.as_ref()?.requests.as_ref()?, name)

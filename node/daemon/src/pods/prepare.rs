@@ -19,7 +19,7 @@ use crate::layout::AttemptDir;
 use crate::pods::container_files::{ContainerFiles, TMP};
 use crate::pods::images::apply_defaults;
 use crate::pods::termination_message::TerminationMessage;
-use crate::pods::{env_files, toolbox};
+use crate::pods::{env_files, linking, toolbox};
 use crate::shared::Shared;
 use crate::volumes as disk;
 use crate::volumes::set_up::PodVolumes;
@@ -72,7 +72,8 @@ pub(crate) async fn prepare<'a>(
     if toolbox::is_debug_container(shared, &pod, at) {
         spec.mounts.extend(toolbox::window(shared, at, attempt, &view).await);
     }
-    let program = shared.images.program_for(at, &image, answers).await?;
+    let private = shared.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
+    let program = linking::program(shared, answers, (&pod, at), &image, &private.on_disk).await?;
     let mut others = Vec::new();
     for (image, spec) in image.others.iter().zip(specs) {
         others.push((shared.images.program_for(at, image, answers).await?, spec));

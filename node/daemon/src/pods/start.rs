@@ -47,7 +47,7 @@ pub(crate) async fn pull(
     In::Pulled { at, result }
 }
 
-fn event(pod: &Pod, at: &ContainerRef, reason: &'static str, message: String) -> PodEvent {
+pub(crate) fn event(pod: &Pod, at: &ContainerRef, reason: &'static str, message: String) -> PodEvent {
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let (namespace, name) = (text(&pod.metadata.namespace), text(&pod.metadata.name));
     PodEvent {

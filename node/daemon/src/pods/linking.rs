@@ -1,0 +1,112 @@
+//! Loads the program of a container, linked to the components of the Pod's other containers if it cannot run alone.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use dhow_agent::k8s::{Container, Pod};
+use dhow_agent::{ContainerRef, In, PullFault, StartFault, spec};
+use dhow_engine::{PodComponent, PodProgram, Program, link_in_pod};
+use dhow_files::Access;
+use dhow_image::Image;
+use dhow_types::Chain;
+use tokio::sync::mpsc;
+
+use crate::pods::images::PullRequest;
+use crate::pods::start::event;
+use crate::shared::Shared;
+
+/// The linked program, in the directory of the attempt. Guests cannot reach it there.
+const FILE: &str = "linked.wasm";
+
+/// The program of a container that is to be started. `dir` is the directory of its attempt.
+pub(crate) async fn program(
+    shared: &Shared,
+    answers: &mpsc::Sender<In>,
+    (pod, at): (&Pod, &ContainerRef),
+    image: &Image,
+    dir: &Path,
+) -> Result<Program, StartFault> {
+    let alone = match shared.images.program_for(at, image, answers).await {
+        Err(StartFault::Create(why)) if image.defaults.spin.is_none() && others(pod, at).next().is_some() => why,
+        loaded => return loaded,
+    };
+    let mut files = vec![(at.container.to_string(), image.path.clone())];
+    for other in others(pod, at) {
+        let unavailable = |why| StartFault::Create(format!("{alone}; container `{}` has no image: {why}", other.name));
+        files.push((other.name.clone(), image_of(shared, (pod, at), other).await.map_err(unavailable)?.path));
+    }
+    let path = dir.join(FILE);
+    let linking = tokio::task::spawn_blocking({
+        let path = path.clone();
+        move || link(&files, &path)
+    });
+    let linked = linking.await.map_err(|err| StartFault::Run(err.to_string()))??;
+    let Linked { digest, is_library } = linked.ok_or(StartFault::Create(alone))?;
+    if is_library && spec::container(pod, &at.container).is_some_and(has_own_settings) {
+        let message = format!(
+            "Container \"{}\" has no entry point and runs inside the containers that import it, with their environment, \
+             mounts and limits; move its settings there",
+            at.container
+        );
+        shared.events.record(event(pod, at, "LibrarySettingsUnused", message));
+    }
+    shared.images.program_for(at, &Image { digest, path, ..image.clone() }, answers).await
+}
+
+/// The Pod's other containers and sidecars.
+fn others<'a>(pod: &'a Pod, at: &'a ContainerRef) -> impl Iterator<Item = &'a Container> {
+    let all = pod.spec.iter().flat_map(|spec| {
+        let init_containers = spec.init_containers.iter().flatten();
+        init_containers.filter(|init| init.restart_policy.as_deref() == Some("Always")).chain(&spec.containers)
+    });
+    all.filter(|container| container.name != *at.container)
+}
+
+/// The image of another container, which is pulled if that container has not come so far.
+async fn image_of(shared: &Shared, (pod, at): (&Pod, &ContainerRef), other: &Container) -> Result<Image, String> {
+    if let Some(image) =
+        shared.sandboxes.with(&at.uid, |sandbox| sandbox.images.get(other.name.as_str()).cloned()).flatten()
+    {
+        return Ok(image);
+    }
+    // The container's own pull reports the same warnings.
+    let (image, warn) = (other.image.as_deref().unwrap_or_default(), &|_, _| {});
+    let request = PullRequest { image, policy: spec::pull_policy(other), pod, warn };
+    match shared.images.pull(&shared.objects, request, std::future::ready(())).await {
+        Ok((image, _)) => Ok(image),
+        Err(PullFault::NotPresent) => Err("it is not on the node, and its pull policy is `Never`".to_owned()),
+        Err(PullFault::InvalidName(why) | PullFault::Unsigned(why) | PullFault::Failed(why)) => Err(why),
+    }
+}
+
+struct Linked {
+    digest: String,
+    is_library: bool,
+}
+
+/// Links the first of these programs to the others, and writes the result to `path`. Blocks.
+fn link(files: &[(String, PathBuf)], path: &Path) -> Result<Option<Linked>, StartFault> {
+    let failed = |err: io::Error| StartFault::Run(format!("linking the Pod's components: {err}"));
+    let contents = files.iter().map(|(_, path)| std::fs::read(path)).collect::<Result<Vec<_>, _>>().map_err(failed)?;
+    let components = files.iter().zip(&contents).map(|((container, _), wasm)| PodComponent { container, wasm });
+    let components: Vec<_> = components.collect();
+    let program = link_in_pod(components[0], &components[1..]);
+    let program = program.map_err(|err| StartFault::Create(Chain(&err).to_string()))?;
+    let (wasm, is_library) = match &program {
+        None => return Ok(None),
+        Some(PodProgram::Bundle(wasm)) => (&wasm[..], false),
+        Some(PodProgram::Library(wasm)) => (*wasm, true),
+    };
+    path.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(failed)?;
+    dhow_files::write(path, wasm, Access::Public).map_err(failed)?;
+    Ok(Some(Linked { digest: format!("sha256:{}", dhow_files::sha256(path).map_err(failed)?), is_library }))
+}
+
+/// Whether a container has settings that only its own program would see. Every Pod mounts its service account.
+fn has_own_settings(container: &Container) -> bool {
+    let mut mounts = container.volume_mounts.iter().flatten();
+    container.env.is_some()
+        || container.env_from.is_some()
+        || mounts.any(|mount| !mount.mount_path.starts_with("/var/run/secrets/kubernetes.io/"))
+        || ["cpu", "memory"].iter().any(|resource| spec::limit(container, resource).is_some())
+}
