@@ -4,6 +4,7 @@
 //! Pod's status shows the exit code and scripts depend on it, so that import goes to a custom adapter that calls
 //! `exit-with-code`.
 
+mod constructors;
 mod spin;
 
 use std::borrow::Cow;

@@ -11,12 +11,16 @@ const AT: &str = "10.64.0.2:8080";
 /// GET of the URL in the request's body or with the error's number as 400 + N, and to GET with a redirect to `/next`.
 const FIRST_SDK: &str = r#"(module
     (import "wasi-outbound-http" "request" (func $send (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))
+    (import "wasi_snapshot_preview1" "environ_sizes_get" (func $environment (param i32 i32) (result i32)))
     (memory (export "memory") 1)
+    (func $constructors (drop (call $environment (i32.const 40) (i32.const 44))))
     (data (i32.const 0) "location/next")
     (data (i32.const 16) "\00\00\00\00\08\00\00\00\08\00\00\00\05\00\00\00")
     (func (export "_start") unreachable)
     (func (export "canonical_abi_realloc") (param i32 i32 i32 i32) (result i32)
-        (i32.shl (memory.grow (i32.add (i32.shr_u (local.get 3) (i32.const 16)) (i32.const 1))) (i32.const 16)))
+        (call $constructors)
+        (i32.shl (memory.grow (i32.add (i32.shr_u (local.get 3) (i32.const 16)) (i32.const 1))) (i32.const 16))
+        (call $constructors))
     (func $respond (param $status i32) (param $body i32) (param $length i32) (result i32)
         (i32.store16 (i32.const 100) (local.get $status))
         (i32.store8 (i32.const 116) (i32.const 1))
@@ -26,6 +30,7 @@ const FIRST_SDK: &str = r#"(module
     (func (export "handle-http-request")
         (param $method i32) (param $uri i32) (param $uri_length i32) (param i32 i32 i32 i32 i32)
         (param $body i32) (param $length i32) (result i32)
+        (call $constructors)
         (if (i32.eq (local.get $method) (i32.const 1))
             (then (return (call $respond (i32.const 201) (local.get $body) (local.get $length)))))
         (if (i32.eq (local.get $method) (i32.const 2)) (then
@@ -85,11 +90,11 @@ async fn a_module_of_the_first_sdks_handles_and_sends_requests() {
 #[tokio::test]
 async fn a_buffered_body_counts_toward_the_memory_limit() {
     let (net, program) = (Net::new(), rig().load_wat(FIRST_SDK).await.unwrap());
-    let container = start(&program, ContainerSpec { bounds: memory_limit(2 << 20), ..spec(&[]) }, net.pod(2));
+    let container = start(&program, ContainerSpec { bounds: memory_limit(3 << 20), ..spec(&[]) }, net.pod(2));
     container.running().await.unwrap();
     assert_eq!(call(&net, "GET", "/small", &"x".repeat(1 << 10)).await.0, 200);
     // The guest's copy alone would fit.
-    assert_eq!(call(&net, "GET", "/large", &"x".repeat(1 << 20)).await.0, 500);
+    assert_eq!(call(&net, "GET", "/large", &"x".repeat(3 << 19)).await.0, 500);
     until(|| container.last_fault().is_some_and(|fault| fault.reason == FaultReason::OomKilled)).await;
     idle(&container).await;
 }

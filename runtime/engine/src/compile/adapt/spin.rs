@@ -8,6 +8,7 @@ use wasmparser::{Parser, Payload};
 use wit_component::{StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
+use super::constructors::unwrap_allocator;
 use super::failed;
 use crate::compile::interfaces::{METADATA, spin_export, spin_import};
 use crate::compile::program::LoadError;
@@ -17,6 +18,7 @@ const WIT: &str = include_str!("spin.wit");
 
 /// The module with current names, or `None` if it is not one of Spin's first SDKs.
 pub(super) fn modernize(module: &[u8]) -> Result<Option<Vec<u8>>, LoadError> {
+    let module = &unwrap_allocator(module).map_err(failed)?;
     let (mut renamed, mut worlds, mut imports_spin) = (Module::new(), Vec::new(), false);
     for payload in Parser::new(0).parse_all(module) {
         match payload.map_err(failed)? {
