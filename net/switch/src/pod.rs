@@ -12,10 +12,11 @@ use crate::udp::{Mailbox, UdpSocket};
 use dhow_mesh::{Backends, Conversations, LoadGuard, Proto, Workload};
 use dhow_types::{IpPair, Time, Uid};
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use std::collections::BTreeMap;
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Who a pod is. Every connection can be traced to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +74,8 @@ pub(crate) struct Pod {
     /// Who has called, with its counters.
     callers: Mutex<Vec<(Arc<Workload>, Arc<Edge>)>>,
     sockets: Mutex<Sockets>,
+    /// See [`PodNet::shared`].
+    shared: Mutex<Vec<Weak<dyn Any + Send + Sync>>>,
 }
 
 /// Everything that must be found again when the pod goes. One lock: a pod's sockets change rarely.
@@ -114,6 +117,7 @@ impl Pod {
             dns: OnceLock::new(),
             on_host: AtomicBool::new(false),
             sockets: Mutex::new(sockets),
+            shared: Mutex::default(),
         }
     }
 
@@ -393,6 +397,24 @@ impl PodNet {
         // Clients of node ports may have any address.
         let is_inside = stream.is_in_memory() && !self.is_from_node(stream);
         if is_inside { self.switch.caller(stream.peer_addr().ip()).await } else { None }
+    }
+
+    /// The ready endpoints that the services of the pod's namespace have on a TCP port.
+    pub fn namespace_endpoints(&self, port: u16) -> BTreeSet<IpAddr> {
+        self.switch.tables().namespace_endpoints(&self.pod.identity.namespace, port)
+    }
+
+    /// The value of this type that the pod's containers share, such as the owner of a port. It exists while one of them
+    /// holds it.
+    pub fn shared<T: Any + Send + Sync>(&self, create: impl FnOnce() -> T) -> Arc<T> {
+        let mut values = self.pod.shared.lock();
+        values.retain(|value| value.strong_count() > 0);
+        let found = values.iter().find_map(|value| value.upgrade()?.downcast().ok());
+        found.unwrap_or_else(|| {
+            let created = Arc::new(create());
+            values.push(Arc::<T>::downgrade(&created));
+            created
+        })
     }
 
     /// The domain behind all names of the cluster.

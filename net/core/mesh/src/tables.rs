@@ -250,6 +250,15 @@ impl Tables {
         ports.map(|port| (port.spec().clone(), self.backends(port).first().clone())).collect()
     }
 
+    /// The ready endpoints that the services of a namespace have on a TCP port.
+    pub fn namespace_endpoints(&self, namespace: &str, port: u16) -> BTreeSet<IpAddr> {
+        let from_namespace = self.slices.range(ServiceId::new(namespace, "")..);
+        let slices = from_namespace.take_while(|(id, _)| *id.namespace == *namespace).flat_map(|(_, slices)| slices);
+        let serving = slices.filter(|slice| slice.ports.iter().any(|it| (it.1, it.2) == (Proto::Tcp, port)));
+        let ready = serving.flat_map(|slice| &slice.endpoints).filter(|endpoint| endpoint.ready);
+        ready.filter_map(|endpoint| endpoint.addresses.first().copied()).collect()
+    }
+
     /// Whether any service asks something of its callers.
     pub fn has_traffic_policies(&self) -> bool {
         self.governed > 0
