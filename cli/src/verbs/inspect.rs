@@ -6,7 +6,7 @@ use crate::verbs::push;
 use anyhow::{Context as _, bail};
 use dhow_engine::Description;
 use dhow_image::{Image, Keyring, Registries, Sources, Store};
-use dhow_runtime_contract::{EntryPoint, HTTP_PORT_DEFAULT, PullPolicy};
+use dhow_runtime_contract::{EntryPoint, HTTP_PORT_DEFAULT, MESSAGING_PORT, PullPolicy};
 use dhow_toolbox::static_server;
 use serde_json::{Value as Tree, json};
 use std::collections::BTreeSet;
@@ -201,6 +201,7 @@ fn list(text: &mut String, name: &str, lines: &[String]) {
 fn entry(entry: Option<EntryPoint>) -> &'static str {
     match entry {
         Some(EntryPoint::Http) => "HTTP: called for each request",
+        Some(EntryPoint::Events) => "events: called for each message or scheduled time",
         Some(EntryPoint::Command) => "command: runs once, to completion",
         None => "none: it was built as a library, and runs only if another container of its Pod imports it",
     }
@@ -223,7 +224,12 @@ fn needs(found: &Description) -> Vec<String> {
                 lines.push("ports: the ports that it listens on, if any; it may use sockets".to_owned());
             }
         }
-        None => {}
+        Some(EntryPoint::Events) | None => {}
+    }
+    if found.exports.iter().any(|name| name.starts_with("wasmcloud:messaging/handler@")) {
+        lines.push("env: `subscriptions`, the subjects that it receives".to_owned());
+        lines
+            .push(format!("a Service with the target port {MESSAGING_PORT} that selects it, unless `NATS_URL` is set"));
     }
     let mib = found.memory_min.div_ceil(1 << 20).max(1);
     lines.push(format!("resources.limits.memory: at least {mib}Mi, its initial memory, or no limit"));

@@ -211,6 +211,10 @@ async fn failure(session: &Session, application: &Application) -> anyhow::Error 
 
 /// Prints the address at which this machine reaches the program.
 async fn tell_address(session: &Session, args: &Args, entry: Option<EntryPoint>) -> anyhow::Result<()> {
+    if entry == Some(EntryPoint::Events) {
+        output::line(format!("ready: waiting for events; see `dhow logs deployment/{}`", args.name));
+        return Ok(());
+    }
     let path = resource_path("", "v1", "services", Some(&session.namespace), Some(&args.name));
     let service = session.client.get(&path).await?;
     let port = &service["spec"]["ports"][0];

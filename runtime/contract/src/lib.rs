@@ -16,6 +16,8 @@ pub use spin::{SpinComponent, SpinTrigger, StaticResponse};
 
 /// The port that an HTTP container serves when its Pod names none.
 pub const HTTP_PORT_DEFAULT: u16 = 8080;
+/// The port on which a Pod receives the messages of `wasmcloud:messaging` from other Pods.
+pub const MESSAGING_PORT: u16 = 4223;
 
 /// One start of one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,6 +173,8 @@ pub enum EntryPoint {
     Command,
     /// `wasi:http/incoming-handler` (0.2) or `wasi:http/handler` (0.3): the node listens and calls it for each request.
     Http,
+    /// A Redis, cron or messaging handler, and no HTTP handler: the node calls it for each event.
+    Events,
 }
 
 /// Why a container ended, in the words of a Pod's container status.

@@ -33,7 +33,7 @@ use crate::io::output::{Capture, Channel, Sink};
 use crate::io::pipe::BytePipe;
 use crate::io::tee::Tee;
 use crate::serve::client_requests::ClientMeter;
-use crate::{command, serve};
+use crate::{command, serve, triggers};
 use connect::{InputSource, StdioEnds, connect};
 use end::CODE_KILLED;
 
@@ -316,6 +316,7 @@ pub(crate) async fn killed(desired_state: &mut watch::Receiver<DesiredState>) {
 }
 
 /// A program of a container, and its routes and triggers if it is a Spin component.
+#[derive(Clone)]
 pub(crate) struct Routed {
     pub(crate) program: Program,
     pub(crate) spin: Option<Arc<SpinComponent>>,
@@ -446,6 +447,10 @@ async fn run(
     let end = tokio::select! {
         end = async {
             match programs {
+                // Boxed, so that other containers do not keep room for it.
+                _ if triggers::are_used(programs) => {
+                    Box::pin(triggers::run(engine, programs, templates, http, sink, shared)).await
+                }
                 [Routed { program, .. }] if let Pre::Command(program) = &program.inner.pre => {
                     command::run(engine, program, &templates[0], input.open(), sink, shared).await
                 }

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `compile` | inspect, adapt and compile a program, locally or remotely; cache its code |
 //! | `serve` | serve HTTP requests with instances |
+//! | `triggers` | call instances with Redis messages, scheduled times and `wasmcloud:messaging` |
 //! | `cpu` | measure, limit and share CPU time |
 //! | `io` | standard streams and logs |
 //!
@@ -31,6 +32,7 @@ mod host_file_threads;
 mod io;
 mod serve;
 mod trap;
+mod triggers;
 
 pub use compile::features::check;
 pub use compile::inspect::{Description, describe};

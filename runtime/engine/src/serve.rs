@@ -96,6 +96,7 @@ pub(crate) async fn run(
             let room = (claims.of_program(), pool.clone(), reserve.clone());
             Ok(Instances::new((number, program.clone()), template, sink.clone(), serving, room, shared.clone()))
         }
+        Pre::Events => Err(End::cannot_run("one of its programs has a route but no HTTP handler".to_owned())),
         Pre::Command(_) => {
             Err(End::cannot_run("one of its programs is a command and cannot serve requests".to_owned()))
         }

@@ -123,6 +123,7 @@ pub enum SetupError {
 }
 
 /// What every instance of one container has in common.
+#[derive(Clone)]
 pub struct Template {
     environment: Arc<Environment>,
     files: Files,
@@ -238,6 +239,21 @@ impl Template {
     /// The Pod's network.
     pub fn net(&self) -> &PodNet {
         &self.net
+    }
+
+    #[cfg(any(feature = "messaging", feature = "redis"))]
+    pub(crate) fn services(&self) -> &Arc<Services> {
+        &self.services
+    }
+
+    #[cfg(feature = "messaging")]
+    pub(crate) fn variables(&self) -> &[(String, String)] {
+        &self.environment.variables
+    }
+
+    #[cfg(feature = "messaging")]
+    pub(crate) fn container_name(&self) -> &str {
+        &self.about.container
     }
 
     /// What tells the guests that they are to stop.

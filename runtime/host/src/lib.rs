@@ -23,6 +23,8 @@ mod cluster_api;
 mod device;
 mod drafts;
 mod environment;
+#[cfg_attr(not(all(feature = "messaging", feature = "redis")), allow(dead_code, unused_imports))]
+mod events;
 mod files;
 mod guest;
 mod http;
@@ -48,6 +50,7 @@ pub use api_access::{ApiAccess, ApiFiles};
 pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
 pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart, ApiSelection, ApiWatch, ClusterApi};
 pub use device::{HostInterface, Value};
+pub use events::{Event, Handler, Handlers, Source, event_export, open_sources};
 pub use guest::{Accounts, Guest, Notes, Setup, SetupError, Template};
 pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, imports_lifecycle, is_known_import, released_name};
 pub use optional::is_compatible;

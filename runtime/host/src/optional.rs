@@ -26,6 +26,13 @@ const ROWS: &[&[Row]] = &[
     crate::drafts::keyvalue::ROWS,
     #[cfg(feature = "blobstore")]
     crate::drafts::blobstore::ROWS,
+    crate::events::ROWS,
+    #[cfg(feature = "messaging")]
+    crate::services::messaging::ROWS,
+    #[cfg(feature = "mqtt")]
+    crate::services::mqtt::ROWS,
+    #[cfg(feature = "redis")]
+    crate::services::redis::ROWS,
     #[cfg(feature = "llm")]
     crate::services::llm::ROWS,
     #[cfg(feature = "otel")]

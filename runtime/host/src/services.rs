@@ -1,13 +1,22 @@
 //! The host services of Spin and wasmCloud: databases, brokers, variables and so on.
 
+#[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
+#[cfg_attr(not(feature = "redis"), allow(dead_code))]
+pub(crate) mod broker;
 pub(crate) mod dial;
 pub(crate) mod grants;
 #[cfg(feature = "llm")]
 pub(crate) mod llm;
+#[cfg(feature = "messaging")]
+pub(crate) mod messaging;
+#[cfg(feature = "mqtt")]
+pub(crate) mod mqtt;
 #[cfg(feature = "otel")]
 pub(crate) mod otel;
 #[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
 pub(crate) mod pool;
+#[cfg(feature = "redis")]
+pub(crate) mod redis;
 pub(crate) mod spin_http;
 pub(crate) mod state;
 #[cfg(feature = "tls")]

@@ -17,7 +17,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
-use dhow_host::Guest;
+use dhow_host::{Guest, Handlers};
 use dhow_runtime_contract::EntryPoint;
 use parking_lot::Mutex;
 use wasmtime::component::{Component, Linker};
@@ -284,7 +284,11 @@ impl Cache {
         family: EngineFamily,
     ) -> Result<Linked, LoadError> {
         if module::is_module(path) {
-            return Ok(Linked { digest: digest.to_owned(), pre: module::link(&map_module(linker, path)?)? });
+            return Ok(Linked {
+                digest: digest.to_owned(),
+                pre: module::link(&map_module(linker, path)?)?,
+                handlers: None,
+            });
         }
         let mut component = map(linker, path);
         if component.is_err() && family.entry == EntryPoint::Http {
@@ -298,11 +302,12 @@ impl Cache {
         let pre = dhow_host::instantiate_pre(linker, &component).map_err(|error| LoadError::Compile {
             detail: format!("an import differs from the node's; rebuild it with a current SDK: {error:#}"),
         })?;
-        let pre = Pre::new(pre, family).map_err(|error| {
+        let entered = Handlers::find(&pre).and_then(|handlers| Ok((Pre::new(pre, family)?, handlers)));
+        let (pre, handlers) = entered.map_err(|error| {
             tracing::debug!(%error, "the entry point has the wrong type");
             LoadError::NoEntryPoint
         })?;
-        Ok(Linked { digest: digest.to_owned(), pre })
+        Ok(Linked { digest: digest.to_owned(), pre, handlers })
     }
 }
 

@@ -58,13 +58,13 @@ impl EngineFamily {
     pub(crate) fn suffix(self) -> &'static str {
         match (self.entry, self.wasi, self.code) {
             (EntryPoint::Command, Wasi::P2, Code::Native) => "command.cwasm",
-            (EntryPoint::Http, Wasi::P2, Code::Native) => "http.cwasm",
+            (EntryPoint::Http | EntryPoint::Events, Wasi::P2, Code::Native) => "http.cwasm",
             (EntryPoint::Command, Wasi::P3, Code::Native) => "command3.cwasm",
-            (EntryPoint::Http, Wasi::P3, Code::Native) => "http3.cwasm",
+            (EntryPoint::Http | EntryPoint::Events, Wasi::P3, Code::Native) => "http3.cwasm",
             (EntryPoint::Command, Wasi::P2, Code::Pulley) => "command-pulley.cwasm",
-            (EntryPoint::Http, Wasi::P2, Code::Pulley) => "http-pulley.cwasm",
+            (EntryPoint::Http | EntryPoint::Events, Wasi::P2, Code::Pulley) => "http-pulley.cwasm",
             (EntryPoint::Command, Wasi::P3, Code::Pulley) => "command3-pulley.cwasm",
-            (EntryPoint::Http, Wasi::P3, Code::Pulley) => "http3-pulley.cwasm",
+            (EntryPoint::Http | EntryPoint::Events, Wasi::P3, Code::Pulley) => "http3-pulley.cwasm",
         }
     }
 

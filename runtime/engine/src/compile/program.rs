@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use dhow_host::{
-    Guest, HostInterface, SpinHandlerPre, Wasi, imports_lifecycle, is_known_import, is_stubbed_import, origin_of,
-    released_name,
+    Guest, Handlers, HostInterface, SpinHandlerPre, Wasi, event_export, imports_lifecycle, is_known_import,
+    is_stubbed_import, origin_of, released_name,
 };
 use dhow_runtime_contract::EntryPoint;
 use wasi_preview1_component_adapter_provider::{
@@ -38,12 +38,16 @@ pub struct Program {
 pub(crate) struct Linked {
     pub(crate) digest: String,
     pub(crate) pre: Pre,
+    /// Its event handlers, which an HTTP program may have too.
+    pub(crate) handlers: Option<Handlers>,
 }
 
 /// A program by how it is entered.
 pub(crate) enum Pre {
     Command(Command),
     Http(ProxyPre),
+    /// Only by its event handlers.
+    Events,
 }
 
 /// A command, and whether it wants to be told of its end.
@@ -75,6 +79,9 @@ impl Pre {
     pub(crate) fn new(pre: InstancePre<Guest>, family: EngineFamily) -> wasmtime::Result<Self> {
         let ty = pre.component().component_type();
         let imports_lifecycle = imports_lifecycle(ty.imports(pre.engine()).map(|(name, _)| name));
+        if has_only_event_handlers(ty.exports(pre.engine()).map(|(name, _)| name)) {
+            return Ok(Self::Events);
+        }
         let command = |pre| Self::Command(Command { pre, imports_lifecycle });
         Ok(match (family.entry, family.wasi) {
             (EntryPoint::Command, Wasi::P2) => command(CommandPre::P2(p2::CommandPre::new(pre)?)),
@@ -83,7 +90,7 @@ impl Pre {
                 Ok(pre) => CommandPre::P3(pre),
                 Err(_) => CommandPre::P2(p2::CommandPre::new(pre)?),
             }),
-            (EntryPoint::Http, wasi) => Self::Http(ProxyPre::new(pre, wasi)?),
+            (EntryPoint::Http | EntryPoint::Events, wasi) => Self::Http(ProxyPre::new(pre, wasi)?),
         })
     }
 }
@@ -108,6 +115,7 @@ impl Program {
         match self.inner.pre {
             Pre::Command(_) => EntryPoint::Command,
             Pre::Http(_) => EntryPoint::Http,
+            Pre::Events => EntryPoint::Events,
         }
     }
 
@@ -294,7 +302,16 @@ fn family_of(outside: &ImportsExports) -> Option<EngineFamily> {
 
 /// How the program is entered, if it can be.
 pub(crate) fn entry_of(outside: &ImportsExports) -> Option<EntryPoint> {
-    family_of(outside).map(|family| family.entry)
+    let entry = family_of(outside)?.entry;
+    Some(if has_only_event_handlers(outside.exports.iter().map(String::as_str)) { EntryPoint::Events } else { entry })
+}
+
+/// Whether these exports include an event handler and no HTTP handler. Some toolchains add `wasi:cli/run` to every
+/// program, so that does not count.
+fn has_only_event_handlers<'a>(exports: impl Iterator<Item = &'a str>) -> bool {
+    let exports: Vec<&str> = exports.collect();
+    let is_http = |name: &&str| name.starts_with("wasi:http/") || *name == SpinHandlerPre::INTERFACE;
+    exports.iter().any(|name| event_export(name).is_some()) && !exports.iter().any(is_http)
 }
 
 /// Describes the file's actual format if it is not WebAssembly.
@@ -346,7 +363,7 @@ impl ImportsExports {
         let exports = |interface: &str| {
             self.exports.iter().any(|name| released_name(name).strip_prefix(interface).is_some_and(released))
         };
-        let (entry, of) = [
+        let found = [
             ("wasi:http/handler@0.3.", EntryPoint::Http, Wasi::P3),
             ("wasi:http/incoming-handler@0.2.", EntryPoint::Http, Wasi::P2),
             (SpinHandlerPre::INTERFACE, EntryPoint::Http, Wasi::P2),
@@ -354,7 +371,12 @@ impl ImportsExports {
             ("wasi:cli/run@0.2.", EntryPoint::Command, Wasi::P2),
         ]
         .into_iter()
-        .find_map(|(interface, entry, wasi)| exports(interface).then_some((entry, wasi)))?;
+        .find_map(|(interface, entry, wasi)| exports(interface).then_some((entry, wasi)));
+        // Event handlers get an instance for each call, so they use the engines of HTTP programs.
+        let (entry, of) = match self.exports.iter().filter_map(|name| event_export(name)).max() {
+            Some(wasi) => (EntryPoint::Http, found.map_or(wasi, |(_, of)| of.max(wasi))),
+            None => found?,
+        };
         Some(EngineFamily { entry, wasi: self.imported_wasi().max(of), code: Code::Native })
     }
 

@@ -1,0 +1,156 @@
+//! Calls programs with events: Redis messages, scheduled times and `wasmcloud:messaging`. Each event gets a fresh
+//! instance, within the same accounts and slots as an HTTP request.
+//!
+//! A source that cannot be opened fails the container. A handler that fails loses only its own event. When the container
+//! is asked to stop, its sources accept no more events, and it has its grace period for those that it has.
+
+mod calls;
+
+use std::sync::Arc;
+
+use dhow_host::{Notes, Source, Template, open_sources};
+use dhow_runtime_contract::HttpServing;
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::timeout_at;
+
+use crate::compile::program::Pre;
+use crate::container::{DesiredState, End, Routed, Shared, killed, stop_requested};
+use crate::cpu::meter::Metered;
+use crate::engine::Engine;
+use crate::io::output::Sink;
+use crate::serve;
+use calls::Calls;
+
+/// Whether a container with these programs needs [`run`].
+pub(crate) fn are_used(programs: &[Routed]) -> bool {
+    programs.iter().any(|routed| routed.program.inner.handlers.is_some() || has_spin_triggers(routed))
+}
+
+fn has_spin_triggers(routed: &Routed) -> bool {
+    routed.spin.as_ref().is_some_and(|spin| !spin.triggers.is_empty())
+}
+
+/// Runs the triggers of a container, and beside them its HTTP programs, if it has any.
+pub(crate) async fn run(
+    engine: &Engine,
+    programs: &[Routed],
+    templates: Vec<Template>,
+    http: (&[u16], HttpServing),
+    sink: &Sink,
+    shared: &Arc<Shared>,
+) -> End {
+    let mut desired_state = shared.desired_state();
+    let mut dispatchers = tokio::select! {
+        desired = stop_requested(&mut desired_state) => return End::requested(desired),
+        started = start(engine, programs.iter().zip(&templates), http.1, sink, shared) => match started {
+            Ok(dispatchers) => dispatchers,
+            Err(message) => return End::cannot_run(message),
+        },
+    };
+    let notices: Vec<_> = templates.iter().map(|template| template.stop_notice().clone()).collect();
+    let (programs, templates): (Vec<_>, Vec<_>) =
+        programs.iter().cloned().zip(templates).filter(|(routed, _)| serves_http(routed)).unzip();
+    let drain = async {
+        let DesiredState::Stop(deadline) = stop_requested(&mut desired_state).await else { return false };
+        notices.iter().for_each(|notice| notice.give(deadline));
+        tokio::select! {
+            drained = timeout_at(deadline, join_all(&mut dispatchers)) => drained.is_ok(),
+            () = killed(&mut desired_state) => false,
+        }
+    };
+    // Dropping the dispatchers ends the instances that still run.
+    if programs.is_empty() {
+        shared.set_running();
+        return if drain.await { End::completed() } else { End::requested(DesiredState::Kill) };
+    }
+    let serve = async {
+        let end = serve::run(engine, &programs, templates, http, sink, shared).await;
+        if end.code == 0 { Ok(end) } else { Err(end) }
+    };
+    let drain = async { if drain.await { Ok(()) } else { Err(End::requested(DesiredState::Kill)) } };
+    tokio::try_join!(serve, drain).map_or_else(|end| end, |(end, ())| end)
+}
+
+fn serves_http(routed: &Routed) -> bool {
+    match &routed.spin {
+        Some(spin) if has_spin_triggers(routed) => spin.serves_http() || !spin.static_responses.is_empty(),
+        _ => !matches!(routed.program.inner.pre, Pre::Events),
+    }
+}
+
+/// Opens all sources, and starts a dispatcher for each.
+async fn start(
+    engine: &Engine,
+    programs: impl Iterator<Item = (&Routed, &Template)>,
+    serving: HttpServing,
+    sink: &Sink,
+    shared: &Arc<Shared>,
+) -> Result<JoinSet<()>, String> {
+    let log: Notes = {
+        let sink = sink.clone();
+        Arc::new(move |text| sink.note(text))
+    };
+    // Apart from those of the HTTP server, because a request may be waiting for a message handler.
+    let claims = Arc::new(engine.instance_slots().claims(serving.requests));
+    let mut opened = Vec::new();
+    for (routed, template) in programs {
+        let sources =
+            open_sources(routed.program.inner.handlers.as_ref(), template, routed.spin.as_deref(), &log).await?;
+        if sources.is_empty() && matches!(routed.program.inner.pre, Pre::Events) {
+            return Err("the program handles only events and has no source of them: set the variable `subscriptions` \
+                        for a messaging handler, or push a Spin component with the `spin.toml` that has its trigger"
+                .to_owned());
+        }
+        for (handler, source) in sources {
+            let calls = Calls::new((handler, source.name()), template.clone(), claims.clone(), sink, shared);
+            opened.push((source, calls));
+        }
+    }
+    let mut dispatchers = JoinSet::new();
+    for (source, calls) in opened {
+        let concurrency = source.concurrency().min(serving.requests as usize);
+        dispatchers.spawn(dispatch(engine.clone(), (source, concurrency), calls, shared.desired_state()));
+    }
+    Ok(dispatchers)
+}
+
+/// Handles the events of one source until it has stopped and is empty.
+async fn dispatch(
+    engine: Engine,
+    (mut source, concurrency): (Source, usize),
+    calls: Arc<Calls>,
+    mut desired_state: watch::Receiver<DesiredState>,
+) {
+    let (mut running, mut is_stopping) = (JoinSet::new(), false);
+    loop {
+        tokio::select! {
+            biased;
+            _ = stop_requested(&mut desired_state), if !is_stopping => {
+                source.stop();
+                is_stopping = true;
+            }
+            Some(ended) = running.join_next() => report_panic(ended),
+            event = source.next(), if running.len() < calls.concurrency(concurrency) => {
+                let Some(event) = event else { break };
+                let (cpu, call) = (calls.cpu().clone(), calls.clone().handle(event));
+                running.spawn(Metered::new(call, cpu, engine.ticker().clone(), engine.lane().clone()));
+            }
+        }
+    }
+    join_all(&mut running).await;
+}
+
+async fn join_all(tasks: &mut JoinSet<()>) {
+    while let Some(ended) = tasks.join_next().await {
+        report_panic(ended);
+    }
+}
+
+fn report_panic(ended: Result<(), JoinError>) {
+    if let Err(error) = ended
+        && error.is_panic()
+    {
+        tracing::error!(%error, "a task of a trigger panicked");
+    }
+}

@@ -1,0 +1,206 @@
+//! Programs that are called with events: their exports, and the sources of the events. The engine runs the instances.
+
+mod cron;
+mod source;
+
+use std::fmt::Display;
+use std::future::poll_fn;
+use std::pin::Pin;
+
+use bytes::Bytes;
+use dhow_runtime_contract::{SpinComponent, SpinTrigger};
+use wasmtime::Store;
+use wasmtime::component::types::{ComponentFunc, ComponentItem};
+use wasmtime::component::{ComponentExportIndex, ComponentNamedList, Func, InstancePre, Lift, Lower};
+
+use crate::guest::{Guest, Notes, Template};
+use crate::link::Wasi;
+use crate::optional::is_compatible;
+
+pub(crate) use cron::ROWS;
+pub use source::Source;
+pub(crate) use source::{Stop, reconnect};
+
+/// In order of preference within a kind.
+const EXPORTS: &[&[Export]] = &[
+    cron::EXPORTS,
+    #[cfg(feature = "redis")]
+    crate::services::redis::trigger::EXPORTS,
+    #[cfg(feature = "messaging")]
+    crate::services::messaging::EXPORTS,
+];
+
+/// A message, or with all fields empty, a scheduled time.
+#[derive(Clone, Default)]
+pub struct Event {
+    pub(crate) subject: String,
+    pub(crate) reply_to: Option<String>,
+    pub(crate) body: Bytes,
+}
+
+/// What a handler returned. The outer error is a trap.
+type Outcome = wasmtime::Result<Result<(), String>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Cron,
+    Redis,
+    Messaging,
+}
+
+/// One version of a handler function.
+pub(crate) struct Export {
+    pub(crate) kind: Kind,
+    /// `None` for a function that the world itself exports.
+    pub(crate) interface: Option<&'static str>,
+    pub(crate) function: &'static str,
+    pub(crate) wasi: Wasi,
+    pub(crate) typecheck: fn(&ComponentFunc, &InstancePre<Guest>) -> wasmtime::Result<()>,
+    pub(crate) call:
+        for<'a> fn(&'a mut Store<Guest>, Func, Event) -> Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>,
+}
+
+impl Export {
+    fn all() -> impl Iterator<Item = &'static Self> {
+        EXPORTS.iter().copied().flatten()
+    }
+
+    fn name(&self) -> &'static str {
+        self.interface.unwrap_or(self.function)
+    }
+}
+
+/// The WASI version that an export needs, if it is an event handler.
+pub fn event_export(name: &str) -> Option<Wasi> {
+    Export::all().find(|export| export.name() == name || is_compatible(export.name(), name)).map(|export| export.wasi)
+}
+
+/// The event handlers of a program.
+#[derive(Clone)]
+pub struct Handlers {
+    pre: InstancePre<Guest>,
+    found: Vec<(&'static Export, ComponentExportIndex)>,
+}
+
+/// One handler of a program.
+#[derive(Clone)]
+pub struct Handler {
+    pre: InstancePre<Guest>,
+    export: &'static Export,
+    index: ComponentExportIndex,
+}
+
+impl Handlers {
+    /// `None` if the program has none. Fails if one has the wrong type.
+    pub fn find(pre: &InstancePre<Guest>) -> wasmtime::Result<Option<Self>> {
+        let (component, mut found) = (pre.component(), Vec::new());
+        for export in Export::all() {
+            let interface = match export.interface.map(|name| component.get_export_index(None, name)) {
+                Some(None) => continue,
+                interface => interface.flatten(),
+            };
+            if let Some((ComponentItem::ComponentFunc(ty), index)) =
+                component.get_export(interface.as_ref(), export.function)
+            {
+                (export.typecheck)(&ty, pre)?;
+                found.push((export, index));
+            }
+        }
+        Ok((!found.is_empty()).then(|| Self { pre: pre.clone(), found }))
+    }
+
+    fn get(&self, kind: Kind) -> Option<Handler> {
+        let &(export, index) = self.found.iter().find(|(export, _)| export.kind == kind)?;
+        Some(Handler { pre: self.pre.clone(), export, index })
+    }
+}
+
+impl Handler {
+    /// The engine that its stores must belong to.
+    pub fn engine(&self) -> &wasmtime::Engine {
+        self.pre.engine()
+    }
+
+    /// Creates an instance in the store and calls it. The inner error is the one that the handler returned.
+    pub async fn call(&self, store: &mut Store<Guest>, event: Event) -> Outcome {
+        let instance = self.pre.instantiate_async(&mut *store).await?;
+        let func = instance.get_func(&mut *store, self.index).expect("the export is a function of this component");
+        (self.export.call)(store, func, event).await
+    }
+}
+
+/// Opens all event sources of one program: its Spin triggers, or else its messaging subscriptions. The error says which
+/// one cannot run.
+pub async fn open_sources(
+    handlers: Option<&Handlers>,
+    template: &Template,
+    spin: Option<&SpinComponent>,
+    log: &Notes,
+) -> Result<Vec<(Handler, Source)>, String> {
+    let handler = |kind| handlers.and_then(|handlers| handlers.get(kind));
+    let mut sources = Vec::new();
+    let Some(SpinComponent { id, triggers, .. }) = spin else {
+        #[cfg(feature = "messaging")]
+        if let Some(handler) = handler(Kind::Messaging) {
+            let source = crate::services::messaging::subscribe(template, log.clone()).await?;
+            sources.extend(source.map(|source| (handler, source)));
+        }
+        return Ok(sources);
+    };
+    for trigger in triggers {
+        let missing = |kind, export| format!("component `{id}` has a {kind} trigger but does not export `{export}`");
+        sources.push(match trigger {
+            SpinTrigger::Cron { expression } => (
+                handler(Kind::Cron).ok_or_else(|| missing("cron", cron::FUNCTION))?,
+                cron::schedule(expression, log.clone()).map_err(|error| format!("component `{id}`: {error}"))?,
+            ),
+            #[cfg(feature = "redis")]
+            SpinTrigger::Redis { address, channel } => {
+                let handler = handler(Kind::Redis).ok_or_else(|| missing("Redis", "inbound-redis"))?;
+                let resolve = |text| template.resolve(text).map_err(|error| error.to_string());
+                let (services, address) = (template.services().clone(), resolve(address)?);
+                let source =
+                    crate::services::redis::trigger::subscribe(services, (&address, resolve(channel)?), log.clone());
+                (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
+            }
+            #[cfg(not(feature = "redis"))]
+            SpinTrigger::Redis { .. } => {
+                return Err(format!("component `{id}` has a Redis trigger, but this node was built without Redis"));
+            }
+        });
+    }
+    Ok(sources)
+}
+
+/// Checks that a function takes `P` and returns `result<_, E>`.
+pub(crate) fn typecheck<P, E>(ty: &ComponentFunc, pre: &InstancePre<Guest>) -> wasmtime::Result<()>
+where
+    P: ComponentNamedList + Lower,
+    E: Lift,
+{
+    ty.typecheck::<P, (Result<(), E>,)>(&pre.instance_type())
+}
+
+pub(crate) async fn call_blocking<P, E>(store: &mut Store<Guest>, func: Func, params: P) -> Outcome
+where
+    P: ComponentNamedList + Lower + 'static,
+    E: Lift + Display + 'static,
+{
+    let (result,) = func.typed::<P, (Result<(), E>,)>(&*store)?.call_async(store, params).await?;
+    Ok(result.map_err(|error| error.to_string()))
+}
+
+/// Calls an `async` function, and then waits for the tasks that it left running.
+pub(crate) async fn call_concurrent<P, E>(store: &mut Store<Guest>, func: Func, params: P) -> Outcome
+where
+    P: ComponentNamedList + Lower + 'static,
+    E: Lift + Display + 'static,
+{
+    let func = func.typed::<P, (Result<(), E>,)>(&*store)?;
+    let call = store.run_concurrent(async |accessor| {
+        let (result,) = func.call_concurrent(accessor, params).await?;
+        poll_fn(|cx| accessor.poll_no_interesting_tasks(cx)).await;
+        Ok(result.map_err(|error| error.to_string()))
+    });
+    call.await?
+}

@@ -1,0 +1,200 @@
+//! What the clients for Redis, MQTT and NATS share: addresses, buffered connections and a memory budget.
+
+mod link;
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dhow_switch::Duplex;
+use futures_util::FutureExt;
+use percent_encoding::percent_decode_str;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use url::Url;
+
+use crate::services::dial::{DialError, Dialer};
+
+pub(crate) use link::define;
+
+/// Host memory that the broker calls of one program may hold together: their arguments and replies. Spin allows as much
+/// for one reply. A call that needs more fails.
+const BUDGET_BYTES: usize = 128 << 20;
+/// What a call or a queued message costs in addition to its data, so that their number is bounded too.
+const CALL_BYTES: usize = 2 << 10;
+/// Longer addresses are refused, because pools keep them.
+const ADDRESS_BYTES_MAX: usize = 16 << 10;
+
+/// A connection, with or without TLS.
+pub(crate) type Wire = BufReader<Box<dyn Duplex>>;
+
+/// A broker's address and credentials. It has no `Debug`, to keep the password out of logs.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    pub(crate) scheme: &'static str,
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) is_tls: bool,
+    pub(crate) user: String,
+    pub(crate) password: Option<String>,
+}
+
+/// A URL scheme of a protocol.
+pub(crate) struct Scheme {
+    pub(crate) name: &'static str,
+    pub(crate) default_port: u16,
+    pub(crate) is_tls: bool,
+}
+
+impl Endpoint {
+    /// Parses a URL with one of these schemes. Also returns the URL, for its path and query. Errors do not quote it.
+    pub(crate) fn parse(address: &str, schemes: &[Scheme]) -> Result<(Self, Url), String> {
+        if address.len() > ADDRESS_BYTES_MAX {
+            return Err(format!("the address is longer than {ADDRESS_BYTES_MAX} bytes"));
+        }
+        let url = Url::parse(address).map_err(|error| format!("the address is not a URL: {error}"))?;
+        let Some(scheme) = schemes.iter().find(|scheme| scheme.name == url.scheme()) else {
+            let names: Vec<_> = schemes.iter().map(|scheme| format!("`{}://`", scheme.name)).collect();
+            return Err(format!("the address must start with {}", names.join(" or ")));
+        };
+        let host = url.host_str().filter(|host| !host.is_empty()).ok_or("the address has no host")?;
+        let decode = |text| match percent_decode_str(text).decode_utf8() {
+            Ok(decoded) => Ok(decoded.into_owned()),
+            Err(_) => Err("the credentials in the address are not UTF-8"),
+        };
+        let endpoint = Self {
+            scheme: scheme.name,
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: url.port().unwrap_or(scheme.default_port),
+            is_tls: scheme.is_tls,
+            user: decode(url.username())?,
+            password: url.password().map(decode).transpose()?,
+        };
+        Ok((endpoint, url))
+    }
+
+    /// Connects, and starts TLS if the scheme has it.
+    pub(crate) async fn connect(&self, dialer: &Dialer) -> Result<Wire, DialError> {
+        let stream = dialer.connect(&self.host, self.port).await?;
+        Ok(BufReader::new(match self.is_tls {
+            true => Box::new(dialer.start_tls(&self.host, stream).await?),
+            false => Box::new(stream),
+        }))
+    }
+}
+
+impl std::fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.host.contains(':') {
+            true => write!(f, "{}://[{}]:{}", self.scheme, self.host, self.port),
+            false => write!(f, "{}://{}:{}", self.scheme, self.host, self.port),
+        }
+    }
+}
+
+/// Whether an idle connection is still open and has nothing to read.
+pub(crate) fn is_quiet(wire: &mut Wire) -> bool {
+    tokio::task::unconstrained(wire.fill_buf()).now_or_never().is_none()
+}
+
+/// Reads a line of at most `max` bytes, and returns it without its CRLF.
+pub(crate) async fn read_line(reader: &mut BufReader<impl AsyncRead + Unpin>, max: usize) -> io::Result<Vec<u8>> {
+    let mut line = Vec::new();
+    reader.take(max as u64 + 2).read_until(b'\n', &mut line).await?;
+    if line.ends_with(b"\r\n") {
+        line.truncate(line.len() - 2);
+        Ok(line)
+    } else if line.ends_with(b"\n") || line.len() > max {
+        Err(io::Error::other("the server sent a malformed or overlong line"))
+    } else {
+        Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server closed the connection"))
+    }
+}
+
+/// The host memory that a program's broker calls may hold.
+#[derive(Clone)]
+pub(crate) struct Budget(Arc<Semaphore>);
+
+/// A part of a [`Budget`], which is returned on drop.
+pub(crate) struct Charge(OwnedSemaphorePermit);
+
+#[derive(Debug, thiserror::Error)]
+#[error("the program's broker requests and replies exceed the limit of {} MiB", BUDGET_BYTES >> 20)]
+pub(crate) struct OverBudget;
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self::new(BUDGET_BYTES)
+    }
+}
+
+impl Budget {
+    pub(crate) fn new(bytes: usize) -> Self {
+        Self(Arc::new(Semaphore::new(bytes)))
+    }
+
+    /// Charges a call that holds this many bytes.
+    pub(crate) fn charge(&self, bytes: usize) -> Result<Charge, OverBudget> {
+        take(&self.0, bytes.saturating_add(CALL_BYTES)).map(Charge)
+    }
+}
+
+impl Charge {
+    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), OverBudget> {
+        let more = take(self.0.semaphore(), bytes)?;
+        self.0.merge(more);
+        Ok(())
+    }
+
+    /// Keeps the charge for as long as the bytes exist.
+    pub(crate) fn attach(self, bytes: impl Into<Bytes>) -> Bytes {
+        struct Charged {
+            bytes: Bytes,
+            _charge: Charge,
+        }
+        impl AsRef<[u8]> for Charged {
+            fn as_ref(&self) -> &[u8] {
+                &self.bytes
+            }
+        }
+        Bytes::from_owner(Charged { bytes: bytes.into(), _charge: self })
+    }
+}
+
+fn take(budget: &Arc<Semaphore>, bytes: usize) -> Result<OwnedSemaphorePermit, OverBudget> {
+    let bytes = u32::try_from(bytes).map_err(|_| OverBudget)?;
+    budget.clone().try_acquire_many_owned(bytes).map_err(|_| OverBudget)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_parsed_and_never_shown_with_credentials() {
+        let schemes = [Scheme { name: "a", default_port: 1, is_tls: false }];
+        for (address, expected) in [
+            ("a://host", "a://host:1 `` None"),
+            ("a://me:p%40ss@[::1]:7/path", "a://[::1]:7 `me` Some(\"p@ss\")"),
+            ("b://:secret@host", "the address must start with `a://`"),
+            ("a:///path", "the address has no host"),
+            ("secret", "the address is not a URL: relative URL without a base"),
+        ] {
+            let parsed = Endpoint::parse(address, &schemes);
+            let shown = parsed.map(|(it, _)| format!("{it} `{}` {:?}", it.user, it.password));
+            assert_eq!(shown.unwrap_or_else(|error| error), expected);
+        }
+    }
+
+    #[test]
+    fn charges_share_the_budget_and_return_it() {
+        let budget = Budget::default();
+        let mut first = budget.charge(BUDGET_BYTES / 2).unwrap();
+        assert!(budget.charge(BUDGET_BYTES / 2).is_err());
+        assert!(first.grow(usize::MAX).is_err());
+        first.grow(BUDGET_BYTES / 2 - CALL_BYTES).unwrap();
+        assert!(budget.charge(0).is_err());
+        drop(first);
+        assert!(budget.charge(BUDGET_BYTES / 2).is_ok());
+    }
+}

@@ -1,0 +1,171 @@
+//! Messaging through a NATS server. A container has one connection for publishing and one for its subscriptions.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use tokio::io::BufReader;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::link::{Incoming, LINE_BYTES_MAX, Link, SendError, TIMEOUT};
+use super::queues::{Inboxes, Queue};
+use super::subject::Subscription;
+use super::{Failure, MESSAGE_BYTES_MAX};
+use crate::events::{Event, Stop, reconnect};
+use crate::services::broker::{Endpoint, Scheme, Wire, read_line};
+use crate::services::dial::Dialer;
+
+const SCHEMES: &[Scheme] = &[
+    Scheme { name: "nats", default_port: 4222, is_tls: false },
+    Scheme { name: "tls", default_port: 4222, is_tls: true },
+];
+
+pub(super) struct Nats {
+    dialer: Dialer,
+    pub(super) endpoint: Endpoint,
+    pub(super) inboxes: Arc<Inboxes>,
+    publishing: Mutex<Option<Publishing>>,
+}
+
+/// A connection that has logged in.
+pub(super) struct Connection {
+    link: Link,
+    payload_bytes_max: usize,
+    /// Ends with the reason why the link was closed.
+    driver: JoinSet<String>,
+}
+
+struct Publishing {
+    connection: Connection,
+    /// Why the server refused the subscription to replies, if it did.
+    replies_refused: Option<String>,
+}
+
+impl Nats {
+    /// The address is `nats://[user:password@|token@]host[:port]`, or `tls://` to require TLS.
+    pub(super) fn new(address: &str, dialer: Dialer) -> Result<Self, String> {
+        let (endpoint, _) = Endpoint::parse(address, SCHEMES)?;
+        Ok(Self { dialer, endpoint, inboxes: Arc::new(Inboxes::new()), publishing: Mutex::default() })
+    }
+
+    /// Returns when the server has accepted the message.
+    pub(super) async fn publish(&self, message: &Event) -> Result<(), Failure> {
+        let unavailable = |reason| Failure::Unavailable(format!("{}: {reason}", self.endpoint));
+        let link = {
+            // Callers do not queue behind each other's attempts to reach a server that is down.
+            let locked = timeout(TIMEOUT, self.publishing.lock()).await;
+            let mut current = locked.map_err(|_| unavailable("connecting timed out".to_owned()))?;
+            let open = match current.take().filter(|open| open.connection.link.is_open()) {
+                Some(open) => open,
+                None => self.connect_publisher().await.map_err(unavailable)?,
+            };
+            let Publishing { connection, replies_refused } = current.insert(open);
+            if message.body.len() > connection.payload_bytes_max {
+                return Err(Failure::TooLarge(connection.payload_bytes_max));
+            }
+            let is_request = message.reply_to.as_ref().is_some_and(|subject| self.inboxes.owns(subject));
+            if let Some(reason) = replies_refused.clone().filter(|_| is_request) {
+                return Err(Failure::Denied(reason));
+            }
+            connection.link.clone()
+        };
+        link.send_message(format!("PUB {}", message.subject), message).await.map_err(|error| match error {
+            SendError::Refused(reason) if reason.starts_with("Permissions Violation") => Failure::Denied(reason),
+            other => unavailable(other.to_string()),
+        })
+    }
+
+    async fn connect_publisher(&self) -> Result<Publishing, String> {
+        let inboxes = self.inboxes.clone();
+        let handle = move |incoming| match incoming {
+            Incoming::Message { message, .. } => inboxes.resolve(&message.subject.clone(), Ok(message)),
+            Incoming::NoResponders(subject) => inboxes.resolve(&subject, Err(Failure::NoResponders(String::new()))),
+            Incoming::Info(_) => {}
+        };
+        let connection = self.connect(handle).await?;
+        let replies_refused = match connection.link.send(format!("SUB {} 0", self.inboxes.pattern()), None).await {
+            Ok(()) => None,
+            Err(SendError::Refused(reason)) => Some(reason),
+            Err(error) => return Err(error.to_string()),
+        };
+        Ok(Publishing { connection, replies_refused })
+    }
+
+    /// Returns when the server has accepted all patterns.
+    pub(super) async fn subscribe(
+        &self,
+        subscription: &Subscription,
+        queue: &Arc<Queue>,
+    ) -> Result<Connection, String> {
+        let queue = queue.clone();
+        let handle = move |incoming| {
+            if let Incoming::Message { message, .. } = incoming {
+                queue.offer(message);
+            }
+        };
+        let connection = self.connect(handle).await?;
+        for (id, pattern) in subscription.patterns.iter().enumerate() {
+            let line = match &subscription.group {
+                Some(group) => format!("SUB {pattern} {group} {id}"),
+                None => format!("SUB {pattern} {id}"),
+            };
+            connection.link.send(line, None).await.map_err(|error| error.to_string())?;
+        }
+        Ok(connection)
+    }
+
+    /// Keeps a subscription alive until it is stopped.
+    pub(super) async fn maintain(
+        &self,
+        (subscription, queue): (Subscription, Arc<Queue>),
+        mut connection: Connection,
+        stop: Stop,
+        log: impl Fn(&str),
+    ) {
+        let restore = async {
+            while let Some(ended) = connection.driver.join_next().await {
+                let reason = ended.unwrap_or_else(|error| error.to_string());
+                connection = reconnect(reason, &log, || self.subscribe(&subscription, &queue)).await;
+            }
+        };
+        tokio::select! {
+            () = stop.requested() => {}
+            () = restore => {}
+        }
+        // Messages that the server has sent already arrive before these acknowledgments.
+        for id in 0..subscription.patterns.len() {
+            let _closed = connection.link.send(format!("UNSUB {id}"), None).await;
+        }
+    }
+
+    async fn connect(&self, handle: impl FnMut(Incoming) + Send + 'static) -> Result<Connection, String> {
+        let Endpoint { host, port, is_tls, user, password, .. } = &self.endpoint;
+        let mut plain = BufReader::new(self.dialer.connect(host, *port).await.map_err(|error| error.to_string())?);
+        let greeting = timeout(TIMEOUT, read_line(&mut plain, LINE_BYTES_MAX)).await;
+        let greeting = greeting.map_err(|_| "the server sent no greeting")?.map_err(|error| error.to_string())?;
+        let info = greeting.strip_prefix(b"INFO ").and_then(|json| serde_json::from_slice::<Value>(json).ok());
+        let info = info.ok_or("the server is not a NATS server")?;
+        let is_tls = *is_tls || info["tls_required"] == true;
+        let wire: Wire = BufReader::new(match is_tls {
+            true => Box::new(self.dialer.start_tls(host, plain.into_inner()).await.map_err(|e| e.to_string())?),
+            false => Box::new(plain),
+        });
+        let ((link, link_driver), mut driver) = (Link::new(), JoinSet::new());
+        driver.spawn(async move { link_driver.run(wire, &Semaphore::new(MESSAGE_BYTES_MAX), handle).await });
+        let has_headers = info["headers"] == true;
+        let mut options = json!({
+            "verbose": true, "pedantic": false, "tls_required": is_tls, "lang": "dhow", "protocol": 0,
+            "version": env!("CARGO_PKG_VERSION"), "name": self.dialer.net.identity().name,
+            "headers": has_headers, "no_responders": has_headers,
+        });
+        match password {
+            Some(password) => (options["user"], options["pass"]) = (json!(user), json!(password)),
+            None if !user.is_empty() => options["auth_token"] = json!(user),
+            None => {}
+        }
+        link.send(format!("CONNECT {options}"), None).await.map_err(|error| error.to_string())?;
+        let payload_bytes_max = info["max_payload"].as_u64().and_then(|bytes| bytes.try_into().ok());
+        Ok(Connection { link, payload_bytes_max: payload_bytes_max.unwrap_or(MESSAGE_BYTES_MAX), driver })
+    }
+}

@@ -1,0 +1,136 @@
+//! Spin's MQTT interfaces: `fermyon:spin/mqtt@2.0.0` and `spin:mqtt/mqtt@3.0.0`.
+
+mod connection;
+
+use std::future::ready;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use wasmtime::component::{ComponentType, Lift, Linker, Lower, Resource, ResourceType};
+
+use crate::guest::{Guest, Services};
+use crate::link::Wasi;
+use crate::optional::Row;
+use crate::services::broker::{Budget, Charge, OverBudget, define};
+use crate::services::pool::{Exhausted, Pool};
+use connection::{Connection, Login, Publication, TIMEOUT};
+
+const BLOCKING: &str = "fermyon:spin/mqtt@2.0.0";
+const ASYNC: &str = "spin:mqtt/mqtt@3.0.0";
+
+pub(crate) const ROWS: &[Row] = &[
+    Row { names: &[BLOCKING], wasi: Wasi::P2, add_to_linker: |linker| link(linker, BLOCKING, Wasi::P2) },
+    Row { names: &[ASYNC], wasi: Wasi::P3, add_to_linker: |linker| link(linker, ASYNC, Wasi::P3) },
+];
+
+#[derive(ComponentType, Lower, Debug)]
+#[component(variant)]
+enum Error {
+    #[component(name = "invalid-address")]
+    InvalidAddress,
+    #[component(name = "too-many-connections")]
+    TooManyConnections,
+    #[component(name = "connection-failed")]
+    ConnectionFailed(String),
+    #[component(name = "other")]
+    Other(String),
+}
+
+#[derive(Clone, Copy, ComponentType, Lift, PartialEq, Eq)]
+#[component(enum)]
+#[repr(u8)]
+#[allow(dead_code, clippy::enum_variant_names, reason = "the interface defines it")]
+enum Qos {
+    #[component(name = "at-most-once")]
+    AtMostOnce,
+    #[component(name = "at-least-once")]
+    AtLeastOnce,
+    #[component(name = "exactly-once")]
+    ExactlyOnce,
+}
+
+impl From<Exhausted> for Error {
+    fn from(_: Exhausted) -> Self {
+        Self::TooManyConnections
+    }
+}
+
+impl From<OverBudget> for Error {
+    fn from(error: OverBudget) -> Self {
+        Self::Other(error.to_string())
+    }
+}
+
+/// A guest's `connection`. Each message takes a connection from the pool.
+struct Publisher {
+    services: Arc<Services>,
+    login: Login,
+    /// A broker disconnects a client when another one connects with its ID, so publishers with one ID take turns.
+    turn: tokio::sync::Mutex<()>,
+    _charge: Charge,
+}
+
+/// The open publishers of a container that have a client ID.
+#[derive(Default)]
+struct Identified(Mutex<Vec<Weak<Publisher>>>);
+
+type Handle = Resource<Arc<Publisher>>;
+
+fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Result<()> {
+    let mut l = linker.instance(interface)?;
+    l.resource("connection", ResourceType::host::<Arc<Publisher>>(), |mut store, rep| {
+        store.data_mut().table().delete(Handle::new_own(rep))?;
+        Ok(())
+    })?;
+    define(
+        &mut l,
+        ("[static]connection.open", wasi),
+        |guest, arguments| Ok(ready(Login::new(arguments).and_then(|login| Publisher::open(&guest.services, login)))),
+        |guest, opened| match opened {
+            Ok(publisher) => Ok(Ok(guest.table().push(publisher)?)),
+            Err(error) => Ok(Err(error)),
+        },
+    )?;
+    define(
+        &mut l,
+        ("[method]connection.publish", wasi),
+        |guest, (handle, topic, payload, qos): (Handle, String, Vec<u8>, Qos)| {
+            Ok(guest.table().get(&handle)?.clone().publish(topic, payload, qos))
+        },
+        |_, result| Ok(result),
+    )
+}
+
+impl Publisher {
+    /// Does not connect yet, as in Spin.
+    fn open(services: &Arc<Services>, login: Login) -> Result<Arc<Self>, Error> {
+        let checked = services.dialer.check(login.endpoint.scheme, &login.endpoint.host, login.endpoint.port);
+        checked.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
+        let _charge = services.state.get_or_init(Budget::default).charge(login.size())?;
+        let publisher = Arc::new(Self { services: services.clone(), login, turn: Default::default(), _charge });
+        if publisher.login.client_id.is_empty() {
+            return Ok(publisher);
+        }
+        let identified = services.state.get_or_init(Identified::default);
+        let mut open = identified.0.lock();
+        open.retain(|other| other.strong_count() > 0);
+        let same = open.iter().filter_map(Weak::upgrade).find(|other| other.login == publisher.login);
+        Ok(same.unwrap_or_else(|| {
+            open.push(Arc::downgrade(&publisher));
+            publisher
+        }))
+    }
+
+    async fn publish(self: Arc<Self>, topic: String, payload: Vec<u8>, qos: Qos) -> Result<(), Error> {
+        let Services { dialer, state, .. } = &*self.services;
+        let _charge = state.get_or_init(Budget::default).charge(topic.len() + payload.len())?;
+        let publication = Publication::new(&topic, payload, qos)?;
+        let busy = |_| Error::ConnectionFailed(format!("earlier messages took more than {} s", TIMEOUT.as_secs()));
+        let _turn = tokio::time::timeout(TIMEOUT, self.turn.lock()).await.map_err(busy)?;
+        let pool = state.get_or_init(Pool::<Connection>::default);
+        let mut lease = pool.get(&self.login, Connection::open(dialer, &self.login)).await?;
+        lease.publish(&publication).await?;
+        lease.release();
+        Ok(())
+    }
+}

@@ -1,0 +1,221 @@
+//! An MQTT 3.1.1 client that only publishes, one message at a time, in a clean session.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout};
+
+use super::{Error, Qos};
+use crate::services::broker::{Endpoint, Scheme, Wire, is_quiet};
+use crate::services::dial::Dialer;
+use crate::services::pool;
+
+/// The time limit for a login, and for a message and its acknowledgments. The connection is then closed.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+
+const SCHEMES: &[Scheme] = &[
+    Scheme { name: "mqtt", default_port: 1883, is_tls: false },
+    Scheme { name: "tcp", default_port: 1883, is_tls: false },
+    Scheme { name: "mqtts", default_port: 8883, is_tls: true },
+    Scheme { name: "ssl", default_port: 8883, is_tls: true },
+];
+
+// The first byte of each packet.
+const CONNECT: u8 = 0x10;
+const CONNACK: u8 = 0x20;
+const PUBLISH: u8 = 0x30;
+const PUBACK: u8 = 0x40;
+const PUBREC: u8 = 0x50;
+const PUBREL: u8 = 0x62;
+const PUBCOMP: u8 = 0x70;
+
+/// One message is in flight at a time, so all can have the same identifier.
+const PACKET_ID: [u8; 2] = [0, 1];
+
+/// Everything that a connection is opened with.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Login {
+    pub(super) endpoint: Endpoint,
+    /// Empty if the broker assigns one.
+    pub(super) client_id: String,
+    keep_alive_secs: u16,
+}
+
+impl Login {
+    /// Takes the arguments of `open`. The address is `mqtt[s]://host[:port][?client_id=ID]`.
+    pub(super) fn new(
+        (address, user, password, keep_alive_secs): (String, String, String, u64),
+    ) -> Result<Self, Error> {
+        let (mut endpoint, url) = Endpoint::parse(&address, SCHEMES).map_err(|_| Error::InvalidAddress)?;
+        if !user.is_empty() {
+            (endpoint.user, endpoint.password) = (user, Some(password).filter(|password| !password.is_empty()));
+        }
+        let mut client_id = String::new();
+        for (name, value) in url.query_pairs() {
+            match (&*name, &*value) {
+                ("client_id", _) => client_id = value.into_owned(),
+                // The argument replaces `keep_alive_secs`, as in Spin.
+                ("clean_session", "true") | ("keep_alive_secs", _) => {}
+                _ => return Err(Error::Other(format!("the MQTT option `{name}={value}` is not supported"))),
+            }
+        }
+        let login = Self { endpoint, client_id, keep_alive_secs: keep_alive_secs.try_into().unwrap_or(u16::MAX) };
+        login.packet()?;
+        Ok(login)
+    }
+
+    /// The memory that it holds.
+    pub(super) fn size(&self) -> usize {
+        let Endpoint { host, user, password, .. } = &self.endpoint;
+        host.len() + user.len() + password.as_ref().map_or(0, String::len) + self.client_id.len()
+    }
+
+    fn packet(&self) -> Result<Vec<u8>, Error> {
+        let user = Some(&self.endpoint.user).filter(|user| !user.is_empty());
+        let password = user.and(self.endpoint.password.as_ref());
+        let flags = u8::from(user.is_some()) << 7 | u8::from(password.is_some()) << 6 | 0x02;
+        let mut body = b"\0\x04MQTT\x04".to_vec();
+        body.push(flags);
+        body.extend(self.keep_alive_secs.to_be_bytes());
+        for text in [Some(&self.client_id), user, password].into_iter().flatten() {
+            put_text(&mut body, text)?;
+        }
+        Ok([header(CONNECT, body.len()), body].concat())
+    }
+}
+
+/// A message whose topic is valid.
+pub(super) struct Publication {
+    head: Vec<u8>,
+    payload: Vec<u8>,
+    qos: Qos,
+}
+
+impl Publication {
+    pub(super) fn new(topic: &str, payload: Vec<u8>, qos: Qos) -> Result<Self, Error> {
+        if topic.is_empty() || topic.contains(['+', '#', '\0']) {
+            return Err(Error::Other("a topic must not be empty or contain wildcards".to_owned()));
+        }
+        let mut fields = Vec::new();
+        put_text(&mut fields, topic)?;
+        if qos != Qos::AtMostOnce {
+            fields.extend(PACKET_ID);
+        }
+        let head = [header(PUBLISH | (qos as u8) << 1, fields.len() + payload.len()), fields].concat();
+        Ok(Self { head, payload, qos })
+    }
+}
+
+pub(super) struct Connection {
+    wire: Wire,
+    keep_alive: Duration,
+    last_sent: Instant,
+}
+
+impl pool::Connection for Connection {
+    type Key = Login;
+
+    /// Idle connections send no pings, so one is not reused after the time at which the broker expects a ping.
+    async fn is_usable(&mut self) -> bool {
+        (self.keep_alive.is_zero() || self.last_sent.elapsed() < self.keep_alive) && is_quiet(&mut self.wire)
+    }
+}
+
+impl Connection {
+    pub(super) async fn open(dialer: &Dialer, login: &Login) -> Result<Self, Error> {
+        let wire = login.endpoint.connect(dialer).await.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
+        let keep_alive = Duration::from_secs(login.keep_alive_secs.into());
+        let (mut connection, packet) = (Self { wire, keep_alive, last_sent: Instant::now() }, login.packet()?);
+        let [_session, code] = limited(connection.exchange(&packet, CONNACK)).await?;
+        let reason = match code {
+            0 => return Ok(connection),
+            1 => "it does not support MQTT 3.1.1",
+            2 => "the `client_id` in the address is missing or invalid",
+            4 => "the user name or password is wrong",
+            5 => "the client is not authorized",
+            _ => "it is unavailable",
+        };
+        Err(Error::ConnectionFailed(format!("{} refused the connection: {reason}", login.endpoint)))
+    }
+
+    /// Returns when the broker has acknowledged the message, as far as its QoS requires.
+    pub(super) async fn publish(&mut self, Publication { head, payload, qos }: &Publication) -> Result<(), Error> {
+        self.last_sent = Instant::now();
+        limited(async {
+            self.wire.write_all(head).await?;
+            self.wire.write_all(payload).await?;
+            match qos {
+                Qos::AtMostOnce => self.wire.flush().await,
+                Qos::AtLeastOnce => self.exchange(&[], PUBACK).await.map(drop),
+                Qos::ExactlyOnce => {
+                    self.exchange(&[], PUBREC).await?;
+                    self.exchange(&[PUBREL, 2, PACKET_ID[0], PACKET_ID[1]], PUBCOMP).await.map(drop)
+                }
+            }
+        })
+        .await
+    }
+
+    /// Sends bytes and reads the answer. All that a publisher receives are packets with two bytes of content.
+    async fn exchange(&mut self, bytes: &[u8], expected: u8) -> io::Result<[u8; 2]> {
+        self.wire.write_all(bytes).await?;
+        self.wire.flush().await?;
+        match self.wire.read_u32().await?.to_be_bytes() {
+            [kind, 2, first, second] if kind == expected => Ok([first, second]),
+            _ => Err(io::Error::other("the broker sent an unexpected packet")),
+        }
+    }
+}
+
+async fn limited<T>(work: impl Future<Output = io::Result<T>>) -> Result<T, Error> {
+    let reason = match timeout(TIMEOUT, work).await {
+        Ok(Ok(done)) => return Ok(done),
+        Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => "the broker closed the connection".to_owned(),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("the broker did not respond within {} s", TIMEOUT.as_secs()),
+    };
+    Err(Error::ConnectionFailed(reason))
+}
+
+/// The fixed header. The memory budget keeps `length` below the protocol's limit of 256 MiB.
+fn header(first: u8, mut length: usize) -> Vec<u8> {
+    let mut bytes = vec![first];
+    while length >= 0x80 {
+        bytes.push(length as u8 | 0x80);
+        length >>= 7;
+    }
+    bytes.push(length as u8);
+    bytes
+}
+
+fn put_text(bytes: &mut Vec<u8>, text: &str) -> Result<(), Error> {
+    let too_long = |_| Error::Other("a topic, user name or password is longer than 65,535 bytes".to_owned());
+    bytes.extend(u16::try_from(text.len()).map_err(too_long)?.to_be_bytes());
+    bytes.extend(text.as_bytes());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::BufReader;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_that_does_not_acknowledge_is_an_error() {
+        for (answer, size, expected) in [
+            (&[PUBACK, 2, 0, 1][..], 1, "Ok"),
+            (&[PUBREC, 2, 0, 1], 1, "unexpected packet"),
+            (&[], 1, "did not respond within 30 s"),
+            (&[PUBACK, 2, 0, 1], 1 << 20, "did not respond within 30 s"),
+        ] {
+            let (client, mut broker) = tokio::io::duplex(1024);
+            broker.write_all(answer).await.unwrap();
+            let wire: Wire = BufReader::new(Box::new(client));
+            let mut connection = Connection { wire, keep_alive: Duration::ZERO, last_sent: Instant::now() };
+            let result = connection.publish(&Publication::new("a", vec![0; size], Qos::AtLeastOnce).unwrap()).await;
+            assert!(format!("{result:?}").contains(expected), "{result:?}");
+        }
+    }
+}

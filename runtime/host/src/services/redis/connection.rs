@@ -1,0 +1,196 @@
+//! One connection to a Redis server. The `redis` crate encodes commands and decodes replies; this module finds where a
+//! reply ends, so that its size is limited before it is decoded.
+
+use std::io;
+use std::time::Duration;
+
+use redis::{Cmd, Value};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+use crate::services::broker::{Budget, Charge, Endpoint, OverBudget, Scheme, Wire, is_quiet, read_line};
+use crate::services::dial::{DialError, Dialer};
+use crate::services::pool::{self, Exhausted};
+
+/// The time limit for a command and its reply, also for a blocking command. The connection is then closed.
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The longest status or error line of a reply.
+const LINE_BYTES_MAX: usize = 64 << 10;
+/// What an element of a reply costs in addition to its bytes: its decoded form, and its form for the guest.
+const ELEMENT_BYTES: usize = 128;
+
+const SCHEMES: &[Scheme] = &[
+    Scheme { name: "redis", default_port: 6379, is_tls: false },
+    Scheme { name: "rediss", default_port: 6379, is_tls: true },
+];
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("{0}")]
+    Address(String),
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    #[error(transparent)]
+    Exhausted(#[from] Exhausted),
+    #[error(transparent)]
+    OverBudget(#[from] OverBudget),
+    #[error("the Redis connection failed: {0}")]
+    Io(#[from] io::Error),
+    #[error("Redis did not reply within {} s", COMMAND_TIMEOUT.as_secs())]
+    TimedOut,
+    /// An error reply. The connection remains usable.
+    #[error("{0}")]
+    Server(String),
+    #[error("Redis sent an unexpected reply: {0}")]
+    Reply(String),
+    #[error("the connection was closed after an earlier failure; open another one")]
+    Closed,
+}
+
+/// `redis[s]://[user][:password@]host[:port][/database]`
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Address {
+    pub(super) endpoint: Endpoint,
+    database: u32,
+    is_resp3: bool,
+}
+
+impl Address {
+    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+        let invalid = |why: &str| Failure::Address(why.to_owned());
+        let (endpoint, url) = Endpoint::parse(text, SCHEMES).map_err(Failure::Address)?;
+        if url.fragment().is_some() {
+            return Err(invalid("`#insecure` is not supported; set `SSL_CERT_FILE` to the server's CA"));
+        }
+        let database = match url.path().trim_matches('/') {
+            "" => 0,
+            number => number.parse().map_err(|_| invalid("the address's path must be a database number"))?,
+        };
+        let is_resp3 = match url.query().unwrap_or_default() {
+            "" | "protocol=2" | "protocol=resp2" => false,
+            "protocol=3" | "protocol=resp3" => true,
+            _ => return Err(invalid("the address's query may only be `protocol=resp2` or `protocol=resp3`")),
+        };
+        Ok(Self { endpoint, database, is_resp3 })
+    }
+}
+
+pub(super) struct Connection(Wire);
+
+impl pool::Connection for Connection {
+    type Key = Address;
+
+    async fn is_usable(&mut self) -> bool {
+        is_quiet(&mut self.0)
+    }
+}
+
+impl Connection {
+    /// Connects, logs in and selects the database.
+    pub(super) async fn open(dialer: &Dialer, address: &Address, budget: &Budget) -> Result<Self, Failure> {
+        let Address { endpoint, database, is_resp3 } = address;
+        let (mut connection, mut charge) = (Self(endpoint.connect(dialer).await?), budget.charge(0)?);
+        if let Some(password) = &endpoint.password {
+            let user = Some(&endpoint.user).filter(|user| !user.is_empty());
+            connection.call(redis::cmd("AUTH").arg(user).arg(password), &mut charge).await?;
+        }
+        if *is_resp3 {
+            connection.call(redis::cmd("HELLO").arg(3), &mut charge).await?;
+        }
+        if *database != 0 {
+            connection.call(redis::cmd("SELECT").arg(database), &mut charge).await?;
+        }
+        Ok(connection)
+    }
+
+    /// Runs a command. After any failure but [`Failure::Server`], the connection must be dropped.
+    pub(super) async fn call(&mut self, command: &Cmd, charge: &mut Charge) -> Result<Value, Failure> {
+        let exchange = async {
+            self.0.write_all(&command.get_packed_command()).await?;
+            self.0.flush().await?;
+            self.read(charge).await
+        };
+        timeout(COMMAND_TIMEOUT, exchange).await.map_err(|_| Failure::TimedOut)?
+    }
+
+    /// Waits until there is something to read. It is cancel-safe.
+    pub(super) async fn readable(&mut self) -> Result<(), Failure> {
+        self.0.fill_buf().await?;
+        Ok(())
+    }
+
+    /// Reads one reply.
+    pub(super) async fn read(&mut self, charge: &mut Charge) -> Result<Value, Failure> {
+        let (mut frame, mut expected) = (Vec::new(), 1_usize);
+        while expected > 0 {
+            let line = read_line(&mut self.0, LINE_BYTES_MAX).await?;
+            let Follows { bytes, elements } = follows(&line).ok_or_else(|| Failure::Reply("not RESP".to_owned()))?;
+            charge.grow(bytes.saturating_add(line.len() + ELEMENT_BYTES))?;
+            frame.extend_from_slice(&line);
+            frame.extend_from_slice(b"\r\n");
+            if bytes > 0 && (&mut self.0).take(bytes as u64).read_to_end(&mut frame).await? < bytes {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+            expected = (expected - 1).saturating_add(elements);
+        }
+        let value = redis::parse_redis_value(&frame).map_err(|_| Failure::Reply("not RESP".to_owned()))?;
+        value.extract_error().map_err(|error| Failure::Server(error.to_string()))
+    }
+}
+
+/// What belongs to an element of a reply after its first line.
+struct Follows {
+    bytes: usize,
+    elements: usize,
+}
+
+fn follows(line: &[u8]) -> Option<Follows> {
+    let (kind, rest) = line.split_first()?;
+    let length = || str::from_utf8(rest).ok()?.parse::<usize>().ok();
+    let (bytes, elements) = match kind {
+        b'+' | b'-' | b':' | b'_' | b',' | b'#' | b'(' => (0, 0),
+        b'$' | b'*' if rest == b"-1" => (0, 0),
+        b'$' | b'!' | b'=' => (length()?.checked_add(2)?, 0),
+        b'*' | b'~' | b'>' => (0, length()?),
+        b'%' => (0, length()?.checked_mul(2)?),
+        _ => return None,
+    };
+    Some(Follows { bytes, elements })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::BufReader;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn replies_are_bounded_in_size_and_time() {
+        let nested = "*1\r\n".repeat(1000) + ":1\r\n";
+        let long_line = "+".repeat(LINE_BYTES_MAX + 3);
+        for (reply, expected) in [
+            ("*3\r\n$2\r\n\r\n\r\n*-1\r\n%1\r\n+a\r\n:1\r\n", "array("),
+            ("-WRONGTYPE no\r\n", "WRONGTYPE"),
+            ("$999999999\r\n", "exceed the limit of 128 MiB"),
+            ("*2\r\n:1\r\n", "did not reply within 60 s"),
+            ("HTTP/1.1 400 Bad Request\r\n", "not RESP"),
+            (&nested, "not RESP"),
+            (&long_line, "overlong line"),
+        ] {
+            let (client, mut server) = tokio::io::duplex(1 << 20);
+            server.write_all(reply.as_bytes()).await.unwrap();
+            let mut connection = Connection(BufReader::new(Box::new(client)));
+            let result = connection.call(&redis::cmd("PING"), &mut Budget::default().charge(0).unwrap()).await;
+            let shown = result.map_or_else(|error| error.to_string(), |value| format!("{value:?}"));
+            assert!(shown.contains(expected), "{reply:.40}: {shown}");
+        }
+    }
+
+    #[test]
+    fn settings_that_cannot_be_honored_are_refused() {
+        assert_eq!(Address::parse("rediss://cache/3?protocol=resp3").unwrap().database, 3);
+        for address in ["rediss://cache#insecure", "redis://cache/x", "redis://cache?a=b", "unix:///run/redis.sock"] {
+            assert!(matches!(Address::parse(address), Err(Failure::Address(_))), "{address}");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! A guest's use of a pooled Redis connection, from `open` until it drops the resource.
+
+use std::sync::Arc;
+
+use redis::{Arg, Cmd, Value};
+use tokio::sync::Mutex;
+
+use super::connection::{Address, Connection, Failure};
+use crate::guest::Services;
+use crate::services::broker::{Budget, Charge};
+use crate::services::pool::{Lease, Pool};
+
+/// Commands that change how a connection treats later ones. After one of them, it does not return to the pool.
+const STATEFUL: &str = "ASKING AUTH CLIENT HELLO MONITOR MULTI PSUBSCRIBE PSYNC PUNSUBSCRIBE QUIT READONLY READWRITE \
+                        REPLCONF RESET SCRIPT SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC UNSUBSCRIBE WATCH";
+
+pub(super) struct Session {
+    budget: Arc<Budget>,
+    /// Commands run one at a time. A command takes the lease, so that a failed or canceled one closes the connection.
+    state: Mutex<State>,
+}
+
+struct State {
+    lease: Option<Lease<Connection>>,
+    is_reusable: bool,
+}
+
+impl Session {
+    pub(super) async fn open(services: Arc<Services>, address: String) -> Result<Self, Failure> {
+        let budget = services.state.get_or_init(Budget::default);
+        let _charge = budget.charge(address.len())?;
+        let address = Address::parse(&address)?;
+        services.dialer.check(address.endpoint.scheme, &address.endpoint.host, address.endpoint.port)?;
+        let pool = services.state.get_or_init(Pool::<Connection>::default);
+        let lease = pool.get(&address, Connection::open(&services.dialer, &address, &budget)).await?;
+        Ok(Self { budget, state: Mutex::new(State { lease: Some(lease), is_reusable: true }) })
+    }
+
+    /// Runs a command. The charge covers the reply.
+    pub(super) async fn call(&self, command: Cmd) -> Result<(Value, Charge), Failure> {
+        let mut charge = self.budget.charge(words(&command).map(|word| word.len() + size_of::<Arg<usize>>()).sum())?;
+        let mut state = self.state.lock().await;
+        let mut lease = state.lease.take().ok_or(Failure::Closed)?;
+        let name = words(&command).next().unwrap_or_default();
+        state.is_reusable &= !STATEFUL.split(' ').any(|stateful| stateful.as_bytes().eq_ignore_ascii_case(name));
+        let reply = lease.call(&command, &mut charge).await;
+        if matches!(reply, Ok(_) | Err(Failure::Server(_))) {
+            state.lease = Some(lease);
+        }
+        Ok((reply?, charge))
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        let State { lease, is_reusable } = self.state.get_mut();
+        if let Some(lease) = lease.take().filter(|_| *is_reusable) {
+            lease.release();
+        }
+    }
+}
+
+fn words(command: &Cmd) -> impl Iterator<Item = &[u8]> {
+    command.args_iter().filter_map(|arg| if let Arg::Simple(word) = arg { Some(word) } else { None })
+}
