@@ -17,6 +17,7 @@ mod linking;
 mod lost;
 mod manifests;
 mod members;
+mod messaging;
 mod nat;
 mod node_groups;
 mod operators;

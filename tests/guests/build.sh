@@ -11,6 +11,9 @@ done
 export RUSTFLAGS
 cargo build --release --locked --target wasm32-wasip2
 out=${CARGO_TARGET_DIR:-target}/wasm32-wasip2/release
+cp "$out/brokers.wasm" brokers.wasm
+cp "$out/brokers3.wasm" brokers3.wasm
+cp "$out/subscriber.wasm" subscriber.wasm
 cp "$out/http_guest.wasm" http.wasm
 cp "$out/idle.wasm" idle.wasm
 cp "$out/tool.wasm" tool.wasm

@@ -1,6 +1,7 @@
 //! Tests the behavior, access and isolation of containers, with real guests on a real engine and Pod network.
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
+mod brokers;
 mod device;
 mod features;
 mod files;
@@ -9,6 +10,7 @@ mod guests;
 mod http2;
 mod life;
 mod linking;
+mod messaging;
 mod neighbours;
 mod outbound;
 mod p3;
