@@ -19,6 +19,8 @@ cp "$out/idle.wasm" idle.wasm
 cp "$out/tool.wasm" tool.wasm
 cp "$out/http3.wasm" http3.wasm
 cp "$out/stores.wasm" stores.wasm
+cp "$out/spin_stores.wasm" spin_stores.wasm
+cp "$out/async_stores.wasm" async_stores.wasm
 cp "$out/tool3.wasm" tool3.wasm
 cp "$out/outbound.wasm" outbound.wasm
 cp "$out/tls3.wasm" tls3.wasm

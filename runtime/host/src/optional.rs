@@ -39,6 +39,8 @@ const ROWS: &[&[Row]] = &[
     crate::services::otel::ROWS,
     #[cfg(feature = "tls")]
     crate::services::tls::ROWS,
+    #[cfg(feature = "secrets")]
+    crate::services::secrets::ROWS,
 ];
 
 fn rows() -> impl Iterator<Item = &'static Row> {

@@ -18,6 +18,8 @@ pub(crate) mod pool;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
 pub(crate) mod spin_http;
+#[cfg(feature = "secrets")]
+pub(crate) mod secrets;
 pub(crate) mod state;
 #[cfg(feature = "tls")]
 pub(crate) mod tls;

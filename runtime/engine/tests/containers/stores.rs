@@ -1,5 +1,7 @@
 //! Tests imports other than core WASI: configuration, logging, stores and Pod information.
 
+mod key_value;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -21,6 +23,13 @@ async fn said(spec: ContainerSpec) -> String {
     output
 }
 
+/// Runs a guest that is expected to succeed, and returns the lines of its output.
+async fn lines(guest: &str, spec: ContainerSpec) -> Vec<String> {
+    let (exit, output) = run(&load(guest).await, spec, Net::new().pod(2)).await;
+    assert_eq!(exit.code, 0, "{exit:?}: {output}");
+    output.lines().map(str::to_owned).collect()
+}
+
 #[tokio::test]
 async fn configuration_is_the_environment_and_messages_are_lines_of_the_log() {
     assert_eq!(said(spec(&["x", "config", "NAME"])).await, "Ok(Some(\"value\")) of 1\n");
@@ -36,7 +45,7 @@ async fn a_bucket_is_a_volume() {
     assert_eq!(std::fs::read_to_string(root.join("data/.dhow/keyvalue/a%2fb")).unwrap(), "text");
     assert_eq!(said(with(root, "data", true, &["x", "get", "data", "a/b"])).await, "Some(\"text\")\n");
     assert_eq!(said(with(root, "data", true, &["x", "set", "data", "a", "b"])).await, "Err(Error::AccessDenied)\n");
-    assert_eq!(said(with(root, "data", false, &["x", "get", "other", "a"])).await, "Error::NoSuchStore\n");
+    assert_eq!(said(with(root, "data", false, &["x", "get", "other", "a"])).await, "None\n");
     // The default one is the container's own, unless there is a volume of that name.
     assert_eq!(said(with(root, "data", false, &["x", "set", "default", "a", "own"])).await, "Ok(())\n");
     assert_eq!(said(with(root, "default", false, &["x", "get", "default", "a"])).await, "None\n");

@@ -1,5 +1,8 @@
 //! Counts the memory of a container's guests, and enforces the limits of the container, its pod and the node.
 
+#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+mod charge;
+
 use std::iter;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +13,9 @@ use dhow_runtime_contract::MemoryInUse;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce};
 use wasmtime::ResourceLimiterAsync;
+
+#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+pub(crate) use charge::Charge;
 
 /// Bytes that one table element takes in this host.
 const TABLE_ELEMENT_BYTES: u64 = size_of::<usize>() as u64;

@@ -1,22 +1,26 @@
-//! `wasi:keyvalue`: buckets of keys and values, on volumes or kept by the cluster.
+//! `wasi:keyvalue` and the key-value interfaces of Spin and wasmCloud: buckets on volumes or in the cluster.
 //!
 //! A bucket is the volume that the container mounts under that name. Other buckets are stored by the cluster if the Pod
-//! opts in; otherwise only `default` exists. Two drafts are supported, `0.2.0-draft2` (Spin) and `0.2.0-draft`
-//! (wasmCloud), which differ in number types, cursors and one list. Writes to a key are serialized across all
-//! containers that share the bucket.
+//! opts in, and otherwise in the `default` volume or the container's own directory. Two WASI drafts are supported,
+//! `0.2.0-draft2` (Spin) and `0.2.0-draft` (wasmCloud), which differ in number types, cursors and one list. Writes to a
+//! key are serialized across all containers that share the bucket.
 
 mod bucket;
 mod shared;
+mod spin;
+mod wasmcloud;
 
 use std::io;
 
 use bytes::Bytes;
 use wasmtime::StoreContextMut;
-use wasmtime::component::{ComponentType, Linker, LinkerInstance, Lower, Resource, ResourceType};
+use wasmtime::component::{Accessor, ComponentType, Linker, LinkerInstance, Lower, Resource, ResourceType};
 
+use crate::drafts::dropped;
 use crate::guest::Guest;
 use crate::link::Wasi;
 use crate::optional::Row;
+use crate::services::grants::Grant;
 use bucket::{Bucket, Swapped, ValueDigest, seen};
 pub(crate) use shared::Shared;
 
@@ -30,7 +34,13 @@ const INTERFACES: &[&str] = &[
     "wasi:keyvalue/store@0.2.0-draft2",
 ];
 
-pub(crate) const ROWS: &[Row] = &[Row { names: INTERFACES, wasi: Wasi::P2, add_to_linker }];
+pub(crate) const ROWS: &[Row] = &[
+    Row { names: INTERFACES, wasi: Wasi::P2, add_to_linker },
+    Row { names: &[spin::UNVERSIONED], wasi: Wasi::P2, add_to_linker: spin::link_unversioned },
+    Row { names: &[spin::V2], wasi: Wasi::P2, add_to_linker: spin::link_v2 },
+    Row { names: &[spin::V3], wasi: Wasi::P3, add_to_linker: spin::link_v3 },
+    Row { names: wasmcloud::INTERFACES, wasi: Wasi::P3, add_to_linker: wasmcloud::add_to_linker },
+];
 
 /// Keys that one answer lists; a guest asks again for more.
 const KEYS_MAX: usize = 1000;
@@ -97,6 +107,31 @@ fn opened(store: &mut Store<'_>, this: &Of) -> wasmtime::Result<Bucket> {
     Ok(store.data_mut().table().get(this)?.clone())
 }
 
+fn bucket_of(access: &Accessor<Guest>, this: &Of) -> wasmtime::Result<Bucket> {
+    access.with(|mut store| Ok(store.data_mut().table().get(this)?.clone()))
+}
+
+/// Opens a bucket, if the program has a grant for it.
+fn open(guest: &Guest, name: String) -> impl Future<Output = Result<Bucket, Error>> + Send + use<> {
+    let granted = guest.services.dialer.grants.allows(Grant::Store, &name);
+    let (stores, shared) = (guest.stores.clone(), guest.shared.clone());
+    async move { if granted { Bucket::open(stores, shared, name).await } else { Err(Error::AccessDenied) } }
+}
+
+/// One page of sorted keys. A cursor is the last key of the previous page.
+fn page_after(mut keys: Vec<String>, cursor: Option<&str>) -> KeysDraft2 {
+    keys.retain(|key| cursor.is_none_or(|last| key.as_str() > last));
+    let more = keys.len() > KEYS_MAX;
+    keys.truncate(KEYS_MAX);
+    let cursor = keys.last().filter(|_| more).cloned();
+    KeysDraft2 { keys, cursor }
+}
+
+/// Replaces each pair that has no value with `None`.
+fn present(pairs: Vec<(String, Option<Vec<u8>>)>) -> Vec<Option<(String, Vec<u8>)>> {
+    pairs.into_iter().map(|(key, value)| Some((key, value?))).collect()
+}
+
 /// Links all drafts.
 fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     for draft in ["0.2.0-draft", "0.2.0-draft2"] {
@@ -121,14 +156,10 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 }
 
 fn link_store(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
-    l.resource("bucket", ResourceType::host::<Bucket>(), |mut store, rep| {
-        store.data_mut().table().delete(Resource::<Bucket>::new_own(rep))?;
-        Ok(())
-    })?;
+    l.resource("bucket", ResourceType::host::<Bucket>(), dropped::<Bucket>)?;
     l.func_wrap_async("open", |mut store: Store<'_>, (name,): (String,)| {
         Box::new(async move {
-            let (stores, shared) = (store.data().stores.clone(), store.data().shared.clone());
-            Ok((match Bucket::open(stores, shared, name).await {
+            Ok((match open(store.data(), name).await {
                 Ok(bucket) => Ok(store.data_mut().table().push(bucket)?),
                 Err(error) => Err(error),
             },))
@@ -161,16 +192,9 @@ fn link_list_draft(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     })
 }
 
-/// A cursor of `0.2.0-draft2` is the last key that has been told.
 fn link_list_draft2(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_async("[method]bucket.list-keys", |mut store: Store<'_>, (this, cursor): (Of, Option<String>)| {
-        let page = move |mut keys: Vec<String>| {
-            keys.retain(|key| cursor.as_ref().is_none_or(|told| key > told));
-            let more = keys.len() > KEYS_MAX;
-            keys.truncate(KEYS_MAX);
-            let cursor = keys.last().filter(|_| more).cloned();
-            KeysDraft2 { keys, cursor }
-        };
+        let page = move |keys| page_after(keys, cursor.as_deref());
         Box::new(async move { Ok((opened(&mut store, &this)?.keys().await.map(page),)) })
     })
 }
@@ -186,11 +210,7 @@ fn link_batch(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
 
 fn link_get_many_draft(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_async("get-many", |mut store: Store<'_>, (this, keys): (Of, Vec<String>)| {
-        Box::new(async move {
-            let pairs = opened(&mut store, &this)?.get_many(keys).await;
-            let there = |(key, value): (String, Option<Vec<u8>>)| value.map(|value| (key, value));
-            Ok((pairs.map(|pairs| pairs.into_iter().map(there).collect::<Vec<_>>()),))
-        })
+        Box::new(async move { Ok((opened(&mut store, &this)?.get_many(keys).await.map(present),)) })
     })
 }
 
@@ -212,10 +232,7 @@ fn link_atomics_draft2(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
         let add = move |old: i64| old.checked_add(delta);
         Box::new(async move { Ok((opened(&mut store, &this)?.increment(key, add).await,)) })
     })?;
-    l.resource("cas", ResourceType::host::<Cas>(), |mut store, rep| {
-        store.data_mut().table().delete(Resource::<Cas>::new_own(rep))?;
-        Ok(())
-    })?;
+    l.resource("cas", ResourceType::host::<Cas>(), dropped::<Cas>)?;
     l.func_wrap_async("[static]cas.new", |mut store: Store<'_>, (this, key): (Of, String)| {
         Box::new(async move {
             let bucket = opened(&mut store, &this)?;

@@ -1,5 +1,4 @@
-//! Directories for `wasi:keyvalue` and `wasi:blobstore`: one file per name, on a volume or in a container's scratch
-//! directory.
+//! Directories for buckets, blobs and databases: one file per name, on a volume or in a container's scratch directory.
 //!
 //! One file per name means that stored data can be inspected and copied with ordinary tools. Writes are atomic, even
 //! across a power failure. A guest that also mounts the volume can put anything there, including symlinks, so links are
@@ -10,13 +9,14 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime};
 
 use dhow_files::Found;
 use dhow_runtime_contract::Mount;
 use dhow_types::Backoff;
+use parking_lot::Mutex;
 use rustix::fs::{self as sys, AtFlags, FileType, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 use tokio::time::{Instant, sleep};
@@ -26,7 +26,7 @@ use crate::accounts::quota::{Quota, SpaceNeeded};
 
 /// The store that is there without a volume. Unless the Pod mounts a volume of this name, it lasts as long as the start
 /// of its container.
-pub(crate) const DEFAULT: &str = "default";
+const DEFAULT: &str = "default";
 /// Where all of this lies in a volume. It is hidden, because it is not the guest's own files.
 const HIDDEN: &str = ".dhow";
 /// The longest file name of Linux, without room for our marks.
@@ -40,6 +40,10 @@ const LOCK_MAX: Duration = Duration::from_secs(30);
 pub(crate) const WRITE_RETRY: Backoff = Backoff::from_ms(1, 64);
 /// What begins the name of a file that is being written.
 const UNFINISHED: &str = ".new.";
+/// Different buckets and databases that a container may have open, as many as Spin allows an instance. Each takes a
+/// file descriptor; beyond the limit, opening fails.
+#[cfg(feature = "keyvalue")]
+const OPEN_STORES_MAX: usize = 256;
 
 /// Tells the files apart that one process writes at a time.
 static COUNTER: AtomicU64 = AtomicU64::new(0);
@@ -51,6 +55,9 @@ pub(crate) struct Stores {
     volumes: BTreeMap<String, StoreLocation>,
     own: Option<PathBuf>,
     account: Arc<FileAccount>,
+    /// The directories of open stores, by kind and name.
+    #[cfg_attr(not(feature = "keyvalue"), expect(dead_code, reason = "blob containers are not shared"))]
+    open: Mutex<BTreeMap<(&'static str, String), Weak<Dir>>>,
 }
 
 /// The location of one store.
@@ -74,7 +81,7 @@ impl Stores {
                 volumes.entry(volume.clone()).or_insert(StoreLocation { root, below, read_only, account });
             }
         }
-        Self { volumes, own, account }
+        Self { volumes, own, account, open: Mutex::default() }
     }
 
     /// The volume that the container mounts under this name.
@@ -89,6 +96,36 @@ impl Stores {
             Some(StoreLocation { root, below, read_only: false, account: self.account.clone() })
         };
         self.volume(DEFAULT).or_else(own)
+    }
+}
+
+#[cfg(feature = "keyvalue")]
+impl Stores {
+    /// Where the store of this name is: in the volume of that name, else in the default store.
+    pub(crate) fn location(&self, name: &str) -> Option<StoreLocation> {
+        self.volume(name).or_else(|| self.default())
+    }
+
+    /// Opens the directory of a store, which all its handles share. `None` if it does not exist and cannot be created.
+    pub(crate) fn open(&self, kind: &'static str, name: &str) -> io::Result<Option<Arc<Dir>>> {
+        let key = (kind, name.to_owned());
+        if let Some(dir) = self.open.lock().get(&key).and_then(Weak::upgrade) {
+            return Ok(Some(dir));
+        }
+        let Some(location) = self.location(name) else { return Ok(None) };
+        let dir = if name == DEFAULT || self.volumes.contains_key(name) {
+            location.dir(&[kind])?
+        } else {
+            location.dir(&[&format!("{kind}-named"), &encode(name)?])?
+        };
+        let Some(dir) = dir.map(Arc::new) else { return Ok(None) };
+        let mut open = self.open.lock();
+        open.retain(|_, dir| dir.strong_count() > 0);
+        if open.len() >= OPEN_STORES_MAX {
+            return Err(io::Error::other(format!("a container may have at most {OPEN_STORES_MAX} stores open")));
+        }
+        open.insert(key, Arc::downgrade(&dir));
+        Ok(Some(dir))
     }
 }
 
@@ -123,6 +160,18 @@ impl StoreLocation {
             dir.remove_unfinished()?;
         }
         Ok(Some(dir))
+    }
+}
+
+#[cfg(any(feature = "secrets", feature = "sqlite"))]
+impl StoreLocation {
+    /// Reads one of the volume's own files. Links are followed within the volume, as ConfigMaps and Secrets need.
+    pub(crate) fn read_file(&self, name: &str, bytes_max: usize) -> io::Result<Vec<u8>> {
+        let found = Found::open(&Found::open(&self.root, &self.below)?.path(), name.as_ref())?;
+        if !found.is_file()? {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        read_at_most(File::open(found.path())?, bytes_max)
     }
 }
 
@@ -196,13 +245,7 @@ impl Dir {
     /// The content of a file; fails if there is more of it than `bytes_max`.
     #[cfg(any(test, feature = "keyvalue"))]
     pub(crate) fn read(&self, name: &str, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-        let Some(file) = self.open(name)? else { return Ok(None) };
-        let mut bytes = Vec::new();
-        file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
-        if bytes.len() > bytes_max {
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {bytes_max} bytes")));
-        }
-        Ok(Some(bytes))
+        self.open(name)?.map(|file| read_at_most(file, bytes_max)).transpose()
     }
 
     /// Writes a file, in place of the one that may be there. `content` is copied to its end. The caller holds the lock.
@@ -216,6 +259,8 @@ impl Dir {
             Some(_) => io::copy(&mut content, &mut Bounded { file: &file, dir: self }),
             None => io::copy(&mut content, &mut file),
         };
+        // The kernel's own timestamps are too coarse to tell two writes apart. Not every file system accepts this.
+        file.set_modified(SystemTime::now()).ok();
         let written = copied.and_then(|_| file.sync_all());
         let named = written.and_then(|()| Ok(sys::renameat(&self.fd, &unfinished, &self.fd, &name)?));
         if let Err(error) = named {
@@ -284,6 +329,17 @@ impl Dir {
         }
         Ok(())
     }
+}
+
+/// Reads a file; fails if it is larger than `bytes_max`.
+#[cfg(any(test, feature = "keyvalue"))]
+pub(crate) fn read_at_most(file: File, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > bytes_max {
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {bytes_max} bytes")));
+    }
+    Ok(bytes)
 }
 
 /// A file in a volume that may be full.
@@ -439,6 +495,19 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
         assert!(dir.names().unwrap().is_empty());
         dir.write("a", &[1; 20_000][..], &locked).unwrap();
+    }
+
+    #[test]
+    #[cfg(feature = "keyvalue")]
+    fn handles_of_a_store_share_its_directory_and_open_stores_are_limited() {
+        let root = tempfile::tempdir().unwrap();
+        let stores = Stores::new(&[], Some(root.path().to_owned()), Arc::default());
+        let first = stores.open("kv", "").unwrap().unwrap();
+        stores.open.lock().extend((1..OPEN_STORES_MAX).map(|n| (("kv", n.to_string()), Arc::downgrade(&first))));
+        assert!(Arc::ptr_eq(&first, &stores.open("kv", "").unwrap().unwrap()));
+        assert!(stores.open("kv", "another").unwrap_err().to_string().contains("at most 256"));
+        drop(first);
+        assert!(stores.open("kv", "another").is_ok());
     }
 
     #[test]

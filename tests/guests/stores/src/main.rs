@@ -105,9 +105,10 @@ fn blobs(name: &str) {
     for part in [7; 200_000].chunks(4096).chain([&b"end"[..]]) {
         body.blocking_write_and_flush(part).expect("body");
     }
-    drop(body);
     println!("before: {:?}", container.has_object("a/b"));
+    // The stream is still held, as in wasmCloud's templates.
     OutgoingValue::finish(value).expect("finish");
+    assert!(matches!(body.check_write(), Err(wasi::io::streams::StreamError::Closed)));
     println!("after: {:?}, {:?}", container.has_object("a/b"), container.object_info("a/b").map(|info| info.size));
     let part = container.get_data("a/b", 199_999, u64::MAX).expect("part");
     println!("{} {:?}", part.size(), IncomingValue::incoming_value_consume_sync(part));

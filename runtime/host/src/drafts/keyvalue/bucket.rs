@@ -1,6 +1,7 @@
 //! Operations on an open bucket, on a volume or in the cluster.
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use sha2::{Digest, Sha256};
 
 use super::shared::{Shared, SharedBucket};
 use super::{Error, Next};
-use crate::drafts::stores::{self, DEFAULT, Dir, Locked, Stores, blocking};
+use crate::cluster::Entry;
+use crate::drafts::stores::{self, Dir, Locked, Stores, blocking, read_at_most};
 
 /// The most that is read at a time, of one value or of several: host memory holds it until the guest has it. Writing a larger
 /// value fails, too.
@@ -44,17 +46,22 @@ pub(super) enum Swapped {
 }
 
 impl Bucket {
-    /// The volume of this name, else what the cluster keeps under it, if the Pod wants that.
+    /// Opens the volume of this name, else the cluster's bucket if the Pod opts in, else one in the default store.
     pub(super) async fn open(stores: Arc<Stores>, shared: Option<Arc<Shared>>, name: String) -> Result<Self, Error> {
-        let place = match (stores.volume(&name), shared) {
-            (None, Some(shared)) => return Ok(Self::Shared(SharedBucket::new(shared, name))),
-            (None, None) if name == DEFAULT => stores.default(),
-            (place, _) => place,
-        };
-        let place = place.ok_or(Error::NoSuchStore)?;
-        let read_only = place.read_only;
-        let dir = blocking(move || place.dir(&["keyvalue"])).await?.map(Arc::new);
+        if let (None, Some(shared)) = (stores.volume(&name), shared) {
+            return Ok(Self::Shared(SharedBucket::new(shared, name)));
+        }
+        let read_only = stores.location(&name).ok_or(Error::NoSuchStore)?.read_only;
+        let dir = blocking(move || stores.open("keyvalue", &name)).await?;
         Ok(Self::Local(LocalBucket { dir, read_only }))
+    }
+
+    /// A value with its version, which changes with every write.
+    pub(super) async fn entry(&self, key: String) -> Result<Option<Entry>, Error> {
+        match self {
+            Self::Local(bucket) => bucket.read(move |dir| dir.map_or(Ok(None), |dir| entry(dir, &key))).await,
+            Self::Shared(bucket) => bucket.entry(&key).await,
+        }
     }
 
     pub(super) async fn get(&self, key: String) -> Result<Option<Vec<u8>>, Error> {
@@ -78,7 +85,7 @@ impl Bucket {
             Self::Shared(bucket) => {
                 let mut found = Found::default();
                 for key in keys {
-                    let value = bucket.get(&key).await?;
+                    let value = bucket.entry(&key).await?.map(|entry| entry.value);
                     found.add(key, value)?;
                 }
                 Ok(found.pairs)
@@ -91,7 +98,7 @@ impl Bucket {
             Self::Local(bucket) => {
                 bucket.read(move |dir| dir.map_or(Ok(false), |dir| Ok(dir.open(&key)?.is_some()))).await
             }
-            Self::Shared(bucket) => Ok(bucket.get(&key).await?.is_some()),
+            Self::Shared(bucket) => Ok(bucket.entry(&key).await?.is_some()),
         }
     }
 
@@ -137,12 +144,12 @@ impl Bucket {
         &self,
         key: String,
         bytes: usize,
-        next: impl Fn(Option<Vec<u8>>) -> Result<Next<T>, Error> + Send + Sync + 'static,
+        next: impl Fn(Option<Entry>) -> Result<Next<T>, Error> + Send + Sync + 'static,
     ) -> Result<T, Error> {
         match self {
             Self::Local(bucket) => {
                 let update = move |dir: &Dir, locked: &Locked| {
-                    let (value, told) = next(dir.read(&key, VALUE_BYTES_MAX)?)?;
+                    let (value, told) = next(entry(dir, &key)?)?;
                     if let Some(value) = value {
                         set(dir, &key, &value, locked)?;
                     }
@@ -164,8 +171,8 @@ impl Bucket {
         T: FromStr + ToString + Send + 'static,
     {
         let name = key.clone();
-        let increment = move |old: Option<Vec<u8>>| {
-            let old = old.unwrap_or_else(|| b"0".to_vec());
+        let increment = move |old: Option<Entry>| {
+            let old = old.map_or_else(|| b"0".to_vec(), |old| old.value);
             let sum = std::str::from_utf8(&old).ok().and_then(|old| add(old.trim().parse().ok()?));
             let sum = sum.ok_or_else(|| Error::Other(format!("`{name}` is not a number, or is too large")))?;
             Ok((Some(sum.to_string().into()), sum))
@@ -175,13 +182,34 @@ impl Bucket {
 
     /// Replaces a value that still is the one that was seen; else gives what is there.
     pub(super) async fn swap(&self, key: String, last: ValueDigest, value: Vec<u8>) -> Result<Swapped, Error> {
-        let (bytes, value) = (value.len(), Bytes::from(value));
-        let swap = move |there: Option<Vec<u8>>| {
-            let there = seen(there.as_deref());
-            Ok(if there == last { (Some(value.clone()), Swapped::Yes) } else { (None, Swapped::No(there)) })
-        };
-        self.update(key, bytes, swap).await
+        let digest = |entry: Option<&Entry>| seen(entry.map(|entry| &entry.value[..]));
+        Ok(match self.set_if(key, value, move |current| digest(current) == last).await? {
+            Ok(()) => Swapped::Yes,
+            Err(current) => Swapped::No(digest(current.as_ref())),
+        })
     }
+
+    /// Writes a value if `holds` is true of the current entry; otherwise returns that entry.
+    pub(super) async fn set_if(
+        &self,
+        key: String,
+        value: Vec<u8>,
+        holds: impl Fn(Option<&Entry>) -> bool + Send + Sync + 'static,
+    ) -> Result<Result<(), Option<Entry>>, Error> {
+        let (bytes, value) = (value.len(), Bytes::from(value));
+        let next = move |current: Option<Entry>| {
+            Ok(if holds(current.as_ref()) { (Some(value.clone()), Ok(())) } else { (None, Err(current)) })
+        };
+        self.update(key, bytes, next).await
+    }
+}
+
+/// Every write creates a new file with an exact modification time, so these two identify a version.
+fn entry(dir: &Dir, key: &str) -> io::Result<Option<Entry>> {
+    let Some(file) = dir.open(key)? else { return Ok(None) };
+    let meta = file.metadata()?;
+    let version = format!("{:x}-{:x}-{:x}", meta.ino(), meta.mtime(), meta.mtime_nsec());
+    Ok(Some(Entry { value: read_at_most(file, VALUE_BYTES_MAX)?, version }))
 }
 
 /// What is found under several keys.
@@ -236,7 +264,7 @@ fn set(dir: &Dir, key: &str, value: &[u8], locked: &Locked) -> Result<(), Error>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
+    use crate::cluster::{Answer, BucketId, Change, ClusterBuckets};
     use crate::drafts::keyvalue::shared::CALLS_MAX;
     use dhow_runtime_contract::Mount;
     use dhow_types::Uid;

@@ -58,8 +58,8 @@ impl SharedBucket {
         timeout(CALL_MAX, in_turn).await.unwrap_or_else(late)
     }
 
-    pub(super) async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Error> {
-        self.call(async { Ok(self.of.cluster.read(&self.id, key).await?.map(|entry| entry.value)) }).await
+    pub(super) async fn entry(&self, key: &str) -> Result<Option<Entry>, Error> {
+        self.call(async { Ok(self.of.cluster.read(&self.id, key).await?) }).await
     }
 
     pub(super) async fn keys(&self) -> Result<Vec<String>, Error> {
@@ -82,13 +82,13 @@ impl SharedBucket {
         &self,
         key: &str,
         bytes: usize,
-        next: impl Fn(Option<Vec<u8>>) -> Result<Next<T>, Error> + Send + Sync,
+        next: impl Fn(Option<Entry>) -> Result<Next<T>, Error> + Send + Sync,
     ) -> Result<T, Error> {
         self.wait(1, bytes).await;
         self.retry_on_conflict(|| async {
             let found = self.of.cluster.read(&self.id, key).await?;
-            let (value, version) = found.map(|Entry { value, version }| (value, version)).unzip();
-            let (value, told) = next(value)?;
+            let version = found.as_ref().map(|entry| entry.version.clone());
+            let (value, told) = next(found)?;
             let Some(value) = value else { return Ok(Some(told)) };
             Ok(self.of.cluster.write(&self.id, key, value, version).await?.then_some(told))
         })

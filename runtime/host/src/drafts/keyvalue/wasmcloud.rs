@@ -1,0 +1,189 @@
+//! `wasmcloud:keyvalue`, the asynchronous form of `wasi:keyvalue`.
+
+use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower, ResourceType};
+
+use super::bucket::Bucket;
+use super::{KeysDraft2, Of, bucket_of, open, page_after};
+use crate::cluster;
+use crate::drafts::dropped;
+use crate::guest::Guest;
+
+pub(super) const INTERFACES: &[&str] = &[
+    "wasmcloud:keyvalue/atomics@0.2.0",
+    "wasmcloud:keyvalue/batch@0.2.0",
+    "wasmcloud:keyvalue/cas@0.2.0",
+    "wasmcloud:keyvalue/store@0.2.0",
+    "wasmcloud:keyvalue/types@0.2.0",
+];
+
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+#[expect(dead_code, reason = "the interface defines every variant")]
+enum Error {
+    #[component(name = "no-such-store")]
+    NoSuchStore,
+    #[component(name = "access-denied")]
+    AccessDenied,
+    #[component(name = "invalid-argument")]
+    InvalidArgument,
+    #[component(name = "precondition-failed")]
+    PreconditionFailed,
+    #[component(name = "timeout")]
+    Timeout,
+    #[component(name = "store-unavailable")]
+    StoreUnavailable,
+    #[component(name = "quota-exceeded")]
+    QuotaExceeded,
+    #[component(name = "other")]
+    Other(String),
+}
+
+impl From<super::Error> for Error {
+    fn from(error: super::Error) -> Self {
+        match error {
+            super::Error::NoSuchStore => Self::NoSuchStore,
+            super::Error::AccessDenied => Self::AccessDenied,
+            super::Error::Other(why) => Self::Other(why),
+        }
+    }
+}
+
+#[derive(ComponentType, Lift)]
+#[component(record)]
+struct SetOptions {
+    #[component(name = "ttl-ms")]
+    ttl_ms: Option<u64>,
+    #[component(name = "if-not-exists")]
+    if_not_exists: bool,
+}
+
+#[derive(ComponentType, Lower)]
+#[component(record)]
+struct Entry {
+    value: Vec<u8>,
+    version: String,
+}
+
+impl From<cluster::Entry> for Entry {
+    fn from(cluster::Entry { value, version }: cluster::Entry) -> Self {
+        Self { value, version }
+    }
+}
+
+#[derive(ComponentType, Lift)]
+#[component(record)]
+struct CasOptions {
+    #[component(name = "require-version")]
+    version: Option<String>,
+    #[component(name = "require-value")]
+    value: Option<Vec<u8>>,
+}
+
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+enum CasResult {
+    #[component(name = "swapped")]
+    Swapped,
+    #[component(name = "stale")]
+    Stale(Option<Entry>),
+}
+
+fn reply<T>(result: Result<T, super::Error>) -> wasmtime::Result<(Result<T, Error>,)> {
+    Ok((result.map_err(Error::from),))
+}
+
+pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    link_types(&mut linker.instance("wasmcloud:keyvalue/types@0.2.0")?)?;
+    link_batch(&mut linker.instance("wasmcloud:keyvalue/batch@0.2.0")?)?;
+    link_cas(&mut linker.instance("wasmcloud:keyvalue/cas@0.2.0")?)?;
+    linker.instance("wasmcloud:keyvalue/store@0.2.0")?.func_wrap_concurrent("open", |access, (name,): (String,)| {
+        Box::pin(async move {
+            match access.with(|mut store| open(store.data_mut(), name)).await {
+                Ok(bucket) => reply(Ok(access.with(|mut store| store.data_mut().table().push(bucket))?)),
+                Err(error) => reply(Err(error)),
+            }
+        })
+    })?;
+    let mut atomics = linker.instance("wasmcloud:keyvalue/atomics@0.2.0")?;
+    atomics.func_wrap_concurrent("increment", |access, (this, key, delta): (Of, String, i64)| {
+        let add = move |old: i64| old.checked_add(delta);
+        Box::pin(async move { reply(bucket_of(access, &this)?.increment(key, add).await) })
+    })
+}
+
+fn link_types(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
+    l.resource("bucket", ResourceType::host::<Bucket>(), dropped::<Bucket>)?;
+    l.func_wrap_concurrent("[method]bucket.get", |access, (this, key): (Of, String)| {
+        Box::pin(async move { reply(bucket_of(access, &this)?.get(key).await) })
+    })?;
+    l.func_wrap_concurrent(
+        "[method]bucket.set",
+        |access, (this, key, value, options): (Of, String, Vec<u8>, Option<SetOptions>)| {
+            Box::pin(async move { Ok((set(bucket_of(access, &this)?, key, value, options).await,)) })
+        },
+    )?;
+    l.func_wrap_concurrent("[method]bucket.delete", |access, (this, key): (Of, String)| {
+        Box::pin(async move { reply(bucket_of(access, &this)?.delete_many(vec![key]).await) })
+    })?;
+    l.func_wrap_concurrent("[method]bucket.exists", |access, (this, key): (Of, String)| {
+        Box::pin(async move { reply(bucket_of(access, &this)?.exists(key).await) })
+    })?;
+    l.func_wrap_concurrent(
+        "[method]bucket.list-keys",
+        |access, (this, prefix, cursor): (Of, Option<String>, Option<String>)| {
+            let page = move |mut keys: Vec<String>| -> KeysDraft2 {
+                keys.retain(|key| key.starts_with(prefix.as_deref().unwrap_or_default()));
+                page_after(keys, cursor.as_deref())
+            };
+            Box::pin(async move { reply(bucket_of(access, &this)?.keys().await.map(page)) })
+        },
+    )
+}
+
+async fn set(bucket: Bucket, key: String, value: Vec<u8>, options: Option<SetOptions>) -> Result<(), Error> {
+    match options {
+        Some(SetOptions { ttl_ms: Some(_), .. }) => Err(Error::Other("`ttl-ms` is not supported".to_owned())),
+        Some(SetOptions { if_not_exists: true, .. }) => {
+            let written = bucket.set_if(key, value, |current| current.is_none()).await?;
+            written.map_err(|_| Error::PreconditionFailed)
+        }
+        _ => Ok(bucket.set_many(vec![(key, value)]).await?),
+    }
+}
+
+fn link_cas(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
+    l.func_wrap_concurrent("current", |access, (this, key): (Of, String)| {
+        Box::pin(async move { reply(bucket_of(access, &this)?.entry(key).await.map(|entry| entry.map(Entry::from))) })
+    })?;
+    l.func_wrap_concurrent("swap", |access, (this, key, value, required): (Of, String, Vec<u8>, CasOptions)| {
+        Box::pin(async move { Ok((swap(bucket_of(access, &this)?, key, value, required).await,)) })
+    })
+}
+
+async fn swap(bucket: Bucket, key: String, value: Vec<u8>, required: CasOptions) -> Result<CasResult, Error> {
+    if required.version.is_none() && required.value.is_none() {
+        return Err(Error::InvalidArgument);
+    }
+    let holds = move |current: Option<&cluster::Entry>| {
+        current.is_some_and(|current| {
+            required.version.as_ref().is_none_or(|version| *version == current.version)
+                && required.value.as_ref().is_none_or(|value| *value == current.value)
+        })
+    };
+    Ok(match bucket.set_if(key, value, holds).await? {
+        Ok(()) => CasResult::Swapped,
+        Err(current) => CasResult::Stale(current.map(Entry::from)),
+    })
+}
+
+fn link_batch(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
+    l.func_wrap_concurrent("get-many", |access, (this, keys): (Of, Vec<String>)| {
+        Box::pin(async move { reply(bucket_of(access, &this)?.get_many(keys).await.map(super::present)) })
+    })?;
+    l.func_wrap_concurrent("set-many", |access, (this, pairs): (Of, Vec<(String, Vec<u8>)>)| {
+        Box::pin(async move { reply(bucket_of(access, &this)?.set_many(pairs).await) })
+    })?;
+    l.func_wrap_concurrent("delete-many", |access, (this, keys): (Of, Vec<String>)| {
+        Box::pin(async move { reply(bucket_of(access, &this)?.delete_many(keys).await) })
+    })
+}
