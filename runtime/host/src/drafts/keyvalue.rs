@@ -118,13 +118,16 @@ fn open(guest: &Guest, name: String) -> impl Future<Output = Result<Bucket, Erro
     async move { if granted { Bucket::open(stores, shared, name).await } else { Err(Error::AccessDenied) } }
 }
 
-/// One page of sorted keys. A cursor is the last key of the previous page.
-fn page_after(mut keys: Vec<String>, cursor: Option<&str>) -> KeysDraft2 {
-    keys.retain(|key| cursor.is_none_or(|last| key.as_str() > last));
+/// One page of sorted keys; `None` if the cursor is malformed. A cursor is `>` and the last key of the previous page.
+fn page_after(mut keys: Vec<String>, cursor: Option<&str>) -> Option<KeysDraft2> {
+    if let Some(cursor) = cursor {
+        let last = cursor.strip_prefix('>')?;
+        keys.retain(|key| key.as_str() > last);
+    }
     let more = keys.len() > KEYS_MAX;
     keys.truncate(KEYS_MAX);
-    let cursor = keys.last().filter(|_| more).cloned();
-    KeysDraft2 { keys, cursor }
+    let cursor = keys.last().filter(|_| more).map(|last| format!(">{last}"));
+    Some(KeysDraft2 { keys, cursor })
 }
 
 /// Replaces each pair that has no value with `None`.
@@ -194,8 +197,11 @@ fn link_list_draft(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
 
 fn link_list_draft2(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_async("[method]bucket.list-keys", |mut store: Store<'_>, (this, cursor): (Of, Option<String>)| {
-        let page = move |keys| page_after(keys, cursor.as_deref());
-        Box::new(async move { Ok((opened(&mut store, &this)?.keys().await.map(page),)) })
+        let page = move |keys| {
+            page_after(keys, cursor.as_deref())
+                .ok_or_else(|| Error::Other("the cursor is not one that `list-keys` returned".to_owned()))
+        };
+        Box::new(async move { Ok((opened(&mut store, &this)?.keys().await.and_then(page),)) })
     })
 }
 

@@ -224,7 +224,7 @@ impl Found {
         self.bytes += value.as_ref().map_or(0, Vec::len);
         if self.bytes > VALUE_BYTES_MAX {
             return Err(io::Error::other(format!(
-                "these values total more than {VALUE_BYTES_MAX} bytes: request fewer at a time"
+                "query result exceeds limit of {VALUE_BYTES_MAX} bytes: request fewer values at a time"
             )));
         }
         self.pairs.push((key, value));

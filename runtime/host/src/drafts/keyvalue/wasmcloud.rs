@@ -3,7 +3,7 @@
 use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower, ResourceType};
 
 use super::bucket::Bucket;
-use super::{KeysDraft2, Of, bucket_of, open, page_after};
+use super::{Of, bucket_of, open, page_after};
 use crate::cluster;
 use crate::drafts::dropped;
 use crate::guest::Guest;
@@ -131,11 +131,11 @@ fn link_types(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_concurrent(
         "[method]bucket.list-keys",
         |access, (this, prefix, cursor): (Of, Option<String>, Option<String>)| {
-            let page = move |mut keys: Vec<String>| -> KeysDraft2 {
+            let page = move |mut keys: Vec<String>| {
                 keys.retain(|key| key.starts_with(prefix.as_deref().unwrap_or_default()));
-                page_after(keys, cursor.as_deref())
+                page_after(keys, cursor.as_deref()).ok_or(Error::InvalidArgument)
             };
-            Box::pin(async move { reply(bucket_of(access, &this)?.keys().await.map(page)) })
+            Box::pin(async move { Ok((bucket_of(access, &this)?.keys().await.map_err(Error::from).and_then(page),)) })
         },
     )
 }
