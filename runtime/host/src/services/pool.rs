@@ -62,12 +62,17 @@ pub(crate) struct Lease<C: Connection> {
 
 impl<C: Connection> Default for Pool<C> {
     fn default() -> Self {
-        let idle = IdleConnections { queue: VecDeque::new(), reaper: None };
-        Self { slots: Arc::new(Semaphore::new(OPEN_MAX)), idle: Mutex::new(idle) }
+        Self::new(OPEN_MAX)
     }
 }
 
 impl<C: Connection> Pool<C> {
+    /// A pool with another limit on its connections.
+    pub(crate) fn new(open_max: usize) -> Self {
+        let idle = IdleConnections { queue: VecDeque::new(), reaper: None };
+        Self { slots: Arc::new(Semaphore::new(open_max)), idle: Mutex::new(idle) }
+    }
+
     /// Takes an idle connection with this key, or else runs `connect`.
     pub(crate) async fn get<E: From<Exhausted>>(
         self: &Arc<Self>,
