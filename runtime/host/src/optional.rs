@@ -41,6 +41,8 @@ const ROWS: &[&[Row]] = &[
     crate::services::tls::ROWS,
     #[cfg(feature = "secrets")]
     crate::services::secrets::ROWS,
+    #[cfg(feature = "sqlite")]
+    crate::services::sqlite::ROWS,
 ];
 
 fn rows() -> impl Iterator<Item = &'static Row> {

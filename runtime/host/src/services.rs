@@ -13,13 +13,15 @@ pub(crate) mod messaging;
 pub(crate) mod mqtt;
 #[cfg(feature = "otel")]
 pub(crate) mod otel;
-#[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
+#[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis", feature = "sqlite"))]
 pub(crate) mod pool;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
 pub(crate) mod spin_http;
 #[cfg(feature = "secrets")]
 pub(crate) mod secrets;
+#[cfg(feature = "sqlite")]
+pub(crate) mod sqlite;
 pub(crate) mod state;
 #[cfg(feature = "tls")]
 pub(crate) mod tls;

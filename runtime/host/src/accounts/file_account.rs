@@ -117,7 +117,12 @@ pub(crate) struct FilePermit(Arc<FileAccount>);
 impl FilePermit {
     /// The file is open, for as long as somebody holds it.
     pub(crate) fn take(self, opened: &Descriptor) {
-        self.0.open().files.push(Arc::downgrade(file_of(opened)));
+        self.hold(file_of(opened));
+    }
+
+    /// The same for a file that the host has opened for the guest.
+    pub(crate) fn hold(self, file: &Arc<File>) {
+        self.0.open().files.push(Arc::downgrade(file));
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -173,6 +173,15 @@ impl StoreLocation {
         }
         read_at_most(File::open(found.path())?, bytes_max)
     }
+
+    /// The names of the volume's own files, sorted.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn file_names(&self) -> io::Result<Vec<String>> {
+        let found = Found::open(&self.root, &self.below)?;
+        let mut names = Dir { fd: sys::open(found.path(), DIRECTORY, Mode::empty())?, quota: None }.file_names()?;
+        names.sort_unstable();
+        Ok(names)
+    }
 }
 
 /// An open directory.
@@ -181,6 +190,12 @@ pub(crate) struct Dir {
     fd: OwnedFd,
     /// Bounds what is written.
     quota: Option<Arc<Quota>>,
+}
+
+impl AsFd for Dir {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
+    }
 }
 
 /// While this lives, nobody else changes the directory, on this node.
@@ -212,7 +227,7 @@ impl Dir {
     }
 
     /// Takes room in a volume that may be full.
-    fn take(&self, need: SpaceNeeded) -> io::Result<()> {
+    pub(crate) fn take(&self, need: SpaceNeeded) -> io::Result<()> {
         let full = self.quota.as_ref().is_some_and(|quota| !quota.take_counted(need));
         if full { Err(Errno::NOSPC.into()) } else { Ok(()) }
     }

@@ -1,0 +1,287 @@
+//! Tests SQLite: its interfaces, its limits, and what a guest can do to the files on its volume.
+
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use dhow_engine::Container;
+use dhow_runtime_contract::{ContainerSpec, SpinComponent};
+
+use super::{lines, with};
+use crate::rig::{Net, Rig, load, memory_limit, output, start, until};
+
+const ENDLESS: &str = "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r";
+
+/// A container that runs these statements on the database of its volume `data`.
+fn statements(root: &Path, statements: &[&str]) -> ContainerSpec {
+    with(root, "data", false, &[&["x", "sql", "data"], statements].concat())
+}
+
+async fn sql(root: &Path, all: &[&str]) -> Vec<String> {
+    lines("spin_stores", statements(root, all)).await
+}
+
+fn file(root: &Path, name: &str) -> PathBuf {
+    root.join("data/.dhow/sqlite").join(name)
+}
+
+fn with_timeout(spec: ContainerSpec, timeout: &str) -> ContainerSpec {
+    ContainerSpec { env: [("DHOW_SQLITE_TIMEOUT".to_owned(), timeout.to_owned())].into(), ..spec }
+}
+
+/// Starts a container and waits until it has printed this many lines.
+async fn started(spec: ContainerSpec, count: usize) -> Container {
+    let container = start(&load("spin_stores").await, spec, Net::new().pod(3));
+    until(|| output(&container).lines().count() >= count).await;
+    container
+}
+
+/// Runs each statement on one connection, and checks that its line contains the text.
+async fn check(spec: impl FnOnce(&[&str]) -> ContainerSpec, cases: &[(&str, &str)]) {
+    let all: Vec<&str> = cases.iter().map(|(statement, _)| *statement).collect();
+    let output = lines("spin_stores", spec(&all)).await;
+    let printing = cases.iter().filter(|(statement, _)| *statement != ".reopen");
+    assert_eq!(output.len(), printing.clone().count(), "{output:?}");
+    for ((statement, expected), line) in printing.zip(output) {
+        assert!(line.contains(expected), "{statement:.200}: expected {expected}, got {line:.300}");
+    }
+}
+
+/// Inserts rows of 1,000 bytes into `t`.
+fn fill(rows: u32) -> String {
+    format!(
+        "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r LIMIT {rows}) INSERT INTO t SELECT randomblob(1000) FROM r"
+    )
+}
+
+#[tokio::test]
+async fn every_version_of_the_interface_works() {
+    let root = tempfile::tempdir().unwrap();
+    let expected = [
+        r#"a ["-1", "0.5", "é\0x", "[]", "null"]"#,
+        r#"[Value::Integer(2)] Some(Error::Io("the statement has 1 parameters, but got 0"))"#,
+        "[Value::Integer(1)]",
+        "Some(Error::InvalidConnection)",
+    ];
+    assert_eq!(lines("spin_stores", with(root.path(), "data", false, &["x", "sql-versions", "my_db"])).await, expected);
+    assert!(root.path().join("own/.dhow/sqlite-named/my_db/main.db").exists());
+    let expected = [
+        ": Ok([])",
+        r#"(": Ok([])", ": Ok([])", ": Ok([])")"#,
+        "1 3",
+        "n: Ok([Some(1), Some(2), Some(3)])",
+        r#": Err(Error::Io("no such table: missing"))"#,
+        "c: Ok([Some(3)])",
+        ": Ok([])",
+    ];
+    assert_eq!(lines("async_stores", with(root.path(), "data", false, &["x", "sql", "data"])).await, expected);
+}
+
+#[tokio::test]
+async fn sql_behaves_as_usual_and_a_pooled_connection_keeps_no_state() {
+    let root = tempfile::tempdir().unwrap();
+    let cases = [
+        ("PRAGMA journal_mode = WAL", "[delete]"),
+        ("CREATE TABLE t (n); DROP TABLE t", "[]"),
+        ("INSERT INTO t VALUES (1), (2) RETURNING n", "[1 2]"),
+        ("VACUUM", "[]"),
+        ("CREATE VIRTUAL TABLE f USING fts5(body)", "[]"),
+        ("INSERT INTO f VALUES ('one two')", "[]"),
+        ("SELECT * FROM f WHERE f MATCH 'two'", "[one two]"),
+        ("SELECT 'Ab' LIKE 'a_', 'a%' LIKE 'a!%' ESCAPE '!', 'ab' GLOB 'A*', NULL LIKE 'a'", "[1,1,0,null]"),
+        (
+            "SELECT instr('aéb', 'b'), replace('aba', 'a', 'c'), trim('xax', 'x'), unhex('01-02', '-')",
+            "[3,cbc,a,[1, 2]]",
+        ),
+        (r#"SELECT json_array(json_patch('{"a":1}', '{"b":2}'))"#, r#"[[{"a":1,"b":2}]]"#),
+        ("SELECT 'a' LIKE 'a' ESCAPE 'ab'", "must be a single character"),
+        ("SELECT CAST(x'ff' AS TEXT)", "not valid UTF-8"),
+        ("-- nothing", "the statement is empty"),
+        (".reopen", ""),
+        ("UPDATE t SET n = n", "[]"),
+        ("INSERT INTO t VALUES (3)", "[]"),
+        (".changes", "1 3"),
+        (".reopen", ""),
+        (".changes", "0 0"),
+        // Only the same connection has counted these.
+        ("SELECT total_changes()", "[3]"),
+        ("CREATE TABLE temp.u (n)", "[]"),
+        (".reopen", ""),
+        ("SELECT * FROM u", "no such table"),
+        ("PRAGMA query_only = 1", "[]"),
+        (".reopen", ""),
+        ("BEGIN", "[]"),
+        ("DELETE FROM t", "[]"),
+        (".reopen", ""),
+        ("SELECT count(*) FROM t", "[3]"),
+    ];
+    check(|all| statements(root.path(), all), &cases).await;
+}
+
+#[tokio::test]
+async fn grants_read_only_mounts_and_quotas_hold() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    let read_only = |all: &[&str]| with(root, "data", true, &[&["x", "sql", "data"], all].concat());
+    assert_eq!(lines("spin_stores", read_only(&[])).await, ["Error::NoSuchDatabase"]);
+    for (granted, expected) in [("other", "Error::AccessDenied"), ("data", "[]")] {
+        let spin = Some(Arc::new(SpinComponent { sqlite_databases: vec![granted.into()], ..Default::default() }));
+        let spec = ContainerSpec { spin, ..statements(root, &["CREATE TABLE t (n)"]) };
+        assert_eq!(lines("spin_stores", spec).await.last().unwrap(), expected);
+    }
+    check(read_only, &[("INSERT INTO t VALUES (1)", "readonly"), ("SELECT count(*) FROM t", "[0]")]).await;
+    let small =
+        |all: &[&str]| ContainerSpec { in_memory: vec![(root.join("data"), 256 << 10)], ..statements(root, all) };
+    check(small, &[(&fill(20), "[]"), (&fill(400), "DatabaseFull"), ("SELECT count(*) FROM t", "[20]")]).await;
+}
+
+#[tokio::test]
+async fn sql_cannot_reach_other_files_or_native_code() {
+    let root = tempfile::tempdir().unwrap();
+    let outside = root.path().join("outside.db").display().to_string();
+    let denied = "cannot use files";
+    let cases = [
+        (&*format!("ATTACH '{outside}' AS o"), denied),
+        (&*format!("ATTACH 'file:{outside}' || '?vfs=unix' AS o"), denied),
+        (&*format!("VACUUM INTO 'file:{outside}?vfs=unix'"), denied),
+        ("ATTACH ':memory:' AS m", "[]"),
+        ("PRAGMA temp_store_directory = '/tmp'", "is not allowed"),
+        ("PRAGMA Temp_Store = FILE", "is not allowed"),
+        ("PRAGMA hard_heap_limit = 1", "is not allowed"),
+        ("PRAGMA writable_schema = ON", "is not allowed"),
+        ("PRAGMA locking_mode = EXCLUSIVE", "is not allowed"),
+        ("PRAGMA case_sensitive_like = 1", "is not allowed"),
+        ("SELECT * FROM pragma_threads", "is not allowed"),
+        ("SELECT load_extension('missing')", "is not allowed"),
+        ("SELECT FTS3_TOKENIZER('simple')", "is not allowed"),
+    ];
+    check(|all| statements(root.path(), all), &cases).await;
+    assert!(!Path::new(&outside).exists());
+}
+
+#[tokio::test]
+async fn links_that_appear_while_a_database_is_open_are_not_followed() {
+    for name in ["main.db", "main.db-journal", "main.db-wal", "main.db-shm"] {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, outside) = (dir.path(), dir.path().join("outside"));
+        std::fs::write(&outside, "").unwrap();
+        let all = ["CREATE TABLE t (n)", ".wait", ".reopen", "PRAGMA journal_mode = PERSIST", "CREATE TABLE u (n)"];
+        let container = started(statements(root, &all), 1).await;
+        std::fs::remove_file(file(root, name)).ok();
+        symlink(&outside, file(root, name)).unwrap();
+        std::fs::write(root.join("data/go"), "").unwrap();
+        container.wait().await;
+        let output = output(&container);
+        assert_eq!(
+            output.contains("unable to open"),
+            ["main.db", "main.db-journal"].contains(&name),
+            "{name}: {output}"
+        );
+        assert_eq!(std::fs::read(&outside).unwrap(), b"", "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_file_that_is_damaged_while_it_is_open_gives_errors() {
+    type Damage = fn(&mut Vec<u8>);
+    let damages: [Damage; 3] =
+        [|bytes| bytes.truncate(4096), |bytes| bytes[4096..].fill(0xff), |bytes| bytes[..100].fill(7)];
+    for damage in damages {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path();
+        let all = ["PRAGMA mmap_size = 100000000", "CREATE TABLE t (n)", &fill(30), "PRAGMA shrink_memory", ".wait"];
+        let container = started(statements(root, &[&all[..], &["SELECT max(n) FROM t"]].concat()), 4).await;
+        let mut bytes = std::fs::read(file(root, "main.db")).unwrap();
+        damage(&mut bytes);
+        std::fs::write(file(root, "main.db"), bytes).unwrap();
+        std::fs::write(root.join("data/go"), "").unwrap();
+        assert_eq!(container.wait().await.code, 0);
+        assert!(output(&container).lines().last().unwrap().starts_with("Error::Io"), "{}", output(&container));
+    }
+}
+
+#[tokio::test]
+async fn sizes_and_memory_are_limited() {
+    let root = tempfile::tempdir().unwrap();
+    let rows = "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r) SELECT";
+    let (huge_result, huge_sort) =
+        (format!("{rows} zeroblob(1000000) FROM r"), format!("{rows} zeroblob(1000000) || n FROM r ORDER BY -n"));
+    let cases = [
+        (&*huge_result, "exceeds limit of 128 MiB"),
+        (&*huge_sort, "at most 256 MiB"),
+        ("SELECT zeroblob(40000000)", "too big"),
+        (&*format!("SELECT '{}'", "x".repeat(1 << 20)), "use parameters"),
+        ("SELECT instr(zeroblob(1000000), zeroblob(10000))", "arguments of `instr` are too long"),
+        ("SELECT hex(zeroblob(100000)) LIKE hex(zeroblob(1000))", "arguments of `like` are too long"),
+        ("SELECT 1", "[1]"),
+    ];
+    check(|all| statements(root.path(), all), &cases).await;
+    let small = |all: &[&str]| ContainerSpec { bounds: memory_limit(16 << 20), ..statements(root.path(), all) };
+    let limit = "container's memory limit";
+    check(small, &[(&huge_result, limit), (&huge_sort, limit), ("SELECT length(randomblob(8000000))", "[8000000]")])
+        .await;
+}
+
+#[tokio::test]
+async fn endless_sql_is_stopped_and_charged_and_leaves_the_thread_to_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    let hurried = |all: &[&str]| with_timeout(statements(root, all), "200ms");
+    check(hurried, &[(ENDLESS, "did not finish within 200ms"), ("SELECT 1", "[1]")]).await;
+    assert!(lines("spin_stores", with_timeout(statements(root, &[]), "soon")).await[0].contains("must be a duration"));
+
+    let (rig, net) = (Rig::new(1), Net::new());
+    let program = rig.load("spin_stores").await;
+    let spinning = rig.start(&program, with_timeout(statements(root, &[ENDLESS]), "1h"), net.pod(2));
+    until(|| spinning.usage().cpu_ns > 300_000_000).await;
+    let neighbor = rig.start(&program, statements(root, &["SELECT 1"]), net.pod(3));
+    until(|| output(&neighbor) == "[1]\n").await;
+    spinning.kill();
+    assert_eq!(spinning.wait().await.code, 137);
+    until(|| spinning.usage().memory_bytes == 0).await;
+}
+
+#[tokio::test]
+async fn a_killed_instance_leaves_no_lock_and_no_partial_transaction() {
+    for last in [".hang", ENDLESS] {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path();
+        // The small cache makes the transaction write to the database file.
+        let all = ["CREATE TABLE t (n)", "PRAGMA cache_size = 1", "BEGIN", &fill(100), last];
+        let writer = started(statements(root, &all), 4).await;
+        assert!(std::fs::metadata(file(root, "main.db")).unwrap().len() > 50_000);
+        check(|all| with_timeout(statements(root, all), "300ms"), &[("SELECT * FROM t", "database is locked")]).await;
+        writer.kill();
+        let after = ["INSERT INTO t VALUES (1)", "SELECT count(*) FROM t", "PRAGMA integrity_check"];
+        assert_eq!(sql(root, &after).await, ["[]", "[1]", "[ok]"]);
+    }
+}
+
+#[tokio::test]
+async fn twenty_pods_migrate_once_and_lose_no_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, net, program) = (dir.path(), Net::new(), load("spin_stores").await);
+    let migrating = |all: &[&str]| {
+        let mut spec = statements(root, all);
+        spec.mounts.extend(with(root, "data-migrations", true, &[]).mounts);
+        spec
+    };
+    let increment = "UPDATE counter SET n = n + 1";
+    let spec = migrating(&[increment, "BEGIN IMMEDIATE", increment, "COMMIT"]);
+    let write = |name, script| std::fs::write(root.join("data-migrations").join(name), script).unwrap();
+    write("2.sql", "INSERT INTO counter VALUES (0)");
+    write("1.sql", "BEGIN; CREATE TABLE counter (n); COMMIT;");
+    write("notes.txt", "not SQL");
+    let writers: Vec<_> = (0..20).map(|n| start(&program, spec.clone(), net.pod(10 + n))).collect();
+    for writer in writers {
+        writer.wait().await;
+        assert_eq!(output(&writer), "[]\n".repeat(4));
+    }
+    write("3.sql", "DELETE FROM counter; COMMIT; SELECT * FROM missing");
+    let failed = lines("spin_stores", migrating(&[])).await;
+    assert_eq!(failed, [r#"Error::Io("migration `3.sql` failed: no such table: missing")"#]);
+    assert_eq!(
+        sql(root, &["SELECT n FROM counter", "SELECT name FROM _dhow_migrations"]).await,
+        ["[40]", "[1.sql 2.sql]"]
+    );
+}

@@ -1,0 +1,225 @@
+//! Runs SQLite as a coroutine within the guest's task.
+//!
+//! SQLite's callbacks suspend the coroutine when its time slice is over and when it has to wait for a disk or a lock.
+//! To the engine this looks like any other future: its time is charged to the container, which can be throttled, and a
+//! short statement needs no other thread.
+//!
+//! A coroutine may resume on another thread. That is sound because connections are opened without a mutex, SQLite holds
+//! none of its global mutexes in the callbacks that suspend, and thread-local storage is read only in [`current`] and
+//! [`Context::enter`].
+
+use std::cell::{Cell, RefCell};
+use std::pin::Pin;
+use std::ptr::null;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use corosensei::stack::{DefaultStack, Stack};
+use corosensei::{Coroutine, CoroutineResult, Yielder};
+
+use super::Error;
+use super::database::{Database, Raw};
+use super::file::Directory;
+use super::heap::Heap;
+use super::rules::Rules;
+
+/// How long SQLite computes before it yields. The engine moves a container with polls this long to its slow lane.
+const SLICE: Duration = Duration::from_millis(2);
+/// Address space for a connection's stack. The heap refuses allocations long before it is used up.
+const STACK_BYTES: usize = 8 << 20;
+
+type Wait = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// What SQLite's callbacks know about the connection that they run for.
+pub(super) struct Context {
+    pub(super) directory: Directory,
+    pub(super) heap: Heap,
+    pub(super) rules: Rules,
+    /// An empty in-memory database with SQLite's original functions.
+    pub(super) builtins: RefCell<Option<Raw>>,
+    /// Why a callback failed, which SQLite's error codes cannot express.
+    reason: Cell<Option<String>>,
+    timeout: Duration,
+    deadline: Cell<Instant>,
+    slice_end: Cell<Instant>,
+    /// The connection is being closed. Nothing may suspend or touch a file any more, as if its process had been killed:
+    /// the next connection rolls back what is unfinished.
+    abandoned: Cell<bool>,
+    /// Null outside the coroutine.
+    yielder: Cell<*const Yielder<(), Wait>>,
+    stack_base: usize,
+}
+
+// SAFETY: all references belong to one `Connection` and its coroutine, which run on one thread at a time.
+unsafe impl Send for Context {}
+// SAFETY: as above.
+unsafe impl Sync for Context {}
+
+thread_local! {
+    static CURRENT: Cell<*const Context> = const { Cell::new(null()) };
+}
+
+/// The context of the connection that this thread runs. It must not be kept beyond the callback that asks for it.
+// Inlining would let the compiler reuse the thread-local's address after a suspension.
+#[inline(never)]
+pub(super) fn current<'a>() -> Option<&'a Context> {
+    // SAFETY: `enter` sets it only while the context is borrowed.
+    unsafe { CURRENT.get().as_ref() }
+}
+
+impl Context {
+    /// Makes this the current context during `work`, which must return on the same thread.
+    #[inline(never)]
+    pub(super) fn enter<T>(&self, work: impl FnOnce() -> T) -> T {
+        struct Restore(*const Context);
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                CURRENT.set(self.0);
+            }
+        }
+        let _restore = Restore(CURRENT.replace(self));
+        work()
+    }
+
+    pub(super) fn abandon(&self) {
+        self.abandoned.set(true);
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.abandoned.get()
+    }
+
+    pub(super) fn explain(&self, reason: String) {
+        self.reason.set(Some(reason));
+    }
+
+    pub(super) fn take_reason(&self) -> Option<String> {
+        self.reason.take()
+    }
+
+    /// Gives the next statement the full timeout.
+    pub(super) fn restart_clock(&self) {
+        self.deadline.set(Instant::now() + self.timeout);
+    }
+
+    /// How much of the coroutine's stack is in use.
+    pub(super) fn stack_depth(&self) -> usize {
+        let here = 0u8;
+        if self.yielder.get().is_null() { 0 } else { self.stack_base.saturating_sub((&raw const here).addr()) }
+    }
+
+    /// Yields if the time slice is over. Returns `false` if the statement must stop.
+    pub(super) fn checkpoint(&self) -> bool {
+        let now = Instant::now();
+        if now >= self.slice_end.get() {
+            self.wait(tokio::task::yield_now());
+        }
+        let late = now >= self.deadline.get();
+        if late {
+            let timeout = self.timeout;
+            self.explain(format!("the statement did not finish within {timeout:?}: see `DHOW_SQLITE_TIMEOUT`"));
+        }
+        !late && !self.is_abandoned()
+    }
+
+    /// Suspends SQLite until `future` is ready, or the connection is abandoned.
+    pub(super) fn wait(&self, future: impl Future<Output = ()> + Send + 'static) {
+        // SAFETY: it is set only while the coroutine runs, and lives on its stack.
+        if let Some(yielder) = unsafe { self.yielder.get().as_ref() }
+            && !self.is_abandoned()
+        {
+            yielder.suspend(Box::pin(future));
+        }
+    }
+}
+
+/// A database with the stack that it runs on. It is closed if a call is dropped before it finishes.
+pub(super) struct Connection(Option<(Box<Database>, DefaultStack)>);
+
+// SAFETY: the stack is plain memory, and an SQLite connection may move between threads.
+unsafe impl Send for Connection {}
+
+impl Connection {
+    /// A connection whose database is not open yet.
+    pub(super) fn new(directory: Directory, heap: Heap, timeout: Duration) -> Result<Self, Error> {
+        let (stack, now) = (DefaultStack::new(STACK_BYTES)?, Instant::now());
+        let context = Context {
+            directory,
+            heap,
+            rules: Rules::default(),
+            builtins: RefCell::default(),
+            reason: Cell::default(),
+            timeout,
+            deadline: Cell::new(now),
+            slice_end: Cell::new(now),
+            abandoned: Cell::new(false),
+            yielder: Cell::new(null()),
+            stack_base: stack.base().get(),
+        };
+        Ok(Self(Some((Box::new(Database::new(Arc::new(context))), stack))))
+    }
+
+    pub(super) fn database(&mut self) -> Option<&mut Database> {
+        self.0.as_mut().map(|(database, _)| &mut **database)
+    }
+
+    pub(super) async fn run<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut Database) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let mut running = self.start(work)?;
+        loop {
+            let wait = match running.resume() {
+                CoroutineResult::Yield(wait) => wait,
+                CoroutineResult::Return((database, result)) => {
+                    self.0 = running.coroutine.take().map(|coroutine| (database, coroutine.into_stack()));
+                    return result;
+                }
+            };
+            wait.await;
+        }
+    }
+
+    fn start<T: 'static>(&mut self, work: impl FnOnce(&mut Database) -> T + 'static) -> Result<Running<T>, Error> {
+        let (mut database, stack) = self.0.take().ok_or(Error::InvalidConnection)?;
+        let context = database.context.clone();
+        context.restart_clock();
+        context.take_reason();
+        let coroutine = Coroutine::with_stack(stack, move |yielder, ()| {
+            database.context.yielder.set(yielder);
+            let result = work(&mut database);
+            database.context.yielder.set(null());
+            database.context.heap.trim();
+            (database, result)
+        });
+        Ok(Running { coroutine: Some(coroutine), context })
+    }
+}
+
+type Finished<T> = (Box<Database>, T);
+
+struct Running<T> {
+    coroutine: Option<Coroutine<(), Wait, Finished<T>, DefaultStack>>,
+    context: Arc<Context>,
+}
+
+// SAFETY: see the module's documentation. `run` requires that the work and its result are `Send`.
+unsafe impl<T: Send> Send for Running<T> {}
+
+impl<T> Running<T> {
+    fn resume(&mut self) -> CoroutineResult<Wait, Finished<T>> {
+        let coroutine = self.coroutine.as_mut().expect("a finished coroutine is not resumed");
+        self.context.slice_end.set(Instant::now() + SLICE);
+        self.context.enter(|| coroutine.resume(()))
+    }
+}
+
+impl<T> Drop for Running<T> {
+    /// C frames cannot be unwound, so SQLite runs on until it notices that all its callbacks fail.
+    fn drop(&mut self) {
+        if self.coroutine.as_ref().is_some_and(|coroutine| !coroutine.done()) {
+            self.context.abandon();
+            while let CoroutineResult::Yield(_) = self.resume() {}
+        }
+    }
+}

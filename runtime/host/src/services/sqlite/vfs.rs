@@ -1,0 +1,245 @@
+//! Registers the allocator and the file system with SQLite, and translates its calls to [`OpenFile`].
+//!
+//! The file system has two names, the database and its rollback journal. It has no shared memory, so SQLite does not
+//! offer write-ahead logging, whose index a guest could change or truncate while it is mapped.
+
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::io;
+use std::ptr::{null, null_mut};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use rusqlite::ffi::{self, SQLITE_OK, sqlite3_file, sqlite3_vfs};
+use rustix::fs::OFlags;
+
+use super::file::{DATABASE, JOURNAL, OpenFile};
+use super::task::{Context, current};
+use super::{Error, heap};
+
+pub(super) const NAME: &CStr = c"dhow";
+
+/// What SQLite allocates for an open file.
+#[repr(C)]
+struct Slot {
+    methods: *const ffi::sqlite3_io_methods,
+    file: OpenFile,
+}
+
+static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
+    iVersion: 1,
+    xClose: Some(close),
+    xRead: Some(read),
+    xWrite: Some(write),
+    xTruncate: Some(truncate),
+    xSync: Some(sync),
+    xFileSize: Some(file_size),
+    xLock: Some(lock),
+    xUnlock: Some(unlock),
+    xCheckReservedLock: Some(check_reserved_lock),
+    xFileControl: Some(file_control),
+    xSectorSize: None,
+    xDeviceCharacteristics: Some(device_characteristics),
+    xShmMap: None,
+    xShmLock: None,
+    xShmBarrier: None,
+    xShmUnmap: None,
+    xFetch: None,
+    xUnfetch: None,
+};
+
+/// Sets SQLite up, once for the process.
+pub(super) fn initialize() -> Result<(), Error> {
+    static READY: LazyLock<bool> = LazyLock::new(|| {
+        let allocator = heap::METHODS;
+        // SAFETY: SQLite copies the allocator, and the file system is leaked. Its clock and random source come from the
+        // default file system, which ignores the `sqlite3_vfs` that it is passed.
+        unsafe {
+            // Without the statistics, SQLite holds no mutex while it allocates.
+            let configured = ffi::sqlite3_config(ffi::SQLITE_CONFIG_MEMSTATUS, 0) == SQLITE_OK
+                && ffi::sqlite3_config(ffi::SQLITE_CONFIG_MALLOC, &raw const allocator) == SQLITE_OK;
+            let Some(default) = ffi::sqlite3_vfs_find(null()).as_ref().filter(|_| configured) else { return false };
+            let vfs = sqlite3_vfs {
+                iVersion: 2,
+                szOsFile: size_of::<Slot>() as c_int,
+                pNext: null_mut(),
+                zName: NAME.as_ptr(),
+                xOpen: Some(open),
+                xDelete: Some(delete),
+                xAccess: Some(access),
+                xFullPathname: Some(full_pathname),
+                xSleep: Some(sleep),
+                xGetLastError: None,
+                ..*default
+            };
+            ffi::sqlite3_vfs_register(Box::leak(Box::new(vfs)), 0) == SQLITE_OK
+        }
+    });
+    let in_use = || Error::Io("SQLite cannot be sandboxed: the program that embeds the node used it first".to_owned());
+    READY.then_some(()).ok_or_else(in_use)
+}
+
+/// Runs a callback in the current context, and turns its error into `failure`.
+fn call(failure: c_int, work: impl FnOnce(&Context) -> io::Result<c_int>) -> c_int {
+    let Some(context) = current() else { return failure };
+    work(context).unwrap_or_else(|error| {
+        context.explain(error.to_string());
+        if error.kind() == io::ErrorKind::StorageFull { ffi::SQLITE_FULL } else { failure }
+    })
+}
+
+/// One of the two names, unless SQLite asks for another, such as one that it read from a crafted journal.
+unsafe fn known(name: *const c_char) -> Option<&'static CStr> {
+    // SAFETY: SQLite passes a C string or null.
+    let name = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) })?;
+    [DATABASE, JOURNAL].into_iter().find(|known| *known == name)
+}
+
+unsafe fn file<'a>(slot: *mut sqlite3_file) -> &'a mut OpenFile {
+    // SAFETY: SQLite calls `METHODS` only with a slot that `open` has filled.
+    unsafe { &mut (*slot.cast::<Slot>()).file }
+}
+
+unsafe extern "C" fn open(
+    _: *mut sqlite3_vfs,
+    name: *const c_char,
+    slot: *mut sqlite3_file,
+    flags: c_int,
+    opened_with: *mut c_int,
+) -> c_int {
+    // SAFETY: the slot has `szOsFile` bytes, aligned to 8. Null methods tell SQLite that it is empty.
+    unsafe {
+        (*slot).pMethods = null();
+        call(ffi::SQLITE_CANTOPEN, |context| {
+            let kind = |kind| flags & kind != 0;
+            let name = match known(name) {
+                Some(name)
+                    if kind(if name == DATABASE {
+                        ffi::SQLITE_OPEN_MAIN_DB
+                    } else {
+                        ffi::SQLITE_OPEN_MAIN_JOURNAL
+                    }) =>
+                {
+                    name
+                }
+                _ => return Err(io::Error::other("only the database and its rollback journal can be opened")),
+            };
+            let mut how = if kind(ffi::SQLITE_OPEN_READWRITE) { OFlags::RDWR } else { OFlags::RDONLY };
+            how.set(OFlags::CREATE, kind(ffi::SQLITE_OPEN_CREATE));
+            slot.cast::<Slot>().write(Slot { methods: &METHODS, file: OpenFile::open(context, name, how)? });
+            if let Some(opened_with) = opened_with.as_mut() {
+                *opened_with = flags;
+            }
+            Ok(SQLITE_OK)
+        })
+    }
+}
+
+unsafe extern "C" fn delete(_: *mut sqlite3_vfs, name: *const c_char, sync: c_int) -> c_int {
+    // SAFETY: see `known`.
+    if unsafe { known(name) } != Some(JOURNAL) {
+        return ffi::SQLITE_IOERR_DELETE_NOENT;
+    }
+    call(ffi::SQLITE_IOERR_DELETE, |context| context.remove_journal(sync != 0).map(|()| SQLITE_OK))
+}
+
+unsafe extern "C" fn access(_: *mut sqlite3_vfs, name: *const c_char, _: c_int, exists: *mut c_int) -> c_int {
+    // SAFETY: SQLite passes a place for the result.
+    call(ffi::SQLITE_IOERR_ACCESS, |context| unsafe {
+        *exists = known(name).map_or(Ok(false), |name| context.exists(name))?.into();
+        Ok(SQLITE_OK)
+    })
+}
+
+unsafe extern "C" fn full_pathname(_: *mut sqlite3_vfs, name: *const c_char, _: c_int, full: *mut c_char) -> c_int {
+    // SAFETY: the buffer has `mxPathname` bytes, which is far more than the name.
+    unsafe {
+        let Some(name) = known(name) else { return ffi::SQLITE_CANTOPEN };
+        full.copy_from_nonoverlapping(name.as_ptr(), name.count_bytes() + 1);
+    }
+    SQLITE_OK
+}
+
+/// SQLite sleeps between its attempts to take a lock.
+extern "C" fn sleep(_: *mut sqlite3_vfs, micros: c_int) -> c_int {
+    let duration = Duration::from_micros(micros.unsigned_abs().into());
+    current().inspect(|context| context.wait(async move { tokio::time::sleep(duration).await }));
+    micros
+}
+
+unsafe extern "C" fn close(slot: *mut sqlite3_file) -> c_int {
+    // SAFETY: SQLite closes a file once.
+    unsafe { std::ptr::drop_in_place(file(slot)) };
+    SQLITE_OK
+}
+
+unsafe extern "C" fn read(slot: *mut sqlite3_file, buffer: *mut c_void, len: c_int, offset: i64) -> c_int {
+    // SAFETY: the buffer has `len` bytes. SQLite expects zeros where a read is short.
+    call(ffi::SQLITE_IOERR_READ, |context| unsafe {
+        buffer.cast::<u8>().write_bytes(0, len as usize);
+        let buffer = std::slice::from_raw_parts_mut(buffer.cast(), len as usize);
+        let is_whole = file(slot).read(context, buffer, offset as u64)? == buffer.len();
+        Ok(if is_whole { SQLITE_OK } else { ffi::SQLITE_IOERR_SHORT_READ })
+    })
+}
+
+unsafe extern "C" fn write(slot: *mut sqlite3_file, bytes: *const c_void, len: c_int, offset: i64) -> c_int {
+    // SAFETY: the buffer has `len` bytes.
+    call(ffi::SQLITE_IOERR_WRITE, |context| unsafe {
+        let bytes = std::slice::from_raw_parts(bytes.cast(), len as usize);
+        file(slot).write(context, bytes, offset as u64).map(|()| SQLITE_OK)
+    })
+}
+
+unsafe extern "C" fn truncate(slot: *mut sqlite3_file, len: i64) -> c_int {
+    // SAFETY: see `file`.
+    call(ffi::SQLITE_IOERR_TRUNCATE, |context| unsafe { file(slot) }.truncate(context, len as u64).map(|()| SQLITE_OK))
+}
+
+unsafe extern "C" fn sync(slot: *mut sqlite3_file, _: c_int) -> c_int {
+    // SAFETY: see `file`.
+    call(ffi::SQLITE_IOERR_FSYNC, |context| unsafe { file(slot) }.sync(context).map(|()| SQLITE_OK))
+}
+
+unsafe extern "C" fn file_size(slot: *mut sqlite3_file, len: *mut i64) -> c_int {
+    // SAFETY: SQLite passes a place for the result.
+    call(ffi::SQLITE_IOERR_FSTAT, |context| unsafe {
+        *len = file(slot).len(context)?;
+        Ok(SQLITE_OK)
+    })
+}
+
+unsafe extern "C" fn lock(slot: *mut sqlite3_file, level: c_int) -> c_int {
+    call(ffi::SQLITE_IOERR_LOCK, |context| {
+        // SAFETY: see `file`.
+        Ok(if unsafe { file(slot) }.lock(context, level)? {
+            SQLITE_OK
+        } else if context.checkpoint() {
+            ffi::SQLITE_BUSY
+        } else {
+            // SQLite would try again after `SQLITE_BUSY`, for as long as the guest has told it to.
+            context.explain("database is locked".to_owned());
+            ffi::SQLITE_IOERR_LOCK
+        })
+    })
+}
+
+unsafe extern "C" fn unlock(slot: *mut sqlite3_file, level: c_int) -> c_int {
+    // SAFETY: see `file`.
+    call(ffi::SQLITE_IOERR_UNLOCK, |context| unsafe { file(slot) }.unlock(context, level).map(|()| SQLITE_OK))
+}
+
+unsafe extern "C" fn check_reserved_lock(slot: *mut sqlite3_file, is_reserved: *mut c_int) -> c_int {
+    // SAFETY: SQLite passes a place for the result.
+    call(ffi::SQLITE_IOERR_CHECKRESERVEDLOCK, |context| unsafe {
+        *is_reserved = file(slot).is_reserved(context)?.into();
+        Ok(SQLITE_OK)
+    })
+}
+
+extern "C" fn file_control(_: *mut sqlite3_file, _: c_int, _: *mut c_void) -> c_int {
+    ffi::SQLITE_NOTFOUND
+}
+
+extern "C" fn device_characteristics(_: *mut sqlite3_file) -> c_int {
+    ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
+}
