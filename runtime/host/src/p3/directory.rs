@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use rustix::fs::{AtFlags, Dir, FileType, statat};
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
 use tokio::time::timeout;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{Destination, StreamProducer, StreamResult, VecBuffer};
@@ -94,7 +94,9 @@ fn list(dir: &File) -> Entries {
 
 fn add(dir: &File, entries: &mut Vec<DirectoryEntry>) -> Result<(), ErrorCode> {
     let failed = |errno| ErrorCode::from(&io::Error::from(errno));
-    for entry in Dir::read_from(dir).map_err(failed)? {
+    // A preopened directory is an `O_PATH` descriptor, which cannot be read.
+    let readable = openat(dir, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
+    for entry in readable.and_then(Dir::new).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let name = entry.file_name().to_str().map_err(|_| ErrorCode::IllegalByteSequence)?;
         if [".", ".."].contains(&name) {
@@ -125,5 +127,19 @@ fn type_of(kind: FileType) -> DescriptorType {
         FileType::CharacterDevice => DescriptorType::CharacterDevice,
         FileType::BlockDevice => DescriptorType::BlockDevice,
         FileType::Unknown => DescriptorType::Other(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preopened_directory_can_be_listed() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("f"), "").unwrap();
+        let preopened = rustix::fs::open(dir.path(), OFlags::PATH | OFlags::DIRECTORY, Mode::empty()).unwrap();
+        let (entries, outcome) = list(&preopened.into());
+        assert!(outcome.is_ok() && entries.iter().map(|entry| &entry.name).eq(["f"]), "{entries:?} {outcome:?}");
     }
 }
