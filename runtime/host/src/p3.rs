@@ -166,6 +166,12 @@ fn destination(family: SocketFamily, to: SocketAddr) -> SocketResult<SocketAddr>
     Ok(family.destination(to).ok_or(ErrorCode::InvalidArgument)?)
 }
 
+/// Refuses an IPv4-mapped address, as WASI specifies for `bind` and `connect`. A datagram can still be sent to one, so that
+/// a socket bound to `::` can answer its IPv4 peers.
+fn unmapped(address: SocketAddr) -> SocketResult<SocketAddr> {
+    if address.ip().to_canonical() == address.ip() { Ok(address) } else { Err(ErrorCode::InvalidArgument.into()) }
+}
+
 /// Sets a value that must not be zero.
 fn set_positive<T: PartialEq + Default>(slot: &mut T, value: T) -> SocketResult<()> {
     if value == T::default() {

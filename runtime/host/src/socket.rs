@@ -50,12 +50,15 @@ impl SocketFamily {
 
     /// Where something goes that the guest sends. `None` if nothing can be sent to such an address.
     pub(crate) fn destination(self, to: SocketAddr) -> Option<SocketAddr> {
-        let to = self.to_network(to)?;
-        let multicast = match to.ip() {
-            IpAddr::V4(ip) => ip.is_multicast() || ip.is_broadcast(),
-            IpAddr::V6(ip) => ip.is_multicast(),
-        };
-        (to.port() != 0 && !to.ip().is_unspecified() && !multicast).then_some(to)
+        self.unicast(to).filter(|to| to.port() != 0 && !to.ip().is_unspecified())
+    }
+
+    /// As [`to_network`](Self::to_network), but also `None` for a multicast or broadcast address.
+    pub(crate) fn unicast(self, address: SocketAddr) -> Option<SocketAddr> {
+        self.to_network(address).filter(|address| match address.ip() {
+            IpAddr::V4(ip) => !ip.is_multicast() && !ip.is_broadcast(),
+            IpAddr::V6(ip) => !ip.is_multicast(),
+        })
     }
 }
 

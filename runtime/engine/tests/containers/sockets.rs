@@ -36,7 +36,6 @@ async fn a_socket_of_ipv6_hears_and_reaches_those_of_ipv4() {
         let server = serve(program, &["tool", "greet", "[::]:7000"], pod.clone()).await;
         for (from, args, answer) in [
             (&other, vec!["tool", "call", "10.64.0.2:7000", "x"], "::ffff:10.64.0.3\n"),
-            (&other, vec!["tool", "call", "[::ffff:10.64.0.2]:7000", "x"], "::ffff:10.64.0.3\n"),
             (&pod, vec!["tool", "call", "[::1]:7000", "x"], "::1\n"),
             (&other, vec!["tool", "call", "[2001:db8::1]:7000", "x"], unreachable),
         ] {
@@ -53,6 +52,25 @@ async fn a_socket_of_ipv6_hears_and_reaches_those_of_ipv4() {
             assert!(said.contains(from), "{to}: {said}");
         }
     }
+}
+
+#[tokio::test]
+async fn only_wasi_0_2_connects_to_mapped_addresses_and_neither_listens_on_multicast() {
+    let net = Net::new();
+    let (old, new) = (load("tool").await, load("tool3").await);
+    let server = serve(&old, &["tool", "greet", "[::]:7000"], net.pod(2)).await;
+    let call = ["tool", "call", "[::ffff:10.64.0.2]:7000", "x"];
+    let listen = ["tool", "greet", "224.0.0.1:7000"];
+    for (program, args, part) in [
+        (&old, &call[..], "::ffff:10.64.0.3"),
+        (&new, &call, "InvalidArgument"),
+        (&old, &listen, "InvalidInput"),
+        (&new, &listen, "InvalidArgument"),
+    ] {
+        let (_, output) = run(program, spec(args), net.pod(3)).await;
+        assert!(output.contains(part), "{args:?}: {output}");
+    }
+    server.kill();
 }
 
 #[tokio::test]

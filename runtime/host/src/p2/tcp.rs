@@ -144,7 +144,7 @@ impl HostTcpSocket for SocketsView<'_> {
         if !matches!(socket.state, State::Unbound) {
             return Err(ErrorCode::InvalidState.into());
         }
-        let address = socket.family().to_network(address).ok_or(ErrorCode::InvalidArgument)?;
+        let address = socket.family().unicast(address).ok_or(ErrorCode::InvalidArgument)?;
         socket.state = State::Binding(net.bind(address).map_err(error_code)?);
         Ok(())
     }

@@ -21,7 +21,7 @@ use wasmtime::{AsContextMut, StoreContextMut};
 use super::bindings::wasi::sockets::types::{
     ErrorCode, HostTcpSocket, HostTcpSocketWithStore, IpAddressFamily, IpSocketAddress,
 };
-use super::{SocketError, SocketResult, destination, error_code, set_positive};
+use super::{SocketError, SocketResult, destination, error_code, set_positive, unmapped};
 use crate::guest::{Sockets, SocketsView};
 use crate::p2::tcp::READ_BYTES_MAX;
 use crate::socket::{BACKLOG_MAX, SocketFamily, TcpOptions, positive_options};
@@ -230,7 +230,7 @@ impl<T: Send> HostTcpSocketWithStore<T> for Sockets {
         let mut connecting = store.with(|mut access| -> SocketResult<_> {
             let view = access.get();
             let socket = view.table.get_mut(&this).map_err(SocketError::trap)?;
-            let to = destination(socket.family(), to.into())?;
+            let to = destination(socket.family(), unmapped(to.into())?)?;
             if !view.grants.allows_address("tcp", to) {
                 return Err(ErrorCode::AccessDenied.into());
             }
@@ -369,7 +369,7 @@ impl HostTcpSocket for SocketsView<'_> {
         let socket = self.tcp(&this)?;
         match socket.state {
             State::Unbound => {
-                let address = socket.family().to_network(address).ok_or(ErrorCode::InvalidArgument)?;
+                let address = socket.family().unicast(unmapped(address)?).ok_or(ErrorCode::InvalidArgument)?;
                 socket.state = State::Bound(net.bind(address).map_err(error_code)?);
                 Ok(())
             }

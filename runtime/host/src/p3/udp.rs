@@ -12,7 +12,7 @@ use wasmtime::component::{Accessor, Resource};
 use super::bindings::wasi::sockets::types::{
     ErrorCode, HostUdpSocket, HostUdpSocketWithStore, IpAddressFamily, IpSocketAddress,
 };
-use super::{SocketError, SocketResult, destination, error_code, set_positive};
+use super::{SocketError, SocketResult, destination, error_code, set_positive, unmapped};
 use crate::guest::{Sockets, SocketsView};
 use crate::socket::{Tunables, local_towards, positive_options};
 
@@ -132,7 +132,7 @@ impl HostUdpSocket for SocketsView<'_> {
         if socket.bound.is_some() {
             return Err(ErrorCode::InvalidState.into());
         }
-        let address = socket.tunables.family.to_network(address).ok_or(ErrorCode::InvalidArgument)?;
+        let address = socket.tunables.family.to_network(unmapped(address)?).ok_or(ErrorCode::InvalidArgument)?;
         socket.bound = Some(Arc::new(net.udp_bind(address).map_err(error_code)?));
         Ok(())
     }
@@ -140,7 +140,7 @@ impl HostUdpSocket for SocketsView<'_> {
     fn connect(&mut self, this: Resource<UdpSocket>, to: IpSocketAddress) -> SocketResult<()> {
         let (net, grants) = (self.net, self.grants);
         let socket = self.udp(&this)?;
-        let to = destination(socket.tunables.family, to.into())?;
+        let to = destination(socket.tunables.family, unmapped(to.into())?)?;
         if !grants.allows_address("udp", to) {
             return Err(ErrorCode::AccessDenied.into());
         }
