@@ -1,6 +1,6 @@
 //! Counts the memory of a container's guests, and enforces the limits of the container, its pod and the node.
 
-#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+#[cfg(any(feature = "keyvalue", feature = "blobstore", feature = "mysql", feature = "postgres"))]
 mod charge;
 
 use std::iter;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce};
 use wasmtime::ResourceLimiterAsync;
 
-#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+#[cfg(any(feature = "keyvalue", feature = "blobstore", feature = "mysql", feature = "postgres"))]
 pub(crate) use charge::Charge;
 
 /// Bytes that one table element takes in this host.

@@ -21,12 +21,12 @@ impl MemoryMeter {
 
 impl Charge {
     /// Another, empty charge on the same account.
-    #[cfg(feature = "sqlite")]
+    #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
     pub(crate) fn another(&self) -> Self {
         Self { account: self.account.clone(), bytes: 0 }
     }
 
-    #[cfg(feature = "sqlite")]
+    #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
     pub(crate) fn bytes(&self) -> usize {
         self.bytes as usize
     }
