@@ -7,6 +7,7 @@ use std::time::Duration;
 use dhow_switch::{NetError, PodNet, Stream};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -62,7 +63,10 @@ impl Dialer {
     }
 
     /// Starts TLS on a connection, and verifies that the server's certificate is valid for `host`.
-    pub(crate) async fn start_tls(&self, host: &str, stream: Stream) -> Result<TlsStream<Stream>, DialError> {
+    pub(crate) async fn start_tls<S>(&self, host: &str, stream: S) -> Result<TlsStream<S>, DialError>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
         let failed = |reason: String| DialError::Tls(host.to_owned(), reason);
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|e| failed(e.to_string()))?;
         let connector = TlsConnector::from(Arc::new(self.tls_config().await.map_err(failed)?));
