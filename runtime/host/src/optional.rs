@@ -22,6 +22,12 @@ const ROWS: &[&[Row]] = &[
     crate::drafts::config::ROWS,
     #[cfg(feature = "logging")]
     crate::drafts::logging::ROWS,
+    #[cfg(any(feature = "mysql", feature = "postgres"))]
+    crate::services::sql::rdbms::ROWS,
+    #[cfg(feature = "mysql")]
+    crate::services::mysql::ROWS,
+    #[cfg(feature = "postgres")]
+    crate::services::postgres::ROWS,
     #[cfg(feature = "keyvalue")]
     crate::drafts::keyvalue::ROWS,
     #[cfg(feature = "blobstore")]
@@ -49,9 +55,10 @@ fn rows() -> impl Iterator<Item = &'static Row> {
     ROWS.iter().copied().flatten()
 }
 
-/// The row that serves an import.
+/// The row that serves an import. An exact match comes first, because a later version may need other engines.
 pub(crate) fn find(import: &str) -> Option<&'static Row> {
-    rows().find(|row| row.names.iter().any(|name| name == &import || is_compatible(name, import)))
+    let exact = rows().find(|row| row.names.contains(&import));
+    exact.or_else(|| rows().find(|row| row.names.iter().any(|name| is_compatible(name, import))))
 }
 
 /// Links the rows for this WASI version, without those of the other.

@@ -11,15 +11,21 @@ pub(crate) mod llm;
 pub(crate) mod messaging;
 #[cfg(feature = "mqtt")]
 pub(crate) mod mqtt;
+#[cfg(feature = "mysql")]
+pub(crate) mod mysql;
 #[cfg(feature = "otel")]
 pub(crate) mod otel;
 #[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis", feature = "sqlite"))]
 pub(crate) mod pool;
+#[cfg(feature = "postgres")]
+pub(crate) mod postgres;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
-pub(crate) mod spin_http;
 #[cfg(feature = "secrets")]
 pub(crate) mod secrets;
+pub(crate) mod spin_http;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+pub(crate) mod sql;
 #[cfg(feature = "sqlite")]
 pub(crate) mod sqlite;
 pub(crate) mod state;
