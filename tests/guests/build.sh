@@ -18,6 +18,8 @@ cp "$out/http_guest.wasm" http.wasm
 cp "$out/idle.wasm" idle.wasm
 cp "$out/tool.wasm" tool.wasm
 cp "$out/http3.wasm" http3.wasm
+cp "$out/sql5.wasm" sql5.wasm
+cp "$out/sql7.wasm" sql7.wasm
 cp "$out/stores.wasm" stores.wasm
 cp "$out/spin_stores.wasm" spin_stores.wasm
 cp "$out/async_stores.wasm" async_stores.wasm

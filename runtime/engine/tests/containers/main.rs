@@ -20,6 +20,7 @@ mod rig;
 mod serving;
 mod sockets;
 mod spin_programs;
+mod sql;
 mod static_server;
 mod stores;
 mod toolbox;
