@@ -76,6 +76,8 @@ enum What {
     Runtime,
     /// Requests per second through an Ingress, compared with `nginx` and `traefik`
     Ingress,
+    /// Requests per second with one PostgreSQL query each, and the logins that they cause
+    Postgres,
     /// Part of `runtime`: ten thousand idle programs
     Density,
     /// Part of `runtime`: CPU limits, termination of spinning programs
@@ -139,6 +141,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Runtime) {
         runtime::measure(args.seconds).await?;
+    }
+    if wants(What::Postgres) {
+        runtime::postgres(args.seconds).await?;
     }
     if wants(What::Network) {
         network::measure(args.seconds).await?;

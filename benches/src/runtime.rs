@@ -7,6 +7,7 @@ mod ingress;
 mod languages;
 mod limits;
 mod neighbours;
+mod postgres;
 mod weights;
 
 use crate::cluster::{binary, post};
@@ -24,6 +25,7 @@ pub(crate) use ingress::measure as ingress;
 pub(crate) use languages::{change, http as languages};
 pub(crate) use limits::measure as limits;
 pub(crate) use neighbours::measure as neighbours;
+pub(crate) use postgres::measure as postgres;
 pub(crate) use weights::measure as weights;
 
 /// How long an agent is left alone before its memory is read.

@@ -80,13 +80,23 @@ pub(super) async fn deploy_image(
     (image, memory): (&str, &str),
     annotations: Tree,
 ) -> anyhow::Result<u16> {
-    let client = cluster.client()?;
-    let labels = json!({"app": name});
     // The limits are on, and not reached: the load has the other core. Without requests, they would be as large.
     let container = json!({
         "name": "hello", "image": image, "ports": [{"containerPort": 8080}],
         "resources": {"limits": {"cpu": "2", "memory": memory}, "requests": {"cpu": "10m", "memory": "64Mi"}},
     });
+    deploy_container(cluster, name, annotations, container).await
+}
+
+/// The same for any container that listens on port 8080.
+pub(super) async fn deploy_container(
+    cluster: &Cluster,
+    name: &str,
+    annotations: Tree,
+    container: Tree,
+) -> anyhow::Result<u16> {
+    let client = cluster.client()?;
+    let labels = json!({"app": name});
     let deployment = json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
         "spec": {

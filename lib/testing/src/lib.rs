@@ -1,6 +1,6 @@
 //! Test support shared by all crates: skipping a test visibly, waiting with a deadline, and real servers.
 //!
-//! **Invariants.** This crate is only ever a dev-dependency, and it depends on nothing but `std`.
+//! **Invariants.** This crate is only a dev-dependency or one of the benchmarks, and it depends on nothing but `std`.
 
 mod deadline;
 mod servers;
