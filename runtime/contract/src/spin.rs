@@ -29,7 +29,7 @@ pub struct SpinComponent {
     pub routes: Vec<String>,
     /// Whether it has an HTTP trigger that only the application's components can reach.
     pub private_route: bool,
-    /// The application's routes that need no component. Only the first component has them.
+    /// The application's routes that need no component. Only the first component that serves HTTP has them.
     pub static_responses: Vec<StaticResponse>,
     /// Its triggers other than HTTP.
     pub triggers: Vec<SpinTrigger>,

@@ -4,6 +4,7 @@
 //! node's store, the cluster's own registry, any other registry or its mirrors, or, if allowed, a file on the node.
 //! [`Registries`] is the node's registry configuration, and [`Keyring`] holds the credentials from pull secrets.
 //! [`push`] uploads a program to the cluster's registry, and [`pack`] adds the files in its directory.
+//! [`SpinApp`] packs a Spin application from its manifest.
 //!
 //! Invariants:
 //! * Content in the store matches its digest: it is verified on download, and again on first use after a restart.
@@ -24,6 +25,7 @@ mod push;
 mod reference;
 mod remote;
 mod signature;
+mod spin_app;
 mod store;
 
 pub use config::{ConfigError, Registries, Thresholds};
@@ -31,8 +33,9 @@ pub use credentials::{Credential, InvalidKeyring, Keyring};
 pub use manifest::Defaults;
 pub use pack::{PackError, pack, pack_site};
 pub use pull::{PullError, Sources};
-pub use push::{PushError, Upload, push};
+pub use push::{PushError, Upload, push, push_spin_app};
 pub use reference::{InvalidReference, Reference};
+pub use spin_app::{SpinApp, SpinAppError};
 pub use store::{Files, Image, Kept, NamedImage, PullPlan, Store};
 
 /// The largest program that is taken in, far above the biggest seen (13 MiB).

@@ -20,7 +20,7 @@ pub(crate) const WASM_LAYER: &str = "application/wasm";
 /// Layers that hold a bare program: the current layout, and those that tools used before it.
 pub(crate) const WASM_LAYERS: [&str; 4] = [
     WASM_LAYER,
-    "application/vnd.wasm.content.layer.v1+wasm",
+    SPIN_PROGRAM,
     "application/vnd.module.wasm.content.layer.v1+wasm",
     "application/vnd.bytecodealliance.wasm.component.layer.v0+wasm",
 ];
@@ -39,12 +39,13 @@ const ARCHIVES: [&str; 6] = [
 ];
 /// What a Spin application consists of: a layer, and in older images their configuration. Its components are layers, and
 /// so are their files.
-const SPIN_APPLICATION: &str = "application/vnd.fermyon.spin.application.v1+config";
-const SPIN_FILE: &str = "application/vnd.wasm.content.layer.v1+data";
+pub(crate) const SPIN_APPLICATION: &str = "application/vnd.fermyon.spin.application.v1+config";
+pub(crate) const SPIN_PROGRAM: &str = "application/vnd.wasm.content.layer.v1+wasm";
+pub(crate) const SPIN_FILE: &str = "application/vnd.wasm.content.layer.v1+data";
 /// …or all files of a component, of which it has too many for a layer each.
 pub(crate) const SPIN_ARCHIVE: &str = "application/vnd.wasm.content.bundle.v1.tar+gzip";
 /// Layers that Spin makes at most before it takes archives; an image with more is refused.
-const SPIN_LAYERS_MAX: usize = 500;
+pub(crate) const SPIN_LAYERS_MAX: usize = 500;
 /// Layers that an image of files may have; one has as many as its Dockerfile has lines.
 const LAYERS_MAX: usize = 127;
 /// The largest manifest that is read, as the distribution specification suggests.

@@ -1,7 +1,7 @@
 //! Pulls an image from a registry into the store.
 
 mod layers;
-mod lock;
+pub(crate) mod lock;
 mod spin;
 
 use std::collections::BTreeSet;

@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use dhow_client::Client;
 use http::{Method, StatusCode, header};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::manifest::{
     Descriptor, FILES_CONFIG, FILES_LAYER, MANIFEST, Manifest, WASM_CONFIG, WASM_LAYER, WasmConfig, digest_of,
 };
 use crate::pull::chain;
-use crate::{IMAGE_BYTES_MAX, Reference};
+use crate::{IMAGE_BYTES_MAX, Reference, SpinApp};
 
 /// Why a program did not get into the registry.
 #[derive(Debug, thiserror::Error)]
@@ -74,6 +74,39 @@ impl From<Vec<u8>> for Upload {
 /// Puts a program, maybe with files, into the cluster's registry. Gives the manifest's digest.
 pub async fn push(client: &Client, upload: impl Into<Upload>, reference: &Reference) -> Result<String, PushError> {
     let Upload { program, files } = upload.into();
+    let os = system(&program)?;
+    let (layer, config) = match files {
+        None => {
+            let config = WasmConfig { architecture: "wasm", os, layer_digests: vec![digest_of(&program)] };
+            ((WASM_LAYER, program), (WASM_CONFIG, json!(config)))
+        }
+        Some(Layer { archive, entrypoint }) => {
+            let config = json!({
+                "architecture": "wasm", "os": os, "config": {"Entrypoint": [entrypoint]},
+                "rootfs": {"type": "layers", "diff_ids": [digest_of(&archive)]},
+            });
+            ((FILES_LAYER, archive), (FILES_CONFIG, config))
+        }
+    };
+    publish(client, reference, config, vec![layer]).await
+}
+
+/// Puts a Spin application into the cluster's registry, and returns the manifest's digest.
+pub async fn push_spin_app(client: &Client, app: SpinApp, reference: &Reference) -> Result<String, PushError> {
+    let config = json!({
+        "architecture": "wasm", "os": "wasip1", "rootfs": {"type": "layers", "diff_ids": []},
+        "config": {"Labels": {"com.fermyon.spin.lockedAppDigest": app.digest}},
+    });
+    publish(client, reference, (FILES_CONFIG, config), app.layers).await
+}
+
+/// Uploads layers and a configuration, each with its media type, and then their manifest.
+async fn publish(
+    client: &Client,
+    reference: &Reference,
+    (config_type, config): (&str, Value),
+    layers: Vec<(&str, Bytes)>,
+) -> Result<String, PushError> {
     let refuse = |why| PushError::InvalidName { name: reference.to_string(), why };
     if reference.registry.is_some() {
         return Err(refuse("only the cluster's own registry is supported; omit the host"));
@@ -81,32 +114,18 @@ pub async fn push(client: &Client, upload: impl Into<Upload>, reference: &Refere
     if reference.digest.is_some() {
         return Err(refuse("a digest is the result of a push; specify a tag"));
     }
-    let os = system(&program)?;
-    let (bytes, layer, config_type, config) = match files {
-        None => {
-            let layer = Descriptor::of(WASM_LAYER, &program);
-            let config = WasmConfig { architecture: "wasm", os, layer_digests: vec![layer.digest.clone()] };
-            (program, layer, WASM_CONFIG, serde_json::to_vec(&config))
-        }
-        Some(Layer { archive, entrypoint }) => {
-            let layer = Descriptor::of(FILES_LAYER, &archive);
-            let config = json!({
-                "architecture": "wasm", "os": os, "config": {"Entrypoint": [entrypoint]},
-                "rootfs": {"type": "layers", "diff_ids": [layer.digest]},
-            });
-            (archive, layer, FILES_CONFIG, serde_json::to_vec(&config))
-        }
-    };
-    let config = config.expect("plain data serializes to JSON");
+    let config = Bytes::from(config.to_string());
     let manifest = Manifest {
         schema_version: 2,
         media_type: MANIFEST.to_owned(),
         config: Descriptor::of(config_type, &config),
-        layers: vec![layer.clone()],
+        layers: layers.iter().map(|(media_type, bytes)| Descriptor::of(media_type, bytes)).collect(),
     };
     let registry = Registry { client, repository: &reference.repository };
-    registry.put_blob("layer", &layer.digest, bytes).await?;
-    registry.put_blob("configuration", &manifest.config.digest, config.into()).await?;
+    for (layer, (_, bytes)) in manifest.layers.iter().zip(layers) {
+        registry.put_blob("layer", &layer.digest, bytes).await?;
+    }
+    registry.put_blob("configuration", &manifest.config.digest, config).await?;
     let manifest = serde_json::to_vec(&manifest).expect("plain data serializes to JSON");
     let digest = digest_of(&manifest);
     let path = format!("/v2/{}/manifests/{}", reference.repository, reference.wanted());

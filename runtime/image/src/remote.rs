@@ -43,6 +43,8 @@ const BUSY_RETRY: Backoff = Backoff::new(Duration::from_secs(1), WAIT_MAX);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// What a token server, or a refusal, may be long.
 const SMALL_BYTES_MAX: usize = 1 << 20;
+/// The time limit for the body of a file that is not in a registry.
+const DOWNLOAD_MAX: Duration = Duration::from_secs(600);
 const AGENT: &str = concat!("dhow/", env!("CARGO_PKG_VERSION"));
 
 /// One registry during one pull.
@@ -121,6 +123,27 @@ struct Token {
     token: String,
     #[serde(default)]
     access_token: String,
+}
+
+/// Downloads a file of at most the size of a program, through the system's proxy and following redirects.
+pub(crate) async fn download(url: &str) -> Result<Bytes, String> {
+    let uri = url.parse().ok().filter(|uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    let uri = uri.ok_or("it is not an HTTP or HTTPS URL")?;
+    let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
+    let prefix = format!("the registry `{authority}`: ");
+    let endpoint = Endpoint { plain: uri.scheme() == Some(&Scheme::HTTP), authority, base: String::new() };
+    let registries = Registries::default();
+    let mut remote = Remote::new((url, "", ""), endpoint, &registries, Vec::new());
+    let response = remote.follow(&uri, &RegistryRequest::new("*/*")).await.map_err(|error| match error {
+        PullError::Unreachable { detail, .. } => detail.trim_start_matches(&prefix).to_owned(),
+        other => chain(&other),
+    })?;
+    if response.status() != StatusCode::OK {
+        return Err(format!("the server returned {}", response.status()));
+    }
+    let body = Limited::new(response.into_body(), crate::IMAGE_BYTES_MAX as usize).collect();
+    let body = timeout(DOWNLOAD_MAX, body).await.map_err(|_| "it timed out")?;
+    Ok(body.map_err(|error| error.to_string())?.to_bytes())
 }
 
 impl<'a> Remote<'a> {

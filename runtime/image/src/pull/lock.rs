@@ -17,7 +17,7 @@ const COMPONENTS_MAX: usize = 500;
 const COPIED_BYTES_MAX: usize = 4 << 20;
 /// The host features that a component may require. Spin composes middleware when it pushes an application, and leaves
 /// the requirement in the lock file.
-const FEATURES: [&str; 1] = ["middleware"];
+const FEATURES: [&str; 2] = ["middleware", "local_service_chaining"];
 
 #[derive(Deserialize)]
 pub(crate) struct LockedApp {
@@ -114,7 +114,7 @@ struct Triggered<'a> {
 impl LockedApp {
     /// The components that can run, at least one, each with its description. An error is a clause about the image.
     pub(crate) fn describe(mut self) -> Result<Vec<(Component, SpinComponent)>, String> {
-        check_requirements(&self.host_requirements).map_err(|why| format!("its Spin application {why}"))?;
+        check_requirements(&self.host_requirements).map_err(|why| format!("the Spin application {why}"))?;
         let components = std::mem::take(&mut self.components);
         let mut triggered = Triggered::default();
         for trigger in &self.triggers {
@@ -123,7 +123,7 @@ impl LockedApp {
                 "command" => Err("is a command, which must be the only trigger and component".to_owned()),
                 _ => triggered.add(&self, trigger),
             };
-            added.map_err(|why| format!("the trigger `{}` of its Spin application {why}", trigger.id))?;
+            added.map_err(|why| format!("the trigger `{}` of the Spin application {why}", trigger.id))?;
         }
         let mut static_responses = triggered.settle_routes()?;
         let is_command = components.len() == 1 && self.triggers.iter().all(|it| it.trigger_type == "command");
@@ -132,17 +132,22 @@ impl LockedApp {
             let found = triggered.components.remove(component.id.as_str());
             let Some(mut spin) = found.or_else(|| is_command.then(SpinComponent::default)) else { continue };
             let completed = self.complete(&mut component, &mut spin, &mut triggered.copied_bytes);
-            completed.map_err(|why| format!("its component `{}` {why}", component.id))?;
-            spin.static_responses = std::mem::take(&mut static_responses);
+            completed.map_err(|why| format!("the component `{}` {why}", component.id))?;
+            if spin.serves_http() {
+                spin.static_responses = std::mem::take(&mut static_responses);
+            }
             described.push((component, spin));
         }
         if let Some(id) = triggered.components.keys().next() {
-            return Err(format!("a trigger of its Spin application refers to the unknown component `{id}`"));
+            return Err(format!("a trigger of the Spin application refers to the unknown component `{id}`"));
+        }
+        if !static_responses.is_empty() {
+            return Err("the Spin application has a `static_response` but no component with an HTTP trigger".to_owned());
         }
         match described.len() {
-            0 => Err("its Spin application has no trigger for a component".to_owned()),
+            0 => Err("the Spin application has no trigger for a component".to_owned()),
             1..=COMPONENTS_MAX => Ok(described),
-            count => Err(format!("its Spin application has {count} components; the limit is {COMPONENTS_MAX}")),
+            count => Err(format!("the Spin application has {count} components; the limit is {COMPONENTS_MAX}")),
         }
     }
 
@@ -256,7 +261,7 @@ impl<'a> Triggered<'a> {
     /// Gives each component its routes, and returns the routes that have no component.
     fn settle_routes(&mut self) -> Result<Vec<StaticResponse>, String> {
         if self.routes.len() > ROUTES_MAX {
-            return Err(format!("its Spin application has {} routes; the limit is {ROUTES_MAX}", self.routes.len()));
+            return Err(format!("the Spin application has {} routes; the limit is {ROUTES_MAX}", self.routes.len()));
         }
         let mut responses = Vec::new();
         for (route, target) in std::mem::take(&mut self.routes) {

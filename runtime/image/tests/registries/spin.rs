@@ -197,7 +197,7 @@ async fn an_application_that_would_run_in_part_is_refused() {
         (
             vec![http("a", &all), json!({"id": "r", "trigger_type": "sqs", "trigger_config": {"component": "b"}})],
             json!({}),
-            "the trigger `r` of its Spin application has the unsupported type `sqs`",
+            "the trigger `r` of the Spin application has the unsupported type `sqs`",
         ),
         (
             vec![json!({"trigger_type": "redis", "trigger_config": {"component": "b", "channel": "c"}})],
@@ -207,19 +207,19 @@ async fn an_application_that_would_run_in_part_is_refused() {
         (
             vec![trigger(json!({"component": "a", "route": "/", "executor": {"type": "wagi"}}))],
             json!({}),
-            "the trigger `t` of its Spin application is for Wagi",
+            "the trigger `t` of the Spin application is for Wagi",
         ),
         (vec![trigger(json!({"static_response": {"status_code": 7}, "route": "/"}))], json!({}), "7 is not the"),
         (
             vec![http("a", &all)],
             json!({"host_requirements": {"teleport": "required"}}),
-            "its component `a` needs Spin's `teleport`",
+            "the component `a` needs Spin's `teleport`",
         ),
-        (vec![http("a", &all)], json!({"dependencies": {"x:y": {}}}), "its component `a` is not composed with `x:y`"),
+        (vec![http("a", &all)], json!({"dependencies": {"x:y": {}}}), "the component `a` is not composed with `x:y`"),
         (
             vec![http("a", &all)],
             json!({"host_requirements": {"middleware": "required"}, "trigger_dependencies": {"middleware": [{}]}}),
-            "its component `a` is not composed with `middleware`",
+            "the component `a` is not composed with `middleware`",
         ),
         (
             vec![http("a", &all)],
@@ -229,7 +229,7 @@ async fn an_application_that_would_run_in_part_is_refused() {
         (
             (0..501).map(|number| http("a", &json!(format!("/{number}")))).collect(),
             json!({}),
-            "its Spin application has 501 routes; the limit is 500",
+            "the Spin application has 501 routes; the limit is 500",
         ),
     ]
     .into_iter()

@@ -1,0 +1,126 @@
+//! Loads the program of a component and of its dependencies, from a file or a URL.
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use dhow_runtime_contract::bundle::{self, Inherits};
+use serde::Deserialize;
+use toml::{Table, Value};
+
+use super::manifest::{AppManifest, Component, Source};
+use crate::IMAGE_BYTES_MAX;
+use crate::manifest::digest_of;
+
+/// An entry of `dependencies`.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Dependency {
+    path: Option<String>,
+    url: Option<String>,
+    digest: Option<String>,
+    component: Option<String>,
+    package: Option<String>,
+    version: Option<String>,
+    #[serde(rename = "registry")]
+    _registry: Option<String>,
+    export: Option<String>,
+    inherit_configuration: Option<Inheritance>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a boolean or a list of keys")]
+enum Inheritance {
+    All(bool),
+    Only(Vec<String>),
+}
+
+/// The component's program, bundled with its dependencies if it has any.
+pub(super) async fn program(root: &Path, component: &Component, manifest: &AppManifest) -> Result<Bytes, String> {
+    let own = load_component(root, component).await?;
+    let mut loaded = Vec::new();
+    for (name, entry) in &component.dependencies {
+        let dependency = load_dependency(root, (name, entry), component, manifest).await;
+        loaded.push((name, dependency.map_err(|problem| format!("dependency `{name}`: {problem}"))?));
+    }
+    let dependencies = loaded.iter().map(|(name, (wasm, export, inherits))| bundle::Dependency {
+        name,
+        export: export.as_deref(),
+        inherits: inherits.clone(),
+        wasm,
+    });
+    Ok(if loaded.is_empty() { own } else { bundle::with_dependencies(&own, &dependencies.collect::<Vec<_>>()).into() })
+}
+
+/// A dependency's program, the name of its export, and what it inherits.
+async fn load_dependency(
+    root: &Path,
+    (name, entry): (&str, &Value),
+    component: &Component,
+    manifest: &AppManifest,
+) -> Result<(Bytes, Option<String>, Inherits), String> {
+    let entry: Dependency = match entry {
+        Value::String(version) => Dependency { version: Some(version.clone()), ..Dependency::default() },
+        _ => entry.clone().try_into().map_err(|error: toml::de::Error| error.to_string().trim_end().to_owned())?,
+    };
+    let inherits = match (entry.inherit_configuration, component.dependencies_inherit_configuration) {
+        (Some(_), Some(_)) => return Err("`dependencies_inherit_configuration` is set as well; keep one".to_owned()),
+        (Some(Inheritance::All(true)), _) | (_, Some(true)) => Inherits::All,
+        (Some(Inheritance::Only(keys)), _) => Inherits::Only(keys),
+        _ => Inherits::Only(Vec::new()),
+    };
+    let wasm = match (entry.path, entry.url.zip(entry.digest), entry.component, entry.version) {
+        (Some(path), None, None, None) => load(root, &Source::Path(path), &component.build).await?,
+        (None, Some((url, digest)), None, None) => download(&url, &digest).await?,
+        (None, None, Some(id), None) => match manifest.components.get(&id) {
+            Some(other) if other.dependencies.is_empty() => load_component(root, other).await?,
+            Some(_) => return Err(format!("the component `{id}` has dependencies of its own")),
+            None => return Err(format!("there is no component `{id}`")),
+        },
+        (None, None, None, Some(version)) => {
+            return Err(no_packages(entry.package.as_deref().unwrap_or(name), &version));
+        }
+        _ => return Err("it needs exactly one of `path`, `component`, and `url` with `digest`".to_owned()),
+    };
+    Ok((wasm, entry.export, inherits))
+}
+
+async fn load_component(root: &Path, component: &Component) -> Result<Bytes, String> {
+    load(root, component.source.as_ref().ok_or("it has no `source`")?, &component.build).await
+}
+
+async fn load(root: &Path, source: &Source, build: &Table) -> Result<Bytes, String> {
+    match source {
+        Source::Path(path) => super::read(&root.join(path), IMAGE_BYTES_MAX).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => format!("`{path}` does not exist{}", build_hint(root, build)),
+            _ => format!("reading `{path}` failed: {error}"),
+        }),
+        Source::Url { url, digest } => download(url, digest).await,
+        Source::Package { package, version, .. } => Err(no_packages(package, version)),
+    }
+}
+
+fn build_hint(root: &Path, build: &Table) -> String {
+    let commands = match build.get("command") {
+        Some(Value::Array(commands)) => commands.iter().filter_map(Value::as_str).collect(),
+        Some(Value::String(command)) => vec![command.as_str()],
+        _ => return String::new(),
+    };
+    let dir = build.get("workdir").and_then(Value::as_str).map_or_else(|| root.to_owned(), |dir| root.join(dir));
+    format!("\nhint: build it with `spin build`, or run `{}` in `{}`", commands.join(" && "), dir.display())
+}
+
+fn no_packages(package: &str, version: &str) -> String {
+    format!(
+        "packages from a registry (`{package}`, version {version}) are not supported here; download it with `wkg get` \
+         and give its path, or push the application with `spin registry push`"
+    )
+}
+
+async fn download(url: &str, digest: &str) -> Result<Bytes, String> {
+    let bytes = crate::remote::download(url).await.map_err(|why| format!("downloading `{url}` failed: {why}"))?;
+    match digest_of(&bytes) {
+        found if found.eq_ignore_ascii_case(digest) => Ok(bytes),
+        found => Err(format!("`{url}` has the digest `{found}`, but the manifest expects `{digest}`")),
+    }
+}
