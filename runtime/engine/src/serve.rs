@@ -15,6 +15,7 @@ mod http1;
 mod http2;
 pub(crate) mod instance_slots;
 mod instances;
+mod local_calls;
 mod probe_reserve;
 mod request_body;
 mod routes;
@@ -27,7 +28,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dhow_host::Template;
+use dhow_host::{LocalCalls, Template};
 use dhow_runtime_contract::{ExitReason, FaultReason, HTTP_PORT_DEFAULT, HttpServing};
 use dhow_spans::{Owner, Span, Tracer};
 use dhow_switch::{BoxFuture, Edge, Listener, PodNet, ReadError, Stream};
@@ -90,6 +91,12 @@ pub(crate) async fn run(
     };
     let (claims, pool) = (engine.instance_slots().claims(serving.requests), Arc::<IdlePool>::default());
     let reserve = Arc::new(ProbeReserve::new());
+    let may_call = |program: &Routed| program.spin.as_ref().is_some_and(|spin| !spin.allowed_outbound_hosts.is_empty());
+    let calls = programs.iter().any(may_call).then(|| {
+        let (calls, receiver) = LocalCalls::new(serving.requests as usize);
+        templates.iter().for_each(|template| template.enable_local_calls(&calls));
+        receiver
+    });
     let numbered = programs.iter().zip(templates).enumerate();
     let made = numbered.map(|(number, (Routed { program, .. }, template))| match &program.inner.pre {
         Pre::Http(_) => {
@@ -106,13 +113,15 @@ pub(crate) async fn run(
         Err(end) => return end,
     };
     drop(claims);
-    let application =
-        Routes::new(programs.iter().filter_map(|program| Some(&program.spin.as_ref()?.routes))).map(|routes| {
-            let others = instances[1..].iter().map(|instances| Server::new(engine, instances, shared, None)).collect();
-            Box::new(Application { routes, others })
-        });
+    let application = Routes::new(programs.iter().map(|program| program.spin.as_deref())).map(|routes| {
+        let others = instances[1..].iter().map(|instances| Server::new(engine, instances, shared, None)).collect();
+        Box::new(Application { routes, others })
+    });
     let server = Server::new(engine, &instances[0], shared, application);
     let mut keeper = JoinSet::new();
+    if let Some(calls) = calls {
+        keeper.spawn(local_calls::serve(server.clone(), calls));
+    }
     if serving.reuse > 1 {
         keeper.spawn(pool.end_idle());
     }
@@ -377,11 +386,12 @@ impl Server {
         }
         let server = match self.responsible(&mut request, caller.addr) {
             Ok(server) => server,
-            Err((status, text)) => return page(status, text),
+            Err(response) => return *response,
         };
         self.shared.requests().asked.fetch_add(1, Ordering::Relaxed);
         let open = (caller.requester == Requester::Client).then(|| OpenRequest::new(&self.shared));
-        let answer = if server.instances.are_shared() {
+        // A component's call gets an instance of its own, which can then know the depth of the call.
+        let answer = if server.instances.are_shared() && caller.requester != Requester::Component {
             let answer = server.answer_shared(request, caller.requester, guests).await;
             drop(open);
             answer
@@ -416,7 +426,7 @@ impl Server {
         self: &Arc<Self>,
         request: &mut Request<RequestBody>,
         peer: SocketAddr,
-    ) -> Result<&Arc<Self>, (StatusCode, &'static str)> {
+    ) -> Result<&Arc<Self>, Box<Response<WasiBody>>> {
         let Some(Application { routes, others }) = self.application.as_deref() else { return Ok(self) };
         Ok(match routes.direct(request, peer)? {
             0 => self,

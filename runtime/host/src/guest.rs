@@ -30,6 +30,7 @@ use crate::drafts::keyvalue::Shared;
 use crate::drafts::stores::Stores;
 use crate::environment::Environment;
 use crate::files::Files;
+use crate::http::local::LocalCalls;
 use crate::http::{HttpClient, Outgoing};
 use crate::kubernetes::Caller;
 use crate::p1::Descriptors;
@@ -226,6 +227,11 @@ impl Template {
         self.services.variables.as_ref().map_or_else(|| Ok(template.to_owned()), |variables| variables.fill(template))
     }
 
+    /// Lets a Spin component send requests to its own application.
+    pub fn enable_local_calls(&self, calls: &Arc<LocalCalls>) {
+        self.http.local.get_or_init(|| calls.clone());
+    }
+
     /// The account that all instances draw on.
     pub fn memory(&self) -> &Arc<MemoryAccount> {
         &self.accounts.memory
@@ -371,6 +377,11 @@ impl Guest {
     /// same trace.
     pub fn follow_trace(&mut self, headers: &http::HeaderMap) {
         self.outgoing.follow(headers);
+    }
+
+    /// Records how many calls between components have led to the request that the guest is about to handle.
+    pub fn set_call_depth(&mut self, depth: usize) {
+        self.outgoing.depth = depth;
     }
 
     pub(crate) fn pod_sockets(&mut self) -> SocketsView<'_> {

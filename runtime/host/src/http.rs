@@ -5,12 +5,13 @@
 mod connections;
 mod failures;
 mod governed;
+pub(crate) mod local;
 #[cfg(any(feature = "llm", feature = "otel"))]
 mod services;
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -45,12 +46,21 @@ pub(crate) struct HttpClient {
     trust: Trust,
     grants: Arc<Grants>,
     connections: Arc<Connections>,
+    /// The server of the container, for a Spin component.
+    pub(crate) local: OnceLock<Arc<local::LocalCalls>>,
     pub(crate) failures: FailureLog,
 }
 
 impl HttpClient {
     pub(crate) fn new(net: PodNet, trust: Trust, grants: Arc<Grants>) -> Self {
-        Self { net, trust, grants, connections: Arc::default(), failures: FailureLog::default() }
+        Self {
+            net,
+            trust,
+            grants,
+            connections: Arc::default(),
+            local: OnceLock::new(),
+            failures: FailureLog::default(),
+        }
     }
 }
 
@@ -59,6 +69,8 @@ pub(crate) struct Outgoing {
     client: Arc<HttpClient>,
     /// The trace that the guest works for (<https://www.w3.org/TR/trace-context/>), for requests that name none.
     trace: Vec<(HeaderName, HeaderValue)>,
+    /// The calls between components that have led to the guest's current request.
+    pub(crate) depth: usize,
 }
 
 /// The headers by which a trace is passed on. The second one means nothing without the first.
@@ -66,7 +78,7 @@ static TRACE: [HeaderName; 2] = [HeaderName::from_static("traceparent"), HeaderN
 
 impl Outgoing {
     pub(crate) fn new(client: Arc<HttpClient>) -> Self {
-        Self { client, trace: Vec::new() }
+        Self { client, trace: Vec::new(), depth: 0 }
     }
 
     /// The guest begins to work on a request with these headers, and on nothing else.
@@ -94,8 +106,16 @@ impl WasiHttpHooks for Outgoing {
             request.headers_mut().extend(self.trace.iter().cloned());
         }
         let (client, origin) = (self.client.clone(), Origin::of(&request));
-        let sent = send(self.client.clone(), request, options.unwrap_or_default());
-        Box::new(async move { sent.await.inspect_err(|error| client.failures.log(&origin, error)) })
+        let (options, depth) = (options.unwrap_or_default(), self.depth);
+        Box::new(async move {
+            let sent = if client.grants.is_spin() && local::is_local(request.uri()) {
+                let response = local::send(&client, request, depth, &options).await;
+                response.map(|response| (response, Box::new(async { Ok(()) }) as Finish))
+            } else {
+                send(client.clone(), request, options).await
+            };
+            sent.inspect_err(|error| client.failures.log(&origin, error))
+        })
     }
 
     // The failures below are the guest's to handle; the defaults would write each one into the node's log.
@@ -132,10 +152,7 @@ impl WasiHttpHooks for Outgoing {
 }
 
 async fn send(client: Arc<HttpClient>, request: Request<WasiBody>, options: RequestOptions) -> Sent {
-    let to = Destination::of(&request)?;
-    if !client.grants.allows_host(if to.secure { "https" } else { "http" }, &to.host, to.port) {
-        return Err(Error::HttpRequestDenied);
-    }
+    let to = client.permitted(Destination::of(&request)?)?;
     match client.net.governed(&to.host, to.port) {
         Some(service) => Box::pin(governed::send(&client, &to, service, request, &options)).await,
         None => attempt(&client, &to, request, &options, &mut Way::default()).await,
@@ -204,6 +221,11 @@ async fn exchange(
 }
 
 impl HttpClient {
+    fn permitted(&self, to: Destination) -> Result<Destination, Error> {
+        let is_allowed = self.grants.allows_host(if to.secure { "https" } else { "http" }, &to.host, to.port);
+        is_allowed.then_some(to).ok_or(Error::HttpRequestDenied)
+    }
+
     async fn connect(&self, to: &Destination, way: &Way) -> Result<Lease, Error> {
         let stream = match way.service {
             Some(service) => self.net.connect_avoiding(service, &way.avoided).await,

@@ -52,6 +52,7 @@ pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart
 pub use device::{HostInterface, Value};
 pub use events::{Event, Handler, Handlers, Source, event_export, open_sources};
 pub use guest::{Accounts, Guest, Notes, Setup, SetupError, Template};
+pub use http::local::{CallOrigin, LocalCall, LocalCalls};
 pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, imports_lifecycle, is_known_import, released_name};
 pub use optional::is_compatible;
 pub use origins::origin_of;

@@ -63,6 +63,8 @@ pub(crate) struct InstanceSlot {
 pub(crate) enum Requester {
     /// A client of the container.
     Client,
+    /// Another component of the container's Spin application.
+    Component,
     /// The node: a probe, or a hook.
     Node,
 }
@@ -127,6 +129,11 @@ impl SlotClaims {
 
     /// Waits until the program may work on one more request. `None` if the deadline passes first.
     pub(crate) async fn request(&self, Ticket { requester, deadline }: Ticket) -> Option<SemaphorePermit<'_>> {
+        if requester == Requester::Component {
+            // These have a limit of their own, because their callers may hold every permit here.
+            static UNLIMITED: Semaphore = Semaphore::const_new(Semaphore::MAX_PERMITS);
+            return UNLIMITED.try_acquire().ok();
+        }
         // The sleep of a time limit is made only when there is something to wait for.
         if let Ok(request) = self.own_requests.try_acquire() {
             return Some(request);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use dhow_host::{Guest, MemoryMeter, StopNotice, Template};
+use dhow_host::{CallOrigin, Guest, MemoryMeter, StopNotice, Template};
 use dhow_runtime_contract::{FaultReason, HttpServing};
 use dhow_switch::PodNet;
 use http::uri::{Authority, Scheme};
@@ -474,6 +474,7 @@ impl Instance {
     async fn call(&mut self, request: Request<RequestBody>, reply: &Reply) -> wasmtime::Result<()> {
         let answers = OpenResponses::default();
         self.store.data_mut().follow_trace(request.headers());
+        self.store.data_mut().set_call_depth(request.extensions().get::<CallOrigin>().map_or(0, |call| call.depth));
         let result = match &self.proxy {
             Proxy::P2(proxy) => {
                 let mut http = self.store.data_mut().http();
@@ -496,6 +497,7 @@ impl Instance {
                 .await
                 .flatten(),
         };
+        self.store.data_mut().set_call_depth(0);
         answers.end(result.is_ok() || self.has_said_all());
         result
     }

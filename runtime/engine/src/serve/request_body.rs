@@ -20,6 +20,7 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 use tokio::time::timeout;
+use wasmtime_wasi_http::{Error, WasiBody};
 
 /// A body of a stated length up to this is read away. Above it a new connection costs the client less than the rest.
 const REST_BYTES_MAX: u64 = 1 << 20;
@@ -33,6 +34,8 @@ pub(crate) struct RequestBody {
     /// The connection, and the number of its request. None for HTTP/2, where a body concerns its own stream only, and for
     /// requests without a body.
     unread: Option<(Arc<Unread>, u64)>,
+    /// In place of `incoming`, the body of a component's call. The lock only makes it `Sync`.
+    local: Option<Mutex<WasiBody>>,
 }
 
 /// What a connection knows of the body of its current request.
@@ -51,7 +54,12 @@ pub(crate) struct Unread {
 impl RequestBody {
     /// One that may be left unread at no cost.
     pub(crate) fn new(incoming: Incoming) -> Self {
-        Self { incoming: Some(incoming), unread: None }
+        Self { incoming: Some(incoming), unread: None, local: None }
+    }
+
+    /// The body of a request from another component of the container.
+    pub(crate) fn local(body: WasiBody) -> Self {
+        Self { incoming: None, unread: None, local: Some(Mutex::new(body)) }
     }
 }
 
@@ -76,8 +84,11 @@ impl Unread {
             || request.body().size_hint().exact().is_some_and(|len| len > REST_BYTES_MAX);
         self.is_costly.store(is_costly, Ordering::Relaxed);
         let number = self.request.fetch_add(1, Ordering::Relaxed) + 1;
-        request
-            .map(|incoming| RequestBody { incoming: Some(incoming), unread: has_body.then(|| (self.clone(), number)) })
+        request.map(|incoming| RequestBody {
+            incoming: Some(incoming),
+            unread: has_body.then(|| (self.clone(), number)),
+            local: None,
+        })
     }
 
     /// The body of a request has come to its end. The next request may have begun before this is noticed.
@@ -112,24 +123,33 @@ impl Unread {
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
+        if let Some(body) = &mut self.local {
+            return Pin::new(body.get_mut()).poll_frame(cx);
+        }
         let Some(incoming) = &mut self.incoming else { return Poll::Ready(None) };
         let frame = ready!(Pin::new(&mut *incoming).poll_frame(cx));
         let has_ended = !matches!(frame, Some(Ok(_))) || incoming.is_end_stream();
         if has_ended && let Some((unread, request)) = self.unread.take() {
             unread.end(request);
         }
-        Poll::Ready(frame)
+        Poll::Ready(frame.map(|frame| frame.map_err(Error::from)))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.incoming.as_ref().is_none_or(Body::is_end_stream)
+        match &self.local {
+            Some(body) => body.lock().is_end_stream(),
+            None => self.incoming.as_ref().is_none_or(Body::is_end_stream),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.incoming.as_ref().map(Body::size_hint).unwrap_or_default()
+        match &self.local {
+            Some(body) => body.lock().size_hint(),
+            None => self.incoming.as_ref().map(Body::size_hint).unwrap_or_default(),
+        }
     }
 }
 

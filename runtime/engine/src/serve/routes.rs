@@ -5,7 +5,15 @@
 
 use std::net::SocketAddr;
 
-use http::{HeaderName, HeaderValue, Request, StatusCode, header};
+use bytes::Bytes;
+use dhow_host::CallOrigin;
+use dhow_runtime_contract::{SpinComponent, StaticResponse};
+use dhow_spin::INTERNAL_DOMAIN;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt, Full};
+use wasmtime_wasi_http::WasiBody;
+
+use super::page;
 
 /// Where Spin itself answers: whether the application is there. Probes are often set up to ask it.
 const HEALTH: &str = "/.well-known/spin/health";
@@ -16,16 +24,26 @@ const REST: &str = "/...";
 /// What begins the name of each header that tells what a segment stands for.
 const MATCH: &str = "spin-path-match-";
 
-/// The routes of all programs, the one first that says most.
-pub(super) struct Routes(Vec<Route>);
+/// The routes of an application.
+pub(super) struct Routes {
+    /// The most specific first.
+    public: Vec<Route>,
+    /// For each component's ID, the route of the calls to it.
+    internal: Vec<(String, Route)>,
+}
 
 struct Route {
     /// As it is written, and without its open end.
     text: HeaderValue,
     exact: HeaderValue,
     segments: Vec<Segment>,
-    /// The number of the program that it leads to.
-    program: usize,
+    target: Target,
+}
+
+enum Target {
+    /// The program with this number.
+    Program(usize),
+    Response(Box<(StatusCode, HeaderMap, Bytes)>),
 }
 
 enum Segment {
@@ -45,30 +63,60 @@ struct Fit<'a> {
 }
 
 impl Routes {
-    /// Of programs by their number; `None` if there are no routes, so that the only program is asked everything.
-    pub(super) fn new<'a>(programs: impl Iterator<Item = &'a Vec<String>>) -> Option<Self> {
-        let of_program =
-            |(program, routes): (usize, &'a Vec<String>)| routes.iter().map(move |text| Route::new(text, program));
-        let mut routes: Vec<_> = programs.enumerate().flat_map(of_program).collect();
-        routes.sort_by(|one, other| one.ranks().cmp(other.ranks()));
-        (!routes.is_empty()).then_some(Self(routes))
+    /// The routes of these programs, in order. `None` if none is a Spin component with an HTTP trigger; the only program
+    /// then gets every request.
+    pub(super) fn new<'a>(programs: impl Iterator<Item = Option<&'a SpinComponent>>) -> Option<Self> {
+        let (mut public, mut internal) = (Vec::new(), Vec::new());
+        for (number, component) in programs.enumerate() {
+            let Some(component) = component.filter(|component| component.serves_http()) else { continue };
+            public.extend(component.routes.iter().map(|text| Route::new(text, Target::Program(number))));
+            public.extend(component.static_responses.iter().map(|it| Route::new(&it.route, Target::fixed(it))));
+            internal.push((component.id.clone(), Route::new(REST, Target::Program(number))));
+        }
+        public.sort_by(|one, other| one.ranks().cmp(other.ranks()));
+        (!internal.is_empty()).then_some(Self { public, internal })
     }
 
-    /// The number of the program that is to answer, which is told of its route by headers; or what its client hears instead.
+    fn find<'a>(&'a self, path: &'a str, callee: Option<&str>) -> Result<Fit<'a>, (StatusCode, &'static str)> {
+        let nowhere = (StatusCode::NOT_FOUND, "no route of the application matches the path\n");
+        match callee {
+            Some(callee) => {
+                let found = self.internal.iter().find(|(id, _)| id.eq_ignore_ascii_case(callee));
+                let unknown = (StatusCode::NOT_FOUND, "the application has no such HTTP component\n");
+                found.and_then(|(_, route)| route.fit(path)).ok_or(unknown)
+            }
+            None if path == HEALTH => Err((StatusCode::OK, "OK")),
+            None if path.starts_with(RESERVED) => Err(nowhere),
+            None => self.public.iter().find_map(|route| route.fit(path)).ok_or(nowhere),
+        }
+    }
+
+    /// Returns the number of the program that handles the request, and adds the headers that describe its route. An error
+    /// is the response to a request that no program handles.
     pub(super) fn direct<B>(
         &self,
         request: &mut Request<B>,
         client: SocketAddr,
-    ) -> Result<usize, (StatusCode, &'static str)> {
+    ) -> Result<usize, Box<Response<WasiBody>>> {
         let path = request.uri().path();
-        let nowhere = (StatusCode::NOT_FOUND, "no route of the application matches the path\n");
-        if path.starts_with(RESERVED) {
-            return Err(if path == HEALTH { (StatusCode::OK, "OK") } else { nowhere });
+        let callee = request.extensions().get::<CallOrigin>().and_then(|call| call.callee.as_deref());
+        let named_host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
+        let hosts = [request.uri().authority().map(|authority| authority.as_str()), named_host];
+        // Components recognize each other's calls by this host.
+        if callee.is_none() && hosts.into_iter().flatten().any(is_internal) {
+            return Err(Box::new(page(StatusCode::BAD_REQUEST, "only its components can use this host name\n")));
         }
-        let Fit { route, named, rest } = self.0.iter().find_map(|route| route.fit(path)).ok_or(nowhere)?;
-        let program = route.program;
-        let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-        let host = request.uri().authority().map(|authority| authority.as_str()).or(host).unwrap_or_default();
+        let host = hosts.into_iter().flatten().next().unwrap_or_default();
+        let Fit { route, named, rest } = self.find(path, callee).map_err(|(status, text)| page(status, text))?;
+        let program = match &route.target {
+            Target::Program(number) => *number,
+            Target::Response(fixed) => {
+                let (status, headers, body) = (**fixed).clone();
+                let mut response = Response::new(Full::new(body).map_err(|never| match never {}).boxed_unsync());
+                (*response.status_mut(), *response.headers_mut()) = (status, headers);
+                return Err(Box::new(response));
+            }
+        };
         let scheme = super::scheme::of(request);
         let url = format!("{scheme}://{host}{}", request.uri().path_and_query().map_or(path, |path| path.as_str()));
         let value = |text: String| HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
@@ -95,15 +143,34 @@ impl Routes {
     }
 }
 
+fn is_internal(authority: &str) -> bool {
+    let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host).as_bytes();
+    host[host.len().saturating_sub(INTERNAL_DOMAIN.len())..].eq_ignore_ascii_case(INTERNAL_DOMAIN.as_bytes())
+}
+
+impl Target {
+    /// The status and the headers were validated when the image was pulled.
+    fn fixed(StaticResponse { status, headers, body, .. }: &StaticResponse) -> Self {
+        let headers =
+            headers.iter().filter_map(|(name, value)| Some((name.parse::<HeaderName>().ok()?, value.parse().ok()?)));
+        let mut headers: HeaderMap = headers.collect();
+        // The server frames the body.
+        headers.remove(header::CONTENT_LENGTH);
+        headers.remove(header::TRANSFER_ENCODING);
+        let status = StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        Self::Response(Box::new((status, headers, body.clone().into())))
+    }
+}
+
 impl Route {
-    fn new(text: &str, program: usize) -> Self {
+    fn new(text: &str, target: Target) -> Self {
         let (exact, rest) = match text.strip_suffix(REST).or_else(|| text.strip_suffix("/*")) {
             Some(exact) => (exact, Some(Segment::Rest)),
             None => (text, None),
         };
         let segments = exact.split('/').filter(|segment| !segment.is_empty()).map(Segment::new);
         let value = |text: &str| HeaderValue::from_bytes(text.as_bytes()).unwrap_or(HeaderValue::from_static(""));
-        Self { text: value(text), exact: value(exact), segments: segments.chain(rest).collect(), program }
+        Self { text: value(text), exact: value(exact), segments: segments.chain(rest).collect(), target }
     }
 
     /// Smaller, from the beginning, the more it says. A route that ends says more than one that goes on for whatever follows.
@@ -149,6 +216,14 @@ impl Segment {
 mod tests {
     use super::*;
 
+    fn routes_of(programs: &[&[&str]]) -> Option<Routes> {
+        let component = |routes: &&[&str]| SpinComponent {
+            routes: routes.iter().map(|route| (*route).to_owned()).collect(),
+            ..SpinComponent::default()
+        };
+        Routes::new(programs.iter().map(component).collect::<Vec<_>>().iter().map(Some))
+    }
+
     /// What the program hears that is asked for this path, behind the program's number.
     fn told(routes: &Routes, url: &str) -> String {
         let request = Request::get(url).header("host", "shop:80").header("spin-path-info", "forged");
@@ -159,7 +234,7 @@ mod tests {
                 let [info, id] = ["spin-path-info", "spin-path-match-user-id"].map(header);
                 format!("{program} {} [{info}] {id}", header("spin-matched-route"))
             }
-            Err((status, _)) => status.as_str().to_owned(),
+            Err(response) => response.status().as_str().to_owned(),
         }
     }
 
@@ -171,8 +246,7 @@ mod tests {
             &["/users/admin", "/users/:user_id/cart/...", "/a/:x/c"],
             &["/"],
         ];
-        let programs = programs.map(|routes| routes.iter().map(|route| (*route).to_owned()).collect::<Vec<_>>());
-        let routes = Routes::new(programs.iter()).unwrap();
+        let routes = routes_of(&programs).unwrap();
         for (path, expected) in [
             ("/", "3 / [] -"),
             ("/x", "0 /... [/x] -"),
@@ -196,19 +270,19 @@ mod tests {
         ] {
             assert_eq!(told(&routes, path), expected, "{path}");
         }
-        let routes = Routes::new([vec!["/only".to_owned(), "/all/*".to_owned()]].iter()).unwrap();
+        let routes = routes_of(&[&["/only", "/all/*"]]).unwrap();
         let told = ["/", "/only", "/only/x", "/all/x"].map(|path| told(&routes, path));
         assert_eq!(told, ["404", "0 /only [] -", "404", "0 /all/* [/x] -"]);
-        assert!(Routes::new([Vec::new()].iter()).is_none(), "one program without routes is asked everything");
+        assert!(routes_of(&[&[]]).is_none(), "one program without routes is asked everything");
     }
 
     #[test]
     fn a_program_is_told_of_its_route_as_by_spin() {
-        let routes = Routes::new([vec!["/users/:userid/cart/...".to_owned()]].iter()).unwrap();
+        let routes = routes_of(&[&["/users/:userid/cart/..."]]).unwrap();
         let mut request = Request::get("/users/1/cart/items/3/edit?theme=pink");
         request = request.header("host", "example.com:8080").header("spin-client-addr", "forged");
         let mut request = request.body(()).unwrap();
-        routes.direct(&mut request, SocketAddr::from(([127, 0, 0, 1], 53152))).unwrap();
+        routes.direct(&mut request, SocketAddr::from(([127, 0, 0, 1], 53152))).ok().unwrap();
         for (name, expected) in [
             ("spin-full-url", "http://example.com:8080/users/1/cart/items/3/edit?theme=pink"),
             ("spin-path-info", "/items/3/edit"),

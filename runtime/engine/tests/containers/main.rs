@@ -19,6 +19,7 @@ mod preview1;
 mod rig;
 mod serving;
 mod sockets;
+mod spin;
 mod spin_programs;
 mod sql;
 mod static_server;

@@ -76,6 +76,11 @@ impl Grants {
         !self.is_spin() || self.allows_host(scheme, &address.ip().to_canonical().to_string(), address.port())
     }
 
+    /// Whether the program may send requests to the public routes of its application.
+    pub(crate) fn allows_self(&self) -> bool {
+        self.check_hosts(AllowedHosts::allows_self, || "http://self".to_owned())
+    }
+
     /// Whether the program may look up the addresses of this name.
     pub(crate) fn allows_lookup(&self, name: &str) -> bool {
         self.check_hosts(|hosts| hosts.allows_lookup(name), || format!("tcp://{name}:*"))
