@@ -27,13 +27,13 @@ pub(crate) enum Verb {
     Certificate(verbs::certificate::Args),
     /// Rotate the key that encrypts the control nodes' data at rest
     Encryption(verbs::encryption::Args),
-    /// Push a Wasm file to the cluster's registry
+    /// Push a Wasm file or a Spin application to the cluster's registry
     Push(verbs::push::Args),
     /// List or remove images in the cluster's registry
     Images(verbs::images::Args),
     /// Show the imports, exports and requirements of an image or a Wasm file
     Inspect(verbs::inspect::Args),
-    /// Run an image or a Wasm file as a Deployment with a Service, or update it
+    /// Run an image, a Wasm file or a Spin application as a Deployment with a Service, or update it
     Run(verbs::run::Args),
     /// List or print objects
     Get(verbs::get::Args),

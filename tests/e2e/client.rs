@@ -63,6 +63,34 @@ fn a_program_is_run_reached_and_replaced_by_one_command() {
     assert!(text(&pushed.stderr).contains("warning: no pod can run it"), "{pushed:?}");
 }
 
+const SPIN_MANIFEST: &str = r#"
+spin_manifest_version = 2
+application.name = "shop"
+variables.backend.required = true
+trigger.http = [
+    { route = "/...", component = "front" },
+    { route = "/ok", static_response = { body = "fine" } },
+    { route = { private = true }, component = "back" },
+]
+component.front = { source = "http.wasm", allowed_outbound_hosts = ["http://{{ backend }}.spin.internal"] }
+component.back = { source = "http.wasm", environment.ROLE = "private", files = ["*.toml"] }
+"#;
+
+#[test]
+fn a_spin_application_runs_from_its_directory() {
+    let (dir, app) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let cluster = Cluster::start(dir.path(), &[]);
+    let guest = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/guests/http.wasm");
+    std::fs::copy(guest, app.path().join("http.wasm")).unwrap();
+    std::fs::write(app.path().join("spin.toml"), SPIN_MANIFEST).unwrap();
+    let run = ["run", "shop", "--image", app.path().to_str().unwrap()];
+    let err = cluster.refused(DHOW, &run);
+    assert!(err.contains("set the environment variable SPIN_VARIABLE_BACKEND"), "{err}");
+    let at = address(&cluster.dhow(&[&run[..], &["--env", "SPIN_VARIABLE_BACKEND=back"]].concat()));
+    assert_eq!(http_get(at, "/fetch?back.spin.internal/env?ROLE"), "200 private");
+    assert_eq!([http_get(at, "/env?ROLE"), http_get(at, "/ok")], ["unset", "fine"]);
+}
+
 /// A `dhow port-forward`, ended by its id.
 struct Forward(Child);
 

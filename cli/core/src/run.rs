@@ -1,6 +1,8 @@
 //! Builds the objects of `dhow run` (a single-container Deployment and a Service) and the patches that update them, and
 //! interprets a Pod's startup status.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value as Tree, json};
 
 /// The port on which an HTTP component serves when nothing else is said.
@@ -32,6 +34,8 @@ pub struct Application {
     pub image: String,
     /// What else the user asked for.
     pub shape: RunOptions,
+    /// Environment variables to set. Others from an earlier run stay.
+    pub env: BTreeMap<String, String>,
     /// The time of this run, if the pods have to be replaced to get the image's present content.
     pub restarted_at: Option<String>,
 }
@@ -89,6 +93,9 @@ impl Application {
 
     fn container(&self) -> Tree {
         let mut container = json!({"name": self.name, "image": self.image});
+        if !self.env.is_empty() {
+            container["env"] = self.env.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+        }
         if self.restarted_at.is_some() {
             container["imagePullPolicy"] = json!("Always");
         }
@@ -118,6 +125,9 @@ impl Application {
             return Err(RunError::Foreign(self.name.clone()));
         }
         let mut container = self.container();
+        for variable in container.get_mut("env").and_then(Tree::as_array_mut).into_iter().flatten() {
+            variable["valueFrom"] = Tree::Null;
+        }
         if let Some(port) = self.shape.port {
             container["ports"] = json!([{"$patch": "replace"}, {"containerPort": port}]);
         }
@@ -162,7 +172,13 @@ impl Application {
     /// Returns the startup progress of a Pod of this version.
     pub fn startup_state(&self, pod: &Tree) -> StartupState {
         let annotation = pod["metadata"]["annotations"][RESTARTED_AT].as_str();
-        let is_current = pod["spec"]["containers"][0]["image"] == *self.image
+        let container = &pod["spec"]["containers"][0];
+        let has = |(name, value): (&String, &String)| {
+            let mut variables = container["env"].as_array().into_iter().flatten();
+            variables.any(|it| it["name"] == **name && it["value"].as_str().unwrap_or_default() == value)
+        };
+        let is_current = container["image"] == *self.image
+            && self.env.iter().all(has)
             && (self.restarted_at.is_none() || annotation == self.restarted_at.as_deref());
         if !is_current || !pod["metadata"]["deletionTimestamp"].is_null() {
             return StartupState::Nothing;
@@ -211,7 +227,13 @@ mod tests {
     use super::*;
 
     fn application(shape: RunOptions) -> Application {
-        Application { name: "web".to_owned(), image: "web:2".to_owned(), shape, restarted_at: None }
+        Application {
+            name: "web".to_owned(),
+            image: "web:2".to_owned(),
+            shape,
+            env: BTreeMap::new(),
+            restarted_at: None,
+        }
     }
 
     #[test]
@@ -244,6 +266,16 @@ mod tests {
         service["spec"]["ports"][0]["nodePort"] = json!(30001);
         let ports = &next.service_patch(&service)["spec"]["ports"];
         assert_eq!(ports[1], json!({"port": 9, "targetPort": 9, "protocol": "TCP", "nodePort": 30001}));
+    }
+
+    #[test]
+    fn the_failure_of_a_pod_without_the_new_variables_is_not_reported() {
+        let own = Application { env: [("A".to_owned(), "1".to_owned())].into(), ..application(RunOptions::default()) };
+        let mut pod = own.deployment()["spec"]["template"].clone();
+        pod["status"] = json!({"containerStatuses": [{"state": {"terminated": {"exitCode": 1}}}]});
+        assert!(matches!(own.startup_state(&pod), StartupState::Failure(_)));
+        pod["spec"]["containers"][0]["env"][0]["value"] = json!("0");
+        assert_eq!(own.startup_state(&pod), StartupState::Nothing);
     }
 
     #[test]

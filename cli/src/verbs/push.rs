@@ -5,7 +5,7 @@ use crate::output;
 use crate::verbs::site;
 use anyhow::{Context as _, bail};
 use dhow_engine::{Description, LoadError};
-use dhow_image::{IMAGE_BYTES_MAX, Reference, Upload};
+use dhow_image::{IMAGE_BYTES_MAX, Reference, SpinApp, Upload};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -13,13 +13,24 @@ use std::path::{Path, PathBuf};
 /// Which file, under which name.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A Wasm component or module, or a directory that contains one and the files it reads
+    /// A Wasm component or module, a directory that contains one and the files it reads, or a Spin application (its
+    /// directory or its `spin.toml`)
     file: PathBuf,
     /// The image's name and tag, such as `hello:1.0`
     name: String,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+    if let Some(manifest) = SpinApp::manifest_at(&args.file) {
+        let app = pack_spin_app(&manifest).await?;
+        for (id, program) in &app.programs {
+            let description = dhow_engine::describe(program).with_context(|| format!("component `{id}`"))?;
+            if let Some(warning) = warning(&description) {
+                output::note(format!("warning: component `{id}`: {warning}"));
+            }
+        }
+        return push_spin_app(&global.session()?, app, &args.name).await;
+    }
     let upload = match args.file.is_dir() {
         true if site::is_site(&args.file) => site::pack(&args.file)?,
         true => dhow_image::pack(&args.file)?,
@@ -57,15 +68,40 @@ pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
 pub(crate) async fn push(session: &Session, (file, upload): (&Path, Upload), name: &str) -> anyhow::Result<()> {
     let reference: Reference = name.parse().with_context(|| format!("parsing the image name `{name}`"))?;
     // What cannot run is said to whoever built it, not to whoever finds its pods waiting.
-    match dhow_engine::check(&upload.program) {
-        Err(LoadError::NotWasm { detail }) => bail!("`{}` is not a Wasm program: {detail}", file.display()),
-        checked => checked.with_context(|| format!("`{}`", file.display()))?,
-    }
+    check(&format!("`{}`", file.display()), &upload.program)?;
     // A cluster that does not answer is told of with advice, before megabytes are sent.
     session.client.get("/version").await?;
     let digest = dhow_image::push(&session.client, upload, &reference).await?;
     output::line(format!("pushed {name} {digest}"));
     Ok(())
+}
+
+/// Packs a Spin application and validates its programs.
+pub(crate) async fn pack_spin_app(manifest: &Path) -> anyhow::Result<SpinApp> {
+    let app = SpinApp::pack(manifest).await?;
+    for warning in &app.warnings {
+        output::note(format!("warning: `{}`: {warning}", manifest.display()));
+    }
+    for (id, program) in &app.programs {
+        check(&format!("the source of the component `{id}`"), program)?;
+    }
+    Ok(app)
+}
+
+/// Pushes a Spin application and prints its digest.
+pub(crate) async fn push_spin_app(session: &Session, app: SpinApp, name: &str) -> anyhow::Result<()> {
+    let reference: Reference = name.parse().with_context(|| format!("parsing the image name `{name}`"))?;
+    session.client.get("/version").await?;
+    let digest = dhow_image::push_spin_app(&session.client, app, &reference).await?;
+    output::line(format!("pushed {name} {digest}"));
+    Ok(())
+}
+
+fn check(what: &str, program: &[u8]) -> anyhow::Result<()> {
+    match dhow_engine::check(program) {
+        Err(LoadError::NotWasm { detail }) => bail!("{what} is not a Wasm program: {detail}"),
+        checked => checked.with_context(|| what.to_owned()),
+    }
 }
 
 #[cfg(test)]

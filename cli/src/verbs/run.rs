@@ -9,7 +9,7 @@ use crate::verbs::{inspect, push, rollout, site};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::run::{Application, RunOptions, StartupState};
 use dhow_client::{ClientError, Event, PatchType, resource_path};
-use dhow_image::Reference;
+use dhow_image::{Reference, SpinApp};
 use dhow_runtime_contract::{EntryPoint, HTTP_PORT_DEFAULT};
 use sha2::{Digest as _, Sha256};
 use std::io;
@@ -32,9 +32,12 @@ const PORT_RETRY: Duration = Duration::from_millis(50);
 pub(crate) struct Args {
     /// The name of the Deployment and the Service
     name: String,
-    /// An image, or a path to a Wasm file such as `./hello.wasm`, which is pushed first
+    /// An image, or a path that is pushed first: a Wasm file such as `./hello.wasm`, or a Spin application's directory
     #[arg(long)]
     image: String,
+    /// Set an environment variable; `SPIN_VARIABLE_NAME` sets the variable `name` of a Spin application
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
+    env: Vec<(String, String)>,
     /// The port that the program listens on and the Service exposes [default: 8080]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
@@ -67,6 +70,7 @@ pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
         name: args.name.clone(),
         image: program.image.clone(),
         shape,
+        env: args.env.iter().cloned().collect(),
         // Whether the registry has something newer under the name is known to the nodes alone.
         restarted_at: (!program.is_pinned).then(|| crate::clock::now().to_rfc3339()),
     };
@@ -99,6 +103,18 @@ struct Program {
 
 impl Program {
     async fn find(session: &Session, args: &Args) -> anyhow::Result<Self> {
+        if let Some(manifest) = SpinApp::manifest_at(Path::new(&args.image)) {
+            let app = push::pack_spin_app(&manifest).await?;
+            let mut entry = None;
+            for (id, program) in &app.programs {
+                let own = runnable(id, program)?;
+                entry = entry.filter(|entry| *entry == EntryPoint::Http).or(own);
+            }
+            let hash: String = app.digest.trim_start_matches("sha256:").chars().take(12).collect();
+            let image = format!("{}:{hash}", args.name);
+            push::push_spin_app(session, app, &image).await?;
+            return Ok(Self { image, is_pinned: true, entry });
+        }
         if args.image.ends_with(".wasm") && !args.image.starts_with("file://") {
             let file = Path::new(&args.image);
             let bytes = push::read(file)?;
@@ -293,10 +309,15 @@ fn is_taken(at: SocketAddr) -> Option<bool> {
 
 /// Refuses what is a path, but not one that is pushed: no image begins so.
 fn check_image(image: &str) -> anyhow::Result<()> {
-    if image.starts_with(['.', '/']) && !image.ends_with(".wasm") {
-        bail!("`{image}` is neither an image nor a path to a .wasm file");
+    if image.starts_with(['.', '/']) && !image.ends_with(".wasm") && SpinApp::manifest_at(Path::new(image)).is_none() {
+        bail!("`{image}` is neither an image nor a path to a .wasm file or to a directory with a spin.toml");
     }
     Ok(())
+}
+
+fn parse_variable(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 #[cfg(test)]
