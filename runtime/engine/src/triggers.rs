@@ -103,7 +103,7 @@ async fn start(
                 .to_owned());
         }
         for (handler, source) in sources {
-            let calls = Calls::new((handler, source.name()), template.clone(), claims.clone(), sink, shared);
+            let calls = Calls::new((handler, source.name()), (&routed.program, template), claims.clone(), sink, shared);
             opened.push((source, calls));
         }
     }

@@ -109,6 +109,11 @@ impl Handlers {
         Ok((!found.is_empty()).then(|| Self { pre: pre.clone(), found }))
     }
 
+    /// The handler that corresponds to one in other compiled code of the same program.
+    pub fn same_as(&self, handler: &Handler) -> Option<Handler> {
+        self.get(handler.export.kind)
+    }
+
     fn get(&self, kind: Kind) -> Option<Handler> {
         let &(export, index) = self.found.iter().find(|(export, _)| export.kind == kind)?;
         Some(Handler { pre: self.pre.clone(), export, index })

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use wasmtime::Trap;
 
 use crate::command::{discard, new_store};
+use crate::compile::program::Program;
 use crate::container::Shared;
 use crate::cpu::meter::Cpu;
 use crate::io::input::Input;
@@ -24,6 +25,7 @@ const ERROR_BYTES_MAX: usize = 4096;
 
 pub(super) struct Calls {
     handler: Handler,
+    program: Program,
     /// The source's name.
     name: String,
     template: Template,
@@ -39,7 +41,7 @@ pub(super) struct Calls {
 impl Calls {
     pub(super) fn new(
         (handler, name): (Handler, &str),
-        template: Template,
+        (program, template): (&Program, &Template),
         claims: Arc<SlotClaims>,
         sink: &Sink,
         shared: &Arc<Shared>,
@@ -47,7 +49,8 @@ impl Calls {
         Arc::new(Self {
             handler,
             name: name.to_owned(),
-            template,
+            program: program.clone(),
+            template: template.clone(),
             claims,
             largest: AtomicU64::new(0),
             has_dumped_core: AtomicBool::new(false),
@@ -72,8 +75,11 @@ impl Calls {
         let _slot = self.slot().await;
         self.shared.requests().asked.fetch_add(1, Ordering::Relaxed);
         let (stdout, stderr) = self.sink.outputs();
-        let mut store = new_store(self.handler.engine(), self.template.guest(memory, Input::empty(), stdout, stderr));
-        let outcome = timeout(HANDLER_MAX, self.handler.call(&mut store, event)).await;
+        // Optimized code may have replaced that of a quick compile.
+        let current = self.program.current().inner.handlers.as_ref().and_then(|all| all.same_as(&self.handler));
+        let handler = current.as_ref().unwrap_or(&self.handler);
+        let mut store = new_store(handler.engine(), self.template.guest(memory, Input::empty(), stdout, stderr));
+        let outcome = timeout(HANDLER_MAX, handler.call(&mut store, event)).await;
         let held = store.data().memory.held();
         self.largest.fetch_max(held.max(1), Ordering::Relaxed);
         match outcome {
