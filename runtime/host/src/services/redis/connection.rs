@@ -18,6 +18,8 @@ pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// What an element of a reply costs in addition to its bytes: its decoded form, and its form for the guest.
 const ELEMENT_BYTES: usize = 128;
+/// How deeply a reply's arrays may nest. The decoder is recursive, and runs on the guest's stack.
+const DEPTH_MAX: usize = 16;
 
 const SCHEMES: &[Scheme] = &[
     Scheme { name: "redis", default_port: 6379, is_tls: false },
@@ -121,8 +123,14 @@ impl Connection {
 
     /// Reads one reply.
     pub(super) async fn read(&mut self, charge: &mut Charge) -> Result<Value, Failure> {
-        let (mut frame, mut expected) = (Vec::new(), 1_usize);
-        while expected > 0 {
+        // How many elements are still expected at each level.
+        let (mut frame, mut expected) = (Vec::new(), vec![1_usize]);
+        while let Some(remaining) = expected.last_mut() {
+            if *remaining == 0 {
+                expected.pop();
+                continue;
+            }
+            *remaining -= 1;
             let line = read_line(&mut self.0, LINE_BYTES_MAX).await?;
             let Follows { bytes, elements } = follows(&line).ok_or_else(|| Failure::Reply("not RESP".to_owned()))?;
             charge.grow(bytes.saturating_add(line.len() + ELEMENT_BYTES))?;
@@ -131,7 +139,10 @@ impl Connection {
             if bytes > 0 && (&mut self.0).take(bytes as u64).read_to_end(&mut frame).await? < bytes {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
-            expected = (expected - 1).saturating_add(elements);
+            if elements > 0 && expected.len() > DEPTH_MAX {
+                return Err(Failure::Reply(format!("it is nested more than {DEPTH_MAX} levels deep")));
+            }
+            expected.push(elements);
         }
         let value = redis::parse_redis_value(&frame).map_err(|_| Failure::Reply("not RESP".to_owned()))?;
         value.extract_error().map_err(|error| Failure::Server(error.to_string()))
@@ -166,7 +177,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn replies_are_bounded_in_size_and_time() {
-        let nested = "*1\r\n".repeat(1000) + ":1\r\n";
+        let nested = |depth| "*1\r\n".repeat(depth) + ":1\r\n";
         let long_line = "+".repeat(LINE_BYTES_MAX + 3);
         for (reply, expected) in [
             ("*3\r\n$2\r\n\r\n\r\n*-1\r\n%1\r\n+a\r\n:1\r\n", "array("),
@@ -174,7 +185,8 @@ mod tests {
             ("$999999999\r\n", "exceed the limit of 128 MiB"),
             ("*2\r\n:1\r\n", "did not reply within 60 s"),
             ("HTTP/1.1 400 Bad Request\r\n", "not RESP"),
-            (&nested, "not RESP"),
+            (&nested(DEPTH_MAX), "array("),
+            (&nested(DEPTH_MAX + 1), "nested more than 16"),
             (&long_line, "overlong line"),
         ] {
             let (client, mut server) = tokio::io::duplex(1 << 20);
