@@ -132,7 +132,7 @@ async fn redis_uses_tls_and_passwords_and_obeys_allow_lists_and_policies() {
         (open, "InvalidAddress"),
         ("redis rediss://other", "TLS handshake"),
         ("unversioned rediss://cache", "(None, None"),
-        ("mqtt mqtt://other user password", "allowed_outbound_hosts"),
+        ("mqtt mqtt://other user password", "address mqtt://other is not permitted"),
         ("send a b", "Spin components cannot use messaging"),
     ];
     script(&net, 3, &calls).await;

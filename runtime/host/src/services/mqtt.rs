@@ -85,7 +85,7 @@ fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Re
     define(
         &mut l,
         ("[static]connection.open", wasi),
-        |guest, arguments| Ok(ready(Login::new(arguments).and_then(|login| Publisher::open(&guest.services, login)))),
+        |guest, arguments| Ok(ready(Publisher::open(&guest.services, arguments))),
         |guest, opened| match opened {
             Ok(publisher) => Ok(Ok(guest.table().push(publisher)?)),
             Err(error) => Ok(Err(error)),
@@ -103,9 +103,12 @@ fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Re
 
 impl Publisher {
     /// Does not connect yet, as in Spin.
-    fn open(services: &Arc<Services>, login: Login) -> Result<Arc<Self>, Error> {
+    fn open(services: &Arc<Services>, arguments: (String, String, String, u64)) -> Result<Arc<Self>, Error> {
+        let address = arguments.0.clone();
+        let login = Login::new(arguments)?;
         let checked = services.dialer.check(login.endpoint.scheme, &login.endpoint.host, login.endpoint.port);
-        checked.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
+        // Spin's conformance tests expect these words.
+        checked.map_err(|_| Error::ConnectionFailed(format!("address {address} is not permitted")))?;
         let _charge = services.state.get_or_init(Budget::default).charge(login.size())?;
         let publisher = Arc::new(Self { services: services.clone(), login, turn: Default::default(), _charge });
         if publisher.login.client_id.is_empty() {
