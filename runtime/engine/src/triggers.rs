@@ -74,7 +74,7 @@ pub(crate) async fn run(
 
 fn serves_http(routed: &Routed) -> bool {
     match &routed.spin {
-        Some(spin) if has_spin_triggers(routed) => spin.serves_http() || !spin.static_responses.is_empty(),
+        Some(spin) if has_spin_triggers(routed) => spin.serves_http(),
         _ => !matches!(routed.program.inner.pre, Pre::Events),
     }
 }
