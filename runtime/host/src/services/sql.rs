@@ -51,6 +51,12 @@ pub(crate) enum Error {
     Conversion(String),
     #[error("the database did not finish within {} s ({TIMEOUT_VARIABLE})", .0.as_secs())]
     Timeout(Duration),
+    /// Programs for Spin look for the words "query result exceeds limit".
+    #[error("the statement or query result exceeds limit of {BYTES_MAX} bytes")]
+    TooLarge,
+    #[cfg(feature = "mysql")]
+    #[error("{0}")]
+    Other(String),
     #[cfg(feature = "postgres")]
     #[error("{0}")]
     Postgres(Box<crate::services::postgres::ServerError>),
@@ -95,6 +101,11 @@ pub(crate) trait Backend: Sized + Send + 'static {
         dialer: &Dialer,
         memory: &Held,
     ) -> impl Future<Output = Result<Self, Error>> + Send;
+
+    /// Adapts an error in reading rows to what Spin reports for this database.
+    fn row_error(error: Error) -> Error {
+        error
+    }
 
     /// The bytes that a parameter occupies on the heap.
     fn parameter_bytes(parameter: &Self::Parameter) -> usize;
@@ -184,7 +195,7 @@ impl Held {
     pub(crate) fn add(&mut self, bytes: usize) -> Result<(), Error> {
         let total = self.bytes().saturating_add(bytes);
         if total > BYTES_MAX {
-            return Err(Error::Query(format!("the statement or its result exceeds the limit of {BYTES_MAX} bytes")));
+            return Err(Error::TooLarge);
         }
         match self.0.resize(total) {
             true => Ok(()),

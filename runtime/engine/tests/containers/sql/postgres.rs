@@ -246,7 +246,7 @@ async fn a_hostile_server_causes_an_error() {
     let columns = b"T\0\0\0\x1a\0\x01a\0\0\0\0\0\0\0\0\0\0\x17\0\x04\0\0\0\0\0\x01";
     let result = |row: &[u8]| vec![welcome.clone(), [columns, row].concat()];
     let cases = [
-        (result(b"D\x40\0\0\0"), "exceeds the limit of 134217728 bytes"),
+        (result(b"D\x40\0\0\0"), "query result exceeds limit of 134217728 bytes"),
         (result(b"D\0\0\0\x0b\0\x01\0\0\0\x01x"), "malformed"),
         (result(b"D\0\0\0\0"), "malformed"),
         (vec![[&b"R\x40\0\0\0"[..], &[0; 70_000]].concat()], "logging in to"),

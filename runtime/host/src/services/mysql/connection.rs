@@ -52,6 +52,13 @@ impl Backend for Connection {
         Self::connect_to(address, (&address.host, address.port), dialer, memory).await
     }
 
+    fn row_error(error: Error) -> Error {
+        match error {
+            Error::TooLarge => Error::Other(error.to_string()),
+            error => error,
+        }
+    }
+
     fn parameter_bytes(parameter: &Value) -> usize {
         parameter.bin_len() as usize
     }

@@ -93,6 +93,8 @@ impl From<Error> for Failure {
             Error::Connection(text) => Self::Connection(text),
             Error::Parameter(text) => Self::Parameter(text),
             Error::Conversion(text) => Self::Conversion(text),
+            #[cfg(feature = "mysql")]
+            Error::Other(text) => Self::Other(text),
             error => Self::Query(error.to_string()),
         }
     }
@@ -104,6 +106,8 @@ impl From<Error> for LegacyFailure {
             Error::Connection(text) => Self::Connection(text),
             Error::Parameter(text) => Self::Parameter(text),
             Error::Conversion(text) => Self::Conversion(text),
+            #[cfg(feature = "mysql")]
+            Error::Other(text) => Self::Other(text),
             error => Self::Query(error.to_string()),
         }
     }

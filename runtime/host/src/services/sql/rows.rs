@@ -70,7 +70,10 @@ impl<I: Interface> Rows<I> {
             }
             Ok(())
         };
-        timeout_at(deadline, read).await.unwrap_or(Err(Error::Timeout(limit)))?;
+        timeout_at(deadline, read)
+            .await
+            .unwrap_or(Err(Error::Timeout(limit)))
+            .map_err(<I::Backend as Backend>::row_error)?;
         Ok((rows, held))
     }
 
@@ -83,7 +86,7 @@ impl<I: Interface> Rows<I> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let ((first_sender, first), (end_sender, end)) = (oneshot::channel(), oneshot::channel());
         let mut pump = Box::pin(async move {
-            let ended = self.pump(&sender, first_sender).await;
+            let ended = self.pump(&sender, first_sender).await.map_err(<I::Backend as Backend>::row_error);
             end_sender.send(ended.map_err(E::from)).ok();
         });
         // A small result ends here without a task, so its connection is reusable even if the instance ends right away.

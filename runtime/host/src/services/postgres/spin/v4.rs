@@ -93,7 +93,6 @@ impl From<Error> for Failure {
             Error::Connection(text) => Self::Connection(text),
             Error::Parameter(text) => Self::Parameter(text),
             Error::Conversion(text) => Self::Conversion(text),
-            Error::Query(_) | Error::Timeout(_) => Self::Query(QueryFailure::Text(error.to_string())),
             Error::Postgres(error) => Self::Query(QueryFailure::Database(DbError {
                 as_text: error.to_string(),
                 severity: error.severity,
@@ -102,6 +101,7 @@ impl From<Error> for Failure {
                 detail: error.detail,
                 extras: error.extras,
             })),
+            error => Self::Query(QueryFailure::Text(error.to_string())),
         }
     }
 }

@@ -142,7 +142,6 @@ impl From<Error> for Failure {
         match error {
             Error::Connection(text) => Self::Connection(text),
             Error::Parameter(text) => Self::InvalidParameters(text),
-            Error::Query(text) => Self::Other(text),
             Error::Conversion(text) => Self::Conversion(text),
             Error::Timeout(_) => Self::Timeout,
             Error::Postgres(error) => Self::Database(DbError {
@@ -152,6 +151,7 @@ impl From<Error> for Failure {
                 detail: error.detail,
                 extras: error.extras,
             }),
+            error => Self::Other(error.to_string()),
         }
     }
 }
