@@ -16,6 +16,7 @@ cp "$out/brokers3.wasm" brokers3.wasm
 cp "$out/subscriber.wasm" subscriber.wasm
 cp "$out/http_guest.wasm" http.wasm
 cp "$out/idle.wasm" idle.wasm
+cp "$out/spin_variables.wasm" spin_variables.wasm
 cp "$out/tool.wasm" tool.wasm
 cp "$out/http3.wasm" http3.wasm
 cp "$out/sql5.wasm" sql5.wasm

@@ -40,6 +40,34 @@ async fn application(net: &Net, program: &str, http: HttpServing, components: Ve
 }
 
 #[tokio::test]
+async fn a_component_reads_only_its_own_variables() {
+    let (net, program) = (Net::new(), load("spin_variables").await);
+    let web = SpinComponent {
+        variables: [("greeting".to_owned(), "{{ word }}, {{ who }}".to_owned())].into(),
+        application_variables: [("word".to_owned(), Some("hello".to_owned())), ("who".to_owned(), None)].into(),
+        ..component("web", &["/..."], &[])
+    };
+    let exit = start(&program, spec_of(web.clone(), &[]), net.pod(4)).running().await.unwrap_err();
+    assert!(exit.message.contains("`who` has no value; set the environment variable SPIN_VARIABLE_WHO"), "{exit:?}");
+
+    let env: Arc<[_]> =
+        [("SPIN_VARIABLE_WHO", "you"), ("OTHER", "1")].map(|(n, v)| (n.to_owned(), v.to_owned())).into();
+    let with_manifest = start(&program, ContainerSpec { env: env.clone(), ..spec_of(web, &[]) }, net.pod(2));
+    let without = start(&program, ContainerSpec { env, ..spec(&[]) }, net.pod(3));
+    with_manifest.running().await.unwrap();
+    without.running().await.unwrap();
+    // The answers of the interfaces in the order 3.0.0, 2.0.0, unversioned, `wasi:config`; then the environment.
+    for (at, name, expected) in [
+        (APP, "greeting", "hello, you|hello, you|hello, you|hello, you|OTHER"),
+        (APP, "who", "Undefined|Undefined|Provider|none|OTHER"),
+        (APP, "OTHER", "InvalidName|InvalidName|InvalidKey|none|OTHER"),
+        ("10.64.0.3:8080", "who", "you|you|you|none|SPIN_VARIABLE_WHO|OTHER"),
+    ] {
+        assert_eq!(net.request(at, &format!("/{name}"), "").await, (200, expected.to_owned()), "{at} {name}");
+    }
+}
+
+#[tokio::test]
 async fn requests_go_only_to_allowed_hosts() {
     for program in ["http", "http3"] {
         let net = Net::new();
