@@ -78,6 +78,8 @@ enum What {
     Ingress,
     /// Requests per second with one PostgreSQL query each, and the logins that they cause
     Postgres,
+    /// Part of `runtime`: SQLite point queries from a guest, compared with `rusqlite`
+    Sqlite,
     /// Part of `runtime`: ten thousand idle programs
     Density,
     /// Part of `runtime`: CPU limits, termination of spinning programs
@@ -127,6 +129,7 @@ async fn main() -> anyhow::Result<()> {
         What::All | What::Ingress => runtime::ingress(args.seconds).await?,
         What::Languages => runtime::languages(args.seconds).await?,
         What::Change => runtime::change().await?,
+        What::Sqlite => runtime::sqlite(args.seconds).await?,
         What::Density => runtime::density().await?,
         What::Limits => runtime::limits().await?,
         What::Neighbours => runtime::neighbours().await?,

@@ -8,6 +8,7 @@ mod languages;
 mod limits;
 mod neighbours;
 mod postgres;
+mod sqlite;
 mod weights;
 
 use crate::cluster::{binary, post};
@@ -26,6 +27,7 @@ pub(crate) use languages::{change, http as languages};
 pub(crate) use limits::measure as limits;
 pub(crate) use neighbours::measure as neighbours;
 pub(crate) use postgres::measure as postgres;
+pub(crate) use sqlite::measure as sqlite;
 pub(crate) use weights::measure as weights;
 
 /// How long an agent is left alone before its memory is read.
@@ -44,6 +46,7 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
     http(seconds).await?;
     languages(seconds).await?;
     change().await?;
+    sqlite(seconds).await?;
     limits().await?;
     neighbours().await?;
     weights().await?;
