@@ -325,7 +325,7 @@ fn refusal(user: &User, info: &RequestInfo) -> ApiError {
             let is_namespace = r.resource == "namespaces" && r.group.is_empty();
             ApiError::forbidden(&Access {
                 user: &user.name,
-                verb: info.verb.as_str(),
+                verb: super::rbac::verb(info),
                 group: &r.group,
                 resource: &resource,
                 namespace: if is_namespace { &r.name } else { &r.namespace },

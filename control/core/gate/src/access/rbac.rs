@@ -93,7 +93,7 @@ fn covers(rule: &Tree, info: &RequestInfo) -> bool {
 }
 
 /// The verb as roles name it. Those that no request has by its method (`bind`, `use`) stand beside it.
-fn verb(info: &RequestInfo) -> &str {
+pub(super) fn verb(info: &RequestInfo) -> &str {
     if info.verb == Verb::Other { &info.method } else { info.verb.as_str() }
 }
 
