@@ -32,7 +32,7 @@ const REPLICAS: usize = 100;
 /// The name in a control node's certificate.
 const CONTROL_NAME: &str = "dhow-control";
 
-/// As the agent: `node/daemon/src/register.rs` and `events.rs`.
+/// As the agent: `node/daemon/src/node/register.rs` and `events.rs`.
 const LEASE_EVERY: Duration = Duration::from_secs(10);
 const STATUS_EVERY: Duration = Duration::from_secs(300);
 const EVENTS_BURST: u32 = 100;
