@@ -163,6 +163,7 @@ impl Store {
 pub(crate) fn write_error(error: WriteError) -> ApiError {
     match error {
         WriteError::TooLarge => ApiError::too_large(dhow_state::OBJECT_BYTES_MAX),
+        WriteError::Unreadable(why) => ApiError::bad_request(why.to_string()),
         WriteError::Rejected(rejected) => {
             ApiError::conflict(&rejected.key().resource, &rejected.key().name, &rejected.to_string())
         }

@@ -105,6 +105,9 @@ pub enum WriteError {
     /// An object is larger than 1.5 MiB, or the transaction larger than 8 MiB.
     #[error("objects are limited to 1.5 MiB and transactions to 8 MiB")]
     TooLarge,
+    /// An object could not be parsed again after it was stored.
+    #[error(transparent)]
+    Unreadable(dhow_state::Unreadable),
 }
 
 impl From<Refusal> for WriteError {

@@ -291,6 +291,9 @@ impl Replica {
         if txn.ops.iter().any(|op| op.value().is_some_and(too_large)) {
             return Err(WriteError::TooLarge);
         }
+        if let Some(why) = prepared.unreadable() {
+            return Err(WriteError::Unreadable(why));
+        }
         let data: Bytes = txn.encode().into();
         if data.len() > TXN_BYTES_MAX {
             return Err(WriteError::TooLarge);

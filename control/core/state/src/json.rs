@@ -65,13 +65,13 @@ pub(crate) fn put(text: &[u8], place: &ValueSlot, path: &str, value: &[u8]) -> V
     out
 }
 
-struct Scan<'a> {
-    text: &'a [u8],
-    at: usize,
+pub(crate) struct Scan<'a> {
+    pub(crate) text: &'a [u8],
+    pub(crate) at: usize,
 }
 
 impl Scan<'_> {
-    fn peek(&self) -> Option<u8> {
+    pub(crate) fn peek(&self) -> Option<u8> {
         self.text.get(self.at).copied()
     }
 
@@ -102,7 +102,7 @@ impl Scan<'_> {
     }
 
     /// Passes a string, quotes included, and gives what is between them.
-    fn string(&mut self) -> Option<Range<usize>> {
+    pub(crate) fn string(&mut self) -> Option<Range<usize>> {
         if self.peek()? != b'"' {
             return None;
         }
@@ -121,7 +121,7 @@ impl Scan<'_> {
     }
 
     /// Passes a value of any form without recursion: deep text must not cost stack.
-    fn value(&mut self) -> Option<()> {
+    pub(crate) fn value(&mut self) -> Option<()> {
         self.space();
         let mut depth = 0usize;
         loop {

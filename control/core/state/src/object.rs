@@ -1,12 +1,13 @@
 //! An object at one revision.
 
 use crate::hash::Hasher;
-use crate::{Key, json};
+use crate::{Key, Unreadable, json, readable};
 use bytes::Bytes;
 use dhow_api::Tree;
 use dhow_api::index::{Index, index, index_of_any};
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_types::{Revision, Time};
+use std::borrow::Cow;
 
 /// An object's size ends here (as in Kubernetes, whose store takes 1.5 MiB): beyond, watchers and the log would be slowed
 /// down for everyone. Larger ones are refused before they enter the log.
@@ -24,6 +25,8 @@ pub struct Object {
     /// What selectors, owners and the garbage collector ask for.
     pub index: Index,
     json: Bytes,
+    /// Whether an earlier release stored text that is [`Unreadable`]. Trees have null in place of such parts.
+    unreadable: bool,
 }
 
 /// A value that cannot be an object.
@@ -44,13 +47,13 @@ impl Object {
     /// A value that a transaction puts, as it is at `revision`.
     pub(crate) fn at(key: Key, revision: Revision, value: &[u8], parsed: Parsed, expires: Option<Time>) -> Self {
         let json = json::put_revision(value, &parsed.place, revision.0);
-        Self { key, revision, expires, index: parsed.index, json: json.into() }
+        Self { key, revision, expires, index: parsed.index, json: json.into(), unreadable: parsed.unreadable.is_some() }
     }
 
     /// Takes back an object that a store kept: `json` already carries its revision.
     pub fn restore(key: Key, revision: Revision, json: Bytes) -> Result<Self, Malformed> {
-        let index = Parsed::read(&key.resource, &json)?.index;
-        Ok(Self { key, revision, expires: None, index, json })
+        let Parsed { index, unreadable, .. } = Parsed::read(&key.resource, &json)?;
+        Ok(Self { key, revision, expires: None, index, json, unreadable: unreadable.is_some() })
     }
 
     /// The same object with another expiry.
@@ -61,7 +64,14 @@ impl Object {
     /// The same content as it was deleted at `revision`.
     pub(crate) fn deleted_at(&self, revision: Revision) -> Self {
         let json = self.json_at(revision);
-        Self { key: self.key.clone(), revision, expires: None, index: self.index.clone(), json }
+        Self {
+            key: self.key.clone(),
+            revision,
+            expires: None,
+            index: self.index.clone(),
+            json,
+            unreadable: self.unreadable,
+        }
     }
 
     /// The text with another revision: watchers are told when an object left their selection.
@@ -75,9 +85,14 @@ impl Object {
         &self.json
     }
 
-    /// The whole object as a tree. Made anew by each call.
+    /// The text that trees are parsed from.
+    fn readable(&self) -> Cow<'_, [u8]> {
+        if self.unreadable { readable::prune(&self.json).into() } else { Cow::Borrowed(&self.json) }
+    }
+
+    /// Parses the whole object.
     pub fn tree(&self) -> Tree {
-        serde_json::from_slice(&self.json).expect("a stored object has been parsed before")
+        serde_json::from_slice(&self.readable()).expect("a stored object has been parsed before")
     }
 
     /// The text of the value at a path of field names (`"spec.template"`).
@@ -90,8 +105,13 @@ impl Object {
 
     /// The same value as a tree; what is missing reads as null.
     pub fn part(&self, path: &str) -> Tree {
-        let read = |text| serde_json::from_slice(text).expect("a stored object has been parsed before");
-        self.text(path).map_or(Tree::Null, read)
+        let text = self.readable();
+        match json::place(&text, path) {
+            Some(json::ValueSlot::Value(at)) => {
+                serde_json::from_slice(&text[at]).expect("a stored object has been parsed before")
+            }
+            _ => Tree::Null,
+        }
     }
 
     /// A tree with nothing but that value, at its path.
@@ -101,7 +121,7 @@ impl Object {
 
     /// The whole object as a tree, with null for the values at some paths, which are not read.
     pub fn without(&self, paths: &[&str]) -> Tree {
-        let mut text = self.json.clone();
+        let mut text = self.readable();
         for path in paths {
             if let Some(place @ json::ValueSlot::Value(_)) = json::place(&text, path) {
                 text = json::put(&text, &place, path, b"null").into();
@@ -113,24 +133,24 @@ impl Object {
     /// The object's text with other values at some paths of field names. Everything else stays as it is, letter by letter,
     /// and is not read. `None` if there is no object at some path that the field could belong to.
     pub fn with(&self, changes: &[(&str, &Tree)]) -> Option<Bytes> {
-        let mut text = self.json.clone();
+        let mut text = self.readable();
         for (path, value) in changes {
             let place = json::place(&text, path)?;
             let value = serde_json::to_vec(value).expect("every tree can be serialized");
             text = json::put(&text, &place, path, &value).into();
         }
-        Some(text)
+        Some(text.into_owned().into())
     }
 
     /// A tree of all that a write of the status may look at: the object without its `spec`.
     pub fn without_spec(&self) -> Tree {
-        let parts = serde_json::from_slice::<BesideSpec>(&self.json);
+        let parts = serde_json::from_slice::<BesideSpec>(&self.readable());
         parts.expect("a stored object has been parsed before").tree()
     }
 
     /// A tree with the object's `metadata` alone, for a fraction of what the whole costs.
     pub fn metadata(&self) -> Tree {
-        let head = serde_json::from_slice::<Head>(&self.json);
+        let head = serde_json::from_slice::<Head>(&self.readable());
         head.expect("a stored object has been parsed before").tree()
     }
 
@@ -165,23 +185,27 @@ impl Object {
 pub(crate) struct Parsed {
     index: Index,
     place: json::ValueSlot,
+    pub(crate) unreadable: Option<Unreadable>,
 }
 
 impl Parsed {
     pub(crate) fn read(resource: &str, value: &[u8]) -> Result<Self, Malformed> {
         let kind = Kinds::built_in().by_group_resource(resource);
+        let unreadable = readable::check(value);
+        let text = if unreadable.is_some() { readable::prune(value).into() } else { Cow::Borrowed(value) };
         let tree = match kind {
-            Some(kind) if !kind.field_labels().is_empty() => serde_json::from_slice(value),
-            _ => serde_json::from_slice::<Head>(value).map(Head::tree),
+            Some(kind) if !kind.field_labels().is_empty() => serde_json::from_slice(&text),
+            _ => serde_json::from_slice::<Head>(&text).map(Head::tree),
         };
         let tree: Tree = tree.map_err(|_| Malformed::Json)?;
-        Self::known(kind.map_or_else(|| index_of_any(&tree), |kind| index(kind, &tree)), value)
+        let index = kind.map_or_else(|| index_of_any(&tree), |kind| index(kind, &tree));
+        Ok(Self { index, place: json::revision_slot(value).ok_or(Malformed::Metadata)?, unreadable })
     }
 
     /// The same where the index is known already.
     pub(crate) fn known(index: Index, value: &[u8]) -> Result<Self, Malformed> {
         let place = json::revision_slot(value).ok_or(Malformed::Metadata)?;
-        Ok(Self { index, place })
+        Ok(Self { index, place, unreadable: readable::check(value) })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::object::Parsed;
 use crate::wire::{DecodeError, Reader, put_bytes, put_varint};
-use crate::{Key, Malformed, Object};
+use crate::{Key, Malformed, Object, Unreadable};
 use bytes::Bytes;
 use dhow_api::index::Index;
 use dhow_types::{Revision, Time};
@@ -67,6 +67,12 @@ impl Prepared {
     /// The transaction itself.
     pub fn txn(&self) -> &Txn {
         &self.txn
+    }
+
+    /// The first value that must not be proposed. Applying a transaction does not check this, because the logs of earlier
+    /// releases may contain such values.
+    pub fn unreadable(&self) -> Option<Unreadable> {
+        self.parsed.iter().flatten().find_map(|parsed| parsed.unreadable)
     }
 }
 
