@@ -1,11 +1,15 @@
 //! Tests that this version opens the data of an earlier release.
 
-use crate::harness::{Cluster, http_get};
+use crate::harness::{Cluster, eventually, http_get};
 use std::path::{Path, PathBuf};
 
 fn fixture(name: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    root.join("tests/fixtures/released-9f16163").join(name)
+    root.join("tests/fixtures").join(format!("released-{name}"))
+}
+
+fn unpack(name: &str, to: &Path) {
+    tar::Archive::new(zstd::Decoder::new(std::fs::File::open(fixture(name)).unwrap()).unwrap()).unpack(to).unwrap();
 }
 
 /// Files of a store in which the sample's secret can be read.
@@ -33,8 +37,7 @@ fn check_objects(cluster: &Cluster) {
 #[test]
 fn a_data_directory_of_an_earlier_version_opens_whole() {
     let dir = tempfile::tempdir().unwrap();
-    let archive = zstd::Decoder::new(std::fs::File::open(fixture("data.tar.zst")).unwrap()).unwrap();
-    tar::Archive::new(archive).unpack(dir.path()).unwrap();
+    unpack("9f16163/data.tar.zst", dir.path());
     let cluster = Cluster::start(&dir.path().join("data"), &[]);
     check_objects(&cluster);
     assert!(http_get(cluster.node_port("hello-http"), "/x").contains("you asked for /x"));
@@ -55,11 +58,103 @@ fn a_data_directory_of_an_earlier_version_opens_whole() {
 #[test]
 fn a_backup_of_an_earlier_version_is_restored_and_says_which_images_it_lacks() {
     let dir = tempfile::tempdir().unwrap();
-    let restored = dhow_server::restore(&fixture("cluster.dhow-backup"), &dir.path().join("server"), None).unwrap();
+    let restored =
+        dhow_server::restore(&fixture("9f16163/cluster.dhow-backup"), &dir.path().join("server"), None).unwrap();
     assert_eq!(restored.missing_images, ["counter:1.0", "hello-http:1.0", "visits:1.0"]);
     let cluster = Cluster::start(dir.path(), &[]);
     check_objects(&cluster);
     cluster.push_samples();
     assert!(http_get(cluster.node_port("hello-http"), "/x").contains("you asked for /x"));
+    assert!(cluster.stop().success());
+}
+
+/// Checks the objects that the README of the `3ec4ece` fixtures lists.
+fn check_second_release(cluster: &Cluster) {
+    for (object, path, expected) in [
+        ("secret/pass", "{.data.k}", "czNjcmV0"),
+        ("configmap/settings", "{.data.b}", "zwei ü"),
+        ("note/first", "{..text}", "kept"),
+    ] {
+        assert_eq!(cluster.dhow(&["get", object, "-n", "old", "-o", &format!("jsonpath={path}")]).trim(), expected);
+    }
+    assert_eq!(cluster.dhow(&["get", "cronjob/yearly", "-o", "jsonpath={.spec.suspend}"]).trim(), "true");
+}
+
+#[test]
+fn the_second_release_s_data_directory_opens_with_its_routes_and_volumes() {
+    let dir = tempfile::tempdir().unwrap();
+    unpack("3ec4ece/data.tar.zst", dir.path());
+    let cluster = Cluster::start(&dir.path().join("data"), &[]);
+    check_second_release(&cluster);
+    assert!(http_get((cluster.address(), 16682).into(), "/x").contains("you asked for /x"));
+    let file = eventually(|| {
+        let output = cluster.run(env!("CARGO_BIN_EXE_dhow"), &["exec", "db-0", "--", "cat", "/d/file"]);
+        if output.status.success() { Ok(output.stdout) } else { Err(crate::harness::text(&output.stderr)) }
+    });
+    assert_eq!(file.trim_ascii(), b"kept");
+    assert!(cluster.stop().success());
+}
+
+#[test]
+fn the_second_release_s_backups_are_restored() {
+    for (name, has_images) in [("3ec4ece/cluster.dhow-backup", true), ("3ec4ece/no-images.dhow-backup", false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let restored = dhow_server::restore(&fixture(name), &dir.path().join("server"), None).unwrap();
+        assert_eq!(restored.missing_images.is_empty(), has_images, "{name}");
+        let cluster = Cluster::start(dir.path(), &[]);
+        check_second_release(&cluster);
+        assert!(cluster.stop().success());
+    }
+}
+
+#[test]
+fn every_released_flag_is_still_accepted() {
+    let flags = std::fs::read_to_string(fixture("3ec4ece/flags.txt")).unwrap();
+    let mut helps = std::collections::HashMap::new();
+    for (command, flag) in flags.lines().map(|line| line.rsplit_once(' ').unwrap()) {
+        let help = helps.entry(command).or_insert_with(|| {
+            let mut dhow = std::process::Command::new(env!("CARGO_BIN_EXE_dhow"));
+            crate::harness::text(&dhow.args(command.split_whitespace()).arg("--help").output().unwrap().stdout)
+        });
+        assert!(help.split([' ', ',', '[', '=', '.', '\n']).any(|word| word == flag), "dhow {command} {flag}");
+    }
+}
+
+#[test]
+fn unreadable_objects_of_a_release_can_be_deleted_and_no_new_ones_are_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    dhow_server::restore(&fixture("3ec4ece/unreadable.dhow-backup"), &dir.path().join("server"), None).unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    assert_eq!(cluster.dhow(&["get", "things", "-A"]).lines().count(), 4);
+    cluster.dhow(&["delete", "thing", "t", "key"]);
+    cluster.dhow(&["delete", "namespace", "deep"]);
+    eventually(|| match cluster.dhow(&["get", "namespaces"]) {
+        list if list.contains("deep") => Err(list),
+        _ => Ok(()),
+    });
+
+    let nested = |depth| format!("{}1{}", r#"{"a":"#.repeat(depth), "}".repeat(depth));
+    let thing = |spec: &str| {
+        let head = r#""apiVersion":"example.test/v1","kind":"Thing","metadata":{"name":"new"}"#;
+        cluster.manifest("thing.json", &format!(r#"{{{head},"spec":{spec}}}"#))
+    };
+    let error = cluster.refused(env!("CARGO_BIN_EXE_dhow"), &["apply", "-f", &thing(&nested(121))]);
+    assert!(error.contains("nested more than 120 levels"), "{error}");
+    cluster.dhow(&["apply", "-f", &thing(&nested(50))]);
+    if let Some((kubectl, _)) = crate::harness::find_kubectl() {
+        for (path, value, reason) in [
+            ("/a".repeat(50), nested(100), "nested more than 120 levels"),
+            ("/b".to_owned(), "{}".to_owned(), ""),
+            ("/b/$serde_json::private::Number".to_owned(), r#""x""#.to_owned(), "is reserved"),
+        ] {
+            let patch = format!(r#"[{{"op":"add","path":"/spec{path}","value":{value}}}]"#);
+            let output = cluster.run(&kubectl, &["patch", "thing", "new", "--type", "json", "-p", &patch]);
+            let error = crate::harness::text(&output.stderr);
+            assert!(output.status.success() == reason.is_empty() && error.contains(reason), "{path}: {error}");
+        }
+    }
+    assert!(cluster.stop().success());
+    let cluster = Cluster::start(dir.path(), &[]);
+    cluster.dhow(&["delete", "thing", "new"]);
     assert!(cluster.stop().success());
 }
