@@ -39,7 +39,8 @@ enum State {
     /// `connect` waits.
     Connecting,
     Open(Connection),
-    Listening(SocketAddr),
+    /// Shared with the stream of connections: the port stays open until the guest has dropped both.
+    Listening(Arc<Listener>),
     /// An operation failed after which the socket is of no use.
     Closed,
 }
@@ -188,7 +189,7 @@ impl Drop for Outgoing {
 
 /// Connections on their way to the guest.
 struct Accepting<T> {
-    listener: Listener,
+    listener: Arc<Listener>,
     options: TcpOptions,
     getter: fn(&mut T) -> SocketsView<'_>,
 }
@@ -285,8 +286,8 @@ impl<T: Send> HostTcpSocketWithStore<T> for Sockets {
                 return Err(ErrorCode::InvalidState.into());
             }
         };
-        let listener = bound.listen(options.backlog);
-        socket.state = State::Listening(listener.local_addr());
+        let listener = Arc::new(bound.listen(options.backlog));
+        socket.state = State::Listening(listener.clone());
         let accepting = Accepting { listener, options, getter };
         StreamReader::new(&mut store, accepting).map_err(SocketError::trap)
     }
@@ -382,7 +383,7 @@ impl HostTcpSocket for SocketsView<'_> {
         let address = match &socket.state {
             State::Bound(bound) => bound.local_addr(),
             State::Open(connection) => connection.stream.local_addr(),
-            State::Listening(address) => *address,
+            State::Listening(listener) => listener.local_addr(),
             _ => return Err(ErrorCode::InvalidState.into()),
         };
         Ok(socket.family().to_guest(address).into())
