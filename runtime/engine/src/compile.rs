@@ -2,6 +2,7 @@
 
 #[cfg(feature = "compiler")]
 mod adapt;
+mod bounds;
 pub(crate) mod bundle;
 pub(crate) mod cache;
 #[cfg(feature = "compiler")]

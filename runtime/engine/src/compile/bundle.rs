@@ -9,7 +9,14 @@ use wasmparser::{Chunk, Encoding, Parser, Payload};
 use crate::compile::program::{ImportsExports, LoadError};
 
 /// The most parts of a bundle: each has a linear memory, and an instance may have 32. More are refused.
-pub(crate) const PARTS_MAX: usize = 32;
+pub const PARTS_MAX: usize = 32;
+/// The list of parts and their links. This and the next limits bound the time that the node spends on a bundle.
+const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
+/// Imports of one part that its links may match, counted once for each link.
+const MATCHES_MAX: usize = 1024;
+/// Versions of one interface in a provider that are compared with an import, and the bytes of each.
+const VERSIONS_MAX: usize = 8;
+const VERSION_BYTES_MAX: usize = 64;
 
 /// A part with its links resolved.
 pub(crate) struct Member<'a> {
@@ -26,6 +33,9 @@ pub(crate) fn read(wasm: &[u8]) -> Result<Option<Vec<Member<'_>>>, LoadError> {
     let mut sections = sections(wasm);
     let Some(Section::Description(description)) = sections.next() else { return Ok(None) };
     let damaged = |why: String| LoadError::NotWasm { detail: format!("the bundle of components is damaged: {why}") };
+    if description.len() > DESCRIPTION_BYTES_MAX {
+        return Err(unlinkable(format!("the list of their links has more than {DESCRIPTION_BYTES_MAX} bytes")));
+    }
     let parts: Vec<Part> = serde_json::from_slice(description).map_err(|error| damaged(error.to_string()))?;
     if !(1..=PARTS_MAX).contains(&parts.len()) {
         return Err(unlinkable(format!("there are {} of them; the limit is {PARTS_MAX}", parts.len())));
@@ -59,8 +69,15 @@ pub(crate) fn unlinkable(why: impl std::fmt::Display) -> LoadError {
 
 /// The export that satisfies an import: the one with the same name, or else one of a compatible version.
 pub(crate) fn export_for<'a>(import: &str, provider: &'a ImportsExports) -> Option<&'a String> {
-    let compatible = |export: &&String| is_compatible(released_name(export), released_name(import));
-    provider.exports.get(import).or_else(|| provider.exports.iter().rfind(compatible))
+    provider.exports.get(import).or_else(|| {
+        let (interface, _) = import.split_once('@')?;
+        // `A` follows `@` in ASCII.
+        let versions = provider.exports.range(format!("{interface}@")..format!("{interface}A"));
+        versions.rev().take(VERSIONS_MAX).find(|export| {
+            export.len() <= interface.len() + VERSION_BYTES_MAX
+                && is_compatible(released_name(export), released_name(import))
+        })
+    })
 }
 
 fn resolve(
@@ -68,7 +85,7 @@ fn resolve(
     outside: &ImportsExports,
     earlier: &[Member<'_>],
 ) -> Result<BTreeMap<String, (usize, String)>, String> {
-    let mut providers = BTreeMap::new();
+    let (mut providers, mut count) = (BTreeMap::new(), 0);
     for Link { imports, part: index, export } in &part.links {
         let provider = earlier.get(*index).ok_or_else(|| format!("`{imports}` is linked to a part that is missing"))?;
         let label = &provider.part.label;
@@ -77,6 +94,10 @@ fn resolve(
             return Err(format!("{label} matches no import of {}", part.label));
         }
         for import in matched {
+            count += 1;
+            if count > MATCHES_MAX {
+                return Err(format!("the links of {} match more than {MATCHES_MAX} imports", part.label));
+            }
             let wanted = export.as_ref().unwrap_or(import);
             let export = match export_for(wanted, &provider.outside) {
                 Some(export) => export,

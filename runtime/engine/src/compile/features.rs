@@ -3,6 +3,7 @@
 use dhow_host::Wasi;
 use wasmparser::{BinaryReaderError, Parser, Payload, Validator, WasmFeatures};
 
+use crate::compile::bounds;
 use crate::compile::linkers::settings;
 use crate::compile::program::{self, LoadError};
 use crate::compile::target::Target;
@@ -13,6 +14,7 @@ pub fn check(wasm: &[u8]) -> Result<(), LoadError> {
     if let Some(detail) = program::non_wasm_reason(wasm) {
         return Err(LoadError::NotWasm { detail });
     }
+    bounds::check(wasm)?;
     let Err(unsupported) = Validator::new_with_features(node_features(wasm)?).validate_all(wasm) else {
         return refuse_shared_memory(wasm);
     };

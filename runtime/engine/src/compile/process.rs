@@ -27,7 +27,7 @@ use crate::compile::target::{CodeSettings, Target};
 
 /// The largest program that is read: a guard against filling memory, far above the biggest seen (a JavaScript engine
 /// with its program, 13 MiB).
-const WASM_BYTES_MAX: u64 = 256 << 20;
+pub const WASM_BYTES_MAX: u64 = 256 << 20;
 /// How long the parent waits beyond the child's own time: then the child hangs, and is killed.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How often the parent checks whether the compile has been canceled.

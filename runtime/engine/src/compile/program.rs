@@ -19,7 +19,7 @@ use wasmtime_wasi::{p2::bindings as p2, p3::bindings as p3};
 use crate::compile::linkers::EngineFamily;
 use crate::compile::target::Code;
 use crate::compile::type_imports::TypeImports;
-use crate::compile::{bundle, interfaces};
+use crate::compile::{bounds, bundle, interfaces};
 use crate::serve::handler::ProxyPre;
 
 /// The module that preview 1 functions are imported from.
@@ -391,10 +391,11 @@ impl ImportsExports {
 
     /// Reads a file without looking into a bundle.
     pub(crate) fn read_one(wasm: &[u8]) -> Result<Self, LoadError> {
-        match non_wasm_reason(wasm) {
-            Some(detail) => Err(LoadError::NotWasm { detail }),
-            None => Self::read(wasm).map_err(|e| LoadError::NotWasm { detail: damaged(&e, wasm.len()) }),
+        if let Some(detail) = non_wasm_reason(wasm) {
+            return Err(LoadError::NotWasm { detail });
         }
+        bounds::check(wasm)?;
+        Self::read(wasm).map_err(|e| LoadError::NotWasm { detail: damaged(&e, wasm.len()) })
     }
 
     fn read(wasm: &[u8]) -> Result<Self, wasmparser::BinaryReaderError> {
@@ -405,7 +406,7 @@ impl ImportsExports {
         for payload in Parser::new(0).parse_all(wasm) {
             let payload = payload?;
             if depth == 0 {
-                types.note(&payload)?;
+                types.note(wasm, &payload)?;
             }
             match payload {
                 Payload::CustomSection(section) => has_metadata |= section.name().starts_with(interfaces::METADATA),

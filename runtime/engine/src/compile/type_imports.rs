@@ -4,9 +4,14 @@
 use std::collections::BTreeSet;
 
 use wasmparser::{
-    BinaryReaderError, ComponentAlias, ComponentExternalKind, ComponentOuterAliasKind, ComponentType, ComponentTypeRef,
-    InstanceTypeDeclaration, Payload, TypeBounds,
+    BinaryReader, BinaryReaderError, ComponentAlias, ComponentExternalKind, ComponentOuterAliasKind, ComponentType,
+    ComponentTypeDeclaration, ComponentTypeRef, Payload, TypeBounds,
 };
+
+/// The first byte of a component type, of an instance type, and of a declaration of a type inside one of them.
+const COMPONENT_TYPE: u8 = 0x41;
+const INSTANCE_TYPE: u8 = 0x42;
+const TYPE_DECLARATION: u8 = 0x01;
 
 /// Follows the outermost sections of a component.
 #[derive(Default)]
@@ -17,11 +22,13 @@ pub(crate) struct TypeImports {
 }
 
 impl TypeImports {
-    pub(crate) fn note(&mut self, payload: &Payload<'_>) -> Result<(), BinaryReaderError> {
+    pub(crate) fn note(&mut self, wasm: &[u8], payload: &Payload<'_>) -> Result<(), BinaryReaderError> {
         match payload {
             Payload::ComponentTypeSection(section) => {
-                for ty in section.clone() {
-                    self.types.push(matches!(ty?, ComponentType::Instance(instance) if has_only_types(&instance)));
+                let range = section.range();
+                let mut reader = BinaryReader::new(wasm.get(range.clone()).unwrap_or_default(), range.start);
+                for _ in 0..reader.read_var_u32()? {
+                    self.types.push(read_type(&mut reader)?);
                 }
             }
             Payload::ComponentAliasSection(section) => {
@@ -58,11 +65,31 @@ impl TypeImports {
     }
 }
 
-/// Whether an instance has no functions and defines no resources. An empty one is judged by its name instead.
-fn has_only_types(declarations: &[InstanceTypeDeclaration<'_>]) -> bool {
-    let is_type = |declaration: &InstanceTypeDeclaration<'_>| match declaration {
-        InstanceTypeDeclaration::Export { ty, .. } => matches!(ty, ComponentTypeRef::Type(TypeBounds::Eq(_))),
-        _ => true,
-    };
-    !declarations.is_empty() && declarations.iter().all(is_type)
+/// Reads a type, and returns whether it is an instance that has no functions and defines no resources. An empty one is
+/// judged by its name instead.
+///
+/// `wasmparser` reads nested types by unbounded recursion, so that a small file would overflow the node's stack.
+fn read_type(reader: &mut BinaryReader<'_>) -> Result<bool, BinaryReaderError> {
+    let is_instance = reader.clone().read_u8()? == INSTANCE_TYPE;
+    let mut declarations = begin_type(reader)?;
+    let mut only_types = is_instance && declarations > 0;
+    while declarations > 0 {
+        declarations -= 1;
+        if reader.clone().read_u8()? == TYPE_DECLARATION {
+            reader.read_u8()?;
+            declarations += begin_type(reader)?;
+        } else if let ComponentTypeDeclaration::Export { ty, .. } = reader.read::<ComponentTypeDeclaration<'_>>()? {
+            only_types &= matches!(ty, ComponentTypeRef::Type(TypeBounds::Eq(_)));
+        }
+    }
+    Ok(only_types)
+}
+
+/// Reads a type up to its declarations, and returns their number.
+fn begin_type(reader: &mut BinaryReader<'_>) -> Result<u64, BinaryReaderError> {
+    if matches!(reader.clone().read_u8()?, COMPONENT_TYPE | INSTANCE_TYPE) {
+        reader.read_u8()?;
+        return reader.read_var_u32().map(u64::from);
+    }
+    reader.read::<ComponentType<'_>>().map(|_| 0)
 }
