@@ -30,6 +30,11 @@ apiVersion: v1
 kind: Pod
 metadata: {name: ambiguous}
 spec: {containers: [{name: main, image: 'main:1.0'}, {name: one, image: 'stock:1.0'}, {name: two, image: 'stock:1.0'}]}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: init}
+spec: {initContainers: [{name: stock, image: 'stock:1.0'}], containers: [{name: main, image: 'main:1.0'}]}
 ";
 
 #[test]
@@ -44,6 +49,7 @@ fn a_container_imports_what_exactly_one_other_exports() {
         (&["get", "pod", "linked", "-o", "jsonpath={.status.phase}"][..], "Succeeded"),
         (&["get", "events", "-o", "json"], "LibrarySettingsUnused"),
         (&["get", "pod", "ambiguous", "-o", "json"], "which both `one` and `two` export"),
+        (&["get", "pod", "init", "-o", "json"], "exports no entry point"),
     ] {
         eventually(|| Some(cluster.dhow(args)).filter(|found| !found.contains(expected)).map_or(Ok(()), Err));
     }

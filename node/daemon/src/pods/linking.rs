@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, PullFault, StartFault, spec};
-use dhow_engine::{PodComponent, PodProgram, Program, link_in_pod};
+use dhow_engine::{PARTS_MAX, PodComponent, PodProgram, Program, WASM_BYTES_MAX, link_in_pod};
 use dhow_files::Access;
 use dhow_image::Image;
 use dhow_types::Chain;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use crate::pods::images::PullRequest;
 use crate::pods::start::event;
@@ -17,6 +17,9 @@ use crate::shared::Shared;
 
 /// The linked program, in the directory of the attempt. Guests cannot reach it there.
 const FILE: &str = "linked.wasm";
+
+/// Linking holds the programs of a Pod in the node's memory, so one container is linked at a time.
+static LINKING: Semaphore = Semaphore::const_new(1);
 
 /// The program of a container that is to be started. `dir` is the directory of its attempt.
 pub(crate) async fn program(
@@ -30,17 +33,27 @@ pub(crate) async fn program(
         Err(StartFault::Create(why)) if image.defaults.spin.is_none() && others(pod, at).next().is_some() => why,
         loaded => return loaded,
     };
+    if others(pod, at).count() >= PARTS_MAX {
+        return Err(StartFault::Create(format!("{alone}; a Pod with more than {PARTS_MAX} containers is not linked")));
+    }
     let mut files = vec![(at.container.to_string(), image.path.clone())];
     for other in others(pod, at) {
         let unavailable = |why| StartFault::Create(format!("{alone}; container `{}` has no image: {why}", other.name));
         files.push((other.name.clone(), image_of(shared, (pod, at), other).await.map_err(unavailable)?.path));
     }
     let path = dir.join(FILE);
+    let turn = LINKING.acquire().await.expect("the semaphore is never closed");
     let linking = tokio::task::spawn_blocking({
-        let path = path.clone();
-        move || link(&files, &path)
+        let (path, alone) = (path.clone(), alone.clone());
+        move || {
+            let _turn = turn;
+            link(&files, &path, &alone)
+        }
     });
     let linked = linking.await.map_err(|err| StartFault::Run(err.to_string()))??;
+    // Nothing imports from an ordinary init container, and one that idles would keep its Pod from starting.
+    let is_importable = importable(pod).any(|container| container.name == *at.container);
+    let linked = linked.filter(|linked| is_importable || !linked.is_library);
     let Linked { digest, is_library } = linked.ok_or(StartFault::Create(alone))?;
     if is_library && spec::container(pod, &at.container).is_some_and(has_own_settings) {
         let message = format!(
@@ -53,13 +66,17 @@ pub(crate) async fn program(
     shared.images.program_for(at, &Image { digest, path, ..image.clone() }, answers).await
 }
 
-/// The Pod's other containers and sidecars.
-fn others<'a>(pod: &'a Pod, at: &'a ContainerRef) -> impl Iterator<Item = &'a Container> {
-    let all = pod.spec.iter().flat_map(|spec| {
+/// The Pod's containers and sidecars.
+fn importable(pod: &Pod) -> impl Iterator<Item = &Container> {
+    pod.spec.iter().flat_map(|spec| {
         let init_containers = spec.init_containers.iter().flatten();
         init_containers.filter(|init| init.restart_policy.as_deref() == Some("Always")).chain(&spec.containers)
-    });
-    all.filter(|container| container.name != *at.container)
+    })
+}
+
+/// Those of them that are not this one.
+fn others<'a>(pod: &'a Pod, at: &'a ContainerRef) -> impl Iterator<Item = &'a Container> {
+    importable(pod).filter(|container| container.name != *at.container)
 }
 
 /// The image of another container, which is pulled if that container has not come so far.
@@ -84,9 +101,15 @@ struct Linked {
     is_library: bool,
 }
 
-/// Links the first of these programs to the others, and writes the result to `path`. Blocks.
-fn link(files: &[(String, PathBuf)], path: &Path) -> Result<Option<Linked>, StartFault> {
+/// Links the first of these programs to the others, and writes the result to `path`. `alone` is why it cannot
+/// run by itself. Blocks.
+fn link(files: &[(String, PathBuf)], path: &Path, alone: &str) -> Result<Option<Linked>, StartFault> {
     let failed = |err: io::Error| StartFault::Run(format!("linking the Pod's components: {err}"));
+    let sizes = files.iter().map(|(_, path)| path.metadata().map(|metadata| metadata.len()));
+    if sizes.sum::<io::Result<u64>>().map_err(failed)? > WASM_BYTES_MAX {
+        let why = format!("{alone}; a Pod whose programs total more than {} MiB is not linked", WASM_BYTES_MAX >> 20);
+        return Err(StartFault::Create(why));
+    }
     let contents = files.iter().map(|(_, path)| std::fs::read(path)).collect::<Result<Vec<_>, _>>().map_err(failed)?;
     let components = files.iter().zip(&contents).map(|((container, _), wasm)| PodComponent { container, wasm });
     let components: Vec<_> = components.collect();
