@@ -25,6 +25,8 @@ pub(crate) const ROWS: &[Row] =
 const BODY_BYTES_MAX: usize = 128 << 20;
 /// The most headers that a guest's message may have, well below the capacity of a `HeaderMap`. More are an error.
 const HEADERS_MAX: usize = 1024;
+/// The most bytes in their names and values, as in `wasi:http`. They may all point to the same memory of the guest.
+const HEADERS_BYTES_MAX: usize = 128 << 10;
 
 #[derive(Clone, Copy, PartialEq, ComponentType, Lift, Lower)]
 #[component(enum)]
@@ -95,6 +97,9 @@ fn from_pairs(pairs: Headers) -> Result<HeaderMap, String> {
     if pairs.len() > HEADERS_MAX {
         return Err(format!("it has more than {HEADERS_MAX} headers"));
     }
+    if pairs.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > HEADERS_BYTES_MAX {
+        return Err(format!("its headers have more than {HEADERS_BYTES_MAX} bytes"));
+    }
     let mut headers = HeaderMap::new();
     for (name, value) in pairs {
         let name = HeaderName::try_from(name).map_err(|_| "a header has an invalid name".to_owned())?;
@@ -136,4 +141,17 @@ async fn read_body(
         bytes.extend_from_slice(&chunk);
     }
     Ok(Ok(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headers_are_limited_in_number_and_size() {
+        for (count, bytes, is_accepted) in [(1024, 127, true), (1025, 1, false), (1024, 128, false)] {
+            let pairs = vec![("a".to_owned(), "b".repeat(bytes)); count];
+            assert_eq!(from_pairs(pairs).is_ok(), is_accepted, "{count} of {bytes} bytes");
+        }
+    }
 }

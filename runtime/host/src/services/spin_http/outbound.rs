@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
 use url::{Position, Url};
-use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Linker, Lower};
+use wasmtime::{ResourceLimiterAsync, StoreContextMut};
 use wasmtime_wasi_http::{Error, WasiBody, WasiHttpView};
 
 use super::{Method, Request, Response, from_pairs, full_body, read_body, to_pairs};
@@ -40,7 +40,11 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
     let mut interface = linker.instance(INTERFACE)?;
     interface.func_wrap_async("send-request", |mut store: StoreContextMut<'_, Guest>, (request,): (Request,)| {
         Box::new(async move {
-            let (head, body) = match send(store.data_mut(), request).await {
+            let mut meter = store.data().memory.for_buffer();
+            meter.memory_growing(0, request.body.as_ref().map_or(0, Vec::len), None).await?;
+            let sent = send(store.data_mut(), request).await;
+            drop(meter);
+            let (head, body) = match sent {
                 Ok(response) => response.into_parts(),
                 Err(error) => return Ok((Err(error),)),
             };
@@ -53,7 +57,9 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
 }
 
 async fn send(guest: &mut Guest, request: Request) -> Result<http::Response<WasiBody>, HttpError> {
-    let Request { mut method, uri, headers, params: _, body } = request;
+    let Request { mut method, uri, headers, params, body } = request;
+    // They are unused and can be large, so they must not be held while the request waits.
+    drop(params);
     let absolute = if uri.starts_with('/') { format!("{OWN_ORIGIN}{uri}") } else { uri };
     let mut url = Url::parse(&absolute).map_err(|_| HttpError::InvalidUrl)?;
     let mut headers = from_pairs(headers).map_err(|_| HttpError::RuntimeError)?;
