@@ -10,6 +10,7 @@ use dhow_switch::PodIdentity;
 use dhow_testing::{Server, ServerKind, ServerOptions};
 use dhow_types::Uid;
 use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::brokers::{logged, running, script, trusting};
 use crate::rig::{Net, load, memory_limit, output, spec, start, until};
@@ -134,7 +135,7 @@ async fn messages_stay_in_their_namespace_and_obey_network_policies() {
         ips: IpAddr::from([10, 64, 0, 9]).into(),
         ..net.pod(2).identity().clone()
     });
-    start(&load("subscriber").await, env("subscriptions=foreign"), foreign).running().await.unwrap();
+    start(&load("subscriber").await, env("subscriptions=foreign"), foreign.clone()).running().await.unwrap();
     set_workload(&net, 2, "publisher");
     set_workload(&net, 3, "worker");
     let _worker = running(&net, 3, "subscriber", env("NAME=worker subscriptions=work")).await;
@@ -142,11 +143,33 @@ async fn messages_stay_in_their_namespace_and_obey_network_policies() {
     set_endpoints(&net, &[3, 9]);
     // A reply needs no connection to the requester.
     net.deny_ingress("publisher");
-    script(&net, 2, &[("request work x 60000", "worker x"), ("request foreign x 60000", "no responders")]).await;
+    script(
+        &net,
+        2,
+        &[("request work x 60000", "worker x"), ("request foreign x 60000", "not a Pod of this namespace")],
+    )
+    .await;
+    let mut stream = foreign.connect(([10, 64, 0, 3], MESSAGING_PORT).into()).await.unwrap();
+    assert!(stream.read_u8().await.is_err());
     net.deny_ingress("worker");
     let _other = running(&net, 4, "brokers", spec(&[])).await;
     script(&net, 4, &[("request work x 60000", "no responders")]).await;
     script(&net, 2, &[("request work x 60000", "Err")]).await;
+}
+
+#[tokio::test]
+async fn a_connection_that_a_publisher_opened_brings_it_only_replies() {
+    let net = Net::new();
+    let _both = running(&net, 2, "brokers3", env("subscriptions=private")).await;
+    let listener = net.pod(3).listen(([10, 64, 0, 3], MESSAGING_PORT).into(), 1).unwrap();
+    set_endpoints(&net, &[3]);
+    let subscriber = async {
+        let mut stream = BufReader::new(listener.accept().await.unwrap());
+        stream.write_all(b"INFO {\"pod\":\"p\",\"subscriptions\":[]}\r\nMSG private 1 1\r\nx\r\n").await.unwrap();
+        stream.lines().next_line().await.unwrap().unwrap()
+    };
+    let (answer, ()) = tokio::join!(subscriber, script(&net, 2, &[("send other x", "Ok")]));
+    assert_eq!(answer, "-ERR only replies are accepted");
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ use crate::events::Event;
 use crate::services::broker::Budget;
 
 /// The subscription number of a reply.
-const REPLY: u64 = 0;
+pub(super) const REPLY: u64 = 0;
 /// Pods that publish to one Pod. Further connections wait in the backlog, and are then refused.
 const PUBLISHERS_MAX: usize = 1024;
 const BACKLOG: usize = 128;
@@ -235,11 +235,16 @@ async fn accept(hub: Weak<Hub>) {
     }
 }
 
+/// Whether the other end of a connection is a Pod of this namespace.
+pub(super) async fn is_same_namespace(net: &PodNet, stream: &Stream) -> bool {
+    net.caller(stream).await.is_some_and(|other| other.namespace == net.identity().namespace)
+}
+
 /// Serves a connection if it comes from a Pod of the same namespace.
 async fn serve(hub: Weak<Hub>, stream: Stream) {
     let parts = hub.upgrade().map(|hub| (hub.net.clone(), hub.reading.clone(), hub.announcement.subscribe()));
     let Some((net, reading, mut announcement)) = parts else { return };
-    if net.caller(&stream).await.is_none_or(|caller| caller.namespace != net.identity().namespace) {
+    if !is_same_namespace(&net, &stream).await {
         return;
     }
     let (link, driver) = Link::new();

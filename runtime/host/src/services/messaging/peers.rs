@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::hub::Hub;
+use super::hub::{Hub, REPLY, is_same_namespace};
 use super::link::{Incoming, Link, TIMEOUT};
 use super::subject::Subscription;
 use super::{Failure, PORT};
@@ -128,14 +128,21 @@ async fn run(
             Some(announcement) => State::Connected(link.clone(), Arc::new(announcement)),
             None => State::Unreachable("it is not a subscriber".to_owned()),
         })),
-        (Incoming::Message { subscription, message }, Some(hub)) => hub.receive(&link, subscription, message),
+        (Incoming::Message { subscription: REPLY, message }, Some(hub)) => hub.receive(&link, REPLY, message),
+        // Ingress policies have not judged this connection, so it must not lead to this Pod's subscribers.
+        (Incoming::Message { .. }, _) => link.post("-ERR only replies are accepted"),
         _ => {}
     };
     let connect = async {
-        match net.connect(SocketAddr::new(ip, PORT)).await {
-            Ok(stream) => driver.run(BufReader::new(Box::new(stream)), reading, handle).await,
-            Err(error) => error.to_string(),
+        let stream = match net.connect(SocketAddr::new(ip, PORT)).await {
+            Ok(stream) => stream,
+            Err(error) => return error.to_string(),
+        };
+        // An endpoint can be out of date, and its address may belong to another Pod by now.
+        if !is_same_namespace(net, &stream).await {
+            return "it is not a Pod of this namespace".to_owned();
         }
+        driver.run(BufReader::new(Box::new(stream)), reading, handle).await
     };
     let silent = async {
         let mut states = state.subscribe();
