@@ -148,6 +148,8 @@ pub(crate) struct Services {
     pub(crate) variables: Option<Box<Variables>>,
     #[cfg(feature = "otel")]
     pub(crate) spans: dhow_spans::Tracer,
+    #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
+    pub(crate) memory: Arc<MemoryAccount>,
     /// Connection pools and the like.
     pub(crate) state: State,
 }
@@ -199,6 +201,8 @@ impl Template {
                 variables: spin_variables,
                 #[cfg(feature = "otel")]
                 spans,
+                #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
+                memory: accounts.memory.clone(),
                 state: State::default(),
             }),
             environment: Arc::new(Environment {

@@ -13,13 +13,15 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use url::Url;
 
+use crate::accounts::memory::{self, MemoryAccount, MemoryMeter};
+use crate::guest::Services;
 use crate::services::dial::{DialError, Dialer};
 
 pub(crate) use link::define;
 
 /// Host memory that the broker calls of one program may hold together: their arguments and replies. Spin allows as much
 /// for one reply. A call that needs more fails.
-const BUDGET_BYTES: usize = 128 << 20;
+pub(crate) const BUDGET_BYTES: usize = 128 << 20;
 /// What a call or a queued message costs in addition to its data, so that their number is bounded too.
 const CALL_BYTES: usize = 2 << 10;
 /// Longer addresses are refused, because pools keep them.
@@ -111,38 +113,49 @@ pub(crate) async fn read_line(reader: &mut BufReader<impl AsyncRead + Unpin>, ma
     }
 }
 
-/// The host memory that a program's broker calls may hold.
-#[derive(Clone)]
-pub(crate) struct Budget(Arc<Semaphore>);
-
-/// A part of a [`Budget`], which is returned on drop.
-pub(crate) struct Charge(OwnedSemaphorePermit);
-
-#[derive(Debug, thiserror::Error)]
-#[error("the program's broker requests and replies exceed the limit of {} MiB", BUDGET_BYTES >> 20)]
-pub(crate) struct OverBudget;
-
-impl Default for Budget {
-    fn default() -> Self {
-        Self::new(BUDGET_BYTES)
-    }
+/// Host memory for broker calls or for queued messages. The node counts it, and it cannot exceed the container's limit.
+///
+/// It has an account of its own: messages that filled the container's would leave no room for their handlers.
+pub(crate) struct Budget {
+    bytes: Arc<Semaphore>,
+    meter: MemoryMeter,
 }
 
+/// A part of a [`Budget`], which is returned on drop.
+pub(crate) struct Charge {
+    bytes: OwnedSemaphorePermit,
+    counted: memory::Charge,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the program's broker requests and replies exceed the limit of {} MiB or its memory limit", BUDGET_BYTES >> 20)]
+pub(crate) struct OverBudget;
+
 impl Budget {
-    pub(crate) fn new(bytes: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes)))
+    pub(crate) fn new(bytes: usize, container: &MemoryAccount) -> Self {
+        Self { bytes: Arc::new(Semaphore::new(bytes)), meter: MemoryMeter::new(container.reserve()) }
+    }
+
+    /// The budget for the calls of a program.
+    pub(crate) fn of(services: &Services) -> Arc<Self> {
+        services.state.get_or_init(|| Self::new(BUDGET_BYTES, &services.memory))
     }
 
     /// Charges a call that holds this many bytes.
     pub(crate) fn charge(&self, bytes: usize) -> Result<Charge, OverBudget> {
-        take(&self.0, bytes.saturating_add(CALL_BYTES)).map(Charge)
+        let mut charge = Charge { bytes: take(&self.bytes, 0)?, counted: self.meter.charge() };
+        charge.grow(bytes.saturating_add(CALL_BYTES))?;
+        Ok(charge)
     }
 }
 
 impl Charge {
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), OverBudget> {
-        let more = take(self.0.semaphore(), bytes)?;
-        self.0.merge(more);
+        let more = take(self.bytes.semaphore(), bytes)?;
+        if !self.counted.resize(self.bytes.num_permits() + bytes) {
+            return Err(OverBudget);
+        }
+        self.bytes.merge(more);
         Ok(())
     }
 
@@ -164,6 +177,12 @@ impl Charge {
 fn take(budget: &Arc<Semaphore>, bytes: usize) -> Result<OwnedSemaphorePermit, OverBudget> {
     let bytes = u32::try_from(bytes).map_err(|_| OverBudget)?;
     budget.clone().try_acquire_many_owned(bytes).map_err(|_| OverBudget)
+}
+
+/// The account of a container that is alone on its node.
+#[cfg(test)]
+pub(crate) fn account(limit: Option<u64>) -> Arc<MemoryAccount> {
+    MemoryAccount::new(&Arc::default(), memory::MemoryBounds { request: None, limit }, None)
 }
 
 #[cfg(test)]
@@ -188,7 +207,7 @@ mod tests {
 
     #[test]
     fn charges_share_the_budget_and_return_it() {
-        let budget = Budget::default();
+        let budget = Budget::new(BUDGET_BYTES, &account(None));
         let mut first = budget.charge(BUDGET_BYTES / 2).unwrap();
         assert!(budget.charge(BUDGET_BYTES / 2).is_err());
         assert!(first.grow(usize::MAX).is_err());
@@ -196,5 +215,16 @@ mod tests {
         assert!(budget.charge(0).is_err());
         drop(first);
         assert!(budget.charge(BUDGET_BYTES / 2).is_ok());
+    }
+
+    #[test]
+    fn a_budget_stays_within_the_memory_limit_and_takes_none_from_instances() {
+        let container = account(Some(1 << 20));
+        let budget = Budget::new(BUDGET_BYTES, &container);
+        let mut charge = budget.charge(1 << 19).unwrap();
+        assert!(charge.grow(1 << 19).is_err());
+        assert_eq!(container.held(), 0);
+        drop(charge);
+        assert!(budget.charge(1 << 19).is_ok());
     }
 }

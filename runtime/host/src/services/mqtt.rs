@@ -109,7 +109,7 @@ impl Publisher {
         let checked = services.dialer.check(login.endpoint.scheme, &login.endpoint.host, login.endpoint.port);
         // Spin's conformance tests expect these words.
         checked.map_err(|_| Error::ConnectionFailed(format!("address {address} is not permitted")))?;
-        let _charge = services.state.get_or_init(Budget::default).charge(login.size())?;
+        let _charge = Budget::of(services).charge(login.size())?;
         let publisher = Arc::new(Self { services: services.clone(), login, turn: Default::default(), _charge });
         if publisher.login.client_id.is_empty() {
             return Ok(publisher);
@@ -126,7 +126,7 @@ impl Publisher {
 
     async fn publish(self: Arc<Self>, topic: String, payload: Vec<u8>, qos: Qos) -> Result<(), Error> {
         let Services { dialer, state, .. } = &*self.services;
-        let _charge = state.get_or_init(Budget::default).charge(topic.len() + payload.len())?;
+        let _charge = Budget::of(&self.services).charge(topic.len() + payload.len())?;
         let publication = Publication::new(&topic, payload, qos)?;
         let busy = |_| Error::ConnectionFailed(format!("earlier messages took more than {} s", TIMEOUT.as_secs()));
         let _turn = tokio::time::timeout(TIMEOUT, self.turn.lock()).await.map_err(busy)?;

@@ -23,7 +23,7 @@ const ENDPOINT_GRACE: Duration = Duration::from_secs(15);
 pub(super) struct Client {
     /// The error is why the container's settings name no usable broker.
     backend: Result<Backend, String>,
-    pub(super) budget: Budget,
+    pub(super) budget: Arc<Budget>,
 }
 
 enum Backend {
@@ -34,16 +34,16 @@ enum Backend {
 impl Client {
     /// The client of this container.
     pub(super) fn of(services: &Services, variables: &[(String, String)]) -> Arc<Self> {
-        let budget = services.state.get_or_init(Budget::default);
+        let budget = Budget::of(services);
         services.state.get_or_init(|| {
             let backend = match variable(variables, NATS_URL) {
                 // Its manifest could not restrict it.
                 _ if services.dialer.grants.is_spin() => Err("Spin components cannot use messaging".to_owned()),
                 Some(address) => (Nats::new(address, services.dialer.clone()).map(|nats| Backend::Nats(nats.into())))
                     .map_err(|error| format!("`{NATS_URL}` is invalid: {error}")),
-                None => Ok(Backend::Cluster(Hub::of(&services.dialer.net))),
+                None => Ok(Backend::Cluster(Hub::of(&services.dialer.net, &services.memory))),
             };
-            Self { backend, budget: Budget::clone(&budget) }
+            Self { backend, budget }
         })
     }
 
@@ -102,7 +102,7 @@ pub(crate) async fn subscribe(template: &Template, log: Notes) -> Result<Option<
         log("`admission_wait` has no effect: messages wait in the queue until they are handled");
     }
     let name = format!("subscription `{}`", subscription.patterns.join(","));
-    let (queue, events) = Queue::new(log.clone());
+    let (queue, events) = Queue::new(template.memory(), log.clone());
     Ok(Some(match Client::of(template.services(), variables).backend.as_ref()? {
         Backend::Nats(nats) => {
             let (nats, queue, name) = (nats.clone(), Arc::new(queue), format!("{name} at {}", nats.endpoint));

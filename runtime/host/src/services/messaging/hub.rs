@@ -27,6 +27,7 @@ use super::peers::{Announcement, Peers};
 use super::queues::{INBOX_PREFIX, Inboxes, Queue};
 use super::subject::{Subscription, is_subject, plan_deliveries};
 use super::{Failure, MESSAGE_BYTES_MAX, PORT};
+use crate::accounts::memory::MemoryAccount;
 use crate::events::Event;
 use crate::services::broker::Budget;
 
@@ -76,8 +77,8 @@ enum Target {
 pub(super) struct Subscribed(Arc<Hub>, u64);
 
 impl Hub {
-    /// The hub of this Pod.
-    pub(super) fn of(net: &PodNet) -> Arc<Self> {
+    /// The hub of this Pod. The container that creates it pays for the replies that it forwards.
+    pub(super) fn of(net: &PodNet, memory: &MemoryAccount) -> Arc<Self> {
         net.shared(|| Self {
             net: net.clone(),
             inboxes: Inboxes::new(),
@@ -88,7 +89,7 @@ impl Hub {
             peers: Peers::default(),
             return_routes: Mutex::default(),
             reading: Arc::new(Semaphore::new(2 * MESSAGE_BYTES_MAX)),
-            forwarding: Budget::new(2 * MESSAGE_BYTES_MAX),
+            forwarding: Budget::new(2 * MESSAGE_BYTES_MAX, memory),
             turns: std::array::from_fn(|_| AtomicUsize::new(0)),
         })
     }

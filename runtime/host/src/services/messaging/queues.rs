@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::Failure;
+use crate::accounts::memory::MemoryAccount;
 use crate::events::Event;
 use crate::guest::Notes;
 use crate::services::broker::{Budget, Charge};
@@ -34,9 +35,9 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(log: Notes) -> (Self, mpsc::Receiver<Event>) {
+    pub(super) fn new(memory: &MemoryAccount, log: Notes) -> (Self, mpsc::Receiver<Event>) {
         let (events, receiver) = mpsc::channel(QUEUED_MAX);
-        (Self { events, budget: Budget::new(QUEUED_BYTES_MAX), log, refused: Mutex::default() }, receiver)
+        (Self { events, budget: Budget::new(QUEUED_BYTES_MAX, memory), log, refused: Mutex::default() }, receiver)
     }
 
     /// Returns whether the message was queued. It never waits.
@@ -52,8 +53,8 @@ impl Queue {
         if reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
             *reported = Some(Instant::now());
             (self.log)(&format!(
-                "the message queue is full ({QUEUED_MAX} messages or {} MiB) because the handler is too slow; \
-                 messages refused so far: {count}",
+                "the message queue is full ({QUEUED_MAX} messages, {} MiB or the memory limit) because the handler is \
+                 too slow; messages refused so far: {count}",
                 QUEUED_BYTES_MAX >> 20
             ));
         }
@@ -130,13 +131,15 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::services::broker::account;
 
     #[test]
     fn a_queue_is_bounded_by_count_and_size_and_logs_once() {
         for (size, expected) in [(0, QUEUED_MAX), (15 << 20, 4)] {
             let lines = Arc::new(AtomicU64::new(0));
             let counted = lines.clone();
-            let (queue, mut events) = Queue::new(Arc::new(move |_| _ = counted.fetch_add(1, Ordering::Relaxed)));
+            let (queue, mut events) =
+                Queue::new(&account(None), Arc::new(move |_| _ = counted.fetch_add(1, Ordering::Relaxed)));
             let message = Event { body: vec![0; size].into(), ..Event::default() };
             assert_eq!((0..expected + 3).filter(|_| queue.offer(message.clone())).count(), expected);
             assert_eq!(lines.load(Ordering::Relaxed), 1);

@@ -174,10 +174,12 @@ mod tests {
     use tokio::io::BufReader;
 
     use super::*;
+    use crate::services::broker::{BUDGET_BYTES, account};
 
     #[tokio::test(start_paused = true)]
     async fn replies_are_bounded_in_size_and_time() {
         let nested = |depth| "*1\r\n".repeat(depth) + ":1\r\n";
+        let budget = Budget::new(BUDGET_BYTES, &account(None));
         let long_line = "+".repeat(LINE_BYTES_MAX + 3);
         for (reply, expected) in [
             ("*3\r\n$2\r\n\r\n\r\n*-1\r\n%1\r\n+a\r\n:1\r\n", "array("),
@@ -192,7 +194,7 @@ mod tests {
             let (client, mut server) = tokio::io::duplex(1 << 20);
             server.write_all(reply.as_bytes()).await.unwrap();
             let mut connection = Connection(BufReader::new(Box::new(client)));
-            let result = connection.call(&redis::cmd("PING"), &mut Budget::default().charge(0).unwrap()).await;
+            let result = connection.call(&redis::cmd("PING"), &mut budget.charge(0).unwrap()).await;
             let shown = result.map_or_else(|error| error.to_string(), |value| format!("{value:?}"));
             assert!(shown.contains(expected), "{reply:.40}: {shown}");
         }

@@ -27,7 +27,7 @@ struct State {
 
 impl Session {
     pub(super) async fn open(services: Arc<Services>, address: String) -> Result<Self, Failure> {
-        let budget = services.state.get_or_init(Budget::default);
+        let budget = Budget::of(&services);
         let _charge = budget.charge(address.len())?;
         let address = Address::parse(&address)?;
         services.dialer.check(address.endpoint.scheme, &address.endpoint.host, address.endpoint.port)?;

@@ -12,7 +12,7 @@ use super::{Error, UnversionedError};
 use crate::events::{Event, Export, Kind, Source, call_blocking, call_concurrent, reconnect, typecheck};
 use crate::guest::{Notes, Services};
 use crate::link::Wasi;
-use crate::services::broker::Budget;
+use crate::services::broker::{BUDGET_BYTES, Budget};
 
 /// After this much silence the server is pinged, to detect a connection that died without being closed.
 const PING_AFTER: Duration = Duration::from_secs(30);
@@ -54,7 +54,8 @@ pub(crate) async fn subscribe(
     let name = format!("Redis channel `{channel}`");
     let address = Address::parse(address).map_err(|error| format!("subscribing to {name} failed: {error}"))?;
     let name = format!("{name} at {}", address.endpoint);
-    let subscription = Subscription { services, address, channel, budget: Budget::default() };
+    let budget = Budget::new(BUDGET_BYTES, &services.memory);
+    let subscription = Subscription { services, address, channel, budget };
     let connection = subscription.connect().await.map_err(|error| format!("subscribing to {name} failed: {error}"))?;
     let (sender, events) = mpsc::channel(1);
     Ok(Source::new(name.clone(), 1, events, |stop| async move {
