@@ -101,6 +101,8 @@ pub(crate) fn is_quiet(wire: &mut Wire) -> bool {
 
 /// Reads a line of at most `max` bytes, and returns it without its CRLF.
 pub(crate) async fn read_line(reader: &mut BufReader<impl AsyncRead + Unpin>, max: usize) -> io::Result<Vec<u8>> {
+    // A connection between Pods never makes its reader yield, and a server may never pause.
+    tokio::task::coop::consume_budget().await;
     let mut line = Vec::new();
     reader.take(max as u64 + 2).read_until(b'\n', &mut line).await?;
     if line.ends_with(b"\r\n") {
@@ -203,6 +205,14 @@ mod tests {
             let shown = parsed.map(|(it, _)| format!("{it} `{}` {:?}", it.user, it.password));
             assert_eq!(shown.unwrap_or_else(|error| error), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn reading_endless_lines_lets_other_tasks_run() {
+        let lines = "+OK\r\n".repeat(10_000);
+        let mut reader = BufReader::new(lines.as_bytes());
+        let read = async { while read_line(&mut reader, 3).await.is_ok() {} };
+        assert!(read.now_or_never().is_none());
     }
 
     #[test]

@@ -159,8 +159,9 @@ impl Driver {
         let ended = tokio::select! {
             biased;
             () = self.link.0.closing.notified() => Ok(()),
-            ended = read(&self.link, BufReader::new(reader), reading, handle) => ended,
+            // Writing comes first, because a flood of messages uses up the task's turn.
             ended = write(&mut self.unwritten, BufWriter::new(writer)) => ended,
+            ended = read(&self.link, BufReader::new(reader), reading, handle) => ended,
         };
         self.link.close(ended.err().map(|error| error.to_string()).unwrap_or_default())
     }

@@ -131,7 +131,11 @@ fn numeric_text(raw: &[u8]) -> Result<String, Error> {
     let digits = reader.0.as_chunks().0;
     let push = |text: &mut String, exponent: i32, width: usize| {
         let digit = usize::try_from(weight - exponent).ok().and_then(|index| digits.get(index));
-        write!(text, "{:0width$}", digit.map_or(0, |digit| u16::from_be_bytes(*digit))).expect("a string has room");
+        match digit {
+            Some(digit) => write!(text, "{:0width$}", u16::from_be_bytes(*digit)).expect("a string has room"),
+            // Formatting these would let a few KiB occupy the thread for seconds.
+            None => text.push_str(&"0000"[..width]),
+        }
     };
     push(&mut text, weight.max(0), 1);
     (0..weight).rev().for_each(|exponent| push(&mut text, exponent, 4));

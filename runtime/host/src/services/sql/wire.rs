@@ -65,7 +65,7 @@ impl Wire {
 
     /// Whether the server has neither closed an idle connection nor sent anything on it.
     pub(super) fn is_quiet(&mut self) -> bool {
-        self.stream.fill_buf().now_or_never().is_none()
+        tokio::task::unconstrained(self.stream.fill_buf()).now_or_never().is_none()
     }
 
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> Result<(), Error> {
