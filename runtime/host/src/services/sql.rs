@@ -28,7 +28,7 @@ use crate::services::pool::Exhausted;
 
 /// The size of a statement with its parameters, of a result, and of one row of a stream. Spin has the same limit for
 /// results. A larger one is an error.
-const BYTES_MAX: usize = 128 << 20;
+pub(crate) const BYTES_MAX: usize = 128 << 20;
 /// The size of the column descriptions of a result. PostgreSQL's 1,664 columns need at most 134 KiB.
 pub(crate) const COLUMNS_BYTES_MAX: usize = 1 << 20;
 /// The length of an address.
@@ -110,6 +110,9 @@ pub(crate) trait Backend: Sized + Send + 'static {
     /// The bytes that a parameter occupies on the heap.
     fn parameter_bytes(parameter: &Self::Parameter) -> usize;
 
+    /// The bytes that a column occupies on the heap.
+    fn column_bytes(column: &Self::Column) -> usize;
+
     /// Starts a statement. [`Self::next_row`] then returns its rows.
     fn query(&mut self, statement: &Statement<Self>) -> impl Future<Output = Result<Vec<Self::Column>, Error>> + Send;
 
@@ -168,9 +171,15 @@ impl<B: Backend> Statement<B> {
         if parameters.len() > usize::from(u16::MAX) {
             return Err(Error::Parameter(format!("a statement can have at most {} parameters", u16::MAX)));
         }
-        let parameters = parameters.into_iter().map(I::encode).collect::<Result<Vec<_>, _>>()?;
         let mut held = memory.another();
-        held.add(sql.len() + size_of_val(&parameters[..]) + parameters.iter().map(B::parameter_bytes).sum::<usize>())?;
+        held.add(sql.len() + parameters.len() * size_of::<B::Parameter>())?;
+        // Each is charged before the next is encoded, because its text can be many times as large.
+        let encode = |parameter: I::Parameter| -> Result<B::Parameter, Error> {
+            let encoded = I::encode(parameter)?;
+            held.add(B::parameter_bytes(&encoded))?;
+            Ok(encoded)
+        };
+        let parameters = parameters.into_iter().map(encode).collect::<Result<Vec<_>, _>>()?;
         Ok(Self { sql, parameters, _held: held })
     }
 }

@@ -87,6 +87,9 @@ async fn a_connection_is_reused_without_its_session_and_replaced_when_it_breaks(
     Client::start(&net, 4, "mysql2", limited()).await.check(&[(large, "fit in the container's memory")]).await;
     Client::start(&net, 5, "mysql3", limited()).await.check(&[(large, "1000")]).await;
 
+    let names = format!("query SELECT {}", ":a".repeat(300_000));
+    Client::start(&net, 7, "mysql2", limited()).await.check(&[(names.as_str(), "fit in the container's memory")]).await;
+
     server.stop();
     let other = Client::start(&net, 9, "mysql2", with_env(&[URL])).await;
     other.check(&[("query SELECT 1", "ConnectionFailed(")]).await;

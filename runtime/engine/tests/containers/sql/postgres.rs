@@ -250,6 +250,7 @@ async fn a_hostile_server_causes_an_error() {
         (result(b"D\0\0\0\x0b\0\x01\0\0\0\x01x"), "malformed"),
         (result(b"D\0\0\0\0"), "malformed"),
         (vec![[&b"R\x40\0\0\0"[..], &[0; 70_000]].concat()], "logging in to"),
+        (vec![welcome.clone(), b"T\0\0\0\x06\xff\xff".to_vec()], "columns exceed 2048"),
         (vec![], "timed out after 3 s"),
     ];
     for (index, (replies, expected)) in cases.into_iter().enumerate() {

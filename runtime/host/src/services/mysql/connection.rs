@@ -22,6 +22,8 @@ const EOF_BYTES_MAX: usize = 8;
 const IDENTITY: &str = "SELECT @@hostname, @@port, DATABASE() /*!80000 , CURRENT_ROLE() */ /*M! , CURRENT_ROLE() */";
 /// The length of the row of [`IDENTITY`].
 const IDENTITY_BYTES_MAX: usize = 8192;
+/// What the parser of `mysql_common` allocates for a named placeholder.
+const PLACEHOLDER_BYTES: usize = 72;
 
 pub(crate) struct Connection {
     packets: Packets,
@@ -61,6 +63,13 @@ impl Backend for Connection {
 
     fn parameter_bytes(parameter: &Value) -> usize {
         parameter.bin_len() as usize
+    }
+
+    fn column_bytes(column: &Column) -> usize {
+        [column.schema_ref(), column.table_ref(), column.org_table_ref(), column.name_ref(), column.org_name_ref()]
+            .iter()
+            .map(|name| name.len())
+            .sum()
     }
 
     async fn query(&mut self, statement: &Statement<Self>) -> Result<Vec<Column>, Error> {
@@ -152,6 +161,9 @@ impl Connection {
 
     async fn prepare(&mut self, sql: &str) -> Result<StmtPacket, Error> {
         // As in Spin, `:name` is a placeholder too.
+        let names = sql.as_bytes().windows(2).filter(|pair| matches!(pair, [b':', b'a'..=b'z' | b'_'])).count();
+        let mut held = self.packets.wire.memory().another();
+        held.add(names.saturating_mul(PLACEHOLDER_BYTES))?;
         let sql = ParsedNamedParams::parse(sql.as_bytes())
             .map_err(|_| Error::Query("the statement mixes `?` and `:name` placeholders".to_owned()))?;
         if let Some(id) = self.prepared.take() {

@@ -10,6 +10,8 @@ use super::describe;
 use crate::services::sql::Error;
 
 const DEFAULT_PORT: u16 = 5432;
+/// The hosts of one address. Each can cost a login, and adds its text to the error.
+const SERVERS_MAX: usize = 32;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Address {
@@ -42,7 +44,10 @@ impl Address {
         if config.get_ssl_negotiation() == SslNegotiation::Direct && config.get_ssl_mode() != SslMode::Require {
             return Err(invalid("`sslnegotiation=direct` needs `sslmode=require`"));
         }
-        let servers = servers(&config).map_err(invalid)?.into();
+        let servers: Arc<[Server]> = servers(&config).map_err(invalid)?.into();
+        if servers.len() > SERVERS_MAX {
+            return Err(invalid(&format!("it has more than {SERVERS_MAX} hosts")));
+        }
         Ok(Self { config: Arc::new(config), servers, roots: None })
     }
 }
@@ -75,6 +80,7 @@ mod tests {
 
     #[test]
     fn an_address_lists_every_server_and_no_file() {
+        let many = format!("user=u host={}a", "a,".repeat(SERVERS_MAX));
         for (text, expected) in [
             ("postgres://u:p@db/shop", "db=db:5432"),
             ("postgresql://u@a:1,[::1]:2/shop?sslmode=verify-full", "a=a:1 ::1=::1:2"),
@@ -86,6 +92,7 @@ mod tests {
             ("user=u host=a sslrootcert=/ca.crt", "unknown option `sslrootcert`"),
             ("user=u host=a passfile=/pgpass", "unknown option `passfile`"),
             ("user=u host=a sslnegotiation=direct", "needs `sslmode=require`"),
+            (many.as_str(), "more than 32 hosts"),
             ("user=u", "no `host`"),
             ("host=a", "no `user`"),
         ] {

@@ -22,6 +22,8 @@ use crate::services::sql::{Backend, COLUMNS_BYTES_MAX, Error, Held, Statement, e
 const TYPE_NAMES_MAX: usize = 256;
 /// The length of a type's name. PostgreSQL's own limit is 63.
 const TYPE_NAME_BYTES_MAX: usize = 128;
+/// The columns of a result. PostgreSQL's own limit is 1,664.
+const COLUMNS_MAX: u16 = 2048;
 const BINARY_FORMAT: i16 = 1;
 
 // The tags of the server's messages.
@@ -104,7 +106,7 @@ impl Backend for Connection {
             };
             match connected.unwrap_or_else(|_| Err(DialError::TimedOut(server.name.clone()).into())) {
                 Ok(connection) => return Ok(connection),
-                Err(error) => errors.push(error.to_string()),
+                Err(error) => errors.push(error_text(error.to_string().as_bytes())),
             }
         }
         Err(Error::Connection(errors.join("; ")))
@@ -112,6 +114,10 @@ impl Backend for Connection {
 
     fn parameter_bytes(parameter: &Parameter) -> usize {
         parameter.bytes.as_ref().map_or(0, Vec::len)
+    }
+
+    fn column_bytes(column: &Column) -> usize {
+        column.name.len() + column.type_name.len()
     }
 
     async fn query(&mut self, statement: &Statement<Self>) -> Result<Vec<Column>, Error> {
@@ -301,11 +307,11 @@ fn bind(statement: &Statement<Connection>, out: &mut BytesMut) -> io::Result<()>
 }
 
 fn parse_columns(body: &[u8]) -> Result<Vec<(String, Oid)>, Error> {
-    if body.len() > COLUMNS_BYTES_MAX {
-        return Err(Error::malformed());
-    }
     let mut reader = Reader(body);
     let count = u16::from_be_bytes(reader.array()?);
+    if body.len() > COLUMNS_BYTES_MAX || count > COLUMNS_MAX {
+        return Err(Error::Query(format!("the result's columns exceed {COLUMNS_MAX} or {COLUMNS_BYTES_MAX} bytes")));
+    }
     let column = |_| {
         let name = String::from_utf8_lossy(reader.c_string()?).into_owned();
         let (_origin, oid, _layout) = (reader.array::<6>()?, reader.array()?, reader.array::<8>()?);

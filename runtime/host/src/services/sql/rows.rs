@@ -25,6 +25,7 @@ const READ_AHEAD_BYTES: usize = 1 << 20;
 pub(crate) struct Rows<I: Interface> {
     running: Running<I::Backend>,
     columns: Vec<<I::Backend as Backend>::Column>,
+    _columns_held: Held,
     timeout: Duration,
     started: Instant,
 }
@@ -48,12 +49,15 @@ struct Producer<V>(mpsc::UnboundedReceiver<BufferedRow<V>>);
 
 impl<I: Interface> Rows<I> {
     pub(super) fn new(
-        running: Running<I::Backend>,
+        mut running: Running<I::Backend>,
         columns: Vec<<I::Backend as Backend>::Column>,
         timeout: Duration,
         started: Instant,
-    ) -> Self {
-        Self { running, columns, timeout, started }
+    ) -> Result<Self, Error> {
+        let on_heap: usize = columns.iter().map(<I::Backend as Backend>::column_bytes).sum();
+        let mut held = running.memory();
+        held.add(size_of_val(&columns[..]) + on_heap)?;
+        Ok(Self { running, columns, _columns_held: held, timeout, started })
     }
 
     pub(crate) fn columns(&self) -> Vec<I::Column> {

@@ -67,7 +67,7 @@ impl<B: Backend> Session<B> {
     pub(crate) async fn query<I: Interface<Backend = B>>(&self, statement: Statement<B>) -> Result<Rows<I>, Error> {
         let (mut running, started) = (self.start().await?, Instant::now());
         let columns = within(self.timeout, running.query(&statement)).await?;
-        Ok(Rows::new(running, columns, self.timeout, started))
+        Rows::new(running, columns, self.timeout, started)
     }
 
     pub(crate) async fn execute(&self, statement: Statement<B>) -> Result<u64, Error> {

@@ -10,7 +10,7 @@ use super::types::{Date, Eui48, Eui64, Float, Offset, Point, Time, Timestamp, Ti
 use crate::services::postgres::connection::{Column, Connection};
 use crate::services::postgres::decode::{self, Moment, Reader};
 use crate::services::postgres::parameter::{self, Parameter, hex, quoted_or_null};
-use crate::services::sql::{Error, Held, Interface};
+use crate::services::sql::{BYTES_MAX, Error, Held, Interface};
 
 /// The number of bits in the fraction of a floating-point format, and in its exponent.
 type Format = (u32, u32);
@@ -27,7 +27,7 @@ impl Interface for Values {
     type Executed = u64;
 
     fn encode(value: Value) -> Result<Parameter, Error> {
-        encode(value)
+        if expanded_bytes(&value) > BYTES_MAX { Err(Error::TooLarge) } else { encode(value) }
     }
 
     fn column(column: &Column) -> String {
@@ -46,6 +46,18 @@ impl Interface for Values {
     fn executed(rows_affected: u64) -> u64 {
         rows_affected
     }
+}
+
+/// The length of the text for those values that grow most when they are encoded.
+fn expanded_bytes(value: &Value) -> usize {
+    let bytes = match value {
+        Value::Bit((_, bytes)) | Value::BitVarying((_, bytes)) | Value::Varbit((_, bytes)) => bytes.len(),
+        Value::BitArray(items) => items.iter().map(|item| item.1.len()).sum(),
+        Value::VarbitArray(items) => items.iter().map(|item| item.1.len()).sum(),
+        Value::BoolArray(items) => items.len(),
+        _ => 0,
+    };
+    bytes.saturating_mul(8)
 }
 
 fn encode(value: Value) -> Result<Parameter, Error> {
@@ -323,6 +335,11 @@ fn compose((mantissa, exponent, sign): Float, format: Format) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bits_whose_text_would_be_too_large_are_not_encoded() {
+        assert!(matches!(Values::encode(Value::Varbit((None, vec![0; BYTES_MAX / 8 + 1]))), Err(Error::TooLarge)));
+    }
 
     #[test]
     fn floats_survive_being_split() {
