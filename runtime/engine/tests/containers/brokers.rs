@@ -146,7 +146,9 @@ async fn mqtt_messages_arrive_at_each_qos_over_one_connection() {
     let Some(server) = Server::start(ServerKind::Mosquitto) else { return };
     let mut subscriber = tokio::process::Command::new("mosquitto_sub");
     subscriber.args(["-h", "127.0.0.1", "-p", &server.port().to_string(), "-t", "#", "-q", "2", "-F", "%t %q %l"]);
-    let mut subscriber = subscriber.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let Ok(mut subscriber) = subscriber.stdout(Stdio::piped()).kill_on_drop(true).spawn() else {
+        return dhow_testing::skip("`mosquitto_sub` is not installed");
+    };
     let mut lines = BufReader::new(subscriber.stdout.take().unwrap()).lines();
     for guest in GUESTS {
         let net = Net::new();
