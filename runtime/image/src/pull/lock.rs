@@ -67,7 +67,7 @@ pub(crate) struct Component {
 struct Grants {
     allowed_outbound_hosts: Vec<String>,
     /// The older form, in images from Spin 1.
-    allowed_http_hosts: Option<Vec<String>>,
+    allowed_http_hosts: Vec<String>,
     key_value_stores: Vec<String>,
     databases: Vec<String>,
     ai_models: Vec<String>,
@@ -167,10 +167,7 @@ impl LockedApp {
         spin.id.clone_from(&component.id);
         spin.variables = std::mem::take(&mut component.config);
         spin.allowed_outbound_hosts = grants.allowed_outbound_hosts;
-        if let Some(hosts) = grants.allowed_http_hosts {
-            spin.allowed_outbound_hosts.extend(dhow_spin::from_http_hosts(&hosts));
-            spin.allowed_outbound_hosts.extend(dhow_spin::VERSION_1_HOSTS.map(str::to_owned));
-        }
+        spin.allowed_outbound_hosts.extend(dhow_spin::from_http_hosts(&grants.allowed_http_hosts));
         spin.key_value_stores = grants.key_value_stores;
         spin.sqlite_databases = grants.databases;
         spin.ai_models = grants.ai_models;

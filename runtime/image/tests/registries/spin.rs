@@ -156,7 +156,7 @@ async fn each_component_has_its_own_program_routes_files_and_variables() {
     let hidden = &described[3];
     assert_eq!((&hidden["triggers"], &hidden["private_route"]), (&triggers, &json!(true)));
     assert_eq!(hidden["application_variables"], json!({"who": "you"}));
-    assert_eq!(hidden["allowed_outbound_hosts"][1], "https://a.example");
+    assert_eq!(hidden["allowed_outbound_hosts"], json!(["http://a.example", "https://a.example"]));
     let env = [("MODE".to_owned(), "fast".to_owned())];
     assert_eq!((&seen[0].defaults.env[..], seen[1].defaults.env.is_empty()), (&env[..], true));
     assert_eq!(
