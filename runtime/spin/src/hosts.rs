@@ -117,8 +117,13 @@ pub fn from_http_hosts(hosts: &[String]) -> Vec<String> {
     hosts.iter().flat_map(convert).collect()
 }
 
+/// The network resolves the text as it is written. A spelling that only a URL parser takes for another host, such as
+/// `0xa000001` or `a%2Eexample`, is therefore not that host.
 fn parse_host(text: &str) -> Option<Host> {
-    text.parse().map(Host::Ipv6).or_else(|_| Host::parse(text)).ok()
+    match text.parse().map(Host::Ipv6).or_else(|_| Host::parse(text)).ok()? {
+        host @ Host::Ipv6(_) => Some(host),
+        host => host.to_string().eq_ignore_ascii_case(text).then_some(host),
+    }
 }
 
 impl Entry {
@@ -239,6 +244,8 @@ mod tests {
             ("https://*.a.example:*", "https b.a.example 1", "https evila.example 443"),
             ("*://h:80..82", "tcp h 80, udp h 81", "tcp h 79, tcp h 82"),
             ("tcp://10.1.2.3/16:5", "tcp 10.1.0.0 5, tcp 10.1.255.255 5", "tcp 10.2.0.0 5, tcp name 5"),
+            ("http://10.0.0.1", "http 10.0.0.1 80", "http 10.1 80, http 0xa000001 80, http 10.0.0.1. 80"),
+            ("http://*.example", "http a_b.example 80", "http a.org%2Eexample 80, http a.exam\u{ad}ple 80"),
             ("http://10.0.0.0/8", "http 10.9.9.9 80", "http 10.9.9.9 8"),
             ("*://ff00::/8:*", "udp ff00::1 1, udp [ff01::1] 1", "udp fe00::1 1, udp 255.0.0.1 1"),
             ("http://[::1]", "http ::1 80, http [0::1] 80", "http ::2 80"),
