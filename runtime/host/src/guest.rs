@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use dhow_runtime_contract::{Mount, Scratch, SpinComponent};
-use dhow_spin::{HostError, VARIABLE_PREFIX, Variables};
+use dhow_spin::{AllowedHosts, HostError, VARIABLE_PREFIX, Variables};
 #[cfg(feature = "keyvalue")]
 use dhow_switch::PodIdentity;
 use dhow_switch::PodNet;
@@ -20,7 +20,7 @@ use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use crate::accounts::file_account::FileAccount;
-use crate::accounts::memory::{MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory};
+use crate::accounts::memory::{Charge, MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory};
 use crate::api_access::{AccessDir, ApiAccess};
 use crate::cluster::ClusterBuckets;
 use crate::cluster_api::ClusterApi;
@@ -43,6 +43,9 @@ use crate::tls::Trust;
 /// Handles that one instance may have open: sockets, streams, files, pollables. A program that needs more than 64 Ki
 /// leaks; it traps with "table full".
 const HANDLES_MAX: usize = 65_536;
+
+/// The part of a Spin component's variables and allowed hosts that does not count toward the container's memory.
+const SETTINGS_FREE_BYTES: usize = 16 << 10;
 
 /// Writes a line from the host to a container's log.
 pub type Notes = Arc<dyn Fn(&str) + Send + Sync>;
@@ -121,6 +124,12 @@ pub enum SetupError {
         /// What is wrong.
         problem: HostError,
     },
+    /// The variables and allowed hosts of a Spin component exceed the container's memory.
+    #[error("the variables and allowed hosts of the component `{id}` do not fit into the container's memory limit")]
+    SettingsTooLarge {
+        /// The component's name.
+        id: String,
+    },
 }
 
 /// What every instance of one container has in common.
@@ -146,6 +155,8 @@ pub(crate) struct Services {
     pub(crate) dialer: Dialer,
     /// The variables of a Spin component.
     pub(crate) variables: Option<Box<Variables>>,
+    /// Covers these and its allowed hosts, because templates can expand a small manifest a thousandfold.
+    _settings: Charge,
     #[cfg(feature = "otel")]
     pub(crate) spans: dhow_spans::Tracer,
     #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
@@ -181,9 +192,10 @@ impl Template {
         #[cfg(not(feature = "keyvalue"))]
         drop(buckets);
         let mut variables = last_of_each_name(env);
+        let mut settings = MemoryMeter::new(accounts.memory.clone()).charge();
         let (spin_variables, grants) = match spin {
             Some(component) => {
-                let (own, grants) = resolve_component(component, &variables, notes)?;
+                let (own, grants) = resolve_component(component, &variables, notes, &mut settings)?;
                 // These belong to the whole application, and a component sees only what its manifest passes on.
                 variables = variables.iter().filter(|(name, _)| !name.starts_with(VARIABLE_PREFIX)).cloned().collect();
                 (Some(Box::new(own)), Arc::new(grants))
@@ -199,6 +211,7 @@ impl Template {
             services: Arc::new(Services {
                 dialer,
                 variables: spin_variables,
+                _settings: settings,
                 #[cfg(feature = "otel")]
                 spans,
                 #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
@@ -317,10 +330,15 @@ fn resolve_component(
     component: Arc<SpinComponent>,
     env: &[(String, String)],
     notes: Notes,
+    charge: &mut Charge,
 ) -> Result<(Variables, Grants), SetupError> {
     let failed = |problem| SetupError::Component { id: component.id.clone(), problem };
     let variables = Variables::new(&component, env).map_err(|error| failed(error.into()))?;
     let grants = Grants::new(component.clone(), &variables, notes).map_err(failed)?;
+    let bytes = variables.bytes() + AllowedHosts::bytes_max(component.allowed_outbound_hosts.len());
+    if !charge.resize(bytes.saturating_sub(SETTINGS_FREE_BYTES)) {
+        return Err(SetupError::SettingsTooLarge { id: component.id.clone() });
+    }
     Ok((variables, grants))
 }
 

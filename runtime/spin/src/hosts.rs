@@ -80,6 +80,11 @@ impl AllowedHosts {
         Ok(Self(parsed))
     }
 
+    /// An upper bound for the memory of a list with this many entries.
+    pub fn bytes_max(entries: usize) -> usize {
+        entries * (size_of::<Entry>() + ENTRY_BYTES_MAX)
+    }
+
     /// Whether an entry covers this destination. An IPv6 address may be written with or without brackets.
     pub fn allows(&self, scheme: &str, host: &str, port: u16) -> bool {
         let Some(host) = parse_host(host) else { return false };

@@ -84,6 +84,11 @@ impl Variables {
         &self.own
     }
 
+    /// The total size of all values.
+    pub fn bytes(&self) -> usize {
+        self.application.values().flatten().chain(self.own.values()).map(String::len).sum()
+    }
+
     /// Replaces each `{{ name }}` with the value of the application's variable. Values are not scanned again.
     pub fn fill(&self, template: &str) -> Result<String, VariableError> {
         let (mut filled, mut missing) = (String::new(), BTreeSet::new());

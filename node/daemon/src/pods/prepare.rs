@@ -29,6 +29,8 @@ const STORES: &str = "stores";
 /// A container's log is rotated at this size, as a kubelet does, and so many files are kept.
 const LOG_BYTES_MAX: u64 = 10 * 1024 * 1024;
 const LOG_FILES_MAX: u32 = 5;
+/// Maximum total size of the environment's copies for the other components of an application.
+const ENV_COPIES_BYTES_MAX: usize = 16 << 20;
 
 /// All that the engine needs to start a container.
 pub(crate) struct Prepared<'a> {
@@ -61,6 +63,14 @@ pub(crate) async fn prepare<'a>(
         private.of_all_attempts().remove().await;
     }
     let env = environment(shared, &pod, at, ips, &volumes).await?;
+    let env_bytes: usize = env.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len()).sum();
+    if env_bytes.saturating_mul(image.others.len()) > ENV_COPIES_BYTES_MAX {
+        return Err(StartFault::Config(format!(
+            "the copies of the environment for the application's {} components exceed {} MiB; mount large values as files",
+            image.others.len() + 1,
+            ENV_COPIES_BYTES_MAX >> 20
+        )));
+    }
     let spec_of = async |number, image| {
         container_spec(shared, &pod, (at, attempt), ips, &volumes, env.clone(), (number, image)).await
     };

@@ -6,7 +6,7 @@ use dhow_engine::{Container, Io};
 use dhow_runtime_contract::{ContainerSpec, HttpServing, SpinComponent, StaticResponse};
 use futures_util::future::join_all;
 
-use crate::rig::{Net, load, output, rig, run, serve, spec, start};
+use crate::rig::{Net, load, memory_limit, output, rig, run, serve, spec, start};
 
 const APP: &str = "10.64.0.2:8080";
 
@@ -65,6 +65,21 @@ async fn a_component_reads_only_its_own_variables() {
     ] {
         assert_eq!(net.request(at, &format!("/{name}"), "").await, (200, expected.to_owned()), "{at} {name}");
     }
+}
+
+#[tokio::test]
+async fn expanded_variables_count_toward_the_memory_limit() {
+    let (net, program) = (Net::new(), load("http").await);
+    let web = SpinComponent {
+        variables: [("large".to_owned(), "{{ part }}".repeat(1000))].into(),
+        application_variables: [("part".to_owned(), Some("x".repeat(1000)))].into(),
+        ..component("web", &["/..."], &[])
+    };
+    let spec = ContainerSpec { bounds: memory_limit(8 << 20), ..spec_of(web, &[]) };
+    let (others, io) = (vec![(program.clone(), spec.clone()); 9], Io::Capture { max_bytes: 1 << 16 });
+    let container = rig().engine.start_application((&program, spec), others, io, net.pod(2));
+    let exit = container.running().await.unwrap_err();
+    assert!(exit.message.contains("do not fit into the container's memory limit"), "{exit:?}");
 }
 
 #[tokio::test]

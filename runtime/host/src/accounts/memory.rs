@@ -1,14 +1,5 @@
 //! Counts the memory of a container's guests, and enforces the limits of the container, its pod and the node.
 
-#[cfg(any(
-    feature = "keyvalue",
-    feature = "blobstore",
-    feature = "messaging",
-    feature = "mqtt",
-    feature = "mysql",
-    feature = "postgres",
-    feature = "redis"
-))]
 mod charge;
 
 use std::iter;
@@ -22,15 +13,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, SetOnce};
 use wasmtime::ResourceLimiterAsync;
 
-#[cfg(any(
-    feature = "keyvalue",
-    feature = "blobstore",
-    feature = "messaging",
-    feature = "mqtt",
-    feature = "mysql",
-    feature = "postgres",
-    feature = "redis"
-))]
 pub(crate) use charge::Charge;
 
 /// Bytes that one table element takes in this host.
