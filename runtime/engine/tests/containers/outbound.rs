@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::rig::{Net, Rig, load, output, request, rig, run, spec, until, with_data};
+use crate::rig::{Net, Rig, load, memory_limit, output, request, rig, run, spec, until, with_data};
 
 const GUEST: &str = "10.64.0.2:8080";
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
@@ -118,6 +118,16 @@ async fn llm_calls_go_to_the_configured_endpoint() {
     net.deny_ingress("llm");
     let (_, text) = net.request(GUEST, "/infer/small/hello", "").await;
     assert!(text.contains("the request to the LLM endpoint `llm` failed"), "{text}");
+}
+
+#[tokio::test]
+async fn an_llm_response_counts_toward_the_memory_limit() {
+    let (net, server) = (Net::new(), JsonServer::start(model).await);
+    let _llm = net.forward("llm", 80, server.port);
+    let _container = start(rig(), &net, ContainerSpec { bounds: memory_limit(8 << 20), ..with_llm() }).await;
+    let (_, text) = net.request(GUEST, "/infer/verbose/hello", "").await;
+    assert!(text.contains("the response does not fit into the container's memory limit"), "{text}");
+    assert_eq!(net.request(GUEST, "/infer/small/hello", "").await.1, "small:hello 3+5");
 }
 
 #[tokio::test]

@@ -4,13 +4,13 @@ mod openai;
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{HeaderValue, Request, header};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Full};
 use tokio::sync::Semaphore;
 use wasmtime::StoreContextMut;
 use wasmtime::component::{ComponentType, Lift, Linker, Lower};
 
+use crate::accounts::memory::Charge;
 use crate::guest::Guest;
 use crate::link::Wasi;
 use crate::optional::Row;
@@ -141,13 +141,17 @@ fn admit(guest: &Guest, model: &str, input_bytes: usize) -> Result<Endpoint, Err
 }
 
 /// Sends a request, and returns the body of a successful response.
-async fn post(guest: &mut Guest, endpoint: &Endpoint, path: &str, body: Vec<u8>) -> Result<Bytes, Error> {
+async fn post(guest: &mut Guest, endpoint: &Endpoint, path: &str, body: Vec<u8>) -> Result<Vec<u8>, Error> {
+    let (mut sent, mut received) = (guest.memory.charge(), guest.memory.charge());
+    if !sent.resize(body.len()) {
+        return Err(Error::Runtime("the request does not fit into the container's memory limit".to_owned()));
+    }
     let host = &endpoint.authority;
     let failed = |reason: String| Error::Runtime(format!("the request to the LLM endpoint `{host}` failed: {reason}"));
     let mut request = Request::post(format!("{}/{path}", endpoint.base))
         .header(header::HOST, host)
         .header(header::CONTENT_TYPE, "application/json")
-        .body(Full::from(body).map_err(|never| match never {}).boxed_unsync())
+        .body(Full::new(bytes::Bytes::from(body)).map_err(|never| match never {}).boxed_unsync())
         .map_err(|error| failed(error.to_string()))?;
     if let Some(key) = &endpoint.key {
         let mut value = HeaderValue::try_from(format!("Bearer {key}"))
@@ -160,7 +164,7 @@ async fn post(guest: &mut Guest, endpoint: &Endpoint, path: &str, body: Vec<u8>)
     let exchange = async {
         let _permit = calls.0.acquire().await.expect("the semaphore is never closed");
         let (head, body) = response.await.map_err(|error| failed(error.to_string()))?.into_parts();
-        match read(body).await {
+        match read(body, &mut received).await {
             Ok(body) if head.status.is_success() => Ok(body),
             Ok(body) => Err(endpoint.rejection(head.status, &body)),
             Err(reason) => Err(failed(reason)),
@@ -170,12 +174,18 @@ async fn post(guest: &mut Guest, endpoint: &Endpoint, path: &str, body: Vec<u8>)
     tokio::time::timeout(CALL_TIMEOUT, exchange).await.map_err(late)?
 }
 
-async fn read(body: wasmtime_wasi_http::WasiBody) -> Result<Bytes, String> {
-    match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
-        Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => {
-            Err(format!("the response exceeds the limit of {} MiB", RESPONSE_BYTES_MAX >> 20))
+async fn read(mut body: wasmtime_wasi_http::WasiBody, charge: &mut Charge) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame.map_err(|error| error.to_string())?.into_data() else { continue };
+        let length = bytes.len() + data.len();
+        if length > RESPONSE_BYTES_MAX {
+            return Err(format!("the response exceeds the limit of {} MiB", RESPONSE_BYTES_MAX >> 20));
         }
-        Err(error) => Err(error.to_string()),
+        if !charge.resize(length) {
+            return Err("the response does not fit into the container's memory limit".to_owned());
+        }
+        bytes.extend_from_slice(&data);
     }
+    Ok(bytes)
 }
