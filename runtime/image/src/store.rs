@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use dhow_files::{Access, NewFile};
 use dhow_runtime_contract::PullPolicy;
@@ -37,6 +37,8 @@ const LAYERS: &str = "layers";
 const LAYERS_AGE: Duration = Duration::from_secs(3600);
 /// How long a container waits for an image that is already here to be read again.
 const REREAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the old record is used after that has failed, before the next container tries again.
+const REREAD_INTERVAL: Duration = Duration::from_secs(300);
 const FILE_SCHEME: &str = "file://";
 
 /// A program that is on the node, or several that are one application.
@@ -104,8 +106,8 @@ struct State {
     used: BTreeMap<String, SystemTime>,
     /// Digests whose files have been checked since the start.
     checked: BTreeSet<String>,
-    /// Names whose records predate grants, and whose registries have been tried since the start.
-    reread: BTreeSet<String>,
+    /// Names whose records predate grants, and when their registries were last tried.
+    reread: BTreeMap<String, Instant>,
     /// Files on the node that were read, and their state then.
     files: BTreeMap<PathBuf, SeenFile>,
 }
@@ -184,10 +186,11 @@ impl Store {
         image
     }
 
-    /// The digest of an image whose record predates grants, unless its registry has been tried.
+    /// The digest of an image whose record predates grants, unless its registry has been tried recently.
     fn to_reread(&self, name: &str) -> Option<String> {
         let state = self.inner.state.lock();
-        let record = state.names.get(name).filter(|record| !record.parts.grants_read && !state.reread.contains(name));
+        let is_due = state.reread.get(name).is_none_or(|tried| tried.elapsed() >= REREAD_INTERVAL);
+        let record = state.names.get(name).filter(|record| !record.parts.grants_read && is_due);
         record.map(|record| record.manifest.clone())
     }
 
@@ -197,12 +200,13 @@ impl Store {
         let Some(digest) = self.to_reread(name) else { return };
         let pinned = Reference { digest: Some(digest), ..reference.clone() };
         let fetched = tokio::time::timeout(REREAD_TIMEOUT, pull::fetch(self, sources, &pinned, name.to_owned())).await;
-        match fetched {
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::debug!(name, error = pull::chain(&error), "reading an image again failed"),
-            Err(_) => tracing::debug!(name, "reading an image again timed out"),
-        }
-        self.inner.state.lock().reread.insert(name.to_owned());
+        let error = match fetched {
+            Ok(Ok(_)) => return,
+            Ok(Err(error)) => pull::chain(&error),
+            Err(_) => "it timed out".to_owned(),
+        };
+        tracing::warn!(name, error, "checking an image from an earlier release for Spin grants failed");
+        self.inner.state.lock().reread.insert(name.to_owned(), Instant::now());
     }
 
     /// What a pull by this policy would come to.
