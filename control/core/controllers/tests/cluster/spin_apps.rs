@@ -105,6 +105,7 @@ fn what_cannot_be_honored_is_reported_and_nothing_runs() {
         (json!({"enableAutoscaling": true, "replicas": 2}), "UnsupportedField", "cannot be combined"),
         (runtime(json!({"loadFromSecret": "a"})), "UnsupportedField", "loadFromSecret"),
         (runtime(json!({"keyValueStores": [{"name": "a", "type": "redis"}]})), "UnsupportedField", "volume named `a`"),
+        (runtime(json!({"keyValueStores": vec![json!({"name": "a", "type": "b"}); 100]})), "UnsupportedField", "..."),
         (runtime(json!({"llmCompute": {"type": "remote_http"}})), "UnsupportedField", "open_ai"),
         (json!({"volumes": [{"name": "a", "hostPath": "/"}]}), "InvalidSpec", "hostPath"),
         (json!({"volumes": [{"name": "a", "emptyDirectory": {}}]}), "InvalidSpec", "unknown field"),

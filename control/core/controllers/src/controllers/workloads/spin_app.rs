@@ -33,6 +33,8 @@ const OPERATOR_MANAGER: &str = "spin-operator";
 const APPLIED: &str = "dhow.dev/spinapp-applied";
 /// The condition that says whether the spec is in effect.
 const ACCEPTED: &str = "Accepted";
+/// Maximum length of a refusal's message. A spec can have enough faults to make the status too large to store.
+const MESSAGE_BYTES_MAX: usize = 1024;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "spinapp-controller", wakes, reconcile };
 
@@ -78,7 +80,13 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
             plan.writes.extend(wanted.into_iter().zip(&current).filter_map(|(new, old)| write(app, new, old.as_ref())));
             None
         }
-        Err(refusal) => Some(refusal),
+        Err(mut refusal) => {
+            if refusal.message.len() > MESSAGE_BYTES_MAX {
+                refusal.message.truncate(refusal.message.floor_char_boundary(MESSAGE_BYTES_MAX));
+                refusal.message.push_str("...");
+            }
+            Some(refusal)
+        }
     };
     let own = current.each_ref().map(|object| object.as_ref().filter(|object| is_controlled(object, app)));
     let updated = with_status(ctx, &tree, own, refusal.as_ref());
