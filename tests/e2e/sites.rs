@@ -32,6 +32,8 @@ fn sites_are_served_and_pods_reach_opened_ports_of_the_host() {
     cluster.dhow(&["apply", "-f", &cluster.manifest("page.yaml", MANIFESTS)]);
     cluster.dhow(&["run", "front", "--image", site.to_str().unwrap()]);
     assert_eq!(http_get(cluster.node_port("front"), "/a/route"), "from an image");
+    let image = cluster.dhow(&["get", "deployment/front", "-o", "jsonpath={..image}"]);
+    assert_eq!(image.trim().strip_prefix("front:").map(str::len), Some(12), "the tag is a hash: {image}");
 
     eventually(|| {
         let ready = cluster.dhow(&["get", "spinapp", "page", "-o", "jsonpath={.status.readyReplicas}"]);

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 /// Which file, under which name.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A Wasm component or module, a directory that contains one and the files it reads, or a Spin application (its
-    /// directory or its `spin.toml`)
+    /// A Wasm component or module, a directory that contains one and the files it reads, a Spin application (its
+    /// directory or its `spin.toml`), or the directory of a static site
     file: PathBuf,
     /// The image's name and tag, such as `hello:1.0`
     name: String,

@@ -11,7 +11,6 @@ use dhow_cli_core::run::{Application, RunOptions, StartupState};
 use dhow_client::{ClientError, Event, PatchType, resource_path};
 use dhow_image::{Reference, SpinApp};
 use dhow_runtime_contract::{EntryPoint, HTTP_PORT_DEFAULT};
-use sha2::{Digest as _, Sha256};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -32,7 +31,8 @@ const PORT_RETRY: Duration = Duration::from_millis(50);
 pub(crate) struct Args {
     /// The name of the Deployment and the Service
     name: String,
-    /// An image, or a path that is pushed first: a Wasm file such as `./hello.wasm`, or a Spin application's directory
+    /// An image, or a path that is pushed first: a Wasm file such as `./hello.wasm`, or the directory of a Spin
+    /// application or a static site
     #[arg(long)]
     image: String,
     /// Set an environment variable; `SPIN_VARIABLE_NAME` sets the variable `name` of a Spin application
@@ -52,19 +52,12 @@ pub(crate) struct Args {
     no_wait: bool,
 }
 
-pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
-    let is_site = site::is_site(Path::new(&args.image));
-    if !is_site {
-        check_image(&args.image)?;
-    }
+pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+    check_image(&args.image)?;
     let shape = RunOptions { port: args.port, replicas: args.replicas, is_internal: args.internal };
     // A name that the server would refuse is refused before anything is pushed.
     Application::check_name(&args.name)?;
     let session = global.session()?;
-    if is_site {
-        let dir = std::mem::replace(&mut args.image, format!("{}:site", args.name));
-        push::push(&session, (Path::new(&dir), site::pack(Path::new(&dir))?), &args.image).await?;
-    }
     let program = Program::find(&session, &args).await?;
     let application = Application {
         name: args.name.clone(),
@@ -103,25 +96,26 @@ struct Program {
 
 impl Program {
     async fn find(session: &Session, args: &Args) -> anyhow::Result<Self> {
-        if let Some(manifest) = SpinApp::manifest_at(Path::new(&args.image)) {
+        let path = Path::new(&args.image);
+        // A tag that depends on the content keeps earlier versions available for a rollback.
+        let named_after = |digest: &str| format!("{}:{}", args.name, &digest.trim_start_matches("sha256:")[..12]);
+        if let Some(manifest) = SpinApp::manifest_at(path) {
             let app = push::pack_spin_app(&manifest).await?;
             let mut entry = None;
             for (id, program) in &app.programs {
                 let own = runnable(id, program)?;
                 entry = entry.filter(|entry| *entry == EntryPoint::Http).or(own);
             }
-            let hash: String = app.digest.trim_start_matches("sha256:").chars().take(12).collect();
-            let image = format!("{}:{hash}", args.name);
+            let image = named_after(&app.digest);
             push::push_spin_app(session, app, &image).await?;
             return Ok(Self { image, is_pinned: true, entry });
         }
-        if args.image.ends_with(".wasm") && !args.image.starts_with("file://") {
-            let file = Path::new(&args.image);
-            let bytes = push::read(file)?;
-            let entry = runnable(&args.image, &bytes)?;
-            let hash: String = Sha256::digest(&bytes).iter().take(6).map(|byte| format!("{byte:02x}")).collect();
-            let image = format!("{}:{hash}", args.name);
-            push::push(session, (file, bytes.into()), &image).await?;
+        let is_site = site::is_site(path);
+        if is_site || (args.image.ends_with(".wasm") && !args.image.starts_with("file://")) {
+            let upload = if is_site { site::pack(path)? } else { push::read(path)?.into() };
+            let entry = runnable(&args.image, &upload.program)?;
+            let image = named_after(&upload.digest());
+            push::push(session, (path, upload), &image).await?;
             return Ok(Self { image, is_pinned: true, entry });
         }
         let others = Self { image: args.image.clone(), is_pinned: false, entry: None };
@@ -309,8 +303,10 @@ fn is_taken(at: SocketAddr) -> Option<bool> {
 
 /// Refuses what is a path, but not one that is pushed: no image begins so.
 fn check_image(image: &str) -> anyhow::Result<()> {
-    if image.starts_with(['.', '/']) && !image.ends_with(".wasm") && SpinApp::manifest_at(Path::new(image)).is_none() {
-        bail!("`{image}` is neither an image nor a path to a .wasm file or to a directory with a spin.toml");
+    let path = Path::new(image);
+    let is_pushed = image.ends_with(".wasm") || SpinApp::manifest_at(path).is_some() || site::is_site(path);
+    if image.starts_with(['.', '/']) && !is_pushed {
+        bail!("`{image}` is neither an image nor a path to a .wasm file, a Spin application or a static site");
     }
     Ok(())
 }

@@ -65,6 +65,13 @@ pub(crate) struct Layer {
     pub(crate) entrypoint: String,
 }
 
+impl Upload {
+    /// The digest of the layer that holds the program and its files.
+    pub fn digest(&self) -> String {
+        digest_of(self.files.as_ref().map_or(&self.program, |files| &files.archive))
+    }
+}
+
 impl From<Vec<u8>> for Upload {
     fn from(program: Vec<u8>) -> Self {
         Self { program: program.into(), files: None }
