@@ -41,6 +41,7 @@ mod socket;
 mod stubs;
 mod tls;
 
+pub use accounts::cpu::take_delegated_cpu_ns;
 pub use accounts::file_account::{FileAccount, FileUse};
 pub use accounts::memory::{
     MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory, NodeOutOfMemory, OutOfMemory,

@@ -303,8 +303,9 @@ pub(crate) fn slice<F: Future>(
     let now_ns = clock_ns();
     let (spent_ns, reading) = reading.spent_since(began_ns, now_ns, thread_cpu_ns);
     READING.set(reading);
-    let pause = cpu.charge(spent_ns, now_ns);
     let waited_ns = (now_ns - began_ns).saturating_sub(spent_ns);
+    let spent_ns = spent_ns + dhow_host::take_delegated_cpu_ns();
+    let pause = cpu.charge(spent_ns, now_ns);
     Slice { result, pause, cut: TURN.get().1, spent_ns, waited_ns }
 }
 

@@ -4,6 +4,7 @@
 //! module below closes one way in which that could harm the node:
 //!
 //! * `task` runs it on a stack of its own within the guest's task, so that it is metered, yields and can be stopped.
+//! * `threads` runs expensive statements, parts of which cannot be interrupted.
 //! * `heap` counts and limits its memory.
 //! * `vfs` gives it two files in one directory, follows no links and maps nothing.
 //! * `rules` denies the statements that reach beyond the database.
@@ -17,6 +18,7 @@ mod migrations;
 mod rules;
 mod session;
 mod task;
+mod threads;
 mod vfs;
 
 use std::sync::Arc;
@@ -78,6 +80,17 @@ enum Value {
     Blob(Vec<u8>),
     #[component(name = "null")]
     Null,
+}
+
+impl Value {
+    /// The bytes of a text or blob.
+    fn len(&self) -> usize {
+        match self {
+            Self::Text(text) => text.len(),
+            Self::Blob(bytes) => bytes.len(),
+            Self::Integer(_) | Self::Real(_) | Self::Null => 0,
+        }
+    }
 }
 
 #[derive(ComponentType, Lift, Lower)]

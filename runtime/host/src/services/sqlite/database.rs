@@ -9,6 +9,7 @@ use std::sync::Arc;
 use rusqlite::ffi::{self, SQLITE_OK, sqlite3, sqlite3_stmt};
 
 use super::file::DATABASE;
+use super::heap::EXPENSIVE_BYTES;
 use super::task::{Context, current};
 use super::{Error, QueryResult, RowResult, Value, functions, rules, vfs};
 use crate::accounts::memory::Charge;
@@ -82,13 +83,16 @@ impl Raw {
         Ok(statement)
     }
 
-    /// Releases the locks and parameters of a statement that [`Self::prepare`] has returned.
-    pub(super) unsafe fn finish(&self, statement: *mut sqlite3_stmt) -> c_int {
+    /// Releases the locks and parameters of the statement that [`Self::prepare`] returned last, which must not be used again.
+    pub(super) unsafe fn finish(&mut self, statement: *mut sqlite3_stmt) {
         // SAFETY: the caller passes a live statement.
         unsafe {
-            let code = ffi::sqlite3_reset(statement);
-            ffi::sqlite3_clear_bindings(statement);
-            code
+            if self.prepared.pop_if(|(text, _)| text.is_none()).is_some() {
+                ffi::sqlite3_finalize(statement);
+            } else {
+                ffi::sqlite3_reset(statement);
+                ffi::sqlite3_clear_bindings(statement);
+            }
         }
     }
 }
@@ -190,6 +194,11 @@ impl Database {
     pub(super) fn execute(&mut self, sql: &str, values: &[Value]) -> Result<Rows, Error> {
         if sql.len() > STATEMENT_BYTES_MAX {
             return Err(Error::Io(format!("a statement may be at most {STATEMENT_BYTES_MAX} bytes: use parameters")));
+        }
+        // The heap sees no allocation for parameters, which SQLite borrows, or for a statement that it has cached.
+        let is_large = sql.len().max(values.iter().map(Value::len).max().unwrap_or(0)) >= EXPENSIVE_BYTES;
+        if (is_large || self.context.heap.has_expensive_blocks()) && !self.context.leave_shared_thread() {
+            return Err(Error::InvalidConnection);
         }
         let statement = self.raw.prepare(sql).map_err(|code| self.error(code))?;
         if statement.is_null() {

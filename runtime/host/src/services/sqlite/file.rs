@@ -76,6 +76,11 @@ impl Context {
         if self.directory.is_local && !self.is_abandoned() { work(&self.directory.dir) } else { self.slow(work) }
     }
 
+    /// Runs a read or write, which a statement with a thread of its own need not hand over to another.
+    fn transfer<T: Send + 'static>(&self, work: impl FnOnce(&Dir) -> io::Result<T> + Send + 'static) -> io::Result<T> {
+        if self.has_own_thread() { self.quick(work) } else { self.slow(work) }
+    }
+
     pub(super) fn exists(&self, name: &'static CStr) -> io::Result<bool> {
         self.quick(move |dir| match sys::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(stat) => Ok(stat.st_size > 0),
@@ -156,7 +161,7 @@ impl OpenFile {
             len
         } else {
             let file = self.file.clone();
-            let bytes = context.slow(move |_| read_up_to(&file, len, offset))?;
+            let bytes = context.transfer(move |_| read_up_to(&file, len, offset))?;
             buffer[..bytes.len()].copy_from_slice(&bytes);
             bytes.len()
         };
@@ -166,7 +171,9 @@ impl OpenFile {
 
     pub(super) fn write(&self, context: &Context, bytes: &[u8], offset: u64) -> io::Result<()> {
         let (file, copy) = (self.file.clone(), bytes.to_vec());
-        context.slow(move |dir| {
+        // A commit or a rollback can write a whole database without reporting progress.
+        context.checkpoint();
+        context.transfer(move |dir| {
             // Overwriting takes no room, so a rollback works on a full volume.
             let meta = file.metadata()?;
             if meta.blocks() * 512 < meta.len().max(offset + copy.len() as u64) {

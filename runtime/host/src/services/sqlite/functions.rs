@@ -66,7 +66,7 @@ unsafe extern "C" fn call(result: *mut sqlite3_context, count: c_int, arguments:
             return ffi::sqlite3_result_error_toobig(result);
         }
         // Small calls are frequent, and left to the progress handler.
-        if cost > 1 << 12 && !context.checkpoint() {
+        if (cost > 1 << 12 && !context.checkpoint()) || (cost > 1 << 20 && !context.leave_shared_thread()) {
             return ffi::sqlite3_result_error_code(result, ffi::SQLITE_INTERRUPT);
         }
         if let Err(code) = call_original(context, name, arguments, result) {

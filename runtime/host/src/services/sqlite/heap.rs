@@ -18,6 +18,9 @@ const DEPTH_BYTES_MAX: usize = 2 << 20;
 const STEP_BYTES: usize = 64 << 10;
 /// SQLite does not report progress within an expression, so allocations larger than any page are checkpoints as well.
 const LARGE_BYTES: usize = 128 << 10;
+/// A value or a compiled statement of this size makes a statement expensive. Below it, the instructions between two
+/// checkpoints cannot scan more than some tens of megabytes.
+pub(super) const EXPENSIVE_BYTES: usize = 60 << 10;
 /// Each allocation is preceded by its size.
 const HEADER_BYTES: usize = 16;
 
@@ -35,6 +38,8 @@ pub(super) const METHODS: ffi::sqlite3_mem_methods = ffi::sqlite3_mem_methods {
 /// The memory of one connection.
 pub(super) struct Heap {
     used: Cell<usize>,
+    /// Allocations of at least [`EXPENSIVE_BYTES`].
+    expensive_blocks: Cell<usize>,
     /// The pages of the stack stay resident once they are touched.
     deepest: Cell<usize>,
     charge: RefCell<Charge>,
@@ -42,12 +47,16 @@ pub(super) struct Heap {
 
 impl Heap {
     pub(super) fn new(charge: Charge) -> Self {
-        Self { used: Cell::new(0), deepest: Cell::new(0), charge: RefCell::new(charge) }
+        Self { used: Cell::new(0), expensive_blocks: Cell::new(0), deepest: Cell::new(0), charge: RefCell::new(charge) }
     }
 
     /// An empty charge on the container's account.
     pub(super) fn charge(&self) -> Charge {
         self.charge.borrow().another()
+    }
+
+    pub(super) fn has_expensive_blocks(&self) -> bool {
+        self.expensive_blocks.get() > 0
     }
 
     /// Returns freed memory to the container's account.
@@ -76,16 +85,19 @@ impl Heap {
             return Err("the container's memory limit is reached".to_owned());
         }
         self.used.set(used);
+        self.expensive_blocks.set(self.expensive_blocks.get() + usize::from(bytes >= EXPENSIVE_BYTES));
         Ok(())
     }
 
     fn give_back(&self, bytes: usize) {
         self.used.set(self.used.get().saturating_sub(bytes));
+        self.expensive_blocks.set(self.expensive_blocks.get().saturating_sub(usize::from(bytes >= EXPENSIVE_BYTES)));
     }
 }
 
 fn admit(context: &Context, bytes: usize) -> bool {
-    (bytes < LARGE_BYTES || context.checkpoint())
+    (bytes < EXPENSIVE_BYTES || context.leave_shared_thread())
+        && (bytes < LARGE_BYTES || context.checkpoint())
         && context.heap.take(bytes, context.stack_depth()).map_err(|reason| context.explain(reason)).is_ok()
 }
 

@@ -10,6 +10,7 @@ use super::database::{Database, Effects, Rows};
 use super::file::Directory;
 use super::heap::Heap;
 use super::task::Connection;
+use super::threads::Threads;
 use super::{Error, Value, migrations, vfs};
 use crate::accounts::file_account::FileAccount;
 use crate::accounts::memory::Charge;
@@ -30,6 +31,7 @@ struct Databases {
     pool: Arc<Pool<Connection>>,
     stores: Arc<Stores>,
     files: Arc<FileAccount>,
+    threads: Arc<Threads>,
     /// `None` if the variable is invalid.
     timeout: Option<Duration>,
     /// The labels whose migrations have been applied since the container started.
@@ -46,6 +48,7 @@ impl Databases {
             pool: Arc::new(Pool::new(CONNECTIONS_MAX)),
             stores: guest.stores.clone(),
             files: guest.file_account.clone(),
+            threads: Arc::new(Threads::new(&guest.services.dialer.net.identity().namespace)),
             timeout: timeout.filter(|timeout| !timeout.is_zero() && *timeout <= TIMEOUT_MAX),
             migrated: Mutex::default(),
         }
@@ -64,13 +67,14 @@ impl Databases {
         let (directory, migrations) = blocking(find).await?;
         if !migrations.is_empty() {
             // A connection of their own keeps the guest from inheriting their pragmas.
-            let mut connection = Connection::new(directory.clone(), Heap::new(charge.another()), timeout)?;
+            let mut connection =
+                Connection::new(directory.clone(), Heap::new(charge.another()), self.threads.clone(), timeout)?;
             connection
                 .run(move |database| database.open().and_then(|()| migrations::apply(database, &migrations)))
                 .await?;
             self.migrated.lock().insert(label);
         }
-        let mut connection = Connection::new(directory, Heap::new(charge), timeout)?;
+        let mut connection = Connection::new(directory, Heap::new(charge), self.threads.clone(), timeout)?;
         connection.run(Database::open).await?;
         Ok(connection)
     }

@@ -2,7 +2,8 @@
 //!
 //! SQLite's callbacks suspend the coroutine when its time slice is over and when it has to wait for a disk or a lock.
 //! To the engine this looks like any other future: its time is charged to the container, which can be throttled, and a
-//! short statement needs no other thread.
+//! short statement needs no other thread. Once a statement has run for a while or handles a large value, it is
+//! expensive, and each of its further slices runs on one of the container's [`Threads`].
 //!
 //! A coroutine may resume on another thread. That is sound because connections are opened without a mutex, SQLite holds
 //! none of its global mutexes in the callbacks that suspend, and thread-local storage is read only in [`current`] and
@@ -12,6 +13,7 @@ use std::cell::{Cell, RefCell};
 use std::pin::Pin;
 use std::ptr::null;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use corosensei::stack::{DefaultStack, Stack};
@@ -22,9 +24,14 @@ use super::database::{Database, Raw};
 use super::file::Directory;
 use super::heap::Heap;
 use super::rules::Rules;
+use super::threads::Threads;
 
-/// How long SQLite computes before it yields. The engine moves a container with polls this long to its slow lane.
-const SLICE: Duration = Duration::from_millis(2);
+/// How long a statement computes, in total, before it counts as expensive.
+const CHEAP_MAX: Duration = Duration::from_millis(2);
+/// How long an expensive statement computes before it yields.
+const SLICE: Duration = Duration::from_millis(10);
+/// How long a slice may go on after the statement's deadline. Beyond it, the connection is closed.
+const GRACE: Duration = Duration::from_secs(2);
 /// Address space for a connection's stack. The heap refuses allocations long before it is used up.
 const STACK_BYTES: usize = 8 << 20;
 
@@ -39,18 +46,22 @@ pub(super) struct Context {
     pub(super) builtins: RefCell<Option<Raw>>,
     /// Why a callback failed, which SQLite's error codes cannot express.
     reason: Cell<Option<String>>,
+    threads: Arc<Threads>,
+    /// The current statement runs on `threads`.
+    is_expensive: Cell<bool>,
     timeout: Duration,
     deadline: Cell<Instant>,
     slice_end: Cell<Instant>,
     /// The connection is being closed. Nothing may suspend or touch a file any more, as if its process had been killed:
     /// the next connection rolls back what is unfinished.
-    abandoned: Cell<bool>,
+    abandoned: AtomicBool,
     /// Null outside the coroutine.
     yielder: Cell<*const Yielder<(), Wait>>,
     stack_base: usize,
 }
 
-// SAFETY: all references belong to one `Connection` and its coroutine, which run on one thread at a time.
+// SAFETY: all references belong to one `Connection` and its coroutine, which run on one thread at a time. While
+// that is one of `threads`, the guest's task uses only `abandoned` and the fields that never change.
 unsafe impl Send for Context {}
 // SAFETY: as above.
 unsafe impl Sync for Context {}
@@ -82,11 +93,11 @@ impl Context {
     }
 
     pub(super) fn abandon(&self) {
-        self.abandoned.set(true);
+        self.abandoned.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn is_abandoned(&self) -> bool {
-        self.abandoned.get()
+        self.abandoned.load(Ordering::Relaxed)
     }
 
     pub(super) fn explain(&self, reason: String) {
@@ -116,10 +127,25 @@ impl Context {
         }
         let late = now >= self.deadline.get();
         if late {
-            let timeout = self.timeout;
-            self.explain(format!("the statement did not finish within {timeout:?}: see `DHOW_SQLITE_TIMEOUT`"));
+            self.explain(self.timeout_message());
         }
         !late && !self.is_abandoned()
+    }
+
+    fn timeout_message(&self) -> String {
+        format!("the statement did not finish within {:?}: see `DHOW_SQLITE_TIMEOUT`", self.timeout)
+    }
+
+    /// Moves the rest of the statement off the threads that containers share. Returns `false` if it must stop.
+    pub(super) fn leave_shared_thread(&self) -> bool {
+        if !self.is_expensive.replace(true) {
+            self.wait(std::future::ready(()));
+        }
+        !self.is_abandoned()
+    }
+
+    pub(super) fn has_own_thread(&self) -> bool {
+        self.is_expensive.get() && !self.is_abandoned()
     }
 
     /// Suspends SQLite until `future` is ready, or the connection is abandoned.
@@ -141,7 +167,12 @@ unsafe impl Send for Connection {}
 
 impl Connection {
     /// A connection whose database is not open yet.
-    pub(super) fn new(directory: Directory, heap: Heap, timeout: Duration) -> Result<Self, Error> {
+    pub(super) fn new(
+        directory: Directory,
+        heap: Heap,
+        threads: Arc<Threads>,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
         let (stack, now) = (DefaultStack::new(STACK_BYTES)?, Instant::now());
         let context = Context {
             directory,
@@ -149,10 +180,12 @@ impl Connection {
             rules: Rules::default(),
             builtins: RefCell::default(),
             reason: Cell::default(),
+            threads,
+            is_expensive: Cell::new(false),
             timeout,
             deadline: Cell::new(now),
             slice_end: Cell::new(now),
-            abandoned: Cell::new(false),
+            abandoned: AtomicBool::new(false),
             yielder: Cell::new(null()),
             stack_base: stack.base().get(),
         };
@@ -167,23 +200,38 @@ impl Connection {
         &mut self,
         work: impl FnOnce(&mut Database) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let mut running = self.start(work)?;
+        let (mut resumed, mut cheap_left) = (Instant::now(), CHEAP_MAX);
+        let mut running = self.start(resumed, work)?;
+        let mut step = running.resume(resumed + cheap_left);
         loop {
-            let wait = match running.resume() {
-                CoroutineResult::Yield(wait) => wait,
-                CoroutineResult::Return((database, result)) => {
-                    self.0 = running.coroutine.take().map(|coroutine| (database, coroutine.into_stack()));
+            let wait = match step {
+                Step::Wait(wait) => wait,
+                Step::Done(connection, result) => {
+                    *self = connection;
                     return result;
                 }
             };
+            cheap_left = cheap_left.saturating_sub(resumed.elapsed());
             wait.await;
+            resumed = Instant::now();
+            if cheap_left.is_zero() || running.context.is_expensive.get() {
+                // Boxing keeps the future of a cheap statement small.
+                (running, step) = Box::pin(running.resume_on_own_thread()).await?;
+            } else {
+                step = running.resume(resumed + cheap_left);
+            }
         }
     }
 
-    fn start<T: 'static>(&mut self, work: impl FnOnce(&mut Database) -> T + 'static) -> Result<Running<T>, Error> {
+    fn start<T: 'static>(
+        &mut self,
+        now: Instant,
+        work: impl FnOnce(&mut Database) -> T + 'static,
+    ) -> Result<Running<T>, Error> {
         let (mut database, stack) = self.0.take().ok_or(Error::InvalidConnection)?;
         let context = database.context.clone();
-        context.restart_clock();
+        context.deadline.set(now + context.timeout);
+        context.is_expensive.set(false);
         context.take_reason();
         let coroutine = Coroutine::with_stack(stack, move |yielder, ()| {
             database.context.yielder.set(yielder);
@@ -198,6 +246,11 @@ impl Connection {
 
 type Finished<T> = (Box<Database>, T);
 
+enum Step<T> {
+    Wait(Wait),
+    Done(Connection, T),
+}
+
 struct Running<T> {
     coroutine: Option<Coroutine<(), Wait, Finished<T>, DefaultStack>>,
     context: Arc<Context>,
@@ -207,10 +260,39 @@ struct Running<T> {
 unsafe impl<T: Send> Send for Running<T> {}
 
 impl<T> Running<T> {
-    fn resume(&mut self) -> CoroutineResult<Wait, Finished<T>> {
+    fn resume(&mut self, slice_end: Instant) -> Step<T> {
         let coroutine = self.coroutine.as_mut().expect("a finished coroutine is not resumed");
-        self.context.slice_end.set(Instant::now() + SLICE);
-        self.context.enter(|| coroutine.resume(()))
+        self.context.slice_end.set(slice_end);
+        match self.context.enter(|| coroutine.resume(())) {
+            CoroutineResult::Yield(wait) => Step::Wait(wait),
+            CoroutineResult::Return((database, result)) => {
+                let parts = self.coroutine.take().map(|coroutine| (database, coroutine.into_stack()));
+                Step::Done(Connection(parts), result)
+            }
+        }
+    }
+}
+
+impl<T: Send + 'static> Running<T> {
+    async fn resume_on_own_thread(mut self) -> Result<(Self, Step<T>), Error> {
+        /// Tells a slice that nobody waits for it any more.
+        struct Abandon(Option<Arc<Context>>);
+        impl Drop for Abandon {
+            fn drop(&mut self) {
+                self.0.take().inspect(|context| context.abandon());
+            }
+        }
+        let context = self.context.clone();
+        context.is_expensive.set(true);
+        let (mut abandon, deadline) = (Abandon(Some(context.clone())), context.deadline.get().max(Instant::now()));
+        let slice = move || {
+            let step = self.resume(Instant::now() + SLICE);
+            (self, step)
+        };
+        let resumed = context.threads.run(deadline + GRACE, slice).await?;
+        let resumed = resumed.ok_or_else(|| Error::Io(context.timeout_message()))?;
+        abandon.0 = None;
+        Ok(resumed)
     }
 }
 
@@ -219,7 +301,7 @@ impl<T> Drop for Running<T> {
     fn drop(&mut self) {
         if self.coroutine.as_ref().is_some_and(|coroutine| !coroutine.done()) {
             self.context.abandon();
-            while let CoroutineResult::Yield(_) = self.resume() {}
+            while let Step::Wait(_) = self.resume(Instant::now()) {}
         }
     }
 }

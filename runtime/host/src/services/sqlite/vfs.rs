@@ -54,8 +54,10 @@ pub(super) fn initialize() -> Result<(), Error> {
         // SAFETY: SQLite copies the allocator, and the file system is leaked. Its clock and random source come from the
         // default file system, which ignores the `sqlite3_vfs` that it is passed.
         unsafe {
-            // Without the statistics, SQLite holds no mutex while it allocates.
+            // Without the statistics, SQLite holds no mutex while it allocates. Its first pages are allocated one by one,
+            // because a block for all of them would make every statement expensive.
             let configured = ffi::sqlite3_config(ffi::SQLITE_CONFIG_MEMSTATUS, 0) == SQLITE_OK
+                && ffi::sqlite3_config(ffi::SQLITE_CONFIG_PAGECACHE, null_mut::<c_void>(), 0, 0) == SQLITE_OK
                 && ffi::sqlite3_config(ffi::SQLITE_CONFIG_MALLOC, &raw const allocator) == SQLITE_OK;
             let Some(default) = ffi::sqlite3_vfs_find(null()).as_ref().filter(|_| configured) else { return false };
             let vfs = sqlite3_vfs {
