@@ -3,7 +3,7 @@
 //! Locks are on the bytes that SQLite itself uses, so the `sqlite3` command cooperates with them. They belong to the
 //! open file and not to the process, so they also work between the Pods of a node, and end when the file is closed.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ffi::{CStr, c_int};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
@@ -115,6 +115,8 @@ pub(super) struct OpenFile {
     lock: c_int,
     /// Its directory entry may not be on disk yet.
     is_new: bool,
+    /// Cleared once the file system has refused a read that does not wait.
+    has_nowait: Cell<bool>,
 }
 
 impl OpenFile {
@@ -138,7 +140,7 @@ impl OpenFile {
         if name == DATABASE {
             context.directory.main.replace(Some(file.clone()));
         }
-        Ok(Self { file, lock: SQLITE_LOCK_NONE, is_new })
+        Ok(Self { file, lock: SQLITE_LOCK_NONE, is_new, has_nowait: Cell::new(true) })
     }
 
     /// Returns how many bytes there were.
@@ -149,14 +151,8 @@ impl OpenFile {
             context.checkpoint();
         }
         let len = buffer.len();
-        let cached = if context.directory.is_local && !context.is_abandoned() {
-            match preadv2(&self.file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.read_at(buffer, offset).ok(),
-                read => read.ok(),
-            }
-        } else {
-            None
-        };
+        let is_direct = context.directory.is_local && !context.is_abandoned();
+        let cached = if is_direct { self.read_cached(buffer, offset) } else { None };
         let read = if cached == Some(len) {
             len
         } else {
@@ -167,6 +163,17 @@ impl OpenFile {
         };
         context.directory.account.count_read(read);
         Ok(read)
+    }
+
+    /// Reads what is in the page cache, if the file system can tell.
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> Option<usize> {
+        if self.has_nowait.get() {
+            match preadv2(&self.file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
+                Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.has_nowait.set(false),
+                read => return read.ok(),
+            }
+        }
+        self.file.read_at(buffer, offset).ok()
     }
 
     pub(super) fn write(&self, context: &Context, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -221,7 +228,7 @@ impl OpenFile {
     /// Whether any connection is writing.
     pub(super) fn is_reserved(&self, context: &Context) -> io::Result<bool> {
         let file = self.file.clone();
-        let by_another = move |_: &Dir| Ok(fcntl(&file, libc::F_OFD_GETLK, libc::F_WRLCK, RESERVED)? != libc::F_UNLCK);
+        let by_another = move |_: &Dir| is_free(&file, libc::F_WRLCK, RESERVED).map(|is_free| !is_free);
         Ok(self.lock > SQLITE_LOCK_SHARED || context.quick(by_another)?)
     }
 }
@@ -241,11 +248,10 @@ fn read_up_to(file: &File, len: usize, offset: u64) -> io::Result<Vec<u8>> {
 /// Returns the level that was reached.
 fn raise(file: &File, held: c_int, wanted: c_int) -> io::Result<c_int> {
     Ok(match wanted {
-        // A writer that waits holds the pending byte, which keeps new readers out.
-        SQLITE_LOCK_SHARED if try_lock(file, libc::F_RDLCK, PENDING)? => {
-            let locked = try_lock(file, libc::F_RDLCK, SHARED);
-            try_lock(file, libc::F_UNLCK, PENDING)?;
-            if locked? { wanted } else { held }
+        // A writer that waits holds the pending byte, which keeps new readers out. Testing it is enough: a writer
+        // that takes it just afterward waits for this reader like for an earlier one.
+        SQLITE_LOCK_SHARED if is_free(file, libc::F_RDLCK, PENDING)? && try_lock(file, libc::F_RDLCK, SHARED)? => {
+            wanted
         }
         SQLITE_LOCK_RESERVED if try_lock(file, libc::F_WRLCK, RESERVED)? => wanted,
         SQLITE_LOCK_SHARED | SQLITE_LOCK_RESERVED => held,
@@ -263,6 +269,11 @@ fn lower(file: &File, level: c_int) -> io::Result<()> {
         released += SHARED.1;
     }
     try_lock(file, libc::F_UNLCK, (PENDING.0, released)).map(drop)
+}
+
+/// Whether no other connection holds a lock that conflicts with this one.
+fn is_free(file: &File, kind: c_int, range: Range) -> io::Result<bool> {
+    Ok(fcntl(file, libc::F_OFD_GETLK, kind, range)? == libc::F_UNLCK)
 }
 
 fn try_lock(file: &File, kind: c_int, range: Range) -> io::Result<bool> {
