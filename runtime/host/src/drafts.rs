@@ -2,6 +2,8 @@
 
 #[cfg(feature = "blobstore")]
 pub(crate) mod blobstore;
+#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+pub(crate) mod calls;
 #[cfg(feature = "config")]
 pub(crate) mod config;
 #[cfg(any(feature = "keyvalue", feature = "blobstore"))]

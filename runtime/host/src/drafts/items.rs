@@ -7,6 +7,7 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{Destination, StreamProducer, StreamResult, VecBuffer};
 
 use crate::accounts::memory::Charge;
+use crate::drafts::calls::bytes_of;
 use crate::guest::Guest;
 
 /// The items count toward the container's memory until the guest has read them or dropped the stream.
@@ -24,8 +25,7 @@ impl<T> Items<T> {
 impl Items<String> {
     /// Fails if the container has no memory left for them.
     pub(crate) fn names(names: Vec<String>, mut charge: Charge) -> Result<Self, String> {
-        let bytes = names.iter().map(|name| size_of::<String>() + name.len()).sum();
-        if !charge.resize(bytes) {
+        if !charge.resize(bytes_of(&names)) {
             return Err(format!("a list of {} names exceeds the container's memory limit", names.len()));
         }
         Ok(Self::new(names, charge))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use wasmtime::component::{Accessor, ComponentType, Linker, Lower, Resource, ResourceType};
 
 use crate::accounts::memory::Charge;
+use crate::drafts::calls::turn;
 use crate::drafts::dropped;
 use crate::drafts::stores::blocking;
 use crate::guest::Guest;
@@ -52,6 +53,7 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     l.resource("secret", ResourceType::host::<Secret>(), dropped::<Secret>)?;
     l.func_wrap_concurrent("get", |access, (key,): (String,)| {
         Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
             Ok((match get(access, key).await {
                 Ok(secret) => Ok(access.with(|mut store| store.data_mut().table().push(secret))?),
                 Err(error) => Err(error),

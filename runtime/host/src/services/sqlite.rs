@@ -28,6 +28,7 @@ use wasmtime::component::{
     Accessor, ComponentType, FutureReader, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType, StreamReader,
 };
 
+use crate::drafts::calls::charge_arguments;
 use crate::drafts::dropped;
 use crate::drafts::items::Items;
 use crate::guest::Guest;
@@ -162,6 +163,7 @@ fn link_async(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     link_v3(&mut l)?;
     l.func_wrap_concurrent("[static]connection.open-async", |access, (label,): (String,)| {
         Box::pin(async move {
+            let _label = charge_arguments(access, label.len())?;
             Ok((match access.with(|mut store| Session::open(store.data_mut(), label)).await {
                 Ok(session) => Ok(access.with(|mut store| store.data_mut().table().push(session))?),
                 Err(error) => Err(error),
@@ -172,6 +174,8 @@ fn link_async(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         "[method]connection.execute-async",
         |access, (this, sql, values): (This, String, Vec<Value>)| {
             Box::pin(async move {
+                let bytes: usize = values.iter().map(|value| size_of::<Value>() + value.len()).sum();
+                let _arguments = charge_arguments(access, sql.len() + bytes)?;
                 // The statement runs to its end first, so a guest that never reads the rows holds no lock.
                 let rows = session_of(access, &this)?.execute(sql, values).await.and_then(database::Rows::charged);
                 access.with(|mut store| {

@@ -54,6 +54,12 @@ pub(super) struct ObjectId {
     object: String,
 }
 
+impl ObjectId {
+    pub(super) fn bytes(&self) -> usize {
+        self.container.len() + self.object.len()
+    }
+}
+
 /// An open container. It has no directory if it is read-only and has never been written.
 #[derive(Clone)]
 pub(super) struct Container {

@@ -18,6 +18,7 @@ use super::Of;
 use super::body::{Body, WRITE_BYTES_MAX};
 use super::container::{self, Container, ObjectId, Part, copy, rename};
 use crate::accounts::file_account::FilePermit;
+use crate::drafts::calls::{bytes_of, charge_arguments, turn};
 use crate::drafts::dropped;
 use crate::drafts::items::Items;
 use crate::drafts::stores::{Stores, blocking};
@@ -84,8 +85,10 @@ fn opened(access: &Accessor<Guest>, this: &Of) -> wasmtime::Result<Container> {
 async fn contained<T: Send + 'static>(
     access: &Accessor<Guest>,
     this: Of,
+    argument_bytes: usize,
     work: impl FnOnce(&Container) -> Result<T, container::Error> + Send + 'static,
 ) -> Reply<T> {
+    let _turn = turn(access, argument_bytes).await?;
     let container = opened(access, &this)?;
     reply(blocking(move || work(&container)).await)
 }
@@ -108,6 +111,7 @@ fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         l.func_wrap_concurrent(function, move |access, (name,): (String,)| {
             let stores = stores(access);
             Box::pin(async move {
+                let _turn = turn(access, name.len()).await?;
                 match blocking(move || open(&stores, &name)).await {
                     Ok(found) => reply(Ok(access.with(|mut store| store.data_mut().table().push(found))?)),
                     Err(error) => reply::<Resource<Container>>(Err(error)),
@@ -117,17 +121,29 @@ fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     }
     l.func_wrap_concurrent("delete-container", |access, (name,): (String,)| {
         let stores = stores(access);
-        Box::pin(async move { reply(blocking(move || Container::delete(&stores, &name)).await) })
+        Box::pin(async move {
+            let _turn = turn(access, name.len()).await?;
+            reply(blocking(move || Container::delete(&stores, &name)).await)
+        })
     })?;
     l.func_wrap_concurrent("container-exists", |access, (name,): (String,)| {
         let stores = stores(access);
-        Box::pin(async move { reply(blocking(move || Container::exists(&stores, &name)).await) })
+        Box::pin(async move {
+            let _turn = turn(access, name.len()).await?;
+            reply(blocking(move || Container::exists(&stores, &name)).await)
+        })
     })?;
     l.func_wrap_concurrent("copy-object", |access, (from, to): (ObjectId, ObjectId)| {
-        Box::pin(async move { reply(copy(stores(access), from, to).await.map(drop)) })
+        Box::pin(async move {
+            let _turn = turn(access, from.bytes() + to.bytes()).await?;
+            reply(copy(stores(access), from, to).await.map(drop))
+        })
     })?;
     l.func_wrap_concurrent("move-object", |access, (from, to): (ObjectId, ObjectId)| {
-        Box::pin(async move { reply(rename(stores(access), from, to).await) })
+        Box::pin(async move {
+            let _turn = turn(access, from.bytes() + to.bytes()).await?;
+            reply(rename(stores(access), from, to).await)
+        })
     })
 }
 
@@ -137,13 +153,14 @@ fn link_container(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         Box::pin(async move { reply(Ok(opened(access, &this)?.name)) })
     })?;
     l.func_wrap_concurrent("[method]container.info", |access, (this,): (Of,)| {
-        Box::pin(contained(access, this, Container::metadata))
+        Box::pin(contained(access, this, 0, Container::metadata))
     })?;
     l.func_wrap_concurrent(
         "[method]container.get-data",
         |access, (this, name, begin, end): (Of, String, u64, u64)| {
             Box::pin(async move {
-                let (part,) = contained(access, this, move |container| container.part(&name, begin, end)).await?;
+                let (part,) =
+                    contained(access, this, name.len(), move |container| container.part(&name, begin, end)).await?;
                 Ok((match part.and_then(|part| Ok(Download::new(part, file_permit(access)?))) {
                     Ok(download) => Ok(access.with(|store| StreamReader::new(store, download))?),
                     Err(error) => Err(error),
@@ -157,7 +174,7 @@ fn link_container(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     )?;
     l.func_wrap_concurrent("[method]container.list-objects", |access, (this,): (Of,)| {
         Box::pin(async move {
-            let (names,) = contained(access, this, Container::names).await?;
+            let (names,) = contained(access, this, 0, Container::names).await?;
             access.with(|mut store| {
                 let charge = store.data_mut().memory.charge();
                 Ok((match names.and_then(|names| Items::names(names, charge).map_err(Error::Other)) {
@@ -168,24 +185,35 @@ fn link_container(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         })
     })?;
     l.func_wrap_concurrent("[method]container.delete-object", |access, (this, name): (Of, String)| {
-        Box::pin(async move { reply(opened(access, &this)?.remove(vec![name]).await) })
+        Box::pin(async move {
+            let _turn = turn(access, name.len()).await?;
+            reply(opened(access, &this)?.remove(vec![name]).await)
+        })
     })?;
     l.func_wrap_concurrent("[method]container.delete-objects", |access, (this, names): (Of, Vec<String>)| {
-        Box::pin(async move { reply(opened(access, &this)?.remove(names).await) })
+        Box::pin(async move {
+            let _turn = turn(access, bytes_of(&names)).await?;
+            reply(opened(access, &this)?.remove(names).await)
+        })
     })?;
     l.func_wrap_concurrent("[method]container.has-object", |access, (this, name): (Of, String)| {
-        Box::pin(contained(access, this, move |container| container.has(&name)))
+        Box::pin(contained(access, this, name.len(), move |container| container.has(&name)))
     })?;
     l.func_wrap_concurrent("[method]container.object-info", |access, (this, name): (Of, String)| {
-        Box::pin(contained(access, this, move |container| container.info(&name)))
+        Box::pin(contained(access, this, name.len(), move |container| container.info(&name)))
     })?;
     l.func_wrap_concurrent("[method]container.clear", |access, (this,): (Of,)| {
-        Box::pin(async move { reply(opened(access, &this)?.clear().await) })
+        Box::pin(async move {
+            let _turn = turn(access, 0).await?;
+            reply(opened(access, &this)?.clear().await)
+        })
     })
 }
 
 /// Spools a stream to disk, and stores it as an object when it ends.
 async fn upload(access: &Accessor<Guest>, this: Of, name: String, mut data: StreamReader<u8>) -> Reply<()> {
+    // It takes no turn, because it lasts as long as the guest writes.
+    let _name = charge_arguments(access, name.len())?;
     let container = opened(access, &this)?;
     let permit = match container.writable().map_err(Error::from).and_then(|_| file_permit(access)) {
         Ok(permit) => permit,

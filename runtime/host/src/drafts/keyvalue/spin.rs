@@ -4,6 +4,7 @@ use wasmtime::component::{ComponentType, FutureReader, Lift, Linker, Lower, Reso
 
 use super::bucket::Bucket;
 use super::{Of, Store, bucket_of, open, opened};
+use crate::drafts::calls::turn;
 use crate::drafts::dropped;
 use crate::drafts::items::Items;
 use crate::guest::Guest;
@@ -100,6 +101,7 @@ pub(super) fn link_v3(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     l.resource("store", ResourceType::host::<Bucket>(), dropped::<Bucket>)?;
     l.func_wrap_concurrent("[static]store.open", |access, (label,): (String,)| {
         Box::pin(async move {
+            let _turn = turn(access, label.len()).await?;
             match access.with(|mut store| open(store.data_mut(), label)).await {
                 Ok(bucket) => reply(Ok(access.with(|mut store| store.data_mut().table().push(bucket))?)),
                 Err(error) => reply(Err(error)),
@@ -107,19 +109,32 @@ pub(super) fn link_v3(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         })
     })?;
     l.func_wrap_concurrent("[method]store.get", |access, (this, key): (Of, String)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.get(key).await) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
+            reply(bucket_of(access, &this)?.get(key).await)
+        })
     })?;
     l.func_wrap_concurrent("[method]store.set", |access, (this, key, value): (Of, String, Vec<u8>)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.set_many(vec![(key, value)]).await) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len() + value.len()).await?;
+            reply(bucket_of(access, &this)?.set_many(vec![(key, value)]).await)
+        })
     })?;
     l.func_wrap_concurrent("[method]store.delete", |access, (this, key): (Of, String)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.delete_many(vec![key]).await) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
+            reply(bucket_of(access, &this)?.delete_many(vec![key]).await)
+        })
     })?;
     l.func_wrap_concurrent("[method]store.exists", |access, (this, key): (Of, String)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.exists(key).await) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
+            reply(bucket_of(access, &this)?.exists(key).await)
+        })
     })?;
     l.func_wrap_concurrent("[method]store.get-keys", |access, (this,): (Of,)| {
         Box::pin(async move {
+            let _turn = turn(access, 0).await?;
             let keys = bucket_of(access, &this)?.keys().await.map_err(Error::from);
             access.with(|mut store| {
                 let charge = store.data_mut().memory.charge();

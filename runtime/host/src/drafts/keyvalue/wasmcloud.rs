@@ -5,6 +5,7 @@ use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower, Re
 use super::bucket::Bucket;
 use super::{Of, bucket_of, open, page_after};
 use crate::cluster;
+use crate::drafts::calls::{bytes_of, turn};
 use crate::drafts::dropped;
 use crate::guest::Guest;
 
@@ -79,6 +80,12 @@ struct CasOptions {
     value: Option<Vec<u8>>,
 }
 
+impl CasOptions {
+    fn bytes(&self) -> usize {
+        self.version.as_ref().map_or(0, String::len) + self.value.as_ref().map_or(0, Vec::len)
+    }
+}
+
 #[derive(ComponentType, Lower)]
 #[component(variant)]
 enum CasResult {
@@ -98,6 +105,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
     link_cas(&mut linker.instance("wasmcloud:keyvalue/cas@0.2.0")?)?;
     linker.instance("wasmcloud:keyvalue/store@0.2.0")?.func_wrap_concurrent("open", |access, (name,): (String,)| {
         Box::pin(async move {
+            let _turn = turn(access, name.len()).await?;
             match access.with(|mut store| open(store.data_mut(), name)).await {
                 Ok(bucket) => reply(Ok(access.with(|mut store| store.data_mut().table().push(bucket))?)),
                 Err(error) => reply(Err(error)),
@@ -107,35 +115,54 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
     let mut atomics = linker.instance("wasmcloud:keyvalue/atomics@0.2.0")?;
     atomics.func_wrap_concurrent("increment", |access, (this, key, delta): (Of, String, i64)| {
         let add = move |old: i64| old.checked_add(delta);
-        Box::pin(async move { reply(bucket_of(access, &this)?.increment(key, add).await) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
+            reply(bucket_of(access, &this)?.increment(key, add).await)
+        })
     })
 }
 
 fn link_types(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.resource("bucket", ResourceType::host::<Bucket>(), dropped::<Bucket>)?;
     l.func_wrap_concurrent("[method]bucket.get", |access, (this, key): (Of, String)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.get(key).await) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
+            reply(bucket_of(access, &this)?.get(key).await)
+        })
     })?;
     l.func_wrap_concurrent(
         "[method]bucket.set",
         |access, (this, key, value, options): (Of, String, Vec<u8>, Option<SetOptions>)| {
-            Box::pin(async move { Ok((set(bucket_of(access, &this)?, key, value, options).await,)) })
+            Box::pin(async move {
+                let _turn = turn(access, key.len() + value.len()).await?;
+                Ok((set(bucket_of(access, &this)?, key, value, options).await,))
+            })
         },
     )?;
     l.func_wrap_concurrent("[method]bucket.delete", |access, (this, key): (Of, String)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.delete_many(vec![key]).await) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
+            reply(bucket_of(access, &this)?.delete_many(vec![key]).await)
+        })
     })?;
     l.func_wrap_concurrent("[method]bucket.exists", |access, (this, key): (Of, String)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.exists(key).await) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
+            reply(bucket_of(access, &this)?.exists(key).await)
+        })
     })?;
     l.func_wrap_concurrent(
         "[method]bucket.list-keys",
         |access, (this, prefix, cursor): (Of, Option<String>, Option<String>)| {
+            let bytes = [&prefix, &cursor].into_iter().flatten().map(String::len).sum();
             let page = move |mut keys: Vec<String>| {
                 keys.retain(|key| key.starts_with(prefix.as_deref().unwrap_or_default()));
                 page_after(keys, cursor.as_deref()).ok_or(Error::InvalidArgument)
             };
-            Box::pin(async move { Ok((bucket_of(access, &this)?.keys().await.map_err(Error::from).and_then(page),)) })
+            Box::pin(async move {
+                let _turn = turn(access, bytes).await?;
+                Ok((bucket_of(access, &this)?.keys().await.map_err(Error::from).and_then(page),))
+            })
         },
     )
 }
@@ -153,10 +180,16 @@ async fn set(bucket: Bucket, key: String, value: Vec<u8>, options: Option<SetOpt
 
 fn link_cas(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_concurrent("current", |access, (this, key): (Of, String)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.entry(key).await.map(|entry| entry.map(Entry::from))) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len()).await?;
+            reply(bucket_of(access, &this)?.entry(key).await.map(|entry| entry.map(Entry::from)))
+        })
     })?;
     l.func_wrap_concurrent("swap", |access, (this, key, value, required): (Of, String, Vec<u8>, CasOptions)| {
-        Box::pin(async move { Ok((swap(bucket_of(access, &this)?, key, value, required).await,)) })
+        Box::pin(async move {
+            let _turn = turn(access, key.len() + value.len() + required.bytes()).await?;
+            Ok((swap(bucket_of(access, &this)?, key, value, required).await,))
+        })
     })
 }
 
@@ -178,12 +211,22 @@ async fn swap(bucket: Bucket, key: String, value: Vec<u8>, required: CasOptions)
 
 fn link_batch(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_concurrent("get-many", |access, (this, keys): (Of, Vec<String>)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.get_many(keys).await.map(super::present)) })
+        Box::pin(async move {
+            let _turn = turn(access, bytes_of(&keys)).await?;
+            reply(bucket_of(access, &this)?.get_many(keys).await.map(super::present))
+        })
     })?;
     l.func_wrap_concurrent("set-many", |access, (this, pairs): (Of, Vec<(String, Vec<u8>)>)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.set_many(pairs).await) })
+        let bytes = pairs.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len()).sum();
+        Box::pin(async move {
+            let _turn = turn(access, bytes).await?;
+            reply(bucket_of(access, &this)?.set_many(pairs).await)
+        })
     })?;
     l.func_wrap_concurrent("delete-many", |access, (this, keys): (Of, Vec<String>)| {
-        Box::pin(async move { reply(bucket_of(access, &this)?.delete_many(keys).await) })
+        Box::pin(async move {
+            let _turn = turn(access, bytes_of(&keys)).await?;
+            reply(bucket_of(access, &this)?.delete_many(keys).await)
+        })
     })
 }
