@@ -21,7 +21,7 @@ const RESULT_STEP_BYTES: usize = 64 << 10;
 /// The longest statement.
 const STATEMENT_BYTES_MAX: usize = 1 << 20;
 /// The largest value or row, the same as for a value in a bucket.
-const VALUE_BYTES_MAX: c_int = 32 << 20;
+pub(super) const VALUE_BYTES_MAX: c_int = 32 << 20;
 /// Limits that are lower than SQLite's defaults. Beyond them, the statement fails.
 const LIMITS: [(c_int, c_int); 4] = [
     (ffi::SQLITE_LIMIT_LENGTH, VALUE_BYTES_MAX),

@@ -4,11 +4,11 @@
 //! is replaced with one that checks the lengths and then calls the original on a second, empty connection.
 
 use std::ffi::{CStr, c_int, c_void};
-use std::ptr::without_provenance_mut;
+use std::ptr::{null_mut, without_provenance_mut};
 
 use rusqlite::ffi::{self, SQLITE_OK, sqlite3_context, sqlite3_value};
 
-use super::database::Raw;
+use super::database::{Raw, VALUE_BYTES_MAX};
 use super::task::{Context, current};
 
 /// The limits on the product of two lengths. Each is about a second of work for the worst input, where a step is a
@@ -45,7 +45,34 @@ pub(super) fn replace_builtins(raw: &Raw) -> c_int {
             ffi::sqlite3_create_function_v2(raw.db, name.as_ptr(), *count, flags, index, Some(call), None, None, None)
         }
     });
-    codes.find(|code| *code != SQLITE_OK).unwrap_or(SQLITE_OK)
+    let (name, flags) = (c"randomblob".as_ptr(), ffi::SQLITE_UTF8 | ffi::SQLITE_INNOCUOUS);
+    // SAFETY: the connection is open.
+    codes.find(|code| *code != SQLITE_OK).unwrap_or_else(|| unsafe {
+        ffi::sqlite3_create_function_v2(raw.db, name, 1, flags, null_mut(), Some(random_blob), None, None, None)
+    })
+}
+
+/// The original holds a mutex of the process while it fills the blob, and every write to any database needs that mutex.
+unsafe extern "C" fn random_blob(result: *mut sqlite3_context, _: c_int, arguments: *mut *mut sqlite3_value) {
+    // SAFETY: there is one argument. SQLite takes over the block once all of it has been written.
+    unsafe {
+        let len = ffi::sqlite3_value_int64(*arguments).max(1);
+        if len > i64::from(VALUE_BYTES_MAX) {
+            return ffi::sqlite3_result_error_toobig(result);
+        }
+        let (block, mut filled) = (ffi::sqlite3_malloc(len as c_int), 0);
+        if block.is_null() {
+            return ffi::sqlite3_result_error_nomem(result);
+        }
+        while filled < len as usize {
+            let Ok(more) = usize::try_from(libc::getrandom(block.byte_add(filled), len as usize - filled, 0)) else {
+                ffi::sqlite3_free(block);
+                return ffi::sqlite3_result_error_code(result, ffi::SQLITE_IOERR);
+            };
+            filled += more;
+        }
+        ffi::sqlite3_result_blob(result, block, len as c_int, Some(ffi::sqlite3_free));
+    }
 }
 
 unsafe extern "C" fn call(result: *mut sqlite3_context, count: c_int, arguments: *mut *mut sqlite3_value) {
