@@ -77,6 +77,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// most have given up, and their guests would keep those of others waiting.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
+/// Templates beyond those of `programs` belong to components that have only other triggers, and may call the programs.
 pub(crate) async fn run(
     engine: &Engine,
     programs: &[Routed],
@@ -92,7 +93,7 @@ pub(crate) async fn run(
     let (claims, pool) = (engine.instance_slots().claims(serving.requests), Arc::<IdlePool>::default());
     let reserve = Arc::new(ProbeReserve::new());
     let may_call = |program: &Routed| program.spin.as_ref().is_some_and(|spin| !spin.allowed_outbound_hosts.is_empty());
-    let calls = programs.iter().any(may_call).then(|| {
+    let calls = (templates.len() > programs.len() || programs.iter().any(may_call)).then(|| {
         let (calls, receiver) = LocalCalls::new(serving.requests as usize);
         templates.iter().for_each(|template| template.enable_local_calls(&calls));
         receiver

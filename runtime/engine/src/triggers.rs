@@ -49,8 +49,10 @@ pub(crate) async fn run(
         },
     };
     let notices: Vec<_> = templates.iter().map(|template| template.stop_notice().clone()).collect();
-    let (programs, templates): (Vec<_>, Vec<_>) =
-        programs.iter().cloned().zip(templates).filter(|(routed, _)| serves_http(routed)).unzip();
+    let (served, others): (Vec<_>, Vec<_>) =
+        programs.iter().zip(templates).partition(|(routed, _)| serves_http(routed));
+    let programs: Vec<Routed> = served.iter().map(|(routed, _)| Routed::clone(routed)).collect();
+    let templates: Vec<Template> = served.into_iter().chain(others).map(|(_, template)| template).collect();
     let drain = async {
         let DesiredState::Stop(deadline) = stop_requested(&mut desired_state).await else { return false };
         notices.iter().for_each(|notice| notice.give(deadline));
