@@ -159,7 +159,7 @@ pub(crate) struct Services {
     _settings: Charge,
     #[cfg(feature = "otel")]
     pub(crate) spans: dhow_spans::Tracer,
-    #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
+    #[cfg(any(feature = "messaging", feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
     pub(crate) memory: Arc<MemoryAccount>,
     /// Connection pools and the like.
     pub(crate) state: State,
@@ -214,7 +214,13 @@ impl Template {
                 _settings: settings,
                 #[cfg(feature = "otel")]
                 spans,
-                #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
+                #[cfg(any(
+                    feature = "messaging",
+                    feature = "mqtt",
+                    feature = "mysql",
+                    feature = "postgres",
+                    feature = "redis"
+                ))]
                 memory: accounts.memory.clone(),
                 state: State::default(),
             }),

@@ -4,7 +4,7 @@
 //! one WIT interface.
 //!
 //! Invariants:
-//! * The server is not trusted. A message is charged to the container's memory before it is read, and every wait has a
+//! * The server is not trusted. A message is charged to a memory account before it is read, and every wait has a
 //!   time limit.
 //! * A connection returns to the pool only between statements, and is reset first. Otherwise its statement is canceled
 //!   and it is closed.
@@ -21,7 +21,7 @@ use std::time::Duration;
 use wasmtime::component::{Lift, Lower};
 
 use self::wire::{Message, Wire};
-use crate::accounts::memory::Charge;
+use crate::accounts::memory::{Charge, MemoryMeter};
 use crate::guest::{Guest, Services};
 use crate::services::dial::{DialError, Dialer};
 use crate::services::pool::Exhausted;
@@ -184,12 +184,16 @@ impl<B: Backend> Statement<B> {
     }
 }
 
-/// Host memory for a statement or a result. It counts toward the container's memory limit until it is dropped.
+/// Host memory for a statement or a result. It counts toward the program's [`Account`] until it is dropped.
 pub(crate) struct Held(Charge);
+
+/// A second account with the container's limit. Under load, instances set aside all of the first.
+struct Account(MemoryMeter);
 
 impl Held {
     pub(crate) fn of(guest: &Guest) -> Self {
-        Self(guest.memory.charge())
+        let Services { memory, state, .. } = &*guest.services;
+        Self(state.get_or_init(|| Account(MemoryMeter::new(memory.reserve()))).0.charge())
     }
 
     /// An empty one on the same account.

@@ -145,7 +145,7 @@ async fn a_hostile_server_causes_an_error() {
     ];
     let net = Net::new();
     let client =
-        Client::start(&net, 2, "mysql2", ContainerSpec { bounds: memory_limit(16 << 20), ..with_env(&[]) }).await;
+        Client::start(&net, 2, "mysql2", ContainerSpec { bounds: memory_limit(12 << 20), ..with_env(&[]) }).await;
     for (index, (options, replies, expected)) in cases.into_iter().enumerate() {
         let ((port, _task), name) = (scripted_server(greeting.clone(), replies).await, format!("db{index}"));
         let _db = net.forward(&name, 3306, port);

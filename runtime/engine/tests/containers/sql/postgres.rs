@@ -232,6 +232,13 @@ async fn results_and_statements_are_limited() {
     // These numbers take ten bytes each on the wire.
     streaming.check(&[("count SELECT array_fill(1e100000, ARRAY[200])", full)]).await;
 
+    // Instances that fill the limit leave room for their results.
+    let crowded = Client::start(&net, 5, "pg4", ContainerSpec { bounds: memory_limit(8 << 20), ..limited() }).await;
+    let steps = [("count SELECT pg_sleep(0.2)", "1"), ("count SELECT repeat('x', 99), generate_series(1, 999)", "999")];
+    let check = || crowded.check(&steps);
+    check().await;
+    tokio::join!(check(), check(), check(), check(), check(), check(), check(), check());
+
     let impatient = Client::start(&net, 4, "pg4", with_env(&[URL, SHORT_TIMEOUT])).await;
     impatient.check(&[("query SELECT pg_sleep(600)", "did not finish within 3 s")]).await;
     blocking.wait_for(SLEEPERS, "0").await;
