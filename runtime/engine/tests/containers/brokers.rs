@@ -139,6 +139,7 @@ async fn redis_uses_tls_and_passwords_and_obeys_allow_lists_and_policies() {
 
     net.deny_ingress("other");
     script(&net, 2, &[("redis rediss://other", "connecting to `other:6379` failed")]).await;
+    script(&net, 2, &[("redis redis://127.0.0.1", "that address is the Pod itself")]).await;
 }
 
 #[tokio::test]

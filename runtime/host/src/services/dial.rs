@@ -1,6 +1,7 @@
 //! Connections from the host's database and broker clients. They use the Pod's network, so that Service names and
 //! network policies apply.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,10 @@ pub(crate) enum DialError {
     NotAllowed(String),
     #[error("connecting to `{0}` failed: {1}")]
     Net(String, NetError),
+    #[error(
+        "connecting to `{0}` failed: connection refused; that address is the Pod itself, so use the name of a Service, or `host.dhow.internal` with `dhow up --allow-loopback-port`"
+    )]
+    OwnLoopback(String),
     #[error("connecting to `{0}` timed out")]
     TimedOut(String),
     #[error("the TLS handshake with `{0}` failed: {1}")]
@@ -50,6 +55,7 @@ impl Dialer {
     /// Connects to an address that has passed [`Self::check`], or that the Pod's configuration names.
     pub(crate) async fn connect(&self, host: &str, port: u16) -> Result<Stream, DialError> {
         match tokio::time::timeout(CONNECT_TIMEOUT, self.net.connect_host(host, port)).await {
+            Ok(Err(NetError::Refused)) if is_loopback(host) => Err(DialError::OwnLoopback(format!("{host}:{port}"))),
             Ok(connected) => connected.map_err(|error| DialError::Net(format!("{host}:{port}"), error)),
             Err(_) => Err(DialError::TimedOut(format!("{host}:{port}"))),
         }
@@ -75,4 +81,8 @@ impl Dialer {
             Err(_) => Err(failed("timed out".to_owned())),
         }
     }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
