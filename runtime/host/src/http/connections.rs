@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version, header};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, Version, header};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::{TrySendError, http1, http2};
@@ -254,6 +254,9 @@ impl Lease {
                 let path = uri.path_and_query().map_or("/", |path| path.as_str());
                 *request.uri_mut() = Uri::try_from(path)
                     .map_err(|_| SendFailure { error: Error::HttpRequestUriInvalid, unsent: None })?;
+                if has_unread_body(&request) {
+                    self.connections.spawn(keep_open(std::mem::replace(request.body_mut(), no_body())));
+                }
                 sender.try_send_request(request).await
             }
             Connection::Http2(sender, _) => {
@@ -284,12 +287,36 @@ impl SendFailure {
     }
 }
 
+fn no_body() -> WasiBody {
+    Empty::new().map_err(|never| match never {}).boxed_unsync()
+}
+
+/// Whether Hyper would send this request over HTTP/1 without a body, and drop the one that the guest still has open.
+fn has_unread_body(request: &Request<WasiBody>) -> bool {
+    let (headers, body) = (request.headers(), request.body());
+    let is_sent_without = match headers.get(header::CONTENT_LENGTH) {
+        Some(length) => length == "0",
+        None => [Method::GET, Method::HEAD].contains(request.method()) && body.size_hint().exact().is_none(),
+    };
+    is_sent_without && !body.is_end_stream() && !headers.contains_key(header::TRANSFER_ENCODING)
+}
+
+/// Holds a body until the guest finishes it or writes data. Clients such as `wstd` flush even an empty body, and fail the
+/// request if it is closed by then.
+async fn keep_open(mut body: WasiBody) {
+    while let Some(Ok(frame)) = body.frame().await {
+        if !frame.data_ref().is_some_and(|data| data.is_empty()) {
+            break;
+        }
+    }
+}
+
 /// The same request once more, if it may be sent twice: it changes nothing and has no body.
 pub(super) fn repeated(request: &Request<WasiBody>) -> Option<Request<WasiBody>> {
     if !request.method().is_safe() || !request.body().is_end_stream() {
         return None;
     }
-    let mut again = Request::new(Empty::new().map_err(|never| match never {}).boxed_unsync());
+    let mut again = Request::new(no_body());
     *again.method_mut() = request.method().clone();
     *again.uri_mut() = request.uri().clone();
     *again.headers_mut() = request.headers().clone();
@@ -299,6 +326,28 @@ pub(super) fn repeated(request: &Request<WasiBody>) -> Option<Request<WasiBody>>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_empty_body_of_a_get_stays_open_for_a_slow_guest() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+        type Part = Result<hyper::body::Frame<hyper::body::Bytes>, Error>;
+        let (writer, mut parts) = tokio::sync::mpsc::channel::<Part>(1);
+        let body = http_body_util::StreamBody::new(futures_util::stream::poll_fn(move |cx| parts.poll_recv(cx)));
+        let request = Request::get("http://server/").body(BodyExt::boxed_unsync(body)).unwrap();
+        let (near, mut far) = tokio::io::duplex(1024);
+        let (connections, to) = (Arc::<Connections>::default(), Destination::of(&request).unwrap());
+        let stream: Box<dyn Duplex> = Box::new(near);
+        let endpoint = SocketAddr::from(([10, 0, 0, 1], 80));
+        let mut lease = connections.open(to, (stream, endpoint), Version::HTTP_11).await.unwrap();
+        let server = async {
+            far.read_u8().await.unwrap();
+            far.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+        };
+        let (response, ()) = tokio::join!(lease.send(request), server);
+        assert!(response.is_ok());
+        assert!(!writer.is_closed());
+    }
 
     #[test]
     fn grpc_is_told_by_its_content_type() {
