@@ -78,7 +78,8 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     l.func_wrap("outer-span-context", |mut store: StoreContextMut<'_, Guest>, (): ()| {
         let guest = store.data_mut();
         let outer = with_open_spans(guest, |open| open.first().copied());
-        Ok((SpanContext::new(outer, guest.outgoing.trace_state().unwrap_or_default()),))
+        let context = SpanContext::new(outer, guest.outgoing.trace_state().unwrap_or_default());
+        Ok((if outer.is_none() && !guest.services.dialer.grants.is_spin() { context.without_ids() } else { context },))
     })?;
     l.func_wrap("on-start", |mut store: StoreContextMut<'_, Guest>, (context,): (SpanContext,)| {
         with_open_spans(store.data_mut(), |open| {

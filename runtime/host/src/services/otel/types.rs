@@ -180,6 +180,11 @@ impl SpanContext {
         }
     }
 
+    /// "No span" as wasmCloud's programs expect it.
+    pub(super) fn without_ids(self) -> Self {
+        Self { trace_id: String::new(), span_id: String::new(), ..self }
+    }
+
     /// `None` if an ID is zero or not hexadecimal.
     pub(super) fn parse(&self) -> Option<Context> {
         let trace = u128::from_str_radix(&self.trace_id, 16).ok().filter(|id| *id != 0)?;
