@@ -246,12 +246,11 @@ async fn endless_sql_is_stopped_and_charged_and_leaves_the_thread_to_others() {
 #[tokio::test]
 async fn an_expression_that_cannot_be_interrupted_ends_for_the_guest_and_holds_no_shared_thread() {
     let dir = tempfile::tempdir().unwrap();
-    // It scans 16 GB without a loop or an allocation.
-    let lengths = vec!["length(v)"; 2000].join(", ");
-    let scan = format!("SELECT {lengths} FROM (SELECT printf('%.*c', 8000000, 'x') AS v)");
-    let spec = with_timeout(statements(dir.path(), &[&scan, "SELECT 1", ".reopen", "SELECT 2"]), "500ms");
+    // Each comparison scans the trailing spaces: 24 GB in total, without a loop or an allocation.
+    let scan = format!("SELECT CASE printf('%8000000s', '') COLLATE RTRIM {}END", "WHEN 'a' THEN 1 ".repeat(3000));
+    let spec = with_timeout(statements(dir.path(), &[&scan, "SELECT 1", ".reopen", "SELECT 2"]), "2s");
     let output = lines("spin_stores", spec).await;
-    assert!(output[0].contains("did not finish within 500ms"), "{output:?}");
+    assert!(output[0].contains("did not finish within 2s"), "{output:?}");
     assert_eq!(output[1..], ["Error::InvalidConnection", "[2]"]);
 }
 
