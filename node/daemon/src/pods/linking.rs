@@ -39,7 +39,11 @@ pub(crate) async fn program(
     let mut files = vec![(at.container.to_string(), image.path.clone())];
     for other in others(pod, at) {
         let unavailable = |why| StartFault::Create(format!("{alone}; container `{}` has no image: {why}", other.name));
-        files.push((other.name.clone(), image_of(shared, (pod, at), other).await.map_err(unavailable)?.path));
+        let provider = image_of(shared, (pod, at), other).await.map_err(unavailable)?;
+        // Inside another program, a Spin component would run without its grants.
+        if provider.defaults.spin.is_none() {
+            files.push((other.name.clone(), provider.path));
+        }
     }
     let path = dir.join(FILE);
     let turn = LINKING.acquire().await.expect("the semaphore is never closed");
