@@ -123,7 +123,9 @@ async fn scripted_server(greeting: Vec<u8>, replies: Vec<Vec<u8>>) -> (u16, Join
         while let Ok((mut client, _)) = listener.accept().await {
             client.write_all(&greeting).await.ok();
             for reply in &replies {
-                client.read(&mut [0; 4096]).await.ok();
+                if client.read(&mut [0; 4096]).await.unwrap_or(0) == 0 {
+                    break;
+                }
                 client.write_all(reply).await.ok();
             }
             clients.push(client);
