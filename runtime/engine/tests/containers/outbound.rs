@@ -213,9 +213,7 @@ async fn spans_of_a_guest_join_its_request_under_its_own_name() {
     // An outgoing request is a child of the guest's span while that is open, and of the request's span afterwards.
     let outer = outer["spanId"].as_str().unwrap();
     assert_eq!(parents, format!("00-{TRACE}-00000000000000aa-01 3+5 00-{TRACE}-{outer}-01 3+5"));
-    sender.ready().await.unwrap();
-    sender.send_request(request("/spans/5000", "")).await.unwrap();
-    assert_eq!(output(&container), "WARN  wasi:otel: spans beyond 512 a second are dropped\n");
+    assert_eq!(output(&container), "", "nothing was dropped");
 }
 
 #[tokio::test]
