@@ -56,9 +56,10 @@ pub(crate) struct Export {
     pub(crate) function: &'static str,
     pub(crate) wasi: Wasi,
     pub(crate) typecheck: fn(&ComponentFunc, &InstancePre<Guest>) -> wasmtime::Result<()>,
-    pub(crate) call:
-        for<'a> fn(&'a mut Store<Guest>, Func, Event) -> Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>,
+    pub(crate) call: for<'a> fn(&'a mut Store<Guest>, Func, Event) -> Call<'a>,
 }
+
+type Call<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
 
 impl Export {
     fn all() -> impl Iterator<Item = &'static Self> {
