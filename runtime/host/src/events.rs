@@ -137,6 +137,7 @@ impl Handler {
 
 /// Opens all event sources of one program: its Spin triggers, or else its messaging subscriptions. The error says which
 /// one cannot run.
+#[cfg_attr(not(any(feature = "messaging", feature = "redis")), allow(unused_variables))]
 pub async fn open_sources(
     handlers: Option<&Handlers>,
     template: &Template,

@@ -162,6 +162,7 @@ pub(crate) struct Services {
     #[cfg(any(feature = "messaging", feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
     pub(crate) memory: Arc<MemoryAccount>,
     /// Connection pools and the like.
+    #[cfg_attr(not(feature = "services"), allow(dead_code))]
     pub(crate) state: State,
 }
 

@@ -3,7 +3,9 @@
 #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
 #[cfg_attr(not(feature = "redis"), allow(dead_code))]
 pub(crate) mod broker;
+#[cfg_attr(not(feature = "services"), allow(dead_code))]
 pub(crate) mod dial;
+#[cfg_attr(not(feature = "services"), allow(dead_code))]
 pub(crate) mod grants;
 #[cfg(feature = "llm")]
 pub(crate) mod llm;
