@@ -188,7 +188,8 @@ fn an_image_is_seen_from_its_push_to_its_trap() {
         (&["inspect", "tests/guests"], "`tests/guests` is a directory: specify a Wasm file in it, or an image"),
         (&["inspect", "nope.wasm"], "reading `nope.wasm`: No such file or directory"),
         (&["push", &cut, "cut:1.0"], &format!("`{cut}` is not a Wasm program: ")),
-        (&["push", "Cargo.toml", "text:1.0"], "`Cargo.toml` is not a Wasm program: it starts with the bytes"),
+        (&["push", "README.md", "text:1.0"], "`README.md` is not a Wasm program: it starts with the bytes"),
+        (&["push", "Cargo.toml", "text:1.0"], "`Cargo.toml`: `spin_manifest_version` must be 2"),
     ] {
         let refused = cluster.refused(env!("CARGO_BIN_EXE_dhow"), args);
         assert!(refused.contains(says), "{args:?}: {refused}");
