@@ -33,7 +33,7 @@ metadata: {name: other}
 /// Each of these: a namespace, the pod's annotations, what it does, and what it says.
 const LOOKS: [(&str, &str, &str, &str); 6] = [
     ("default", "dhow.dev/keyvalue: cluster", "get, counts, /there", "Some(\"80\")\n"),
-    ("default", "", "get, counts, /there", "Error::NoSuchStore\n"),
+    ("default", "", "get, counts, /there", "None\n"),
     ("other", "dhow.dev/keyvalue: cluster", "get, counts, /there", "None\n"),
     ("other", "dhow.dev/keyvalue: cluster", "get, not/a/label, x", "is not a valid label value"),
     (
