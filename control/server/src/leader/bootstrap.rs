@@ -259,7 +259,7 @@ fn api_slices(members: &[(Member, bool)]) -> Vec<Tree> {
     slices.collect()
 }
 
-/// Defines the kinds of the Gateway API and SpinApp, unless somebody has done it.
+/// Defines the kinds of the Gateway API and SpinApp, unless they exist already.
 async fn define_kinds(leader: Arc<Leader>) -> Result<(), ApiError> {
     let name = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let Some(kind) = Kinds::built_in().by_kind(name.0, name.1) else { return Ok(()) };

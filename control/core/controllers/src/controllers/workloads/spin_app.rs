@@ -149,7 +149,7 @@ fn check(tree: &mut Tree) -> Result<(), String> {
     kind.check_create(&complete).map_err(|error| error.message)
 }
 
-/// The write that makes `current` what is wanted, if one is needed. Apart from `replicas`, an edit by somebody else stays
+/// The write that makes `current` what is wanted, if one is needed. Apart from `replicas`, an edit by another client stays
 /// until the SpinApp changes, so that `kubectl rollout restart` and mutating webhooks work.
 fn write(app: &Arc<Object>, mut wanted: Tree, current: Option<&Tree>) -> Option<Planned> {
     let replicas = meta::remove(&mut wanted, "spec.replicas");
