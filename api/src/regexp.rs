@@ -4,7 +4,7 @@
 //! and `\b` are ASCII, classes have no set operators and do not nest, a stray `{` is a literal, and `\Q…\E` and octal
 //! escapes exist. Syntax that only `regex` has, such as `\u00e9`, is accepted too.
 
-pub use regex::Regex;
+use regex_automata::meta;
 
 /// Maximum size of a compiled pattern: enough for several hundred repetitions of a large class such as `\p{L}`. A larger
 /// pattern is an error.
@@ -15,6 +15,22 @@ const SCHEMA_COMPILED_BYTES_MAX: usize = 24 << 20;
 
 /// Maximum size of a pattern that is cheap to compile: a few large classes, or a thousand ASCII ones.
 const SMALL_COMPILED_BYTES_MAX: usize = 128 << 10;
+
+/// A compiled pattern.
+#[derive(Clone, Debug)]
+pub struct Regex(meta::Regex);
+
+impl Regex {
+    /// Whether the pattern matches anywhere in `text`.
+    pub fn is_match(&self, text: &str) -> bool {
+        self.0.is_match(text)
+    }
+
+    /// The matches in `text` that do not overlap, from left to right.
+    pub fn find_all<'a>(&self, text: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.find_iter(text).map(|found| &text[found.range()])
+    }
+}
 
 /// A pattern that cannot be compiled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,13 +59,16 @@ pub(crate) fn compile_for_schema(pattern: &str) -> Result<Regex, RegexpError> {
 }
 
 fn compile_within(pattern: &str, bytes_max: usize) -> Result<Regex, RegexpError> {
-    regex::RegexBuilder::new(&translate(pattern)).size_limit(bytes_max).build().map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => RegexpError::TooLarge,
+    // The other engines need more automata, which are several times as large and count towards the limit.
+    let engines = meta::Config::new().hybrid(false).dfa(false).onepass(false).backtrack(false).auto_prefilter(false);
+    let built = meta::Builder::new().configure(engines.nfa_size_limit(Some(bytes_max))).build(&translate(pattern));
+    built.map(Regex).map_err(|error| match error.syntax_error() {
         // The lines before the last one quote the rewritten pattern, which the user never saw.
-        error => {
+        Some(error) => {
             let text = error.to_string();
             RegexpError::Syntax(text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
         }
+        None => RegexpError::TooLarge,
     })
 }
 
@@ -75,7 +94,7 @@ impl Translator<'_> {
         }
         if let Some(quoted) = self.rest.strip_prefix(r"\Q") {
             let (literal, rest) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
-            self.out.push_str(&regex::escape(literal));
+            self.out.push_str(&regex_syntax::escape(literal));
             self.rest = rest;
         } else if self.replace("[^", "[^") || self.replace("[", "[") {
             self.class();

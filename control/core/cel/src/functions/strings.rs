@@ -226,14 +226,14 @@ fn look<'a>(search: Search, args: &[Value<'a>], pattern: &Regex) -> Result<Value
     let Some(Value::String(text)) = args.first() else { return Err(no_overload()) };
     Ok(match search {
         Search::Matches => Value::Bool(pattern.is_match(text)),
-        Search::Find => Value::made(pattern.find(text).map_or("", |found| found.as_str())),
+        Search::Find => Value::made(pattern.find_all(text).next().unwrap_or_default()),
         Search::FindAll => {
             let count = match args.get(2) {
                 None => usize::MAX,
                 Some(Value::Int(count)) => usize::try_from(*count).unwrap_or(usize::MAX),
                 Some(_) => return Err(no_overload()),
             };
-            Value::list(pattern.find_iter(text).take(count).map(|found| Value::made(found.as_str())).collect())
+            Value::list(pattern.find_all(text).take(count).map(Value::made).collect())
         }
     })
 }
