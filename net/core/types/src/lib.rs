@@ -4,11 +4,13 @@
 //! to them does not rebuild the control plane.
 
 mod cidr;
+mod isolation;
 mod rules;
 mod service;
 mod traffic;
 
 pub use cidr::{Cidr, CidrError};
+pub use isolation::{ISOLATION_LABEL, ISOLATION_STRICT};
 pub use rules::{BACKOFF_MS, EjectionRule, RETRIES_MAX, RetryRule};
 pub use service::{LOAD_BALANCER_CLASS, Proto, ServiceId};
 pub use traffic::TrafficPolicy;
