@@ -11,6 +11,7 @@ mod check;
 mod normal;
 mod read;
 mod yaml;
+mod yaml_limits;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

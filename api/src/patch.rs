@@ -59,7 +59,7 @@ fn apply(tree: &mut Tree, op: &Map<String, Tree>, carried: &mut usize) -> Option
         "add" => add(tree, &path, op.get("value")?.clone()),
         "remove" => remove(tree, &path).map(drop),
         "replace" => {
-            let target = find(tree, &path)?;
+            let target = find(tree, &path).filter(|_| path.len() <= DEPTH_MAX)?;
             *target = op.get("value")?.clone();
             Some(())
         }
@@ -273,5 +273,14 @@ mod tests {
         for (old, patch, new) in cases {
             assert_eq!(merge(&old, &patch).to_string(), new.to_string(), "{patch}");
         }
+    }
+
+    /// Each operation replaces the innermost value with a deep one. Thousands of levels would overflow the stack.
+    #[test]
+    fn replacements_cannot_be_chained_to_any_depth() {
+        let deep = (0..100).fold(Tree::Null, |inner, _| Tree::from_iter([("a", inner)]));
+        let replace = |at: usize| serde_json::json!({"op": "replace", "path": "/a".repeat(100 * at), "value": deep});
+        assert!(json(&Tree::Null, &(0..2).map(replace).collect()).is_ok());
+        assert_eq!(json(&Tree::Null, &(0..3).map(replace).collect()).err().map(|error| error.code), Some(422));
     }
 }

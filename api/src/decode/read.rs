@@ -11,9 +11,10 @@ use crate::field::Path;
 /// The key under which `serde_json` hands out numbers whose text it keeps.
 const NUMBER_KEY: &str = "$serde_json::private::Number";
 
-/// How much a text may grow while it is read, beside four times its own length. JSON never grows; YAML's aliases may
-/// repeat what they name, and the YAML reader bounds their number but not what they add up to.
-const GROWTH_MAX: usize = 1 << 20;
+/// How much a text may grow while it is read, beyond its own length. JSON never grows; YAML's aliases may
+/// repeat what they name, and the YAML reader bounds their number but not what they add up to. This is the size of
+/// the largest stored object.
+const GROWTH_MAX: usize = 3 << 19;
 
 /// A text that was read.
 pub(super) struct Read {
@@ -33,6 +34,7 @@ pub(super) fn json(body: &[u8]) -> Result<Read, String> {
 }
 
 pub(super) fn yaml(body: &[u8]) -> Result<Read, String> {
+    super::yaml_limits::check(body).map_err(|why| format!("yaml: {why}"))?;
     let mut notes = Notes::new(body);
     let tree = Value { path: None, yaml_1_1: None, notes: &mut notes }
         .deserialize(serde_yaml::Deserializer::from_slice(body))
@@ -78,7 +80,7 @@ impl Notes {
             duplicates: Vec::new(),
             stops_at_repeated: false,
             repeated: None,
-            budget: body.len().saturating_mul(4).saturating_add(GROWTH_MAX),
+            budget: body.len().saturating_add(GROWTH_MAX),
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::admission::{Admission, versions};
 use crate::api::read;
 use crate::clock::now;
-use crate::protocol::body::{RequestBody, read_body, read_up_to};
+use crate::protocol::body::{RequestBody, SMALL_BODY_BYTES_MAX, decoding, is_expensive, read_body, read_up_to};
 use crate::protocol::request::{Call, header};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::{CompletedWrite, ResponseObject};
@@ -28,7 +28,8 @@ use std::sync::Arc;
 /// besides. As a transaction they still fit into one.
 const CHANGES_BYTES_MAX: usize = 6 << 20;
 
-/// The object of a body. A plan takes its tree; if it has to be planned again, which is rare, the body is read again.
+/// The object of a body. A plan takes its tree; if it has to be planned again, which is rare, the body is read again,
+/// unless that costs more than a copy.
 struct Given<'a> {
     tree: Option<Tree>,
     body: Bytes,
@@ -39,7 +40,8 @@ struct Given<'a> {
 
 impl Given<'_> {
     fn take(&mut self) -> Result<Tree, ApiError> {
-        if let Some(tree) = self.tree.take() {
+        let tree = if is_expensive(self.media, &self.body) { self.tree.clone() } else { self.tree.take() };
+        if let Some(tree) = tree {
             return Ok(tree);
         }
         Ok(decode::decode_as_written(&self.body, self.media, self.schema, self.validation)?.tree)
@@ -56,7 +58,8 @@ async fn read_object<'a>(
     let schema = schema.into();
     let media = media::body_media(call.content_type())?;
     let body = read_body(body).await?;
-    let Decoded { tree, warnings } = decode::decode_as_written(&body, media, schema, validation)?;
+    let Decoded { tree, warnings } =
+        decoding(media, &body, || decode::decode_as_written(&body, media, schema, validation)).await?;
     Ok((Given { tree: Some(tree), body, media, schema, validation }, warnings))
 }
 
@@ -218,7 +221,8 @@ async fn apply(
     sub: Option<Subresource>,
 ) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
-    let Decoded { tree: config, warnings } = decode::decode_apply(&body, call.kind.schema(), options.validation)?;
+    let Decoded { tree: config, warnings } =
+        decoding(Media::Yaml, &body, || decode::decode_apply(&body, call.kind.schema(), options.validation)).await?;
     let of = sub.map_or(plan::Part::Main, plan::Part::of);
     let applied = plan::Apply { config: &config, manager: &options.manager, force: options.force, of };
     let done = call
@@ -252,12 +256,13 @@ async fn read_delete_options(
     call: &Call<'_, Admission>,
     body: RequestBody,
 ) -> Result<options::DeleteOptions, ApiError> {
-    let bytes = read_body(body).await?;
+    let bytes = read_up_to(SMALL_BODY_BYTES_MAX, body).await?;
     let tree = if bytes.iter().all(u8::is_ascii_whitespace) {
         None
     } else {
         let media = media::body_media(call.content_type())?;
-        Some(decode::decode(&bytes, media, Some(DELETE_OPTIONS_SCHEMA), Validation::Ignore)?.tree)
+        let decode = || decode::decode(&bytes, media, Some(DELETE_OPTIONS_SCHEMA), Validation::Ignore);
+        Some(decoding(media, &bytes, decode).await?.tree)
     };
     options::delete_options(call.query, tree.as_ref())
 }

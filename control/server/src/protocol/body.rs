@@ -7,7 +7,7 @@
 
 use crate::protocol::response::{ApiResponse, Body as AnswerBody, BodyError};
 use bytes::Bytes;
-use dhow_api::decode::{self, Decoded, Validation};
+use dhow_api::decode::{self, Decoded, Media, Validation};
 use dhow_api::status::ApiError;
 use dhow_gate::media;
 use http_body::{Body, Frame, SizeHint};
@@ -18,10 +18,22 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::Semaphore;
 use tokio::time::Sleep;
 
 /// The size at which a body is refused: upstream's limit.
 const BODY_BYTES_MAX: usize = 3 << 20;
+
+/// The same for reviews, token requests and delete options. Every authenticated user may send a review; the largest hold
+/// a token or a user's groups.
+pub(crate) const SMALL_BODY_BYTES_MAX: usize = 256 << 10;
+
+/// YAML up to this size takes a few milliseconds, and is decoded on the request's own thread.
+const INLINE_YAML_BYTES_MAX: usize = 16 << 10;
+
+/// Larger YAML bodies that are decoded at a time, each with up to a second of CPU time and 150 MB. Others wait.
+static YAML_DECODERS: Semaphore = Semaphore::const_new(2);
 
 /// Who has not sent a body of that size by then only holds our memory.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -165,7 +177,22 @@ pub(crate) async fn read_typed(
     validation: Validation,
 ) -> Result<Decoded, ApiError> {
     let media = media::body_media(content_type)?;
-    decode::decode(&read_body(body).await?, media, Some(schema), validation)
+    let body = read_up_to(SMALL_BODY_BYTES_MAX, body).await?;
+    decoding(media, &body, || decode::decode(&body, media, Some(schema), validation)).await
+}
+
+/// Whether decoding a body takes long enough to delay other requests.
+pub(crate) fn is_expensive(media: Media, body: &[u8]) -> bool {
+    media == Media::Yaml && body.len() > INLINE_YAML_BYTES_MAX
+}
+
+/// Runs `decode`. If that is expensive, it waits for its turn and hands the thread's other tasks to another thread.
+pub(crate) async fn decoding<T>(media: Media, body: &[u8], decode: impl FnOnce() -> T) -> T {
+    if !is_expensive(media, body) || Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
+        return decode();
+    }
+    let _turn = YAML_DECODERS.acquire().await.expect("the semaphore is never closed");
+    tokio::task::block_in_place(decode)
 }
 
 /// What has passed of a body; nothing if nobody has looked, or if it is too large.
