@@ -1,10 +1,14 @@
-//! Owned tasks and ordered shutdown.
+//! Owned tasks, ordered shutdown, and pools that namespaces share ([`Shares`]).
 //!
 //! Every task that an I/O crate spawns belongs to a [`Tasks`] group; none is detached. To stop, a group signals its
 //! tasks ([`Stop`]), waits until a deadline, then aborts and logs those still running. The owner stops its groups one
 //! at a time, in the order that it chooses.
 //!
 //! Invariants: a panic in a task is logged with the task's name and ends only that task.
+
+mod shares;
+
+pub use shares::{Share, Shares, is_within_share};
 
 use std::future::Future;
 use std::pin::Pin;

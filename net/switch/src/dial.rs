@@ -87,7 +87,7 @@ impl Dial {
             (None, Some(pod)) => Way::Straight(Target::Pod(pod)),
             (None, None) if switch.is_dns(to, Proto::Tcp) => Way::Straight(Target::Dns),
             (None, None) if to.ip() == HOST_IP => Way::Straight(Target::Outside),
-            (None, None) => match switch.route(to, Proto::Tcp) {
+            (None, None) => match switch.route(source.map(Arc::as_ref), to, Proto::Tcp) {
                 Route::Service(backends) => Way::Service(backends),
                 Route::Refused => return Err(NetError::Refused),
                 Route::Unreachable => return Err(NetError::HostUnreachable),

@@ -1,7 +1,8 @@
 //! Rules for the addresses outside the cluster that a Pod may reach.
 
 use crate::error::NetError;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use dhow_mesh::METADATA_ADDRESSES;
+use std::net::{IpAddr, SocketAddr};
 
 /// The rule for connections that leave the cluster through the host.
 ///
@@ -23,10 +24,6 @@ impl Egress {
     }
 }
 
-/// Metadata services outside of the link-local ranges: Alibaba's, and Amazon's over IPv6.
-const METADATA: [IpAddr; 2] =
-    [IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)), IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254))];
-
 /// Whether an address may be reached by default.
 pub(crate) fn is_open(ip: IpAddr) -> bool {
     let closed = match ip.to_canonical() {
@@ -39,7 +36,7 @@ pub(crate) fn is_open(ip: IpAddr) -> bool {
             v6.is_loopback() || v6.is_unspecified() || v6.is_unicast_link_local() || v6.is_multicast() || embedded
         }
     };
-    !closed && !METADATA.contains(&ip.to_canonical())
+    !closed && !METADATA_ADDRESSES.contains(&ip.to_canonical())
 }
 
 #[cfg(test)]

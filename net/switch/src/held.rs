@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// How soon pods are tried again that are there and do not answer: nothing tells when one begins to listen.
 const TRY_AGAIN: Duration = Duration::from_millis(100);
-/// Connections that wait on a node, a few kilobytes each. Further ones are refused.
+/// Connections that wait on a node, a few kilobytes each. Beyond the share of the Service's namespace they are refused.
 const HELD_MAX: usize = 4096;
 /// Datagrams among them, 16 MB at worst. Further ones are lost.
 const DATAGRAMS_MAX: usize = 256;
@@ -40,7 +40,8 @@ impl Held {
     /// Counts a connection as long as the place is kept.
     pub(crate) fn place(&self, service: &ServiceId) -> Result<HeldConnection, NetError> {
         let is_counted = self.waiting.send_if_modified(|waiting| {
-            let has_room = waiting.values().sum::<usize>() < HELD_MAX;
+            let own = waiting.iter().filter(|(id, _)| id.namespace == service.namespace).map(|(_, count)| count).sum();
+            let has_room = dhow_tasks::is_within_share(own, HELD_MAX - waiting.values().sum::<usize>());
             if has_room {
                 *waiting.entry(service.clone()).or_default() += 1;
             }
@@ -188,15 +189,14 @@ mod tests {
 
     #[test]
     fn places_are_counted_and_bounded() {
-        let (held, web, db) = (Held::new(), ServiceId::new("d", "web"), ServiceId::new("d", "db"));
+        let (held, web, db) = (Held::new(), ServiceId::new("d", "web"), ServiceId::new("e", "db"));
         let waiting = held.watch();
         let first = held.place(&db).unwrap_or_else(|_| panic!("there is room"));
         let others: Vec<HeldConnection> = (1..HELD_MAX).filter_map(|_| held.place(&web).ok()).collect();
-        assert_eq!(*waiting.borrow(), BTreeMap::from([(db, 1), (web.clone(), HELD_MAX - 1)]));
+        assert_eq!(*waiting.borrow(), BTreeMap::from([(db, 1), (web.clone(), HELD_MAX / 4 * 3)]));
         assert_eq!(held.place(&web).err(), Some(NetError::Refused));
-        drop(first);
-        assert!(held.place(&web).is_ok());
-        drop(others);
+        assert!(held.place(&ServiceId::new("e", "web")).is_ok(), "other namespaces still have room");
+        drop((first, others));
         assert!(waiting.borrow().is_empty());
     }
 }

@@ -7,13 +7,13 @@ use crate::pod::{Bound, PodNet};
 use crate::policy::{Contact, Verdict};
 use crate::stream::Stream;
 use dhow_mesh::{LoadGuard, Proto};
+use dhow_tasks::Share;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::runtime::Handle;
-use tokio::sync::OwnedSemaphorePermit;
 
 /// The longest queue a guest can ask for; Linux' `somaxconn`. A connect to a full queue is refused.
 pub(crate) const BACKLOG_MAX: usize = 4096;
@@ -47,7 +47,7 @@ pub(crate) struct HostIncoming {
     pub(crate) local: SocketAddr,
     pub(crate) peer: SocketAddr,
     pub(crate) load: Option<LoadGuard>,
-    pub(crate) permit: Option<OwnedSemaphorePermit>,
+    pub(crate) permit: Option<Share>,
 }
 
 /// The queue of one listener.

@@ -10,9 +10,8 @@ use dhow_types::IpPair;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::Instant;
 
@@ -21,8 +20,8 @@ pub use pod_ports::{HostPort, HostPortEvent, HostPorts};
 pub use tcp::{close_on_drop, listen, reset_on_drop};
 pub(crate) use udp::UdpGate;
 
-/// Connections through all node ports and host ports of a node. Beyond it new ones wait in the kernel's queue, and the
-/// host keeps descriptors for itself.
+/// Connections through all node ports and host ports of a node, so that the host keeps descriptors for itself. Beyond the
+/// share of the called namespace, new ones are reset.
 const CONNECTIONS_MAX: usize = 16_384;
 /// When a port that could not be opened is tried again.
 const RETRY: Duration = Duration::from_secs(5);
@@ -96,7 +95,6 @@ impl NodePorts {
             second_due: Instant::now(),
             numbers,
             tasks: JoinSet::new(),
-            limit: switch.open_ports().limit.clone(),
         };
         let keeper = tokio::spawn(keeper.run(stopped));
         (NodePorts { stop, numbers: known, keeper: Some(keeper) }, reader)
@@ -143,7 +141,6 @@ struct Keeper {
     failed: BTreeMap<NodePort, String>,
     /// One task a socket. Its failure closes the port until the next change; its end closes the socket.
     tasks: JoinSet<()>,
-    limit: Arc<Semaphore>,
 }
 
 impl Keeper {
@@ -249,7 +246,7 @@ impl Keeper {
                 && let Ok(listener) = tcp::listen(*at)
             {
                 tracing::info!(%at, "opened a Service address");
-                let task = tcp::accept(self.switch.clone(), listener, tcp::OF_SERVICE, self.limit.clone());
+                let task = tcp::accept(self.switch.clone(), listener, tcp::OF_SERVICE);
                 self.fronts.insert(*at, self.tasks.spawn(task));
             }
         }
@@ -291,7 +288,7 @@ impl Keeper {
     fn serve_on(&mut self, port: NodePort, addr: SocketAddr) -> io::Result<AbortHandle> {
         let (switch, number) = (self.switch.clone(), port.number);
         Ok(match port.proto {
-            Proto::Tcp => self.tasks.spawn(tcp::accept(switch, tcp::listen(addr)?, number, self.limit.clone())),
+            Proto::Tcp => self.tasks.spawn(tcp::accept(switch, tcp::listen(addr)?, number)),
             Proto::Udp => self.tasks.spawn(udp::receive(switch.clone(), udp::open(&switch, addr, number)?, number)),
         })
     }

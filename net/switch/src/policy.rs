@@ -321,7 +321,9 @@ impl Switch {
         to: SocketAddr,
         node: &NodeName,
     ) -> Result<SocketAddr, NetError> {
-        if !self.is_inside(client.ip()) {
+        // The other node lets every node's address pass, so a client with one is judged here.
+        let (is_inside, is_node) = (self.is_inside(client.ip()), self.tables().is_node(client.ip()));
+        if !is_inside && !is_node {
             return Ok(client);
         }
         let judge = || self.judge_far(client.ip(), to, node, Proto::Tcp);
@@ -329,6 +331,7 @@ impl Switch {
             self.ask(&node, to.ip()).await;
         }
         match judge() {
+            Verdict::Allowed if !is_inside => Ok(client),
             Verdict::Allowed => {
                 Ok(SocketAddr::new(self.gateway(to.ip()).ok_or(NetError::HostUnreachable)?, client.port()))
             }
@@ -437,6 +440,7 @@ impl Switch {
         let party = self.party(contact.peer, contact.is_outside);
         let workload = match &party {
             Party::Far(node) => return Verdict::Unknown(node.clone()),
+            Party::Node if contact.is_outside && !self.is_local_program(contact.peer) => None,
             Party::Node if contact.direction == Direction::Ingress => return Verdict::Allowed,
             Party::Pod(workload) => Some(workload),
             Party::Node | Party::Address => None,
@@ -646,5 +650,25 @@ mod tests {
         let client = web.ip();
         assert_eq!(switch.judge(&db.pod, &Contact::from(client, 80, Proto::Tcp)), Verdict::Allowed);
         assert_eq!(switch.judge(&db.pod, &Contact::from_outside(client, 80, Proto::Tcp)), Verdict::Denied);
+    }
+
+    #[tokio::test]
+    async fn only_the_own_machine_passes_a_policy_through_a_host_socket() {
+        let (switch, [server, _]) = first_node();
+        let node = |name: &str, ip: &str| {
+            Update::node(&json!({"metadata": {"name": name}, "status": {"addresses": [{"address": ip}]}})).unwrap()
+        };
+        let spec = json!({"podSelector": {}, "policyTypes": ["Ingress"]});
+        switch.set_workload(&Uid::new("2"), called("server"));
+        switch.apply(Update::policy(&json!({"metadata": {"name": "p", "namespace": "n"}, "spec": spec})).unwrap());
+        switch.apply(node("n2", "192.0.2.2"));
+        let passes = |ip: &str| {
+            switch.judge(&server.pod, &Contact::from_outside(ip.parse().unwrap(), 80, Proto::Tcp)) == Verdict::Allowed
+        };
+        assert_eq!(["127.0.0.1", "192.0.2.1", "192.0.2.2"].map(passes), [true, true, false]);
+        let through_the_mesh = Contact::from([192, 0, 2, 2].into(), 80, Proto::Tcp);
+        assert_eq!(switch.judge(&server.pod, &through_the_mesh), Verdict::Allowed);
+        switch.apply(node("n3", "192.0.2.1"));
+        assert!(!passes("192.0.2.1"), "the Pods of a second node on this machine have the same address");
     }
 }

@@ -12,6 +12,7 @@ use crate::pod::Registration;
 use crate::switch::BoxFuture;
 use bytes::Bytes;
 use dhow_mesh::LoadGuard;
+use dhow_tasks::Share;
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
@@ -21,7 +22,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::OwnedSemaphorePermit;
 
 /// How an idle connection is asked whether its other end is still there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub struct Stream {
     /// share of a limit.
     registration: Option<Registration>,
     load: Option<LoadGuard>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Share>,
 }
 
 enum End {
@@ -133,7 +133,7 @@ impl Stream {
         self
     }
 
-    pub(crate) fn with_permit(mut self, permit: Option<OwnedSemaphorePermit>) -> Stream {
+    pub(crate) fn with_permit(mut self, permit: Option<Share>) -> Stream {
         self.permit = permit;
         self
     }

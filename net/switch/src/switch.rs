@@ -418,7 +418,7 @@ impl Switch {
             Err(_) => *self.question(pod, host).err()?.first()?,
         };
         let to = SocketAddr::new(ip, port);
-        match self.route(to, Proto::Tcp) {
+        match self.route(Some(pod), to, Proto::Tcp) {
             Route::Service(backends) if !backends.policy.is_empty() => Some((to, backends)),
             _ => None,
         }
@@ -498,8 +498,8 @@ impl Switch {
         self.0.pods.read().by_ip.get(&ip).cloned()
     }
 
-    pub(crate) fn route(&self, to: SocketAddr, proto: Proto) -> Route {
-        self.0.tables.read().route(to, proto)
+    pub(crate) fn route(&self, source: Option<&Pod>, to: SocketAddr, proto: Proto) -> Route {
+        self.0.tables.read().route_from(source.map(|pod| pod.identity.namespace.as_str()), to, proto)
     }
 
     /// The ports that the services want every node to have, in order.
@@ -527,7 +527,7 @@ impl Switch {
 
     /// Who answers at an address of a service.
     pub(crate) fn front(&self, at: SocketAddr) -> Option<Arc<Backends>> {
-        match self.route(at, Proto::Tcp) {
+        match self.route(None, at, Proto::Tcp) {
             Route::Service(backends) => Some(backends),
             _ => None,
         }
@@ -556,11 +556,25 @@ impl Switch {
         &self.0.open_ports
     }
 
-    /// Who has the port of the host that a pod on the host's network means by its loopback; `None` also if it listens there
-    /// itself.
+    /// Returns the Pod behind a host port of this node. Calls to it stay inside the switch, because through a socket of the
+    /// host the caller would pass for the node. A Pod on the host's network also reaches host ports on its loopback, unless it
+    /// listens there itself.
     pub(crate) fn host_port(&self, pod: &Pod, to: SocketAddr, proto: Proto) -> Option<Arc<Backends>> {
-        let is_of_host = to.ip().is_loopback() && pod.is_on_host() && !pod.has_socket(to, proto);
+        if !to.ip().is_loopback() {
+            return self.0.open_ports.at(to, proto, || self.is_own_address(to.ip()));
+        }
+        let is_of_host = pod.is_on_host() && !pod.has_socket(to, proto);
         is_of_host.then(|| self.0.open_ports.find(to, proto)).flatten()
+    }
+
+    fn is_own_address(&self, ip: IpAddr) -> bool {
+        ip == self.0.node_ip || self.tables().is_own_address(ip)
+    }
+
+    /// Whether a client of a host socket can only be a program of this machine. Another node's address also stands for all of
+    /// that node's Pods.
+    pub(crate) fn is_local_program(&self, ip: IpAddr) -> bool {
+        ip.is_loopback() || (self.is_own_address(ip) && !self.tables().is_address_of_other_node(ip))
     }
 
     /// The address by which a pod of another node sees this node.

@@ -297,7 +297,7 @@ impl Socket {
         }
         let backends = match switch.host_port(&self.net.pod, to, Proto::Udp) {
             Some(backends) => backends,
-            None => match switch.route(to, Proto::Udp) {
+            None => match switch.route(Some(&self.net.pod), to, Proto::Udp) {
                 Route::Service(backends) => backends,
                 Route::Refused => return Err(NetError::Refused),
                 Route::Unreachable => return Err(NetError::HostUnreachable),

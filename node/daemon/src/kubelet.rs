@@ -29,7 +29,7 @@ use bytes::Bytes;
 use dhow_agent::ContainerRef;
 use dhow_agent::k8s::Pod;
 use dhow_quic::KubeletStream;
-use dhow_tasks::{Stop, Tasks};
+use dhow_tasks::{Share, Shares, Stop, Tasks};
 use dhow_types::{Chain, Uid};
 use futures_util::stream;
 use http::{Method, Request, Response, StatusCode, header};
@@ -48,8 +48,11 @@ use crate::kubelet::sessions::SessionRequest;
 use crate::pods::toolbox;
 use crate::shared::Shared;
 
-/// Streams that are served at the same time: followed logs and forwarded connections. More wait.
-pub(crate) const STREAMS_MAX: usize = 512;
+/// Logs and core dumps that are read at a time, each with a file and a buffer. Beyond a namespace's share: status 429.
+const READS_MAX: usize = 680;
+/// The same for sessions and forwarded connections. With the reads, they leave most of a link's 65,536 streams to the
+/// control node's own requests, which no pool limits.
+const UPGRADES_MAX: usize = 16_384;
 /// Connections for metrics that are served at the same time; more wait.
 const READERS_MAX: usize = 64;
 /// How long one of them may take to say what it wants, and in all.
@@ -71,10 +74,17 @@ type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 /// Why a request is not fulfilled: what the client gets.
 struct Refusal(StatusCode, String);
 
+/// The streams of the node's Pods, of which each namespace gets a share.
+#[derive(Clone)]
+struct Pools {
+    reads: Shares,
+    upgrades: Shares,
+}
+
 /// What may be asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone)]
 enum Scope {
-    All,
+    All(Pools),
     /// What changes nothing and tells nothing of what pods say.
     Figures,
 }
@@ -86,17 +96,15 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Serves the streams that come in, until told to stop.
 pub(crate) async fn serve(shared: Arc<Shared>, tasks: Tasks, mut streams: mpsc::Receiver<KubeletStream>, stop: Stop) {
-    let slots = Arc::new(Semaphore::new(STREAMS_MAX));
+    let scope = Scope::All(Pools { reads: Shares::new(READS_MAX), upgrades: Shares::new(UPGRADES_MAX) });
     while let Some(Some(incoming)) = stop.or(streams.recv()).await {
         if incoming.peer.starts_with(NODE_PREFIX) {
             tracing::warn!(peer = incoming.peer, "denied a kubelet API request from another node");
             continue;
         }
-        let Some(Ok(slot)) = stop.or(slots.clone().acquire_owned()).await else { return };
-        let (shared, stop, upgrades) = (shared.clone(), stop.clone(), tasks.clone());
+        let (shared, stop, upgrades, scope) = (shared.clone(), stop.clone(), tasks.clone(), scope.clone());
         tasks.spawn("kubelet stream", async move {
-            stop.or(converse(shared, upgrades, Scope::All, Box::new(incoming.stream))).await;
-            drop(slot);
+            stop.or(converse(shared, upgrades, scope, Box::new(incoming.stream))).await;
         });
     }
 }
@@ -124,12 +132,12 @@ pub(crate) async fn serve_metrics(shared: Arc<Shared>, tasks: Tasks, listener: T
 }
 
 async fn converse(shared: Arc<Shared>, tasks: Tasks, scope: Scope, stream: Box<dyn Stream>) {
-    let service = service_fn(move |request| answer(shared.clone(), tasks.clone(), scope, request));
     let mut http = hyper::server::conn::http1::Builder::new();
-    if scope == Scope::Figures {
+    if matches!(scope, Scope::Figures) {
         // Who has ended its side waits for the answer all the same.
         http.half_close(true).keep_alive(false).timer(TokioTimer::new()).header_read_timeout(HEAD_MAX);
     }
+    let service = service_fn(move |request| answer(shared.clone(), tasks.clone(), scope.clone(), request));
     let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
     if let Err(err) = connection.await {
         tracing::debug!(err = %Chain(&err), "kubelet API stream failed");
@@ -150,32 +158,66 @@ async fn answer(
         (&Method::GET, ["healthz"]) => Ok(Response::new(full("ok"))),
         (&Method::GET, ["stats", "summary"]) => stats_summary(&shared, request.uri().query().unwrap_or_default()),
         (&Method::GET, ["metrics", which @ ..]) => metrics_page(&shared, which, &request),
-        _ if scope == Scope::Figures => {
-            let there = "/metrics, /metrics/cadvisor, /metrics/resource, /stats/summary and /healthz";
-            Err(Refusal(StatusCode::NOT_FOUND, format!("only GET requests for {there} are served here\n")))
-        }
-        (&Method::GET, ["containerLogs", namespace, pod, container]) => {
-            container_logs(&shared, (namespace, pod, container), request.uri().query().unwrap_or_default())
-        }
-        (&Method::GET, ["coreDump", namespace, pod, container]) => {
-            core_dump(&shared, (namespace, pod, container)).await
-        }
-        (&Method::GET, ["portForward", namespace, pod, port]) => {
-            port_forward(&shared, &tasks, (namespace, pod, port), request)
-        }
-        (&Method::GET, ["exec", namespace, pod, container]) => {
-            session(&shared, &tasks, Session::Exec, (namespace, pod, container), request)
-        }
-        (&Method::GET, ["attach", namespace, pod, container]) => {
-            session(&shared, &tasks, Session::Attach, (namespace, pod, container), request)
-        }
-        _ => Err(Refusal(StatusCode::NOT_FOUND, format!("no such path: {path}"))),
+        (method, parts) => match (&scope, method, parts) {
+            (Scope::Figures, ..) => {
+                let there = "/metrics, /metrics/cadvisor, /metrics/resource, /stats/summary and /healthz";
+                Err(Refusal(StatusCode::NOT_FOUND, format!("only GET requests for {there} are served here\n")))
+            }
+            (Scope::All(pools), &Method::GET, [what, namespace, pod, part]) => {
+                answer_for_pod((&shared, &tasks, pools), what, (namespace, pod, part), request).await
+            }
+            _ => Err(no_such_path(&path)),
+        },
     };
     Ok(result.unwrap_or_else(|Refusal(status, why)| {
         let mut response = Response::new(full(&why));
         *response.status_mut() = status;
         response
     }))
+}
+
+/// Answers a request about a container or port of a Pod, within the share of its namespace.
+async fn answer_for_pod(
+    (shared, tasks, pools): (&Arc<Shared>, &Tasks, &Pools),
+    what: &str,
+    target: (&str, &str, &str),
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Refusal> {
+    let (namespace, ..) = target;
+    let take = |pool: &Shares, streams: &str| {
+        pool.take(namespace).ok_or_else(|| {
+            let why = format!(
+                "namespace \"{namespace}\" has {} open {streams} on this node, which is its share; close some and retry",
+                pool.held(namespace)
+            );
+            Refusal(StatusCode::TOO_MANY_REQUESTS, why)
+        })
+    };
+    let read = || take(&pools.reads, "logs and core dumps");
+    let upgrade = || take(&pools.upgrades, "sessions and forwarded connections");
+    match what {
+        "containerLogs" => {
+            Ok(holding(read()?, container_logs(shared, target, request.uri().query().unwrap_or_default())?))
+        }
+        "coreDump" => Ok(holding(read()?, core_dump(shared, target).await?)),
+        "portForward" => port_forward(shared, (tasks, upgrade()?), target, request),
+        "exec" => session(shared, (tasks, upgrade()?), Session::Exec, target, request),
+        "attach" => session(shared, (tasks, upgrade()?), Session::Attach, target, request),
+        _ => Err(no_such_path(request.uri().path())),
+    }
+}
+
+/// Keeps a place until the response's body is dropped.
+fn holding(share: Share, response: Response<Body>) -> Response<Body> {
+    let keep = move |frame| {
+        let _kept = &share;
+        frame
+    };
+    response.map(|body| body.map_frame(keep).boxed_unsync())
+}
+
+fn no_such_path(path: &str) -> Refusal {
+    Refusal(StatusCode::NOT_FOUND, format!("no such path: {path}"))
 }
 
 fn full(text: &str) -> Body {
@@ -309,7 +351,7 @@ enum Session {
 
 fn session(
     shared: &Arc<Shared>,
-    tasks: &Tasks,
+    (tasks, share): (&Tasks, Share),
     kind: Session,
     (namespace, name, container): (&str, &str, &str),
     mut request: Request<Incoming>,
@@ -352,6 +394,7 @@ fn session(
         if let Some(Err(err)) = stop.or(work).await {
             tracing::debug!(%err, "session failed");
         }
+        drop(share);
     });
     Ok(switch)
 }
@@ -372,7 +415,7 @@ fn switching(request: &Request<Incoming>, protocol: &'static str) -> Result<Resp
 
 fn port_forward(
     shared: &Arc<Shared>,
-    tasks: &Tasks,
+    (tasks, share): (&Tasks, Share),
     (namespace, name, port): (&str, &str, &str),
     mut request: Request<Incoming>,
 ) -> Result<Response<Body>, Refusal> {
@@ -401,6 +444,7 @@ fn port_forward(
             }
         };
         stop.or(work).await;
+        drop(share);
     });
     Ok(response)
 }

@@ -77,7 +77,8 @@ struct Opened {
 
 pub(crate) async fn start(config: Config) -> Result<Server, ServerError> {
     let services = ServiceRanges::parse(&config.service_cidr)
-        .ok_or_else(|| ServerError::ServiceCidr(config.service_cidr.clone()))?;
+        .ok_or_else(|| ServerError::ServiceCidr(config.service_cidr.clone()))?
+        .with_pod_ranges(&config.cluster_cidr);
     if !dhow_controllers::is_cluster_cidr(&config.cluster_cidr) {
         return Err(ServerError::ClusterCidr(config.cluster_cidr));
     }

@@ -72,6 +72,7 @@ pub(crate) async fn error_from(answer: Response<Incoming>) -> ApiError {
     match code {
         400 => ApiError::bad_request(text),
         404 => ApiError::new(404, Reason::NotFound, text),
+        429 => ApiError::new(429, Reason::TooManyRequests, text),
         _ => ApiError::internal(text),
     }
 }

@@ -31,7 +31,9 @@ mod workload;
 pub use backends::{Backends, Call, Endpoint, Exchange, Load, LoadGuard, Origin, Pick, Reach};
 pub use calls::{CallGuard, Calls, CallsReading};
 pub use conversations::{ConversationState, Conversations, Pair};
-pub use dhow_net_types::{Cidr, CidrError, EjectionRule, Proto, RetryRule, ServiceId, TrafficPolicy};
+pub use dhow_net_types::{
+    Cidr, CidrError, EjectionRule, METADATA_ADDRESSES, Proto, RetryRule, ServiceId, TrafficPolicy,
+};
 pub use flows::{Caller, Flow, Flows, Mask};
 pub use guard::{Direction, Guard, Peer};
 pub use names::{Answer, HOST_IP, HOST_NAME};
@@ -41,6 +43,7 @@ pub use records::{Record, RecordKind, Records};
 pub use retries::{Attempts, KEPT_BODY_MAX, Outcome, RetryBudget};
 pub use tables::{Config, HealthCheck, Route, Tables};
 pub use update::{
-    Addresses, Hints, LoadBalancer, MeshError, NodeSpec, ServicePort, ServiceSpec, SliceEndpoint, SliceSpec, Update,
+    AddressSource, Addresses, Hints, LoadBalancer, MeshError, NodeSpec, OutsideAddress, ServicePort, ServiceSpec,
+    SliceEndpoint, SliceSpec, Update,
 };
 pub use workload::{NamedPort, Workload};

@@ -4,6 +4,7 @@ use crate::guard::{Direction, Guard, NamespaceLabels};
 use crate::policy::{PolicySpec, Rule};
 use crate::selector::Selector;
 use crate::workload::Workload;
+use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -82,6 +83,12 @@ impl Policies {
             self.namespaces.remove(namespace);
         }
         self.forget_guards();
+    }
+
+    /// Whether a namespace has asked for strict isolation.
+    pub(crate) fn is_isolated(&self, namespace: &str) -> bool {
+        let mut labels = self.labels.get(namespace).into_iter().flatten();
+        labels.any(|(key, value)| key == ISOLATION_LABEL && value == ISOLATION_STRICT)
     }
 
     /// Takes a namespace's labels in. Its own name is among them, as in the API.

@@ -1,5 +1,7 @@
 //! Routing tables for services and pods: updated from the API, queried at every connect.
 
+mod outside;
+
 use crate::affinity::Affinity;
 use crate::backends::{Backends, Endpoint, Load};
 use crate::calls::{Calls, CallsReading};
@@ -15,6 +17,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
+
+const DNS_PORT: u16 = 53;
 
 /// What the tables must know beforehand.
 #[derive(Clone, Debug)]
@@ -69,7 +73,9 @@ pub struct Tables {
     /// before its service.
     slices: BTreeMap<ServiceId, Vec<SliceSpec>>,
     slice_owners: BTreeMap<(Arc<str>, Arc<str>), ServiceId>,
+    /// The ports of cluster addresses.
     fronts: BTreeMap<(SocketAddr, Proto), Arc<Port>>,
+    outside: outside::Claims,
     addresses: BTreeMap<IpAddr, ServiceId>,
     node_ports: BTreeMap<(Proto, u16), Arc<Port>>,
     /// The ports that nodes open as load balancers. Of several services the oldest has it.
@@ -149,6 +155,7 @@ impl Tables {
             slices: BTreeMap::new(),
             slice_owners: BTreeMap::new(),
             fronts: BTreeMap::new(),
+            outside: outside::Claims::default(),
             addresses: BTreeMap::new(),
             node_ports: BTreeMap::new(),
             host_ports: BTreeMap::new(),
@@ -177,6 +184,11 @@ impl Tables {
 
     /// Where a connection to `to` goes. Ask the node's own pods first.
     pub fn route(&self, to: SocketAddr, proto: Proto) -> Route {
+        self.route_from(None, to, proto)
+    }
+
+    /// The same for a caller in a namespace, which may be isolated from the `externalIPs` of others.
+    pub fn route_from(&self, namespace: Option<&str>, to: SocketAddr, proto: Proto) -> Route {
         if let Some(port) = self.fronts.get(&(to, proto)) {
             return Route::Service(self.backends(port).towards(to.ip()).clone());
         }
@@ -189,10 +201,7 @@ impl Tables {
         if self.in_pod_range(to.ip()) || is_within(&self.config.service_cidrs, to.ip()) {
             return Route::Unreachable;
         }
-        match self.node_port(proto, to.port(), to.ip()) {
-            Some(backends) if self.node_addresses.contains_key(&to.ip()) => Route::Service(backends),
-            _ => Route::External,
-        }
+        self.route_outside(namespace, to, proto)
     }
 
     /// The ports of this protocol that every node must listen on, in order.
@@ -207,18 +216,6 @@ impl Tables {
     /// The ports that nodes open as load balancers, in order.
     pub fn host_ports(&self) -> impl Iterator<Item = (Proto, u16)> + '_ {
         self.host_ports.keys().copied()
-    }
-
-    /// The addresses and ports of services that are for the world outside, for streams, in order.
-    pub fn outside_fronts(&self) -> Vec<SocketAddr> {
-        let mut fronts: Vec<SocketAddr> = Vec::new();
-        for Service { spec, .. } in self.services.values().filter(|service| !service.spec.outside.is_empty()) {
-            let ports = spec.ports.iter().filter(|port| port.proto == Proto::Tcp);
-            fronts.extend(ports.flat_map(|port| spec.outside.iter().map(|ip| SocketAddr::new(*ip, port.port))));
-        }
-        fronts.sort();
-        fronts.dedup();
-        fronts
     }
 
     /// Who answers on a port of every node, for a client with this address.
@@ -319,7 +316,21 @@ impl Tables {
 
     /// Whether an address is one of the cluster: a pod's, a service's.
     pub fn is_inside(&self, ip: IpAddr) -> bool {
-        self.in_pod_range(ip) || is_within(&self.config.service_cidrs, ip) || self.addresses.contains_key(&ip)
+        self.in_cluster_range(ip) || self.addresses.contains_key(&ip) || self.outside.is_balanced(ip)
+    }
+
+    /// Whether this node has an address.
+    pub fn is_own_address(&self, ip: IpAddr) -> bool {
+        self.nodes.get(&self.config.node).is_some_and(|node| node.addresses.contains(&ip))
+    }
+
+    /// Whether another node has an address. Nodes on one machine, or behind one NAT, share theirs.
+    pub fn is_address_of_other_node(&self, ip: IpAddr) -> bool {
+        self.nodes.values().any(|node| node.name != self.config.node && node.addresses.contains(&ip))
+    }
+
+    fn in_cluster_range(&self, ip: IpAddr) -> bool {
+        self.in_pod_range(ip) || is_within(&self.config.service_cidrs, ip)
     }
 
     pub(crate) fn service(&self, id: &ServiceId) -> Option<&Service> {
@@ -370,8 +381,11 @@ impl Tables {
             self.addresses.insert(*ip, spec.id.clone());
         }
         for (port, shared) in spec.ports.iter().zip(&ports) {
-            for ip in &spec.addresses {
-                self.fronts.insert((SocketAddr::new(*ip, port.port), port.proto), shared.clone());
+            for at in spec.addresses.iter().map(|ip| SocketAddr::new(*ip, port.port)) {
+                // An earlier release let any namespace have the DNS server's address.
+                if at.port() != DNS_PORT || self.dns_ip() != Some(at.ip()) || *spec.id.namespace == *"kube-system" {
+                    self.fronts.insert((at, port.proto), shared.clone());
+                }
             }
             if let Some(node_port) = port.node_port {
                 self.node_ports.insert((port.proto, node_port), shared.clone());
@@ -381,6 +395,7 @@ impl Tables {
                 services.insert((created.clone(), spec.id.clone()), shared.clone());
             }
         }
+        self.outside.insert(&spec, &ports);
         self.governed += usize::from(spec.traffic.is_some());
         self.services.insert(spec.id.clone(), Service { spec, ports });
     }
@@ -388,6 +403,7 @@ impl Tables {
     /// Takes a service out of all tables; entries that another service has claimed since stay.
     fn take_service(&mut self, id: &ServiceId) -> Option<Service> {
         let service = self.services.remove(id)?;
+        self.outside.remove(&service.spec);
         self.governed -= usize::from(service.spec.traffic.is_some());
         for ip in &service.spec.addresses {
             if self.addresses.get(ip) == Some(id) {

@@ -1,7 +1,9 @@
 //! Updates of the tables, read from Services, EndpointSlices, Nodes, Namespaces and NetworkPolicies.
 
 use crate::policy::PolicySpec;
-use dhow_net_types::{Cidr, LOAD_BALANCER_CLASS, Proto, ServiceId, TrafficPolicy};
+use dhow_net_types::{
+    Cidr, EXTERNAL_PORTS_MAX, LOAD_BALANCER_CLASS, Proto, ServiceId, TrafficPolicy, external_ip_fault,
+};
 use dhow_types::NodeName;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
@@ -28,7 +30,7 @@ pub struct ServicePort {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceSpec {
     pub id: ServiceId,
-    /// Its cluster addresses, and the external ones that it claims; empty for a headless service.
+    /// Its cluster addresses; empty for a headless service.
     pub addresses: Box<[IpAddr]>,
     /// Where the name points to, for a service of type `ExternalName`.
     pub external_name: Option<String>,
@@ -39,14 +41,32 @@ pub struct ServiceSpec {
     pub internal_local: bool,
     /// `externalTrafficPolicy: Local`.
     pub external_local: bool,
-    /// Those of its addresses that are for the world outside.
-    pub outside: Box<[IpAddr]>,
+    /// The addresses outside the cluster's ranges that it claims.
+    pub outside: Box<[OutsideAddress]>,
     /// The port on which each node tells load balancers whether it has endpoints.
     pub health_port: Option<u16>,
     /// For `type: LoadBalancer`, if the nodes themselves are to be its load balancer.
     pub load_balancer: Option<Box<LoadBalancer>>,
     /// What it asks of its callers, if anything.
     pub traffic: Option<Arc<TrafficPolicy>>,
+}
+
+/// A Service's claim to an address for external clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutsideAddress {
+    pub ip: IpAddr,
+    pub source: AddressSource,
+    /// When the Service was created.
+    pub created: Arc<str>,
+}
+
+/// Who chose an address, in the order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AddressSource {
+    /// A load balancer, in the Service's status.
+    LoadBalancer,
+    /// The Service's author, in `externalIPs`.
+    Author,
 }
 
 /// What a service asks of nodes that stand in for a load balancer: they open its own ports.
@@ -192,21 +212,13 @@ impl Update {
         let object = Object::new("service", tree);
         let spec = object.tree.get("spec").unwrap_or(&Value::Null);
         let mut addresses = Vec::new();
-        for list in ["clusterIPs", "externalIPs"] {
-            for text in texts(spec, list).filter(|text| !text.is_empty() && *text != "None") {
-                addresses.push(text.parse().map_err(|_| object.fault("spec.clusterIPs"))?);
-            }
+        for text in texts(spec, "clusterIPs").filter(|text| !text.is_empty() && *text != "None") {
+            addresses.push(text.parse().map_err(|_| object.fault("spec.clusterIPs"))?);
         }
         match text(spec, "clusterIP") {
             "" | "None" => {}
             ip => addresses.push(ip.parse().map_err(|_| object.fault("spec.clusterIP"))?),
         }
-        let mut outside: Vec<IpAddr> = texts(spec, "externalIPs").filter_map(|text| text.parse().ok()).collect();
-        let points = tree.pointer("/status/loadBalancer").into_iter().flat_map(|status| array(status, "ingress"));
-        // Those of the nodes are not the service's own.
-        outside
-            .extend(points.filter(|p| text(p, "ipMode") == "VIP").filter_map(|p| text(p, "ip").parse::<IpAddr>().ok()));
-        addresses.extend(&outside);
         addresses.sort();
         addresses.dedup();
         let ports = array(spec, "ports").filter_map(|port| service_port(&object, port)).collect::<Result<_, _>>()?;
@@ -220,7 +232,7 @@ impl Update {
             affinity_secs: (text(spec, "sessionAffinity") == "ClientIP").then(|| affinity_secs(spec)),
             internal_local: text(spec, "internalTrafficPolicy") == "Local",
             external_local: text(spec, "externalTrafficPolicy") == "Local",
-            outside: outside.into(),
+            outside: outside_addresses(&object, spec),
             health_port: number(spec, "healthCheckNodePort").filter(|port| *port != 0),
             load_balancer: load_balancer(&object, spec).map(Box::new),
             traffic: (!traffic.is_empty()).then(|| traffic.into()),
@@ -318,6 +330,18 @@ impl Update {
     pub fn namespace_gone(name: &str) -> Update {
         Update::NamespaceGone(name.into())
     }
+}
+
+/// Leaves out what admission refuses, which an earlier release may have stored.
+fn outside_addresses(object: &Object<'_>, spec: &Value) -> Box<[OutsideAddress]> {
+    let parse = |text: &str| text.parse().ok().map(|ip: IpAddr| ip.to_canonical());
+    let points = object.tree.pointer("/status/loadBalancer").into_iter().flat_map(|status| array(status, "ingress"));
+    // The other entries are the nodes' addresses.
+    let balanced = points.filter(|point| text(point, "ipMode") == "VIP").filter_map(|point| parse(text(point, "ip")));
+    let chosen = texts(spec, "externalIPs").filter_map(parse).filter(|ip| external_ip_fault(*ip).is_none());
+    let chosen = chosen.take(EXTERNAL_PORTS_MAX / array(spec, "ports").count().max(1));
+    let all = balanced.map(|ip| (ip, AddressSource::LoadBalancer)).chain(chosen.map(|ip| (ip, AddressSource::Author)));
+    all.map(|(ip, source)| OutsideAddress { ip, source, created: object.meta("creationTimestamp").into() }).collect()
 }
 
 fn load_balancer(object: &Object<'_>, spec: &Value) -> Option<LoadBalancer> {

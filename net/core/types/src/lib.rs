@@ -4,12 +4,14 @@
 //! to them does not rebuild the control plane.
 
 mod cidr;
+mod external;
 mod isolation;
 mod rules;
 mod service;
 mod traffic;
 
 pub use cidr::{Cidr, CidrError};
+pub use external::{EXTERNAL_PORTS_MAX, METADATA_ADDRESSES, external_ip_fault};
 pub use isolation::{ISOLATION_LABEL, ISOLATION_STRICT};
 pub use rules::{BACKOFF_MS, EjectionRule, RETRIES_MAX, RetryRule};
 pub use service::{LOAD_BALANCER_CLASS, Proto, ServiceId};

@@ -6,14 +6,14 @@ use crate::pod::PodNet;
 use crate::policy::{Contact, Verdict};
 use crate::switch::Switch;
 use dhow_mesh::{Backends, Proto};
+use dhow_tasks::Shares;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 /// What is added to a port below 1024 that the process may not have: 80 becomes 8080.
@@ -68,16 +68,26 @@ pub(crate) struct OpenPorts {
     /// Who answers. Pods on the host's network reach them by the loopback.
     of_pods: RwLock<BTreeMap<(Proto, SocketAddr), Arc<Backends>>>,
     /// The connections from outside that the node may have through node ports and these.
-    pub(super) limit: Arc<Semaphore>,
+    pub(super) limit: Shares,
 }
 
 impl Default for OpenPorts {
     fn default() -> Self {
-        Self { of_pods: RwLock::default(), limit: Arc::new(Semaphore::new(CONNECTIONS_MAX)) }
+        Self { of_pods: RwLock::default(), limit: Shares::new(CONNECTIONS_MAX) }
     }
 }
 
 impl OpenPorts {
+    /// Returns the Pod that listens on exactly this address, or on all addresses if `is_own` says that this is one of the node's.
+    pub(crate) fn at(&self, to: SocketAddr, proto: Proto, is_own: impl FnOnce() -> bool) -> Option<Arc<Backends>> {
+        let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let [exact, wildcard] = {
+            let ports = self.of_pods.read();
+            [to, SocketAddr::new(any, to.port())].map(|at| ports.get(&(proto, at)).cloned())
+        };
+        exact.or_else(|| wildcard.filter(|_| is_own()))
+    }
+
     /// Who answers at an address of the loopback. A port of the node's address is on the loopback as well, as one of all
     /// addresses would be.
     pub(crate) fn find(&self, to: SocketAddr, proto: Proto) -> Option<Arc<Backends>> {
@@ -153,11 +163,9 @@ async fn serve(net: &PodNet, at: SocketAddr, port: HostPort) -> io::Error {
 
 /// Gives each connection to whoever listens in the pod. One that nobody takes, or that a policy denies, is reset.
 async fn accept(net: &PodNet, listener: TcpListener, target: u16) -> Infallible {
-    let limit = &net.switch.open_ports().limit;
     loop {
-        let permit = limit.clone().acquire_owned().await.expect("the semaphore is never closed");
         match listener.accept().await {
-            Ok((socket, client)) => hand_over(net, Caller { socket, client, permit }, target),
+            Ok((socket, client)) => hand_over(net, socket, client, target),
             Err(error) => {
                 tracing::debug!(%error, "accepting on a host port failed");
                 tokio::time::sleep(tcp::ACCEPT_RETRY_DELAY).await;
@@ -166,15 +174,10 @@ async fn accept(net: &PodNet, listener: TcpListener, target: u16) -> Infallible 
     }
 }
 
-/// A connection from outside.
-struct Caller {
-    socket: TcpStream,
-    client: SocketAddr,
-    permit: OwnedSemaphorePermit,
-}
-
-fn hand_over(net: &PodNet, caller: Caller, target: u16) {
-    let Caller { socket, client, permit } = caller;
+fn hand_over(net: &PodNet, socket: TcpStream, client: SocketAddr, target: u16) {
+    let Some(permit) = net.switch.open_ports().limit.take(&net.identity().namespace) else {
+        return tcp::reset_on_drop(&socket);
+    };
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "setting TCP_NODELAY failed");
     }
@@ -198,26 +201,63 @@ fn hand_over(net: &PodNet, caller: Caller, target: u16) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::NetError;
     use crate::pod::PodIdentity;
     use crate::switch::Config;
+    use dhow_mesh::{Update, Workload};
     use dhow_types::{NodeName, Uid};
-    use std::net::IpAddr;
+    use serde_json::json;
+    use tokio::io::AsyncReadExt;
 
-    #[tokio::test]
-    async fn a_connection_counts_as_long_as_it_lives() {
-        let switch = Switch::new(Config::new(NodeName::new("n"), IpAddr::from([127, 0, 0, 1])));
-        let pod = switch.add_pod(PodIdentity {
-            uid: Uid::new("p"),
-            namespace: "n".to_owned(),
-            name: "p".to_owned(),
-            ips: IpAddr::from([10, 64, 0, 2]).into(),
-            hostname: "p".to_owned(),
+    /// Adds a Pod in a namespace of its own name.
+    fn add_pod(switch: &Switch, name: &str, last: u8) -> PodNet {
+        let net = switch.add_pod(PodIdentity {
+            uid: Uid::new(name),
+            namespace: name.to_owned(),
+            name: name.to_owned(),
+            ips: IpAddr::from([10, 64, 0, last]).into(),
+            hostname: name.to_owned(),
             service_account: "default".to_owned(),
         });
+        switch.set_workload(&Uid::new(name), Workload { namespace: name.into(), ..Workload::default() });
+        net
+    }
+
+    /// The ports are only published, and egress is closed: no host socket is involved.
+    #[tokio::test]
+    async fn a_pod_that_calls_a_host_port_is_judged_as_itself() {
+        let mut config = Config::new(NodeName::new("n"), IpAddr::from([192, 0, 2, 1]));
+        config.egress.closed = true;
+        let switch = Switch::new(config);
+        let [server, friend, stranger] =
+            [("a", 2), ("b", 3), ("c", 4)].map(|(name, last)| add_pod(&switch, name, last));
+        let spec = json!({"podSelector": {}, "ingress": [{"from": [{"ipBlock": {"cidr": "10.64.0.3/32"}}]}]});
+        switch.apply(Update::policy(&json!({"metadata": {"name": "p", "namespace": "a"}, "spec": spec})).unwrap());
+        let (any, to) = ("0.0.0.0:80".parse().unwrap(), "192.0.2.1:9090".parse().unwrap());
+        let (listener, socket) = (server.listen(any, 8).unwrap(), server.udp_bind(any).unwrap());
+        for at in [to, "0.0.0.0:9090".parse().unwrap()] {
+            let _published =
+                [Proto::Tcp, Proto::Udp].map(|proto| Published::new(&server, at, HostPort { proto, at, target: 80 }));
+            let _call = friend.connect(to).await.unwrap();
+            assert_eq!(listener.accept().await.unwrap().peer_addr().ip(), friend.ip());
+            assert_eq!(stranger.connect(to).await.err(), Some(NetError::Denied));
+            for (pod, is_heard) in [(&friend, true), (&stranger, false)] {
+                assert_eq!(pod.udp_bind(any).unwrap().try_send_to("?".into(), to), Ok(true));
+                assert_eq!(socket.try_recv().is_some(), is_heard);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_connection_counts_toward_its_namespace_as_long_as_it_lives() {
+        let switch = Switch::new(Config::new(NodeName::new("n"), IpAddr::from([127, 0, 0, 1])));
+        let pod = add_pod(&switch, "a", 2);
         let listener = pod.listen("0.0.0.0:80".parse().unwrap(), 8).unwrap();
         let at = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
         let _open = HostPorts::open(&pod, vec![HostPort { proto: Proto::Tcp, at, target: 80 }], |_, _| {});
-        let used = || CONNECTIONS_MAX - switch.open_ports().limit.available_permits();
+        let limit = &switch.open_ports().limit;
+        let take_all = |namespace| std::iter::from_fn(|| limit.take(namespace)).collect::<Vec<_>>();
+        let (_others, used) = (take_all("b"), || limit.held("a"));
         let _call = loop {
             match TcpStream::connect(at).await {
                 Ok(call) => break call,
@@ -225,9 +265,12 @@ mod tests {
             }
         };
         let stream = listener.accept().await.unwrap();
-        assert_eq!(used(), 2, "one is open, and one may come");
-        drop(stream);
-        while used() > 1 {
+        assert_eq!(used(), 1);
+        let rest = take_all("a");
+        let refused = async { TcpStream::connect(at).await?.read_u8().await };
+        assert_eq!(refused.await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+        drop((stream, rest));
+        while used() > 0 {
             tokio::task::yield_now().await;
         }
     }

@@ -7,13 +7,12 @@ use crate::listener::HostIncoming;
 use crate::node_ports::NodePort;
 use crate::switch::Switch;
 use dhow_mesh::Proto;
+use dhow_tasks::Share;
 use socket2::SockRef;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 /// Stands for the number of a port whose socket has an address of the service itself.
@@ -38,16 +37,15 @@ pub fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Accepts for one port until it is aborted; its relays end with it.
-pub(super) async fn accept(switch: Switch, listener: TcpListener, port: u16, limit: Arc<Semaphore>) {
+pub(super) async fn accept(switch: Switch, listener: TcpListener, port: u16) {
     let mut relays = JoinSet::new();
     let mut failing = false;
     loop {
         while relays.try_join_next().is_some() {}
-        let Ok(permit) = limit.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((socket, client)) => {
                 failing = false;
-                if let Some(onward) = route(&switch, port, Outside { socket, client, permit }) {
+                if let Some(onward) = route(&switch, port, socket, client) {
                     relays.spawn(onward.run());
                 }
             }
@@ -61,22 +59,16 @@ pub(super) async fn accept(switch: Switch, listener: TcpListener, port: u16, lim
     }
 }
 
-/// A connection from outside.
-struct Outside {
-    socket: TcpStream,
-    client: SocketAddr,
-    permit: OwnedSemaphorePermit,
-}
-
 /// Takes a connection in. See [`give`].
-fn route(switch: &Switch, port: u16, outside: Outside) -> Option<Onward> {
-    let Outside { socket, client, permit } = outside;
+fn route(switch: &Switch, port: u16, socket: TcpStream, client: SocketAddr) -> Option<Onward> {
     let local = socket.local_addr().unwrap_or(SocketAddr::new(switch.node_ip(), port));
     let backends = match port {
         OF_SERVICE => switch.front(local),
         number => switch.node_port(NodePort { proto: Proto::Tcp, number }, client.ip()),
     };
-    let Some(backends) = backends.filter(|backends| backends.allows_client(client.ip())) else {
+    let backends = backends.filter(|backends| backends.allows_client(client.ip()));
+    let permit = backends.as_ref().and_then(|backends| switch.open_ports().limit.take(&backends.service.namespace));
+    let Some((backends, permit)) = backends.zip(permit) else {
         reset_on_drop(&socket);
         return None;
     };
@@ -148,19 +140,19 @@ impl Onward {
 
 /// A socket in one of its two forms.
 enum Carrier {
-    Async(TcpStream, OwnedSemaphorePermit),
-    Std(std::net::TcpStream, OwnedSemaphorePermit),
+    Async(TcpStream, Share),
+    Std(std::net::TcpStream, Share),
 }
 
 impl Carrier {
-    fn into_std(self) -> Option<(std::net::TcpStream, OwnedSemaphorePermit)> {
+    fn into_std(self) -> Option<(std::net::TcpStream, Share)> {
         match self {
             Carrier::Std(socket, permit) => Some((socket, permit)),
             Carrier::Async(socket, permit) => Some((socket.into_std().ok()?, permit)),
         }
     }
 
-    fn into_async(self) -> Option<(TcpStream, OwnedSemaphorePermit)> {
+    fn into_async(self) -> Option<(TcpStream, Share)> {
         match self {
             Carrier::Async(socket, permit) => Some((socket, permit)),
             Carrier::Std(socket, permit) => Some((TcpStream::from_std(socket).ok()?, permit)),
@@ -197,7 +189,7 @@ struct Relay {
     hop: Hop,
     socket: TcpStream,
     client: SocketAddr,
-    permit: OwnedSemaphorePermit,
+    permit: Share,
 }
 
 impl Relay {

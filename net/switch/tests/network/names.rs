@@ -161,9 +161,14 @@ async fn programs_that_speak_dns_are_answered() {
     let conf =
         "search default.svc.cluster.local svc.cluster.local cluster.local\nnameserver 10.43.0.10\noptions ndots:5\n";
     assert_eq!(client.resolv_conf(), conf);
-    // A service of that address, CoreDNS for one, takes the place of this server.
+    // A Service of that address in kube-system, CoreDNS for one, takes the place of this server.
     let ports = json!([{"name": "dns", "port": 53, "protocol": "UDP"}]);
-    service(&switch, "kube-dns", json!({"clusterIP": "10.43.0.10", "ports": ports}), &["10.64.0.2:53"]);
+    let metadata = json!({"name": "dns", "namespace": "kube-system", "labels": {"kubernetes.io/service-name": "dns"}});
+    let (spec, endpoints) = (json!({"clusterIP": "10.43.0.10", "ports": ports}), json!([{"addresses": ["10.64.0.2"]}]));
+    switch.apply(dhow_mesh::Update::service(&json!({"metadata": metadata, "spec": spec})).unwrap());
+    switch.apply(
+        dhow_mesh::Update::slice(&json!({"metadata": metadata, "ports": ports, "endpoints": endpoints})).unwrap(),
+    );
     let own = pod(&switch, 2).udp_bind(at("0.0.0.0:53")).unwrap();
     assert_eq!(socket.try_send_to(Bytes::from_static(b"?"), server), Ok(true));
     assert_eq!(hear(&own).await.0, "?");

@@ -52,8 +52,12 @@ impl Buckets {
         Self { client, turns: RequestLimit::new(REQUESTS_MAX), paces: Mutex::default() }
     }
 
-    fn ask<T: Send + 'static>(&self, work: impl Future<Output = io::Result<T>> + Send + 'static) -> Answer<T> {
-        let done = self.turns.take(work);
+    fn ask<T: Send + 'static>(
+        &self,
+        bucket: &BucketId,
+        work: impl Future<Output = io::Result<T>> + Send + 'static,
+    ) -> Answer<T> {
+        let done = self.turns.take(&bucket.namespace, work);
         Box::pin(async move { done.await.unwrap_or_else(|err| Err(io::Error::other(err))) })
     }
 }
@@ -67,7 +71,7 @@ impl ClusterBuckets for Buckets {
 
     fn read(&self, bucket: &BucketId, key: &str) -> Answer<Option<Entry>> {
         let (client, name, collection) = (self.client.clone(), name(bucket, key), collection(bucket));
-        self.ask(async move {
+        self.ask(bucket, async move {
             match client.get(&format!("{collection}/{}", name?)).await {
                 Ok(map) => entry(&map).map(Some),
                 Err(err) if err.is(404) => Ok(None),
@@ -78,10 +82,10 @@ impl ClusterBuckets for Buckets {
 
     fn write(&self, bucket: &BucketId, key: &str, value: Bytes, seen: Option<String>) -> Answer<bool> {
         let (client, collection) = (self.client.clone(), collection(bucket));
-        let (bucket, key) = (bucket.clone(), key.to_owned());
-        self.ask(async move {
-            let name = name(&bucket, &key)?;
-            let mut map = config_map(&bucket, &key, &value)?;
+        let (id, key) = (bucket.clone(), key.to_owned());
+        self.ask(bucket, async move {
+            let name = name(&id, &key)?;
+            let mut map = config_map(&id, &key, &value)?;
             let is_new = seen.is_none();
             let written = match seen {
                 Some(version) => {
@@ -102,12 +106,12 @@ impl ClusterBuckets for Buckets {
     }
 
     fn change(&self, bucket: &BucketId, changes: &[Change]) -> Answer<bool> {
-        let (client, bucket, changes) = (self.client.clone(), bucket.clone(), changes.to_vec());
-        self.ask(async move {
+        let (client, id, changes) = (self.client.clone(), bucket.clone(), changes.to_vec());
+        self.ask(bucket, async move {
             let (mut maps, mut bytes) = (Map::new(), 0);
             for (key, value) in &changes {
-                let map = value.as_ref().map_or(Ok(Tree::Null), |value| config_map(&bucket, key, value))?;
-                maps.insert(name(&bucket, key)?, map);
+                let map = value.as_ref().map_or(Ok(Tree::Null), |value| config_map(&id, key, value))?;
+                maps.insert(name(&id, key)?, map);
                 bytes += value.as_ref().map_or(0, Bytes::len);
                 if bytes > CHANGES_BYTES_MAX {
                     return Err(refused(format!(
@@ -115,7 +119,7 @@ impl ClusterBuckets for Buckets {
                     )));
                 }
             }
-            is_first(client.create(&format!("{CHANGES_PATH}{}", bucket.namespace), &Tree::Object(maps)).await)
+            is_first(client.create(&format!("{CHANGES_PATH}{}", id.namespace), &Tree::Object(maps)).await)
         })
     }
 
@@ -123,7 +127,7 @@ impl ClusterBuckets for Buckets {
         let (client, checked) = (self.client.clone(), name(bucket, ""));
         let selector = escape(&format!("{BUCKET}={}", bucket.name));
         let path = format!("{}?limit={KEYS_MAX}&labelSelector={selector}", collection(bucket));
-        self.ask(async move {
+        self.ask(bucket, async move {
             checked?;
             let list = client.get_as(&path, METADATA).await.map_err(failed)?;
             if !meta::text(&list, "metadata.continue").is_empty() {

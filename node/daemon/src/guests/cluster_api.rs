@@ -7,13 +7,13 @@ mod request;
 mod watch;
 
 use std::fmt;
-use std::sync::Arc;
 
 use dhow_agent::volumes::{self, api_access};
 use dhow_client::{Client, ClientError};
 use dhow_engine::{ApiAnswer, ApiCall, ApiFailure, ApiKind, ApiSelection, ApiWatch, ClusterApi};
+use dhow_tasks::Shares;
 use dhow_types::{Chain, Uid};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::guests::request_limit::RequestLimit;
@@ -26,8 +26,8 @@ use watch::WatchRelay;
 const CALLS_MAX: usize = 32;
 /// The longest answer. All calls together hold this many times [`CALLS_MAX`] at most: 256 MiB.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Watches of all guests of the node; a further one is refused. A server opens 1000 streams on a connection, and calls need
-/// some.
+/// Watches of all guests of the node; beyond a namespace's share they are refused. A server opens 1000 streams on a
+/// connection, and calls need some.
 const WATCHES_MAX: usize = 900;
 /// Events that wait for a guest, each with an object of up to 1.5 MiB. Further ones stay with the server, until it closes the
 /// watch, which goes on where it was.
@@ -37,7 +37,7 @@ const EVENTS_MAX: usize = 1;
 pub(crate) struct ApiCalls {
     shared: LateShared,
     turns: RequestLimit,
-    watches: Arc<Semaphore>,
+    watches: Shares,
 }
 
 impl fmt::Debug for ApiCalls {
@@ -49,14 +49,14 @@ impl fmt::Debug for ApiCalls {
 impl ApiCalls {
     /// Calls from the runtime that it is made in.
     pub(crate) fn new(shared: LateShared) -> Self {
-        Self { shared, turns: RequestLimit::new(CALLS_MAX), watches: Arc::new(Semaphore::new(WATCHES_MAX)) }
+        Self { shared, turns: RequestLimit::new(CALLS_MAX), watches: Shares::new(WATCHES_MAX) }
     }
 }
 
 impl ClusterApi for ApiCalls {
     fn call(&self, pod: &Uid, kind: &ApiKind, call: ApiCall) -> ApiAnswer {
         let (caller, request) = (Caller { shared: self.shared.clone(), pod: pod.clone() }, Request::new(kind, call));
-        let answer = self.turns.take(async move { send(&caller, request?).await });
+        let answer = self.turns.take(&caller.namespace(), async move { send(&caller, request?).await });
         Box::pin(async move { answer.await.unwrap_or_else(|err| Err(unavailable(err))) })
     }
 
@@ -64,12 +64,12 @@ impl ClusterApi for ApiCalls {
         let caller = Caller { shared: self.shared.clone(), pod: pod.clone() };
         let path = request::list_path(kind, &selection);
         let (sender, events) = mpsc::channel(EVENTS_MAX);
-        let watches = self.watches.clone();
+        let place = self.watches.take(&caller.namespace());
         let follow = async move {
-            match watches.try_acquire() {
-                Ok(_place) => WatchRelay::new(caller, path, sender).run().await,
+            match place {
+                Some(_place) => WatchRelay::new(caller, path, sender).run().await,
                 // The guest may have closed it meanwhile.
-                Err(_) => drop(sender.send(Err(too_many())).await),
+                None => drop(sender.send(Err(too_many())).await),
             }
         };
         let mut source = JoinSet::new();
@@ -99,6 +99,13 @@ struct Caller {
 }
 
 impl Caller {
+    /// Empty if the Pod no longer exists; its requests then fail at once.
+    fn namespace(&self) -> String {
+        let shared = self.shared.get().ok();
+        let pod = shared.and_then(|shared| shared.sandboxes.with(&self.pod, |sandbox| sandbox.pod.clone()));
+        pod.and_then(|pod| pod.metadata.namespace.clone()).unwrap_or_default()
+    }
+
     /// A client that has the rights of the pod's service account, and no others.
     async fn client(&self) -> Result<Client, ApiFailure> {
         let shared = self.shared.get().map_err(unavailable)?;
@@ -126,7 +133,7 @@ fn may_pass(code: u16) -> bool {
 }
 
 fn too_many() -> ApiFailure {
-    let message = format!("the programs on this node have reached the limit of {WATCHES_MAX} watches");
+    let message = format!("this namespace has used up its share of the node's {WATCHES_MAX} watches");
     ApiFailure::new(429, "TooManyRequests", message)
 }
 

@@ -1,14 +1,19 @@
 //! Limits concurrent API requests for guests, and runs them on the agent's threads.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
 
-/// Limits the number of concurrent requests; further ones wait.
+/// Limits the number of concurrent requests; further ones wait. One namespace gets at most three quarters of them.
 pub(crate) struct RequestLimit {
     places: Arc<Semaphore>,
+    share: usize,
+    /// The turns of each namespace that has requests.
+    namespaces: Mutex<BTreeMap<String, Weak<Semaphore>>>,
     /// The agent's threads. Those of guests may be busy, and the connection is not theirs.
     agent: Handle,
 }
@@ -16,7 +21,8 @@ pub(crate) struct RequestLimit {
 impl RequestLimit {
     /// Works in the runtime that it is made in.
     pub(crate) fn new(requests_max: usize) -> Self {
-        Self { places: Arc::new(Semaphore::new(requests_max)), agent: Handle::current() }
+        let (places, share) = (Arc::new(Semaphore::new(requests_max)), requests_max - requests_max / 4);
+        Self { places, share, namespaces: Mutex::default(), agent: Handle::current() }
     }
 
     pub(crate) fn agent(&self) -> &Handle {
@@ -24,16 +30,42 @@ impl RequestLimit {
     }
 
     /// Does `work` in its turn. It ends when nobody waits for its answer any more.
-    pub(crate) fn take<T: Send + 'static>(
+    pub(crate) fn take<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> impl Future<Output = Result<T, JoinError>> + Send + 'static {
-        let (places, mut task) = (self.places.clone(), JoinSet::new());
+        namespace: &str,
+        work: F,
+    ) -> impl Future<Output = Result<T, JoinError>> + Send + use<T, F> {
+        let (turns, places, mut task) = (self.turns_of(namespace), self.places.clone(), JoinSet::new());
         let in_turn = async move {
+            let _turn = turns.acquire().await.expect("the semaphore is never closed");
             let _place = places.acquire().await.expect("the semaphore is never closed");
             work.await
         };
         task.spawn_on(in_turn, &self.agent);
         async move { task.join_next().await.expect("there is one task") }
+    }
+
+    fn turns_of(&self, namespace: &str) -> Arc<Semaphore> {
+        let mut namespaces = self.namespaces.lock();
+        namespaces.get(namespace).and_then(Weak::upgrade).unwrap_or_else(|| {
+            namespaces.retain(|_, turns| turns.strong_count() > 0);
+            let turns = Arc::new(Semaphore::new(self.share));
+            namespaces.insert(namespace.to_owned(), Arc::downgrade(&turns));
+            turns
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn slow_requests_of_one_namespace_do_not_block_another() {
+        let limit = RequestLimit::new(4);
+        let _slow: Vec<_> = (0..8).map(|_| limit.take("a", std::future::pending::<()>())).collect();
+        let other = tokio::time::timeout(Duration::from_secs(60), limit.take("b", async { 7 }));
+        assert_eq!(other.await.unwrap().unwrap(), 7);
     }
 }

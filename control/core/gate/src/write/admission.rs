@@ -73,6 +73,7 @@ const ADMISSION: &[Plugin] = &[
     },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], claim: accept_names, ..NOTHING },
+    Plugin { resources: &["services"], admit: super::external_ips::admit, ..NOTHING },
     Plugin {
         resources: &["services"],
         admit: service::annotation_warnings,

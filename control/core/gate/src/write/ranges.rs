@@ -16,6 +16,8 @@ pub struct ServiceRanges {
     first: Cidr,
     /// For a cluster that begins with this start. From then on the ServiceCIDR `kubernetes` says whether there is one.
     second: Option<Cidr>,
+    /// The ranges of Pod addresses, one for each family.
+    pods: [Option<Cidr>; 2],
     /// The first node port.
     pub node_port_min: u16,
     /// The last node port.
@@ -33,12 +35,29 @@ impl ServiceRanges {
             Some(text) => Some(second_range(text.trim())?),
             None => None,
         };
-        is_good.then_some(ServiceRanges { first, second, node_port_min: 30000, node_port_max: 32767 })
+        is_good.then_some(ServiceRanges { first, second, pods: [None; 2], node_port_min: 30000, node_port_max: 32767 })
     }
 
     /// The address of the `kubernetes` service: the first of the range.
     pub fn api_address(&self) -> IpAddr {
         AddressRange(self.first).at(1)
+    }
+
+    /// The address of the cluster's DNS server: the tenth of the range.
+    pub(super) fn dns_address(&self) -> IpAddr {
+        AddressRange(self.first).at(10)
+    }
+
+    /// Adds the cluster's Pod ranges, separated by a comma. No Service may have an address in them.
+    pub fn with_pod_ranges(self, text: &str) -> ServiceRanges {
+        let mut ranges = text.split(',').filter_map(|range| range.trim().parse().ok());
+        ServiceRanges { pods: [ranges.next(), ranges.next()], ..self }
+    }
+
+    /// All ranges of Services and Pods.
+    pub(super) fn cluster_ranges(&self, view: &dyn View) -> Vec<Cidr> {
+        let second = self.of_family("IPv6", view).map(|range| range.cidr()).or(self.second);
+        [Some(self.first), second].into_iter().chain(self.pods).flatten().collect()
     }
 
     /// The ranges for a new cluster, as they are written.

@@ -46,7 +46,7 @@ fn allocate(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng) -> Resu
         let uid = meta::uid(tree).to_owned();
         let is_taken = |claim: &str| claims::is_taken(ctx, claim, &uid);
         if wants_address(tree) {
-            allocate_addresses(ctx, tree, is_taken, rng, &mut faults);
+            allocate_addresses(attributes, tree, is_taken, rng, &mut faults);
         }
         allocate_node_ports(&ctx.services, tree, is_taken, rng, &mut faults);
     }
@@ -168,19 +168,26 @@ fn protocol(port: &Tree) -> &str {
 
 /// Gives a Service the addresses that its families lack, and checks those that it asks for.
 fn allocate_addresses(
-    ctx: &Context<'_>,
+    attributes: &Attributes<'_>,
     tree: &mut Tree,
     is_taken: impl Fn(&str) -> bool,
     rng: &mut Rng,
     faults: &mut Faults,
 ) {
+    let Attributes { ctx, old, .. } = *attributes;
+    let (api, dns) = (ctx.services.api_address(), ctx.services.dns_address());
     let is_taken = |ip: IpAddr| is_taken(&address_claim(ip));
+    let is_reserved = |ip: IpAddr| {
+        let name = (meta::namespace(tree), meta::name(tree));
+        let is_foreign = (ip == api && name != ("default", "kubernetes")) || (ip == dns && name.0 != "kube-system");
+        is_foreign && !old.is_some_and(|old| addresses(old).any(|had| had == ip))
+    };
     let mut ips: Vec<String> = texts(tree, "spec.clusterIPs").map(str::to_owned).collect();
     for (at, family) in texts(tree, "spec.ipFamilies").enumerate() {
         let Some(range) = ctx.services.of_family(family, ctx.view) else { continue };
         let given = match ips.get(at).filter(|ip| !ip.is_empty()) {
-            Some(asked) => check_address(range, is_taken, asked).map(|()| asked.clone()),
-            None => free_address(range, is_taken, ctx.services.api_address(), rng)
+            Some(asked) => check_address(range, is_taken, is_reserved, asked).map(|()| asked.clone()),
+            None => free_address(range, |ip| ip == api || ip == dns || is_taken(ip), rng)
                 .map(|ip| ip.to_string())
                 .ok_or_else(|| "failed to allocate a serviceIP: range is full".to_owned()),
         };
@@ -195,13 +202,23 @@ fn allocate_addresses(
 }
 
 /// Says why a Service cannot have the address that it asks for.
-fn check_address(range: AddressRange, is_taken: impl Fn(IpAddr) -> bool, asked: &str) -> Result<(), String> {
+fn check_address(
+    range: AddressRange,
+    is_taken: impl Fn(IpAddr) -> bool,
+    is_reserved: impl Fn(IpAddr) -> bool,
+    asked: &str,
+) -> Result<(), String> {
     let ip = asked.parse::<IpAddr>().ok().filter(|ip| range.has(*ip));
     let why = match ip {
         None => {
             format!("the provided IP ({asked}) is not in the valid range. The range of valid IPs is {}", range.cidr())
         }
         Some(ip) if is_taken(ip) => "provided IP is already allocated".to_owned(),
+        Some(ip) if is_reserved(ip) => {
+            "provided IP is reserved: the range's first address is for the API server, and its \
+                                        tenth for a DNS Service in kube-system"
+                .to_owned()
+        }
         Some(_) => return Ok(()),
     };
     Err(format!("failed to allocate IP {asked}: {why}"))
@@ -209,11 +226,11 @@ fn check_address(range: AddressRange, is_taken: impl Fn(IpAddr) -> bool, asked: 
 
 /// The first free address from a random place on. The first 256 addresses are left to those who ask by name, in
 /// ranges that have more.
-fn free_address(range: AddressRange, is_taken: impl Fn(IpAddr) -> bool, api: IpAddr, rng: &mut Rng) -> Option<IpAddr> {
+fn free_address(range: AddressRange, is_taken: impl Fn(IpAddr) -> bool, rng: &mut Rng) -> Option<IpAddr> {
     let low = if range.size() > 512 { 256 } else { 2 };
     let count = range.size() - 1 - low;
     let start = u128::from(rng.below(u64::try_from(count).unwrap_or(u64::MAX)));
-    (0..count).map(|step| range.at(low + (start + step) % count)).find(|ip| *ip != api && !is_taken(*ip))
+    (0..count).map(|step| range.at(low + (start + step) % count)).find(|ip| !is_taken(*ip))
 }
 
 /// Gives a Service the ports of nodes that it lacks, and checks those that it asks for.

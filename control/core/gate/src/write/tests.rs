@@ -48,7 +48,7 @@ impl Cluster {
             view: &self.state,
             now: self.now,
             seed: self.seed,
-            services: ServiceRanges::parse("10.43.0.0/16").unwrap(),
+            services: ServiceRanges::parse("10.43.0.0/16").unwrap().with_pod_ranges("10.64.0.0/10,fd64::/96"),
             dry_run: self.dry_run,
             by: self.by,
             user: self.user.as_ref(),

@@ -503,3 +503,55 @@ fn malformed_objects_are_refused_by_field() {
     }
     assert!(matches!(Update::slice(&json!({"metadata": {"name": "x"}})), Ok(Update::SliceGone(..))));
 }
+
+/// A Service of the namespace `other`, created in this year.
+fn foreign(name: &str, year: u32, spec: Value) -> Update {
+    let metadata = json!({"name": name, "namespace": "other", "creationTimestamp": format!("{year}-01-01T00:00:00Z")});
+    Update::service(&json!({"metadata": metadata, "spec": spec})).unwrap()
+}
+
+#[test]
+fn stored_services_take_no_address_of_the_cluster_or_the_host() {
+    let ips = ["10.43.0.7", "10.64.64.3", "127.0.0.1", "169.254.7.7", "192.168.7.1"];
+    let spec =
+        json!({"clusterIP": "10.43.0.10", "externalIPs": ips, "ports": [{"port": 80}, {"port": 53}, {"port": 30080}]});
+    let mut tables =
+        tables([web(json!({})), node("n2", "10.64.64.0/18", "127.0.0.1:4002"), foreign("take", 2020, spec)]);
+    for (to, expected) in [
+        ("10.43.0.7:80", "default/web []"),
+        ("10.43.0.7:53", "Refused"),
+        ("10.64.64.3:80", "node n2"),
+        ("127.0.0.1:80", "External"),
+        ("169.254.7.7:80", "External"),
+        ("10.43.0.10:53", "Refused"),
+        ("10.43.0.10:80", "other/take []"),
+        ("192.168.7.1:80", "other/take []"),
+        ("192.168.7.1:30080", "default/web []"),
+        ("192.168.7.1:22", "External"),
+    ] {
+        assert_eq!(show(tables.route(at(to), Proto::Tcp)), expected, "{to}");
+    }
+    assert_eq!(tables.outside_fronts(), [at("192.168.7.1:53"), at("192.168.7.1:80")]);
+    assert_eq!(tables.resolve("take.other", "default"), Answer::Addresses(vec![ip("10.43.0.10")]));
+    tables.apply(Update::service_gone("other", "take"));
+    assert_eq!(show(tables.route(at("10.43.0.7:80"), Proto::Tcp)), "default/web []");
+    assert!(tables.outside_fronts().is_empty());
+}
+
+#[test]
+fn an_external_address_goes_to_its_load_balancer_and_then_to_the_oldest_service() {
+    let spec = json!({"externalIPs": ["192.0.2.1"], "ports": [{"port": 80}]});
+    let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1", "ipMode": "VIP"}]}});
+    let metadata = json!({"name": "balanced", "namespace": "other", "creationTimestamp": "2030-01-01T00:00:00Z"});
+    let balanced = json!({"metadata": metadata, "spec": {"ports": [{"port": 80}]}, "status": status});
+    let mut tables =
+        tables([Update::service(&balanced).unwrap(), foreign("old", 2020, spec.clone()), foreign("new", 2021, spec)]);
+    let strict = json!({"metadata": {"name": "strict", "labels": {"dhow.dev/isolation": "strict"}}});
+    tables.apply(Update::namespace(&strict).unwrap());
+    for (name, for_strict) in [("balanced", "other/balanced []"), ("old", "External"), ("new", "External")] {
+        let route = |namespace| show(tables.route_from(Some(namespace), at("192.0.2.1:80"), Proto::Tcp));
+        assert_eq!([route("default"), route("strict")], [format!("other/{name} []"), for_strict.to_owned()]);
+        tables.apply(Update::service_gone("other", name));
+    }
+    assert_eq!(show(tables.route(at("192.0.2.1:80"), Proto::Tcp)), "External");
+}

@@ -176,3 +176,81 @@ fn a_load_balancer_that_stays_on_the_node_has_a_port_for_health_checks() {
     assert_eq!(port(&wide), 0);
     cluster.create("services", service("b", same)).unwrap();
 }
+
+/// Creates a Service in a namespace, which is created if necessary.
+fn create_in(cluster: &mut Cluster, (namespace, name): (&str, &str), spec: Tree) -> Result<Tree, ApiError> {
+    if cluster.get("namespaces", namespace).is_none() {
+        cluster.create("namespaces", json!({"metadata": {"name": namespace}})).unwrap();
+    }
+    let mut tree = service(name, spec);
+    meta::set_namespace(&mut tree, namespace);
+    cluster.create("services", tree)
+}
+
+#[test]
+fn external_ips_of_the_host_and_the_cluster_are_refused() {
+    let mut cluster = Cluster::new();
+    for (ip, expected) in [
+        ("10.43.0.1", "may not be in the cluster's own range 10.43.0.0/16"),
+        ("10.64.3.4", "may not be in the cluster's own range 10.64.0.0/10"),
+        ("fd64::7", "may not be in the cluster's own range fd64::/96"),
+        ("127.0.0.1", "may not be in the loopback range"),
+        ("::1", "may not be in the loopback range"),
+        ("0.0.0.0", "may not be unspecified"),
+        ("169.254.7.7", "may not be in the link-local range"),
+        ("fe80::1", "may not be in the link-local range"),
+        ("224.0.0.1", "may not be a multicast address"),
+        ("100.100.100.200", "metadata service"),
+    ] {
+        let refused = refusal(cluster.create("services", service("a", json!({"externalIPs": ["192.0.2.1", ip]}))));
+        assert!(refused.contains("spec.externalIPs[1]: Invalid value") && refused.contains(expected), "{refused}");
+    }
+    let many: Vec<String> = (0..=4096).map(|n| format!("2001:db8::{n:x}")).collect();
+    assert!(refusal(cluster.create("services", service("a", json!({"externalIPs": many})))).contains("exceed 4096"));
+    let allowed = service("a", json!({"externalIPs": ["192.0.2.1"]}));
+    let plan = super::create(&context(&cluster.state), service_kind(), "default", allowed).unwrap();
+    assert_eq!(plan.warnings, ["spec.externalIPs is deprecated and may no longer be implemented in some clusters"]);
+}
+
+#[test]
+fn a_stored_service_with_reserved_addresses_can_be_updated_and_deleted() {
+    let mut cluster = Cluster::new();
+    let mut stored = cluster.create("services", service("a", json!({}))).unwrap();
+    stored["spec"]["externalIPs"] = json!(["127.0.0.1", "10.43.0.1"]);
+    (stored["spec"]["clusterIP"], stored["spec"]["clusterIPs"]) = (json!("10.43.0.10"), json!(["10.43.0.10"]));
+    cluster.store("services", "a", &stored);
+    cluster.merge("services", "a", json!({"spec": {"type": "NodePort"}})).unwrap();
+    let more = json!({"spec": {"externalIPs": ["127.0.0.1", "127.0.0.2"]}});
+    assert!(refusal(cluster.merge("services", "a", more)).contains("spec.externalIPs[1]"));
+    cluster.delete("services", "a", &DeleteOptions::default()).unwrap();
+}
+
+#[test]
+fn namespaces_share_an_external_ip_only_on_different_ports() {
+    let mut cluster = Cluster::new();
+    let on = |port: u16| json!({"externalIPs": ["192.0.2.1"], "ports": [{"port": port}]});
+    create_in(&mut cluster, ("team", "web"), on(80)).unwrap();
+    create_in(&mut cluster, ("team", "next"), on(80)).unwrap();
+    let taken = "a Service in another namespace uses its port 80/TCP";
+    assert!(refusal(create_in(&mut cluster, ("default", "a"), on(80))).ends_with(taken));
+    create_in(&mut cluster, ("default", "a"), on(81)).unwrap();
+    assert!(refusal(cluster.merge("services", "a", json!({"spec": on(80)}))).ends_with(taken));
+    cluster.merge("namespaces", "team", json!({"metadata": {"labels": {"dhow.dev/isolation": "strict"}}})).unwrap();
+    assert!(refusal(create_in(&mut cluster, ("default", "b"), on(82))).ends_with("dhow.dev/isolation=strict"));
+    cluster.merge("services", "a", json!({"metadata": {"labels": {"x": "1"}}})).unwrap();
+}
+
+#[test]
+fn the_addresses_of_the_api_and_of_dns_are_reserved() {
+    let mut cluster = Cluster::new();
+    for (name, ip, is_allowed) in [
+        (("team", "kube-dns"), "10.43.0.10", false),
+        (("kube-system", "dns"), "10.43.0.10", true),
+        (("team", "kubernetes"), "10.43.0.1", false),
+        (("default", "kubernetes"), "10.43.0.1", true),
+    ] {
+        let created = create_in(&mut cluster, name, json!({"clusterIP": ip}));
+        let is_reserved = created.err().map(|error| error.message.contains("is reserved"));
+        assert_eq!(is_reserved, (!is_allowed).then_some(true), "{name:?}");
+    }
+}
