@@ -17,6 +17,7 @@ mod create;
 mod delete;
 mod draft;
 mod eviction;
+mod external_ips;
 mod limits;
 mod node;
 mod pod;
@@ -156,21 +157,28 @@ impl Plan {
     }
 
     /// The same plan for a dry run: nothing is written, and what would be stored is the answer.
-    fn dry(self, would_be: Tree) -> Plan {
+    fn dry(self, would_be: Tree) -> Result<Plan, ApiError> {
+        self.check_readable()?;
         let reply = match self.reply {
             Reply::Stored => Reply::Tree(would_be),
             Reply::StoredScale => Reply::ScaleOf(would_be),
             other => other,
         };
-        Plan { txn: None, reply, ..self }
+        Ok(Plan { txn: None, reply, ..self })
+    }
+
+    /// Makes the check that the store makes before a real write.
+    fn check_readable(&self) -> Result<(), ApiError> {
+        self.txn.as_ref().and_then(Txn::unreadable).map_or(Ok(()), |why| Err(ApiError::bad_request(why.to_string())))
     }
 
     /// The same plan, or for a dry run its [`dry`](Plan::dry) form.
     fn unless_dry(self, ctx: &Context<'_>) -> Result<Plan, ApiError> {
         let text = self.txn.as_ref().and_then(|txn| txn.ops.first()?.value()).filter(|_| ctx.dry_run);
         let Some(text) = text else { return Ok(self) };
+        self.check_readable()?;
         let would_be = serde_json::from_slice(text).map_err(|error| ApiError::internal(error.to_string()))?;
-        Ok(self.dry(would_be))
+        self.dry(would_be)
     }
 }
 

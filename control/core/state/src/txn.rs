@@ -131,6 +131,11 @@ impl Rejected {
 }
 
 impl Txn {
+    /// [`Prepared::unreadable`] for a transaction that is not going to be written.
+    pub fn unreadable(&self) -> Option<Unreadable> {
+        self.ops.iter().filter_map(Op::value).find_map(|value| crate::readable::check(value))
+    }
+
     /// Reads all values. What no state would accept is refused here already.
     pub fn prepare(self) -> Result<Prepared, Rejected> {
         self.prepare_with(None)

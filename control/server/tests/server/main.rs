@@ -13,6 +13,7 @@ mod layers;
 mod members;
 mod metrics_adapter;
 mod nodes;
+mod readable;
 mod replication;
 mod rig;
 mod streams;

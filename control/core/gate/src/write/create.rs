@@ -73,7 +73,7 @@ pub(super) fn plan(ctx: &Context<'_>, served: &Kind, mut tree: Tree, mut rng: Rn
     consult::validate(ctx, served, None, &tree, Part::Main)?;
     let written = Plan::write(put(ctx, kind, key, &tree, Expect::Absent)?, Reply::Stored, 201);
     let plan = Plan { warnings, ..written.with(claimed) };
-    Ok(if ctx.dry_run { plan.dry(tree) } else { plan })
+    if ctx.dry_run { plan.dry(tree) } else { Ok(plan) }
 }
 
 /// Clients that wait for a deletion look for these first words.

@@ -44,7 +44,7 @@ pub fn delete(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, options: &DeleteOp
         return Ok(Plan::answer(Reply::Tree(new), code));
     }
     let plan = Plan::write(put(ctx, kind, old.key.clone(), &new, Expect::At(old.revision))?, Reply::Stored, code);
-    Ok(if ctx.dry_run { plan.dry(new) } else { plan })
+    if ctx.dry_run { plan.dry(new) } else { Ok(plan) }
 }
 
 fn disrupt(ctx: &Context<'_>, pod: &mut Tree, why: &Disruption) {

@@ -393,7 +393,7 @@ fn store(
         };
         let given_back = admission::release(ctx, kind, old_tree);
         let plan = Plan::write(op, Reply::Tree(new.clone()), 200).with(given_back);
-        return Ok(if ctx.dry_run { plan.dry(new) } else { plan });
+        return if ctx.dry_run { plan.dry(new) } else { Ok(plan) };
     }
     if owners::is_unchanged(&new, old_tree) {
         return Ok(Plan::answer(Reply::Tree(old_tree.clone()), 200));
@@ -401,7 +401,7 @@ fn store(
     let op = put(ctx, kind, old.key.clone(), &new, Expect::At(old.revision))?;
     let lazy = kind.is_heartbeat(&new, old_tree);
     let plan = Plan { lazy, ..Plan::write(op, Reply::Stored, 200).with(claimed) };
-    Ok(if ctx.dry_run { plan.dry(new) } else { plan })
+    if ctx.dry_run { plan.dry(new) } else { Ok(plan) }
 }
 
 /// Takes an old value over where the new object has none.
@@ -437,7 +437,7 @@ pub(super) fn store_changed(
     }
     let written = put(ctx, kind, old.key.clone(), &new, Expect::At(old.revision))?;
     let plan = Plan { warnings, ..Plan::write(written, reply, code) };
-    Ok(if ctx.dry_run { plan.dry(new) } else { plan })
+    if ctx.dry_run { plan.dry(new) } else { Ok(plan) }
 }
 
 fn plain_reply(reply: Reply, tree: Tree) -> Reply {
