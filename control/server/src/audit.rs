@@ -221,15 +221,15 @@ pub(crate) fn begin(audit: &Arc<Audit>, user: Option<&User>, info: &RequestInfo,
     let (request_copy, response) = (BodyCopy::default(), BodyCopy::default());
     if let Target::Resource(target) = &info.target {
         let parts = [
-            ("resource", &target.resource),
-            ("namespace", &target.namespace),
+            ("resource", target.resource.as_str()),
+            ("namespace", target.scope()),
             ("name", &target.name),
             ("apiGroup", &target.group),
             ("apiVersion", &target.version),
             ("subresource", &target.subresource),
         ];
         let parts = parts.into_iter().filter(|(_, text)| !text.is_empty());
-        event["objectRef"] = parts.map(|(field, text)| (field, text.clone())).collect();
+        event["objectRef"] = parts.map(|(field, text)| (field, text.to_owned())).collect();
         if !is_long(info) && !info.verb.is_read() {
             request.body_mut().copy_into(request_copy.clone());
         }

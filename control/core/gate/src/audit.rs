@@ -178,7 +178,8 @@ impl Rule {
                     .iter()
                     .any(|url| url == path || url.strip_suffix('*').is_some_and(|begin| path.starts_with(begin))),
                 Target::Resource(request) => {
-                    let is_there = self.namespaces.is_empty() || self.namespaces.contains(&request.namespace);
+                    let is_there =
+                        self.namespaces.is_empty() || self.namespaces.iter().any(|one| one == request.scope());
                     is_there
                         && self.non_resource_urls.is_empty()
                         && (self.resources.is_empty() || self.resources.iter().any(|one| one.matches(request)))
@@ -237,6 +238,7 @@ mod tests {
                 {"level": "Request", "resources": [{"group": "", "resources": ["configmaps"], "resourceNames": ["a"]}]},
                 {"level": "Metadata", "resources": [{"group": "", "resources": ["secrets", "pods/*"]}]},
                 {"level": "None", "namespaces": ["quiet"]},
+                {"level": "Request", "namespaces": ["watched"]},
                 {"level": "Request", "resources": [{"group": "*", "resources": ["*/scale"]}], "omitManagedFields": false},
                 {"level": "RequestResponse", "resources": [{"group": "apps"}], "omitStages": ["Panic"]},
             ]
@@ -253,6 +255,9 @@ mod tests {
             (&jane, "GET", "/api/v1/namespaces/x/secrets/a", Level::Metadata),
             (&jane, "GET", "/api/v1/namespaces/x/pods/a/log", Level::Metadata),
             (&jane, "GET", "/apis/apps/v1/namespaces/quiet/deployments", Level::None),
+            (&jane, "DELETE", "/api/v1/namespaces/watched", Level::Request),
+            (&jane, "PUT", "/api/v1/namespaces/watched/finalize", Level::Request),
+            (&jane, "DELETE", "/api/v1/namespaces/x", Level::None),
             (&jane, "PUT", "/apis/apps/v1/namespaces/x/deployments/a/scale", Level::Request),
             (&jane, "PUT", "/apis/apps/v1/namespaces/x/deployments/a", Level::RequestResponse),
         ] {
@@ -286,5 +291,23 @@ mod tests {
             serde_json::from_value::<Policy>(json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rule": []}))
                 .is_err()
         );
+    }
+
+    #[test]
+    fn the_documented_policy_logs_no_credentials() {
+        use dhow_api::decode::{Media, Validation, decode};
+        let mut blocks = include_str!("../../../../docs/security.md").split("```");
+        let yaml = blocks.find(|block| block.contains("kind: Policy")).unwrap().trim_start_matches("yaml");
+        let policy = policy(decode(yaml.as_bytes(), Media::Yaml, None, Validation::Strict).unwrap().tree);
+        assert!(policy.faults().is_empty());
+        for (path, expected) in [
+            ("/api/v1/namespaces/x/serviceaccounts/a/token", Level::Metadata),
+            ("/apis/authentication.k8s.io/v1/tokenreviews", Level::Metadata),
+            ("/api/v1/namespaces/x/secrets", Level::Metadata),
+            ("/api/v1/namespaces/x/pods", Level::RequestResponse),
+        ] {
+            let info = RequestInfo::parse("POST", path, &Query::default());
+            assert_eq!(policy.decide(&User::authenticated("jane", []), &info).level, expected, "{path}");
+        }
     }
 }

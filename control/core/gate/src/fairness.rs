@@ -153,7 +153,7 @@ impl Flows {
         let schema = self.schemas.iter().find(|schema| schema.rules.iter().any(|rule| rule.matches(user, info)))?;
         let distinguished = match (schema.distinguisher, &info.target) {
             (Distinguisher::User, _) => user.name.as_str(),
-            (Distinguisher::Namespace, Target::Resource(request)) => &request.namespace,
+            (Distinguisher::Namespace, Target::Resource(request)) => request.scope(),
             _ => "",
         };
         let flow = hash(&[schema.name.as_str(), distinguished]);
@@ -224,7 +224,7 @@ impl Rule {
         self.subjects.iter().any(|subject| subject.is(user))
             && match &info.target {
                 Target::Resource(request) => self.resources.iter().any(|rule| {
-                    let is_there = match request.namespace.as_str() {
+                    let is_there = match request.scope() {
                         "" => rule.cluster_scope,
                         namespace => rule.namespaces.has(namespace),
                     };

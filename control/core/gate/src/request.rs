@@ -87,6 +87,12 @@ pub struct ResourceRequest {
 }
 
 impl ResourceRequest {
+    /// The namespace that RBAC, audit rules and FlowSchemas see. A Namespace object counts as being in itself.
+    pub fn scope(&self) -> &str {
+        let is_namespace = self.namespace.is_empty() && self.resource == "namespaces" && self.group.is_empty();
+        if is_namespace { &self.name } else { &self.namespace }
+    }
+
     /// `pods`, `deployments.apps`: the form of messages and store keys.
     pub fn group_resource(&self) -> String {
         if self.group.is_empty() { self.resource.clone() } else { format!("{}.{}", self.resource, self.group) }
@@ -138,7 +144,7 @@ impl RequestInfo {
             _ => Verb::Other,
         };
         if resource.resource == "namespaces" && resource.group.is_empty() {
-            // A namespace is cluster scoped, but its own name is the namespace that a rule about it speaks of.
+            // A Namespace is cluster scoped. Rules see its name: `ResourceRequest::scope`.
             resource.namespace = String::new();
         }
         if collection && verb.is_read() {

@@ -6,6 +6,7 @@ use dhow_gate::write::View;
 use dhow_state::{Key, Object};
 use dhow_store::Replica;
 use dhow_types::Revision;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// What roles allow, and the revision up to which nothing has changed that.
@@ -36,20 +37,26 @@ impl View for ReplicaView<'_> {
 
     fn policy(&self) -> Arc<Policy> {
         let mut known = self.policy.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let revision = {
+        let (revision, changed) = {
             let state = self.replica.state();
             let revision = state.revision();
-            if let Some((seen, policy)) = &mut *known
-                && revision.0.checked_sub(seen.0).is_some_and(|changes| changes <= CHANGES_MAX)
-                && state.since(*seen).is_ok_and(|mut new| !new.any(|change| Policy::depends_on(&change.key.resource)))
-            {
-                *seen = revision;
-                return policy.clone();
-            }
-            revision
+            let seen = known.as_ref().map(|(seen, _)| *seen);
+            let seen = seen.filter(|seen| revision.0.checked_sub(seen.0).is_some_and(|changes| changes <= CHANGES_MAX));
+            let changed = seen.and_then(|seen| state.since(seen).ok()).map(|changes| {
+                let of_policy = changes.filter(|change| Policy::depends_on(&change.key.resource));
+                of_policy.map(|change| change.key.clone()).collect::<BTreeSet<Key>>()
+            });
+            (revision, changed)
         };
         // What changes while it is read is among the changes since that revision.
-        let policy = Arc::new(Policy::read(self));
+        let policy = match known.take().zip(changed) {
+            Some(((_, policy), changed)) if changed.is_empty() => policy,
+            Some(((_, mut policy), changed)) => {
+                Arc::make_mut(&mut policy).update(self, &changed);
+                policy
+            }
+            None => Arc::new(Policy::read(self)),
+        };
         *known = Some((revision, policy.clone()));
         policy
     }

@@ -7,12 +7,12 @@ use super::authorize::authorize;
 use super::user::{SERVICE_ACCOUNT_PREFIX, User};
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
 use crate::view::View;
-use crate::view::roles::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES, role_key, rules_of};
+use crate::view::roles::{Binding, CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES, role_key, rules_of};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use std::collections::BTreeSet;
 
 mod defaults;
+mod escalation;
 
 pub use crate::view::roles::Policy;
 pub use defaults::{objects as default_roles, refresh as refresh_default_role};
@@ -21,29 +21,28 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// The rule among [`crate::access::authorize::RULES`].
 pub(crate) fn allows(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
-    // A certificate that is over proves a name no more.
-    let is_expired = user.expired_node().is_some() || user.expired_member().is_some();
-    !is_expired && policy_allows(&view.policy(), user, info)
+    !is_expired(user) && policy_allows(&view.policy(), user, info)
+}
+
+/// An expired certificate no longer proves a name.
+fn is_expired(user: &User) -> bool {
+    user.expired_node().is_some() || user.expired_member().is_some()
 }
 
 fn policy_allows(policy: &Policy, user: &User, info: &RequestInfo) -> bool {
-    let namespace = match &info.target {
-        // A namespace object is in itself, as far as roles are concerned.
-        Target::Resource(request) if request.namespace.is_empty() && is_namespace(request) => &request.name,
-        Target::Resource(request) => &request.namespace,
-        Target::Path(_) => "",
-    };
-    let allows_in = |namespace: &str| {
-        policy.bindings_in(namespace).iter().any(|binding| {
-            binding.subjects.iter().any(|subject| means(subject, namespace, user))
-                && binding.rules.iter().any(|rule| covers(rule, info))
-        })
-    };
+    let namespace = info.resource().map_or("", ResourceRequest::scope);
+    let allows_in = |namespace: &str| rules_in(policy, user, namespace).any(|rule| covers(rule, info));
     allows_in("") || (!namespace.is_empty() && allows_in(namespace))
 }
 
-fn is_namespace(request: &ResourceRequest) -> bool {
-    request.resource == "namespaces" && request.group.is_empty()
+/// The rules that the bindings of a namespace give to a user; those of the cluster if `namespace` is empty.
+fn rules_in<'a>(policy: &'a Policy, user: &'a User, namespace: &'a str) -> impl Iterator<Item = &'a Tree> {
+    bindings_of(policy, user, namespace).flat_map(|binding| binding.rules.iter())
+}
+
+fn bindings_of<'a>(policy: &'a Policy, user: &'a User, namespace: &'a str) -> impl Iterator<Item = &'a Binding> {
+    let bindings = policy.bindings_in(namespace);
+    bindings.filter(move |binding| binding.subjects.iter().any(|subject| means(subject, namespace, user)))
 }
 
 /// Whether the subject of a binding is the user, or a group of the user's.
@@ -69,27 +68,33 @@ fn has(rule: &Tree, field: &str, wanted: &str) -> bool {
 /// Whether one rule of a role allows a request.
 fn covers(rule: &Tree, info: &RequestInfo) -> bool {
     match &info.target {
-        Target::Path(path) => {
-            let mut urls = meta::list(rule, "nonResourceURLs").iter().filter_map(Tree::as_str);
-            let is_meant =
-                |url: &str| url == path || url.strip_suffix('*').is_some_and(|begin| path.starts_with(begin));
-            has(rule, "verbs", &info.method) && urls.any(is_meant)
-        }
+        Target::Path(path) => has(rule, "verbs", &info.method) && has_url(rule, path),
         Target::Resource(request) => {
-            let (resource, sub) = (request.resource.as_str(), request.subresource.as_str());
-            let is_meant = |one: &str| match one.split_once('/') {
-                _ if one == "*" => true,
-                Some((of, named)) => named == sub && !sub.is_empty() && (of == "*" || of == resource),
-                None => one == resource && sub.is_empty(),
-            };
-            let names = meta::list(rule, "resourceNames");
             let name = if request.name.is_empty() { &request.selected } else { &request.name };
             has(rule, "verbs", verb(info))
                 && has(rule, "apiGroups", &request.group)
-                && meta::list(rule, "resources").iter().filter_map(Tree::as_str).any(is_meant)
-                && (names.is_empty() || names.iter().any(|one| one == name.as_str()))
+                && has_resource(rule, (&request.resource, &request.subresource))
+                && has_name(rule, name)
         }
     }
+}
+
+fn has_url(rule: &Tree, path: &str) -> bool {
+    let mut urls = meta::list(rule, "nonResourceURLs").iter().filter_map(Tree::as_str);
+    urls.any(|url| url == path || url.strip_suffix('*').is_some_and(|begin| path.starts_with(begin)))
+}
+
+fn has_resource(rule: &Tree, (resource, sub): (&str, &str)) -> bool {
+    meta::list(rule, "resources").iter().filter_map(Tree::as_str).any(|one| match one.split_once('/') {
+        _ if one == "*" => true,
+        Some((of, named)) => named == sub && !sub.is_empty() && (of == "*" || of == resource),
+        None => one == resource && sub.is_empty(),
+    })
+}
+
+fn has_name(rule: &Tree, name: &str) -> bool {
+    let names = meta::list(rule, "resourceNames");
+    names.is_empty() || names.iter().any(|one| one == name)
 }
 
 /// The verb as roles name it. Those that no request has by its method (`bind`, `use`) stand beside it.
@@ -138,6 +143,7 @@ pub(crate) fn check_grant(
     }
     let (namespace, name) = (meta::namespace(tree), meta::name(tree));
     let may = |info: &RequestInfo| authorize(user, info, view).is_ok();
+    let policy = view.policy();
     let rules = match resource {
         ROLES | CLUSTER_ROLES => {
             let plural = if resource == ROLES { "roles" } else { "clusterroles" };
@@ -160,13 +166,23 @@ pub(crate) fn check_grant(
                 return Ok(());
             }
             // Nobody knows what a role will allow that is not there yet.
-            role_key(reference, namespace)
-                .and_then(|role| rules_of(&role, view))
-                .ok_or_else(|| ApiError::not_found(&format!("{plural}.{GROUP}"), role))?
+            let found = role_key(reference, namespace).and_then(|key| Some((rules_of(&key, view)?, key)));
+            let (rules, key) = found.ok_or_else(|| ApiError::not_found(&format!("{plural}.{GROUP}"), role))?;
+            // Whoever has the role may pass it on, however many custom resources have extended it.
+            let mut own = ["", namespace].into_iter().flat_map(|namespace| bindings_of(&policy, user, namespace));
+            if !is_expired(user) && own.any(|binding| binding.role == key) {
+                return Ok(());
+            }
+            rules
         }
         _ => return Ok(()),
     };
-    let missing: BTreeSet<String> = rules.iter().flat_map(|rule| missing(rule, namespace, &may)).collect();
+    let held = ["", namespace].map(|namespace| rules_in(&policy, user, namespace).filter(|_| !is_expired(user)));
+    let missing = escalation::missing(&rules, namespace, held, &may).map_err(|escalation::TooLarge| {
+        let why = "its rules have too many combinations of verbs, API groups, resources and names to compare with the \
+                   user's own permissions; split the role, or ask a user with the `escalate` or `bind` permission";
+        ApiError::refused(resource, name, why)
+    })?;
     if missing.is_empty() {
         return Ok(());
     }
@@ -175,35 +191,9 @@ pub(crate) fn check_grant(
         "user {:?} (groups=[{}]) is attempting to grant RBAC permissions not currently held:\n{}",
         user.name,
         groups.join(" "),
-        Vec::from_iter(missing).join("\n")
+        missing.join("\n")
     );
     Err(ApiError::refused(resource, name, &why))
-}
-
-/// What of a rule somebody may not do, a line each.
-fn missing(rule: &Tree, namespace: &str, may: &dyn Fn(&RequestInfo) -> bool) -> Vec<String> {
-    let texts = |field: &str| meta::list(rule, field).iter().filter_map(Tree::as_str).collect::<Vec<_>>();
-    let (verbs, urls) = (texts("verbs"), texts("nonResourceURLs"));
-    let mut missing = Vec::new();
-    for verb in verbs {
-        for url in &urls {
-            let target = Target::Path((*url).to_owned());
-            if !may(&RequestInfo { verb: Verb::named(verb), method: verb.to_owned(), target }) {
-                missing.push(format!("{{NonResourceURLs:[{url:?}], Verbs:[{verb:?}]}}"));
-            }
-        }
-        let names = texts("resourceNames");
-        let names = if names.is_empty() { vec![""] } else { names };
-        for group in texts("apiGroups") {
-            for resource in texts("resources") {
-                for name in names.iter().filter(|name| !may(&ask(verb, group, resource, (namespace, name)))) {
-                    let of = if name.is_empty() { String::new() } else { format!(", ResourceNames:[{name:?}]") };
-                    missing.push(format!("{{APIGroups:[{group:?}], Resources:[{resource:?}]{of}, Verbs:[{verb:?}]}}"));
-                }
-            }
-        }
-    }
-    missing
 }
 
 #[cfg(test)]
@@ -355,5 +345,54 @@ mod tests {
         assert_eq!(give("later").unwrap_err().code, 404, "what it will allow is not known");
         let admin = User::system("admin");
         check_grant(&admin, ROLES, &more, None, &state).unwrap();
+    }
+
+    #[test]
+    fn large_roles_cost_a_bounded_check_and_a_short_refusal() {
+        let names = |count: usize| (0..count).map(|n| format!("n{n}")).collect::<Vec<_>>();
+        let rule =
+            |n| json!({"verbs": names(n), "apiGroups": names(n), "resources": names(n), "resourceNames": names(n)});
+        let subject = json!({"kind": "User", "name": "jane"});
+        let state = state(&[
+            (CLUSTER_ROLES, "", role("held", json!([rule(100)]))),
+            (CLUSTER_ROLE_BINDINGS, "", binding("held", "ClusterRole", "held", subject)),
+        ]);
+        let grant = |user: &str, rule: Tree| {
+            let user = User::authenticated(user, []);
+            check_grant(&user, CLUSTER_ROLES, &role("r", json!([rule])), None, &state).map_err(|error| error.message)
+        };
+        grant("jane", rule(10)).unwrap();
+        assert!(grant("jane", rule(100)).unwrap_err().contains("too many combinations"));
+        let passed_on = binding("b", "ClusterRole", "held", json!({"kind": "User", "name": "joe"}));
+        check_grant(&User::authenticated("jane", []), CLUSTER_ROLE_BINDINGS, &passed_on, None, &state).unwrap();
+        let refusal = grant("joe", rule(100)).unwrap_err();
+        assert_eq!((refusal.lines().count(), refusal.lines().last()), (102, Some("(further permissions are omitted)")));
+        let long = json!({"verbs": names(200), "nonResourceURLs": ["/".repeat(100_000)]});
+        assert!(grant("joe", long).unwrap_err().len() < 64 << 10);
+    }
+
+    #[test]
+    fn an_updated_policy_equals_one_that_is_read_anew() {
+        let (mut state, mut rng) = (world(), dhow_types::Rng::new(1));
+        let mut policy = Policy::read(&state);
+        for index in 100..600 {
+            let mut pick = |all: &[&'static str]| all[rng.below(all.len() as u64) as usize];
+            let (resource, name) =
+                (pick(&[ROLES, ROLE_BINDINGS, CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS]), pick(&["one", "part"]));
+            let key = Key::new(resource, if resource.starts_with("cluster") { "" } else { pick(&["a", "b"]) }, name);
+            let subject = json!({"kind": "User", "name": format!("u{index}")});
+            let mut tree = binding(name, pick(&["Role", "ClusterRole"]), pick(&["one", "part", "sum"]), subject);
+            (tree["rules"], tree["metadata"]["labels"]) = (json!([{"verbs": [index]}]), json!({"to": "sum"}));
+            let op = match state.get(&key) {
+                Some(_) if rng.chance(1, 2) => Op::Delete { key: key.clone(), expect: Expect::Any, last: None },
+                _ => Op::Put { key: key.clone(), value: tree.to_string().into(), expect: Expect::Any, expires: None },
+            };
+            state.apply(index, &Txn::one(op)).unwrap();
+            policy.update(&state, &[key].into());
+            let anew = Policy::read(&state);
+            for namespace in ["", "a", "b"] {
+                assert!(policy.bindings_in(namespace).eq(anew.bindings_in(namespace)), "{index} {namespace}");
+            }
+        }
     }
 }

@@ -1,10 +1,10 @@
-//! An index of the RBAC roles and bindings, which a [`View`] may cache until one of them changes.
+//! An index of the RBAC roles and bindings, which a [`View`] may cache and update.
 
 use super::View;
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
-use dhow_state::Key;
-use std::collections::BTreeMap;
+use dhow_state::{Key, Object};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) const CLUSTER_ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
@@ -13,15 +13,18 @@ pub(crate) const CLUSTER_ROLE_BINDINGS: &str = "clusterrolebindings.rbac.authori
 pub(crate) const ROLE_BINDINGS: &str = "rolebindings.rbac.authorization.k8s.io";
 
 /// All role bindings, with the rules of their roles resolved.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Policy {
-    /// By namespace; those of the whole cluster have none.
-    bindings: BTreeMap<Arc<str>, Vec<Binding>>,
+    /// By namespace and name; those of the whole cluster have no namespace.
+    bindings: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Binding>>,
+    /// The rules of the existing roles that bindings have named.
+    roles: BTreeMap<Key, Arc<Vec<Tree>>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Binding {
-    pub(crate) subjects: Vec<Tree>,
+    pub(crate) subjects: Arc<[Tree]>,
+    pub(crate) role: Key,
     /// Shared by all bindings of the role.
     pub(crate) rules: Arc<Vec<Tree>>,
 }
@@ -34,21 +37,59 @@ impl Policy {
 
     /// Reads all bindings, and the roles that they name.
     pub fn read(view: &dyn View) -> Policy {
-        let mut roles: BTreeMap<Key, Arc<Vec<Tree>>> = BTreeMap::new();
-        let mut bindings: BTreeMap<Arc<str>, Vec<Binding>> = BTreeMap::new();
+        let mut policy = Policy::default();
         for object in [CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS].into_iter().flat_map(|resource| view.list(resource)) {
-            let (namespace, tree) = (&object.key.namespace, object.tree());
-            let Some(role) = role_key(&tree["roleRef"], namespace) else { continue };
-            let rules = roles.entry(role).or_insert_with_key(|key| Arc::new(rules_of(key, view).unwrap_or_default()));
-            let binding = Binding { subjects: meta::list(&tree, "subjects").to_vec(), rules: rules.clone() };
-            bindings.entry(namespace.clone()).or_default().push(binding);
+            policy.insert(view, &object);
         }
-        Policy { bindings }
+        policy
+    }
+
+    /// Reads the roles and bindings that have changed. Only a ClusterRole, which may be a part of others, makes it read all.
+    pub fn update(&mut self, view: &dyn View, changed: &BTreeSet<Key>) {
+        if changed.iter().any(|key| *key.resource == *CLUSTER_ROLES) {
+            *self = Policy::read(view);
+            return;
+        }
+        let (roles, bindings): (Vec<&Key>, Vec<&Key>) = changed.iter().partition(|key| *key.resource == *ROLES);
+        for role in roles {
+            self.roles.remove(role);
+            let rules = self.rules(view, role);
+            let bindings = self.bindings.get_mut(&role.namespace).into_iter().flat_map(BTreeMap::values_mut);
+            bindings.filter(|binding| binding.role == *role).for_each(|binding| binding.rules = rules.clone());
+        }
+        for key in bindings {
+            self.remove(key);
+            if let Some(object) = view.get(key) {
+                self.insert(view, &object);
+            }
+        }
     }
 
     /// Returns the bindings of a namespace, or the cluster-wide ones if `namespace` is empty.
-    pub(crate) fn bindings_in(&self, namespace: &str) -> &[Binding] {
-        self.bindings.get(namespace).map_or(&[], Vec::as_slice)
+    pub(crate) fn bindings_in(&self, namespace: &str) -> impl Iterator<Item = &Binding> + use<'_> {
+        self.bindings.get(namespace).into_iter().flat_map(BTreeMap::values)
+    }
+
+    fn insert(&mut self, view: &dyn View, object: &Object) {
+        let (Key { namespace, name, .. }, tree) = (&object.key, object.tree());
+        let Some(role) = role_key(&tree["roleRef"], namespace) else { return };
+        let binding = Binding { subjects: meta::list(&tree, "subjects").into(), rules: self.rules(view, &role), role };
+        self.bindings.entry(namespace.clone()).or_default().insert(name.clone(), binding);
+    }
+
+    fn remove(&mut self, binding: &Key) {
+        let Some(bindings) = self.bindings.get_mut(&binding.namespace) else { return };
+        bindings.remove(&binding.name);
+        if bindings.is_empty() {
+            self.bindings.remove(&binding.namespace);
+        }
+    }
+
+    fn rules(&mut self, view: &dyn View, role: &Key) -> Arc<Vec<Tree>> {
+        if !self.roles.contains_key(role) {
+            self.roles.extend(rules_of(role, view).map(|rules| (role.clone(), Arc::new(rules))));
+        }
+        self.roles.get(role).cloned().unwrap_or_default()
     }
 }
 
