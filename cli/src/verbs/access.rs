@@ -88,7 +88,7 @@ impl AccessArgs {
             days_max: *audit_log_maxage,
             files_max: *audit_log_maxbackup,
         });
-        let issuer = oidc_issuer_url.clone().zip(oidc_client_id.clone());
+        let issuer = oidc_issuer_url.clone().filter(|url| !url.is_empty()).zip(oidc_client_id.clone());
         let oidc = issuer.map(|(issuer_url, client_id)| OidcConfig {
             issuer_url,
             client_id,

@@ -35,7 +35,7 @@ pub struct AuthenticationConfig {
     pub token_file: Option<PathBuf>,
 }
 
-/// One issuer, as the flags of an API server describe it.
+/// One issuer, as the flags of an API server describe it. An empty value counts as one that was not given.
 #[derive(Clone, Debug, Default)]
 pub struct OidcConfig {
     pub issuer_url: String,
@@ -219,14 +219,15 @@ fn read_configuration(path: &Path) -> Result<Configuration, ServerError> {
 
 fn from_flags(config: &OidcConfig) -> Result<Jwt, ServerError> {
     let OidcConfig { issuer_url, client_id, ca_file, .. } = config;
+    let ca_file = ca_file.as_deref().filter(|path| !path.as_os_str().is_empty());
     let issuer = Issuer {
         url: issuer_url.clone(),
-        certificate_authority: ca_file.as_deref().map(read_text).transpose()?.unwrap_or_default(),
-        audiences: vec![client_id.clone()],
+        certificate_authority: ca_file.map(read_text).transpose()?.unwrap_or_default(),
+        audiences: given(Some(client_id)).map(str::to_owned).into_iter().collect(),
         ..Issuer::default()
     };
-    let claim = config.username_claim.as_deref().unwrap_or("sub");
-    let prefix = match config.username_prefix.as_deref() {
+    let claim = given(config.username_claim.as_ref()).unwrap_or("sub");
+    let prefix = match given(config.username_prefix.as_ref()) {
         Some("-") => String::new(),
         Some(prefix) => prefix.to_owned(),
         None if claim == "email" => String::new(),
@@ -236,16 +237,16 @@ fn from_flags(config: &OidcConfig) -> Result<Jwt, ServerError> {
     let groups = Mapping::new(groups, config.groups_prefix.as_deref().unwrap_or_default());
     let mappings = Mappings { username: Mapping::new(claim, &prefix), groups, ..Mappings::default() };
     let mut jwt = Jwt::new(issuer, mappings);
-    for required in &config.required_claims {
+    for required in config.required_claims.iter().filter(|required| !required.is_empty()) {
         let Some((claim, value)) = required.split_once('=') else {
             return Err(ServerError::Refused(format!("invalid required claim `{required}`: expected claim=value")));
         };
         jwt.claim_validation_rules.push(RequiredClaim::new(claim, value));
     }
-    jwt.algorithms = match config.signing_algorithms.as_slice() {
-        [] => vec!["RS256".to_owned()],
-        given => given.to_vec(),
-    };
+    jwt.algorithms = config.signing_algorithms.iter().filter(|algorithm| !algorithm.is_empty()).cloned().collect();
+    if jwt.algorithms.is_empty() {
+        jwt.algorithms.push("RS256".to_owned());
+    }
     if let Some(other) = jwt.algorithms.iter().find(|algorithm| !TOKEN_ALGORITHMS.contains(&algorithm.as_str())) {
         let known = TOKEN_ALGORITHMS.join(", ");
         return Err(ServerError::Refused(format!("unsupported signing algorithm `{other}`: expected one of {known}")));
@@ -254,6 +255,10 @@ fn from_flags(config: &OidcConfig) -> Result<Jwt, ServerError> {
     jwt.check(&FieldPath::root("oidc"), &mut faults);
     let lines: Vec<String> = faults.iter().map(ToString::to_string).collect();
     if lines.is_empty() { Ok(jwt) } else { Err(ServerError::Refused(lines.join("; "))) }
+}
+
+fn given(flag: Option<&String>) -> Option<&str> {
+    flag.map(String::as_str).filter(|text| !text.is_empty())
 }
 
 fn hash(token: &str) -> [u8; 32] {
@@ -329,9 +334,18 @@ mod tests {
         };
         assert_eq!(prefix(&with("email", None)), "");
         assert_eq!(prefix(&with("sub", Some("-"))), "");
+        let empty = OidcConfig {
+            ca_file: Some(PathBuf::new()),
+            required_claims: vec![String::new()],
+            signing_algorithms: vec![String::new()],
+            ..with("", Some(""))
+        };
+        assert_eq!(prefix(&empty), "https://issuer.example#");
+        assert_eq!(from_flags(&empty).unwrap().algorithms, ["RS256"]);
         assert_eq!(prefix(&with("sub", Some("o:"))), "o:");
         for (bad, want) in [
             (OidcConfig { issuer_url: "http://a".to_owned(), ..config.clone() }, "must be https"),
+            (OidcConfig { client_id: String::new(), ..config.clone() }, "audiences"),
             (OidcConfig { required_claims: vec!["hd".to_owned()], ..config.clone() }, "claim=value"),
             (OidcConfig { signing_algorithms: vec!["HS256".to_owned()], ..config.clone() }, "HS256"),
         ] {

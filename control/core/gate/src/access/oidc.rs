@@ -234,13 +234,19 @@ impl Jwt {
         let prefixed =
             |mapping: &Mapping, text: &str| format!("{}{text}", mapping.prefix.as_deref().unwrap_or_default());
         let of = |mapping: &Mapping| claims.get(mapping.claim.as_str()).filter(|_| !mapping.claim.is_empty());
+        if !of(groups).is_none_or(is_texts) {
+            return Err(format!("claim {} is neither a string nor a list of strings", groups.claim));
+        }
         let member_of = of(groups).into_iter().flat_map(texts).map(|group| prefixed(groups, group)).collect::<Vec<_>>();
         let name = prefixed(username, name);
         // Control nodes are known by their certificates alone.
         if [&name].into_iter().chain(&member_of).any(|text| text.starts_with(RESERVED_PREFIX)) {
             return Err(format!("names that begin with {RESERVED_PREFIX} are reserved for certificates"));
         }
-        let uid = of(uid).and_then(Tree::as_str).unwrap_or_default().to_owned();
+        let uid = match of(uid).and_then(Tree::as_str) {
+            None if !uid.claim.is_empty() => return Err(format!("the token has no claim {}", uid.claim)),
+            found => found.unwrap_or_default().to_owned(),
+        };
         let extra = match meta::text(claims, "jti") {
             "" => BTreeMap::new(),
             id => {
@@ -252,7 +258,12 @@ impl Jwt {
 }
 
 /// How far the clock of an issuer may be ahead.
-const CLOCK_SKEW_MS: u64 = 5 * 60 * 1000;
+const CLOCK_SKEW_MS: u64 = 60 * 1000;
+
+/// Whether a value is null, a string, or a list of strings.
+fn is_texts(value: &Tree) -> bool {
+    value.is_null() || value.is_string() || value.as_array().is_some_and(|list| list.iter().all(Tree::is_string))
+}
 
 /// A text, or a list of them.
 fn texts(value: &Tree) -> impl Iterator<Item = &str> {
@@ -293,13 +304,18 @@ mod tests {
             ("aud", json!("kub"), Err("the token has a different audience")),
             ("exp", json!(1_780_000_000), Err("the token has expired")),
             ("exp", json!(null), Err("the token has expired")),
-            ("nbf", json!(1_780_000_301), Err("the token is not valid yet")),
-            ("nbf", json!(1_780_000_299), Ok(())),
+            ("nbf", json!(1_780_000_061), Err("the token is not valid yet")),
+            ("nbf", json!(1_780_000_059), Ok(())),
             ("hd", json!("example.org"), Err("claim hd is not example.com")),
             ("email", json!(["a"]), Err("the token has no claim email")),
             ("email_verified", json!(false), Err("the email is not verified")),
             ("email_verified", json!(true), Ok(())),
             ("roles", json!("dev"), Ok(())),
+            ("roles", json!(null), Ok(())),
+            ("roles", json!(42), Err("claim roles is neither a string nor a list of strings")),
+            ("roles", json!(["dev", 42]), Err("claim roles is neither a string nor a list of strings")),
+            ("sub", json!(null), Err("the token has no claim sub")),
+            ("sub", json!(7), Err("the token has no claim sub")),
             ("roles", json!("dhow:control-nodes"), Err("names that begin with dhow: are reserved for certificates")),
         ] {
             let mut claims = good.clone();
