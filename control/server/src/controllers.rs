@@ -69,6 +69,7 @@ pub(crate) struct Executor {
 /// begin anew. Two members that both take themselves for the leader for a moment do no harm: every write names the
 /// revision that it was decided on.
 pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
+    let mut machine = Controllers::new(config);
     while executor.store.wait_until_leading().await {
         // The state of a new leader may lack what the old one has acknowledged last.
         if executor.store.replica.barrier().await.is_err() {
@@ -76,7 +77,7 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             continue;
         }
         let mut run = Run {
-            machine: Controllers::new(config.clone()),
+            machine,
             waiting: VecDeque::new(),
             writes: JoinSet::new(),
             questions: VecDeque::new(),
@@ -88,6 +89,7 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             error!("the controllers panicked; restarting them");
             executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
         }
+        machine = run.machine.restart();
     }
 }
 
@@ -227,7 +229,9 @@ impl Run {
                 if matches!(write, Write::Event { .. }) {
                     tokio::time::sleep(EVENT_REST).await;
                 }
-                let result = carry_out(&executor, write).await;
+                // The controller retries this write like any that failed, and the others go on.
+                let result = AssertUnwindSafe(carry_out(&executor, write)).catch_unwind().await;
+                let result = result.unwrap_or_else(|_| Err(ApiError::internal("the write panicked; this is a bug")));
                 if let Err(error) = &result {
                     debug!(by, code = error.code, message = %error.message, "a controller's write was rejected");
                 }

@@ -6,12 +6,13 @@ use crate::controllers::{CONTROLLERS, Memories, NodeGroupMemory};
 use crate::events::{Events, Note, Pace, PendingEvent, Severity};
 use crate::io::{In, Out, Write, WriteFault, WriteId};
 use crate::metrics::{Answer, Metrics, Question};
-use crate::plan::{Ctx, Planned, target};
+use crate::plan::{Controller, Ctx, Plan, Planned, target};
 use crate::queue::{ControllerId, Job, Queue};
 use crate::scheduler::{self, Attempt, Scheduler};
 use dhow_state::{Change, Key};
 use dhow_types::{Machine, Revision, Time};
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 /// Writes that wait for their result at one time. Enough to fill a group commit of the store many times over; when it
@@ -32,6 +33,11 @@ const TICK_MS: u64 = 5_000;
 /// silent nodes may have been as well: each gets its whole grace period again.
 const AWAY_MS: u64 = 15_000;
 
+/// When a key whose reconciliation has panicked is tried again, unless a change wakes it.
+const PANIC_RETRY_MS: u64 = 30_000;
+/// What a panic is taken to cost, so that the queue gives the key its longest rest.
+const PANIC_COST_US: u64 = 1_000_000;
+
 /// The requester of a write.
 #[derive(Debug)]
 enum By {
@@ -45,6 +51,7 @@ enum By {
 /// [`handle`](Machine::handle) only takes things in; what follows from them is decided in [`wake`](Machine::wake), so
 /// a shell that hands over all changes it has before it wakes the machine gets one decision for a burst of changes.
 pub struct Controllers {
+    table: &'static [Controller],
     config: Config,
     synced: bool,
     cache: Cache,
@@ -68,6 +75,7 @@ impl Controllers {
     /// Controllers that know nothing yet; they act after [`In::Synced`].
     pub fn new(config: Config) -> Self {
         Self {
+            table: CONTROLLERS,
             scheduler: Scheduler::new(&config),
             events: Events::new(config.seed),
             config,
@@ -85,6 +93,11 @@ impl Controllers {
             last_id: 0,
             now: Time::default(),
         }
+    }
+
+    /// Returns controllers that know nothing yet. If the scheduler has panicked over a Pod, they do not schedule that Pod.
+    pub fn restart(self) -> Self {
+        Self { scheduler: self.scheduler.restart(&self.config), ..Self::new(self.config) }
     }
 
     /// Returns the number of entries that each part remembers. Tests check that they do not grow with deleted objects.
@@ -135,9 +148,11 @@ impl Controllers {
 
     /// Wakes the controllers that a change may matter to.
     fn spread(&mut self, now: Time, seen: &Seen) {
-        for (id, controller) in CONTROLLERS.iter().enumerate() {
+        for (id, controller) in self.table.iter().enumerate() {
             let queue = &mut self.queue;
-            (controller.wakes)(&self.cache, seen, &mut |key| queue.add((ControllerId(id), key), now));
+            let wake = || (controller.wakes)(&self.cache, seen, &mut |key| queue.add((ControllerId(id), key), now));
+            // The panic hook has reported it. This controller misses one change of one object.
+            drop(catch_unwind(AssertUnwindSafe(wake)));
         }
         self.scheduler.observe(now, seen);
     }
@@ -151,7 +166,7 @@ impl Controllers {
                 self.note(now, scheduler::NAME, note);
             }
             Some(By::Job { job, key, done, refused }) => {
-                let name = CONTROLLERS[job.0.0].name;
+                let name = self.table[job.0.0].name;
                 let result = match result {
                     Ok(revision) => {
                         self.note(now, name, done);
@@ -210,7 +225,7 @@ impl Controllers {
                 return;
             }
             let Some((job, history)) = self.queue.pop(now) else { return };
-            let controller = &CONTROLLERS[job.0.0];
+            let controller = &self.table[job.0.0];
             let ctx = Ctx {
                 cache: &self.cache,
                 config: &self.config,
@@ -223,7 +238,7 @@ impl Controllers {
                 queue: &self.queue,
                 controller: job.0,
             };
-            let plan = (controller.reconcile)(&ctx, &job.1);
+            let plan = reconcile(controller, &ctx, &job.1);
             self.queue.ran(&job, u32::try_from(plan.writes.len()).unwrap_or(u32::MAX), plan.cost_us, now);
             if let Some(ms) = plan.again_in_ms {
                 self.queue.add(job.clone(), now + ms);
@@ -277,6 +292,17 @@ impl Controllers {
         let may = waits && self.events_in_flight < EVENTS_IN_FLIGHT_MAX;
         may.then(|| self.now + self.events_pace.wait_ms(self.now))
     }
+}
+
+/// Runs a controller for one key. It only reads the state, so a panic leaves the other keys unaffected.
+fn reconcile(controller: &Controller, ctx: &Ctx<'_>, key: &Key) -> Plan {
+    catch_unwind(AssertUnwindSafe(|| (controller.reconcile)(ctx, key))).unwrap_or_else(|_| {
+        let message =
+            "the controller panicked on this object and will retry; this is a bug, see the control node's log";
+        let note = ctx.cache.object(key).map(|object| Note::warning(object, "ControllerPanicked", message));
+        let (notes, again_in_ms) = (note.into_iter().collect(), Some(PANIC_RETRY_MS));
+        Plan { notes, again_in_ms, cost_us: PANIC_COST_US, ..Plan::default() }
+    })
 }
 
 impl Machine for Controllers {
@@ -354,5 +380,50 @@ mod tests {
             other => panic!("not an event: {other:?}"),
         });
         assert_eq!(reasons.collect::<Vec<_>>(), ["FailedScheduling", "Scheduled"]);
+    }
+
+    /// Starts the controllers with Pods of these names, and returns the event reasons and objects of their first round.
+    fn first_events(mut controllers: Controllers, names: &[&str]) -> Vec<String> {
+        let (now, mut out) = (Time::from_secs(1), Vec::new());
+        for name in names {
+            let tree = serde_json::json!({"metadata": {"name": name, "namespace": "d", "uid": name}, "spec": {}});
+            let pod = Object::restore(Key::new("pods", "d", *name), Revision(1), tree.to_string().into()).unwrap();
+            let (key, last) = (pod.key.clone(), Arc::new(pod));
+            let change = Change { revision: Revision(1), key, old: None, new: Some(last.clone()), last };
+            controllers.handle(now, In::Changed(Arc::new(change)), &mut out);
+        }
+        controllers.handle(now, In::Synced, &mut out);
+        controllers.wake(now, &mut out);
+        let events = out.iter().filter_map(|out| match out {
+            Out::Write { write: Write::Event { tree }, .. } => Some(tree),
+            _ => None,
+        });
+        events.map(|tree| format!("{} {}", tree["reason"], tree["involvedObject"]["name"]).replace('"', "")).collect()
+    }
+
+    #[test]
+    fn a_panic_in_a_controller_affects_one_object() {
+        static FAULTY: &[Controller] = &[Controller {
+            name: "faulty",
+            wakes: |_, seen, wake| {
+                assert!(*seen.key.name != *"a", "planted");
+                wake(seen.key.clone());
+            },
+            reconcile: |ctx, key| {
+                assert!(*key.name != *"b", "planted");
+                Plan { notes: vec![Note::normal(ctx.cache.object(key).unwrap(), "Reconciled", "")], ..Plan::default() }
+            },
+        }];
+        let mut events =
+            first_events(Controllers { table: FAULTY, ..Controllers::new(Config::default()) }, &["a", "b", "c"]);
+        events.retain(|event| !event.starts_with("FailedScheduling"));
+        assert_eq!(events, ["ControllerPanicked b", "Reconciled c"]);
+    }
+
+    #[test]
+    fn a_pod_that_the_scheduler_has_panicked_over_is_skipped() {
+        let mut controllers = Controllers::new(Config::default());
+        controllers.scheduler.deciding = Some("a".to_owned());
+        assert_eq!(first_events(controllers.restart().restart(), &["a", "b"]), ["FailedScheduling b"]);
     }
 }

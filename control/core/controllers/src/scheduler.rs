@@ -100,6 +100,10 @@ pub(crate) struct Scheduler {
     known: TopologyCache,
     /// The place of the node that is looked at next, where not all are.
     next: usize,
+    /// The UID of the Pod that is being placed. It outlasts a round only if that panics.
+    pub(crate) deciding: Option<String>,
+    /// The UIDs of Pods that caused a panic. They stay pending.
+    skipped: BTreeSet<String>,
     rng: Rng,
     now: Time,
 }
@@ -128,9 +132,16 @@ impl Scheduler {
             packs: config.packs,
             known: TopologyCache::default(),
             next: 0,
+            deciding: None,
+            skipped: BTreeSet::new(),
             rng: Rng::new(config.seed),
             now: Time::default(),
         }
+    }
+
+    /// Returns a new scheduler that skips the Pods which have made this one or its predecessors panic.
+    pub(crate) fn restart(self, config: &Config) -> Self {
+        Self { skipped: self.skipped.into_iter().chain(self.deciding).collect(), ..Self::new(config) }
     }
 
     /// What surrounds a new pod.
@@ -270,10 +281,11 @@ impl Scheduler {
         let mut hopeless: BTreeMap<Needs, Hopeless> = BTreeMap::new();
         for _ in 0..room.min(BATCH_MAX) {
             let Some((.., key)) = self.line.pop_first() else { break };
-            let Some(pod) = cache.get::<Pod>(&key).cloned() else {
+            let Some(pod) = cache.get::<Pod>(&key).filter(|pod| !self.skipped.contains(pod.uid())).cloned() else {
                 self.leave(&key);
                 continue;
             };
+            self.deciding = Some(pod.uid().to_owned());
             if let Some(group) = groups::of(cache, &pod)
                 && self.placed_of(cache, &pod, &group) < group.min
             {
@@ -317,6 +329,7 @@ impl Scheduler {
                 }
             }
         }
+        self.deciding = None;
         decided
     }
 }
