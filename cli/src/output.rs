@@ -1,5 +1,8 @@
 //! Writes to the terminal: lines, tables, errors with a hint.
+//!
+//! Other users write the objects that are shown, so all but [`write_all`] escape control characters.
 
+use dhow_cli_core::escape;
 use dhow_client::{CertificateProblem, ClientError};
 use dhow_files::{Access, NewFile};
 use std::fs::File;
@@ -8,14 +11,24 @@ use std::path::Path;
 
 /// Prints one line to standard output. A closed pipe ends the program quietly, as for any Unix tool.
 pub(crate) fn line(text: impl AsRef<str>) {
-    write_all(text.as_ref().as_bytes());
+    page(text.as_ref());
     write_all(b"\n");
+}
+
+/// Prints text of several lines to standard output.
+pub(crate) fn page(text: &str) {
+    write_all(escape::text(text).as_bytes());
+}
+
+/// Prints a document and a line break unchanged, for programs to read.
+pub(crate) fn document(text: &str) {
+    write_all(format!("{text}\n").as_bytes());
 }
 
 /// Prints one line to standard error: what a script should not take for an answer.
 pub(crate) fn note(text: impl AsRef<str>) {
     // With standard error gone there is nobody left to tell.
-    let _told = std::io::stderr().write_all(format!("{}\n", text.as_ref()).as_bytes());
+    let _told = std::io::stderr().write_all(format!("{}\n", escape::text(text.as_ref())).as_bytes());
 }
 
 /// Writes bytes to standard output as they are.
@@ -80,7 +93,7 @@ pub(crate) fn error(err: &anyhow::Error) {
         text.push_str(&format!("hint: {hint}\n"));
     }
     // With standard error gone there is nobody left to tell.
-    let _told = std::io::stderr().write_all(text.as_bytes());
+    let _told = std::io::stderr().write_all(escape::text(&text).as_bytes());
 }
 
 fn hint(err: &ClientError) -> Option<&'static str> {
@@ -127,13 +140,14 @@ const PADDING: usize = 3;
 
 /// Prints rows in columns, three spaces apart, as `kubectl` does.
 pub(crate) fn table(rows: &[Vec<String>]) {
+    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| escape::cell(cell)).collect()).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         let widest = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0);
         (widest + PADDING).max(COLUMN_WIDTH_MIN)
     };
     let widths: Vec<usize> = (0..columns).map(width).collect();
-    for row in rows {
+    for row in &rows {
         let mut text = String::new();
         for (cell, width) in row.iter().zip(&widths) {
             text.push_str(&format!("{cell:<width$}"));

@@ -96,7 +96,7 @@ impl ObjectFormat {
         };
         match self {
             Self::Yaml => output::write_all(yaml::write(&for_people(tree())).as_bytes()),
-            Self::Json => output::line(goform::json_pretty(&for_people(tree()))),
+            Self::Json => output::document(&goform::json_pretty(&for_people(tree()))),
             Self::Name => {
                 found.iter().for_each(|(resource, object)| output::line(resource.label(name_of(object))));
             }

@@ -25,6 +25,7 @@ mod pods;
 mod policies;
 mod released;
 mod sites;
+mod teams;
 mod traces;
 mod volumes;
 mod webhooks;

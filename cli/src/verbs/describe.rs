@@ -44,7 +44,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             output::write_all(b"\n\n");
         }
         let around = around(&session, resource, object, show_events).await?;
-        output::write_all(describe(object, &around).as_bytes());
+        output::page(&describe(object, &around));
     }
     if found.is_empty() {
         output::note(format!("No resources found in {} namespace.", session.namespace));

@@ -58,10 +58,10 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     for (number, found) in all.iter().enumerate() {
         let description = dhow_engine::describe(&found.bytes).with_context(|| format!("`{}`", args.program))?;
         if args.json {
-            output::line(document(&description, found).to_string());
+            output::document(&document(&description, found).to_string());
         } else {
             let gap = if number == 0 { "" } else { "\n" };
-            output::write_all(format!("{gap}{}", page(&args.program, &description, found)).as_bytes());
+            output::page(&format!("{gap}{}", page(&args.program, &description, found)));
         }
         dhow_engine::check(&found.bytes).with_context(|| format!("`{}`", args.program))?;
     }

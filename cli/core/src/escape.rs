@@ -1,0 +1,35 @@
+//! Makes control characters visible, so that text from the cluster cannot send commands to a terminal.
+
+/// Escapes all control characters except line breaks and tabs.
+pub fn text(text: &str) -> String {
+    escape(text, &['\n', '\t'])
+}
+
+/// Escapes all control characters, so that the text stays in its row and column.
+pub fn cell(text: &str) -> String {
+    escape(text, &[])
+}
+
+fn escape(text: &str, kept: &[char]) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_control() && !kept.contains(&c) {
+            escaped.extend(c.escape_default());
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_become_visible() {
+        let message = "ä\\\u{1b}[2J\u{7}\u{9b}\r\n\tb";
+        assert_eq!(cell(message), r"ä\\u{1b}[2J\u{7}\u{9b}\r\n\tb");
+        assert_eq!(text(message), "ä\\\\u{1b}[2J\\u{7}\\u{9b}\\r\n\tb");
+    }
+}

@@ -1,0 +1,61 @@
+//! Tests that one namespace cannot use up a node's streams or control another user's terminal.
+
+use crate::harness::{Cluster, eventually};
+use dhow_client::{Client, Config};
+use http::Method;
+
+const OBJECTS: &str = r#"
+apiVersion: v1
+kind: Namespace
+metadata: {name: other}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web, namespace: other}
+spec: {containers: [{name: c, image: 'echo:1.0'}]}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web, annotations: {note: "a\e[2Jb"}}
+spec: {containers: [{name: c, image: 'echo:1.0'}]}
+---
+apiVersion: v1
+kind: Event
+metadata: {name: note}
+involvedObject: {kind: Pod, namespace: default, name: web}
+message: "a\e]0;title\ab\nfake line"
+"#;
+
+#[test]
+fn one_namespace_neither_blocks_logs_nor_writes_to_terminals() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    cluster.dhow(&["push", "samples/echo-tcp/echo-tcp.wasm", "echo:1.0"]);
+    cluster.dhow(&["apply", "-f", &cluster.manifest("teams.yaml", OBJECTS)]);
+
+    let (events, described) = (cluster.dhow(&["get", "events"]), cluster.dhow(&["describe", "pod", "web"]));
+    assert!(events.contains(r"a\u{1b}]0;title\u{7}b\nfake line"), "{events}");
+    assert!(described.contains(r"a\u{1b}[2Jb") && !described.contains('\u{1b}'), "{described}");
+
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    let client = Client::new(Config::from_kubeconfig(&cluster.kubeconfig()).unwrap()).unwrap();
+    let get = |path: &str| runtime.block_on(client.stream(Method::GET, path, "*/*", None)).unwrap();
+    let follow = |namespace: &str| {
+        let answer = get(&format!("/api/v1/namespaces/{namespace}/pods/web/log?follow=true"));
+        if answer.status() == 200 { Ok(answer) } else { Err(answer.status().to_string()) }
+    };
+    for namespace in ["default", "other"] {
+        eventually(|| {
+            let phase = cluster.dhow(&["get", "pod", "web", "-n", namespace, "-o", "jsonpath={.status.phase}"]);
+            if phase == "Running" { Ok(()) } else { Err(phase) }
+        });
+    }
+    let open: Vec<_> = (0..510).map(|_| follow("default").unwrap()).collect();
+    assert_eq!(follow("default").err().as_deref(), Some("429 Too Many Requests"));
+    follow("other").unwrap();
+    let node = cluster.dhow(&["get", "pod", "web", "-o", "jsonpath={.spec.nodeName}"]);
+    assert_eq!(get(&format!("/api/v1/nodes/{node}/proxy/stats/summary")).status(), 200);
+    drop(open);
+    eventually(|| follow("default"));
+}
