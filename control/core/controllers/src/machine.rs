@@ -67,6 +67,7 @@ pub struct Controllers {
     metrics: Metrics,
     memories: Memories,
     node_groups: NodeGroupMemory,
+    panics: u64,
     last_id: u64,
     now: Time,
 }
@@ -90,6 +91,7 @@ impl Controllers {
             metrics: Metrics::default(),
             memories: Memories::default(),
             node_groups: NodeGroupMemory::default(),
+            panics: 0,
             last_id: 0,
             now: Time::default(),
         }
@@ -98,6 +100,11 @@ impl Controllers {
     /// Returns controllers that know nothing yet. If the scheduler has panicked over a Pod, they do not schedule that Pod.
     pub fn restart(self) -> Self {
         Self { scheduler: self.scheduler.restart(&self.config), ..Self::new(self.config) }
+    }
+
+    /// Returns the number of panics that were confined to one object. Tests check that there are none.
+    pub fn panics(&self) -> u64 {
+        self.panics
     }
 
     /// Returns the number of entries that each part remembers. Tests check that they do not grow with deleted objects.
@@ -152,7 +159,7 @@ impl Controllers {
             let queue = &mut self.queue;
             let wake = || (controller.wakes)(&self.cache, seen, &mut |key| queue.add((ControllerId(id), key), now));
             // The panic hook has reported it. This controller misses one change of one object.
-            drop(catch_unwind(AssertUnwindSafe(wake)));
+            self.panics += u64::from(catch_unwind(AssertUnwindSafe(wake)).is_err());
         }
         self.scheduler.observe(now, seen);
     }
@@ -238,7 +245,9 @@ impl Controllers {
                 queue: &self.queue,
                 controller: job.0,
             };
-            let plan = reconcile(controller, &ctx, &job.1);
+            // A controller only reads the state, so its panic leaves the other keys unaffected.
+            let plan = catch_unwind(AssertUnwindSafe(|| (controller.reconcile)(&ctx, &job.1)));
+            let plan = plan.unwrap_or_else(|_| self.plan_after_panic(&job.1));
             self.queue.ran(&job, u32::try_from(plan.writes.len()).unwrap_or(u32::MAX), plan.cost_us, now);
             if let Some(ms) = plan.again_in_ms {
                 self.queue.add(job.clone(), now + ms);
@@ -262,6 +271,15 @@ impl Controllers {
                 self.note(now, controller.name, Some(note));
             }
         }
+    }
+
+    fn plan_after_panic(&mut self, key: &Key) -> Plan {
+        self.panics += 1;
+        let message =
+            "the controller panicked on this object and will retry; this is a bug, see the control node's log";
+        let note = self.cache.object(key).map(|object| Note::warning(object, "ControllerPanicked", message));
+        let (notes, again_in_ms) = (note.into_iter().collect(), Some(PANIC_RETRY_MS));
+        Plan { notes, again_in_ms, cost_us: PANIC_COST_US, ..Plan::default() }
     }
 
     fn run_scheduler(&mut self, now: Time, out: &mut Vec<Out>) {
@@ -292,17 +310,6 @@ impl Controllers {
         let may = waits && self.events_in_flight < EVENTS_IN_FLIGHT_MAX;
         may.then(|| self.now + self.events_pace.wait_ms(self.now))
     }
-}
-
-/// Runs a controller for one key. It only reads the state, so a panic leaves the other keys unaffected.
-fn reconcile(controller: &Controller, ctx: &Ctx<'_>, key: &Key) -> Plan {
-    catch_unwind(AssertUnwindSafe(|| (controller.reconcile)(ctx, key))).unwrap_or_else(|_| {
-        let message =
-            "the controller panicked on this object and will retry; this is a bug, see the control node's log";
-        let note = ctx.cache.object(key).map(|object| Note::warning(object, "ControllerPanicked", message));
-        let (notes, again_in_ms) = (note.into_iter().collect(), Some(PANIC_RETRY_MS));
-        Plan { notes, again_in_ms, cost_us: PANIC_COST_US, ..Plan::default() }
-    })
 }
 
 impl Machine for Controllers {

@@ -123,9 +123,12 @@ async fn list(client: &Client) -> BTreeMap<String, Value> {
     all
 }
 
-/// Items of a list may lack their type.
+/// Items of a list may lack their type, and a write that changes nothing answers with an empty status where none is stored.
 fn content(mut object: Value) -> Value {
-    object.as_object_mut().unwrap().retain(|key, _| key != "apiVersion" && key != "kind");
+    object
+        .as_object_mut()
+        .unwrap()
+        .retain(|key, value| key != "apiVersion" && key != "kind" && (key != "status" || *value != json!({})));
     object
 }
 

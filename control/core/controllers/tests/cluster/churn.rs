@@ -106,6 +106,7 @@ impl Feed {
             deadline.check();
             let mut out = Vec::new();
             self.controllers.wake(self.now, &mut out);
+            assert_eq!(self.controllers.panics(), 0);
             for wish in out {
                 let Out::Write { id, write, .. } = wish else { panic!("nothing is measured here: {wish:?}") };
                 let revision = if let Write::Bind { pod, node, .. } = &write {

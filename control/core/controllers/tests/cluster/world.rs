@@ -548,6 +548,7 @@ impl World {
                 }
             }
         }
+        assert_eq!(self.controllers.panics(), 0);
         for wish in out {
             match wish {
                 Out::Write { id, by, write } => self.writes.push((id, by, write)),
