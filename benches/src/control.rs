@@ -123,7 +123,7 @@ impl Agent {
     /// The same with more flags.
     pub(crate) fn start_with(control: &Control, name: &str, parent: &Path, flags: &[&str]) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir_in(parent).context("creating a data directory")?;
-        let token = control.dhow(&["token", "create"])?;
+        let token = control.dhow(&["token", "create", "--agent"])?;
         let process = Self::process(control, &[&["--token", &token, "--name", name], flags].concat(), dir.path())?;
         Ok(Self { process, dir, flags: flags.iter().map(|flag| (*flag).to_owned()).collect() })
     }

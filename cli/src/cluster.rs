@@ -13,8 +13,10 @@ pub(crate) enum Verb {
     Down(verbs::background::Args),
     /// Run a control node
     Server(verbs::server::Args),
-    /// Create join tokens for agents and control nodes
+    /// Create, list or delete join tokens
     Token(verbs::token::Args),
+    /// Remove a node and revoke its access
+    Node(verbs::node::Args),
     /// List, add, remove or promote control nodes
     Member(verbs::member::Args),
     /// Show the state of the control nodes
@@ -78,6 +80,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Down(args) => verbs::background::stop(args).await,
         Verb::Server(args) => verbs::server::run(args, global).await,
         Verb::Token(args) => verbs::token::run(args, global).await,
+        Verb::Node(args) => verbs::node::run(args, global).await,
         Verb::Member(args) => verbs::member::run(args, global).await,
         Verb::Status(args) => verbs::status::run(args, global).await,
         Verb::Backup(args) => verbs::backup::run(args, global).await,

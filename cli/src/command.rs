@@ -19,12 +19,13 @@ Environment:
 
 /// Verbs for which a namespace means nothing. The option is taken there, for scripts that always give it, but not shown.
 #[cfg(feature = "control")]
-const WITHOUT_NAMESPACE: [&str; 19] = [
+const WITHOUT_NAMESPACE: [&str; 20] = [
     "up",
     "down",
     "server",
     "agent",
     "token",
+    "node",
     "member",
     "status",
     "backup",

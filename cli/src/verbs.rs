@@ -44,6 +44,8 @@ pub(crate) mod logs;
 #[cfg(feature = "control")]
 pub(crate) mod member;
 #[cfg(feature = "control")]
+pub(crate) mod node;
+#[cfg(feature = "control")]
 pub(crate) mod port_forward;
 #[cfg(feature = "control")]
 pub(crate) mod push;

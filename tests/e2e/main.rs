@@ -10,6 +10,7 @@ mod compiled;
 mod embedded;
 mod families;
 mod harness;
+mod identity;
 mod images;
 mod ingress;
 mod limits;

@@ -119,7 +119,7 @@ impl Member {
         assert!(process.0.wait_in_time().unwrap().success());
     }
 
-    fn run(&self, args: &[&str]) -> Output {
+    pub(crate) fn run(&self, args: &[&str]) -> Output {
         Command::new(env!("CARGO_BIN_EXE_dhow"))
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap())
             .env("KUBECONFIG", self.data.join("dhow.kubeconfig"))

@@ -91,7 +91,7 @@ pub(crate) struct Nodes(JoinSet<anyhow::Result<()>>);
 impl Nodes {
     /// Lets them join, and waits until all are Ready.
     pub(crate) async fn join(control: &Control) -> anyhow::Result<Self> {
-        let token = control.dhow(&["token", "create"])?;
+        let token = control.dhow(&["token", "create", "--agent"])?;
         let mut nodes = JoinSet::new();
         for number in 0..NODES {
             let name = format!("node-{number:03}");

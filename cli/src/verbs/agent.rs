@@ -21,7 +21,7 @@ pub(crate) struct Args {
     /// The control node's API address
     #[arg(long, value_name = "https://HOST:PORT")]
     server: String,
-    /// A token from `dhow token create`; required only on the first start
+    /// A token from `dhow token create --agent`; required only on the first start
     #[arg(long, env = "DHOW_TOKEN", value_name = "TOKEN")]
     token: Option<String>,
     /// The node's name [default: the hostname]

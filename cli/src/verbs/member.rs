@@ -30,7 +30,7 @@ enum Action {
         #[arg(long)]
         witness: bool,
     },
-    /// Remove a member; its data directory can then be deleted
+    /// Remove a member and revoke its certificate; then delete its data directory
     Remove(Member),
     /// Promote a learner to a voting member
     Promote(Member),
@@ -53,6 +53,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         Action::Remove(Member { name }) => {
             session.client.delete(&format!("{MEMBERS}/{}", escape(&name)), None).await?;
             output::line(format!("member \"{name}\" removed"));
+            output::note("delete its data directory: unless it was a witness, that still holds the CA's key");
         }
         Action::Promote(Member { name }) => {
             session.client.json(Method::POST, &format!("{MEMBERS}/{}/promote", escape(&name)), None).await?;

@@ -37,7 +37,7 @@ pub(crate) struct Args {
     /// first start creates a new cluster
     #[arg(long, value_name = "https://HOST:PORT")]
     join: Option<String>,
-    /// A token from `dhow member add` or `dhow token create`; required only on the first start
+    /// A token from `dhow member add` or `dhow token create --control`; required only on the first start
     #[arg(long, env = "DHOW_TOKEN", value_name = "TOKEN")]
     token: Option<String>,
     /// The name of this control node [default: the hostname]

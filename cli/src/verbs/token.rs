@@ -1,15 +1,19 @@
-//! `dhow token`: creates join tokens for agents and control nodes.
+//! `dhow token`: creates, lists and deletes join tokens.
 
-use crate::kube::Global;
+use crate::kube::{Global, Session, escape, items};
 use crate::output;
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
-use dhow_pki::token::JoinToken;
+use dhow_pki::token::{JoinToken, MEMBER_NAME, NODE_NAME, SINGLE_USE};
 use http::Method;
-use serde_json::json;
+use serde_json::{Value as Tree, json};
 
 /// The group of those who may join as a control node, which holds the keys of the whole cluster.
 const CONTROL_NODES: &str = "system:bootstrappers:dhow:control-nodes";
+const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
+const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 
 /// What to do with tokens.
 #[derive(clap::Args)]
@@ -20,37 +24,113 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Create and print a join token for agents and control nodes
-    Create {
-        /// Lifetime of the token in hours
-        #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u32).range(1..))]
-        hours: u32,
-        /// Restrict the token to agents; control nodes cannot join with it
-        #[arg(long)]
-        agent: bool,
+    /// Create and print a join token
+    Create(Create),
+    /// List the join tokens, without their secrets
+    List,
+    /// Delete join tokens; nodes that have joined with them are not affected
+    Delete {
+        /// The tokens, or their IDs from `dhow token list`
+        #[arg(required = true, value_name = "TOKEN")]
+        tokens: Vec<String>,
     },
 }
 
+#[derive(clap::Args)]
+struct Create {
+    /// Lifetime of the token in hours
+    #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u32).range(1..))]
+    hours: u32,
+    /// Restrict the token to agents; control nodes cannot join with it
+    #[arg(long)]
+    agent: bool,
+    /// Also let control nodes join, which gives full access to the cluster; the default, with a warning
+    #[arg(long, conflicts_with_all = ["agent", "name", "once"])]
+    control: bool,
+    /// Restrict the token to an agent with this name; implies --agent
+    #[arg(long, value_parser = parse_name)]
+    name: Option<String>,
+    /// Delete the token when an agent joins with it; implies --agent
+    #[arg(long)]
+    once: bool,
+}
+
+fn parse_name(name: &str) -> Result<String, String> {
+    dhow_api::validate::dns1123_subdomain(name).into_iter().next().map_or_else(|| Ok(name.to_owned()), Err)
+}
+
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    let Action::Create { hours, agent } = args.action;
     let session = global.session()?;
+    match args.action {
+        Action::Create(options) => create(&session, options).await?,
+        Action::List => {
+            let list = session.client.get(&format!("{SECRETS}?fieldSelector=type%3D{}", escape(SECRET_TYPE))).await?;
+            let header = ["ID", "JOINS", "NAME", "USES", "EXPIRES"].map(str::to_owned).to_vec();
+            output::table(&[header].into_iter().chain(items(&list).iter().map(row)).collect::<Vec<_>>());
+        }
+        Action::Delete { tokens } => {
+            for token in tokens {
+                delete(&session, &token).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn create(session: &Session, Create { hours, agent, control, name, once }: Create) -> anyhow::Result<()> {
     let ca = session.client.request(Method::GET, "/cacerts", "*/*", None).await?;
     let ca = std::str::from_utf8(&ca.body).context("the cluster's CA certificate")?;
     let token = JoinToken::random(&dhow_pki::certificate_sha256_hex(ca)?)?;
     let expiration = crate::clock::now() + u64::from(hours) * 3_600_000;
     // A bootstrap token in the form of kubeadm, so that other tools understand it.
-    let mut secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
-        "metadata": {"name": format!("bootstrap-token-{}", token.id), "namespace": "kube-system"},
-        "stringData": {
-            "token-id": token.id, "token-secret": token.secret, "expiration": expiration.to_rfc3339(),
-            "usage-bootstrap-authentication": "true",
-        },
+    let mut data = json!({
+        "token-id": token.id, "token-secret": token.secret, "expiration": expiration.to_rfc3339(),
+        "usage-bootstrap-authentication": "true",
     });
-    if !agent {
-        secret["stringData"]["auth-extra-groups"] = CONTROL_NODES.into();
+    let is_for_agents = agent || once || name.is_some();
+    if !is_for_agents {
+        data["auth-extra-groups"] = CONTROL_NODES.into();
     }
-    session.client.create("/api/v1/namespaces/kube-system/secrets", &secret).await?;
+    if let Some(name) = name {
+        data[NODE_NAME] = name.into();
+    }
+    if once {
+        data[SINGLE_USE] = "true".into();
+    }
+    let metadata = json!({"name": format!("bootstrap-token-{}", token.id), "namespace": "kube-system"});
+    let secret =
+        json!({"apiVersion": "v1", "kind": "Secret", "type": SECRET_TYPE, "metadata": metadata, "stringData": data});
+    session.client.create(SECRETS, &secret).await?;
+    if !is_for_agents && !control {
+        output::note(
+            "warning: this token can also join a control node, which has full access to the cluster: pass --agent \
+             for an agent's token, or --control to confirm",
+        );
+    }
     output::line(token.to_string());
+    Ok(())
+}
+
+fn row(secret: &Tree) -> Vec<String> {
+    let value = |key: &str| String::from_utf8(STANDARD.decode(secret["data"][key].as_str()?).ok()?).ok();
+    let is_for_control =
+        value("auth-extra-groups").is_some_and(|all| all.split(',').any(|one| one.trim() == CONTROL_NODES));
+    let is_once = value(SINGLE_USE).or_else(|| value(MEMBER_NAME)).is_some();
+    vec![
+        value("token-id").unwrap_or_default(),
+        if is_for_control { "control" } else { "agent" }.to_owned(),
+        value(NODE_NAME).or_else(|| value(MEMBER_NAME)).unwrap_or_else(|| "<any>".to_owned()),
+        if is_once { "once" } else { "unlimited" }.to_owned(),
+        value("expiration").unwrap_or_else(|| "<never>".to_owned()),
+    ]
+}
+
+async fn delete(session: &Session, token: &str) -> anyhow::Result<()> {
+    let id = token.parse::<JoinToken>().map_or_else(|_| token.to_owned(), |token| token.id);
+    match session.client.delete(&format!("{SECRETS}/bootstrap-token-{}", escape(&id)), None).await {
+        Err(err) if err.is(404) => bail!("no join token has the ID `{id}`: see `dhow token list`"),
+        deleted => deleted?,
+    };
+    output::line(format!("token \"{id}\" deleted"));
     Ok(())
 }

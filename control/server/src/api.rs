@@ -3,5 +3,6 @@
 pub(crate) mod components;
 pub(crate) mod read;
 pub(crate) mod statuses;
+pub(crate) mod volumes;
 pub(crate) mod watch;
 pub(crate) mod write;

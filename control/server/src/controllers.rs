@@ -299,7 +299,8 @@ async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, 
                 .await
         }
         Write::SignCertificate { tree } => {
-            let (kind, signed) = (&kind_of(executor, &tree)?, certs::sign_request(&executor.certs, tree));
+            let kind = &kind_of(executor, &tree)?;
+            let signed = Box::pin(certs::sign_request(&executor.store, &executor.certs, tree)).await?;
             executor
                 .admission
                 .write(kind, false, |ctx| plan::update_part(ctx, kind, name_of(&signed), signed.clone(), Part::Status))

@@ -10,7 +10,6 @@ use crate::aggregation::{self, Aggregation};
 use crate::membership::member::Member;
 use crate::membership::members::{self, LAG_MAX};
 use crate::membership::{Membership, admit};
-use crate::pki::certs::Certs;
 use crate::store::Store;
 use dhow_store::{MemberChange, Status};
 use dhow_types::Chain;
@@ -34,7 +33,6 @@ const SERVICE_AGAIN: Duration = Duration::from_secs(10);
 /// The parts of the server that the leader's duties touch.
 pub(crate) struct Leader {
     pub(crate) store: Arc<Store>,
-    pub(crate) certs: Arc<Certs>,
     pub(crate) access: Arc<Access>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) aggregation: Arc<Aggregation>,

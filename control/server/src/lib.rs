@@ -13,7 +13,7 @@
 //! | 0 | `clock`, `error`, `protocol` | | time and seeds; errors; requests, bodies and responses |
 //! | 1 | `store` | `Store` | the replica, read barriers and the write loop |
 //! | 2 | `audit` | `Audit` | the audit log |
-//! | 2 | `pki` | `Certs` | the CA, key files and certificates |
+//! | 2 | `pki` | `Certs`, `Holders` | the CA, key files, certificates and their revocation |
 //! | 3 | `access` | `Access` | authentication, tokens, access reviews, priority and fairness |
 //! | 3 | `streams` | `Streams` | logs, `exec`, `attach`, port-forwards and proxies, over the connections of agents |
 //! | 4 | `admission` | `Admission` | admission and conversion webhooks, as hooks of the write loop |

@@ -1,6 +1,8 @@
 //! The cluster's CA, the key files, and the certificates that are issued.
 
+pub(crate) mod authority;
 pub(crate) mod certs;
+pub(crate) mod holders;
 
 mod encryption;
 mod keys;

@@ -16,6 +16,7 @@ use crate::images::compiled::Compiled;
 use crate::membership::Membership;
 use crate::metrics::{Metrics, usage};
 use crate::pki::certs::Certs;
+use crate::pki::holders::Holders;
 use crate::protocol::body::RequestBody;
 use crate::protocol::request::{Call, header, is_pretty};
 use crate::protocol::response::{self, ApiResponse, Style};
@@ -25,6 +26,7 @@ use dhow_api::discovery;
 use dhow_api::kinds::{COMPONENT_STATUS, Kind, Subresource};
 use dhow_api::status::ApiError;
 use dhow_gate::impersonation::impersonate;
+use dhow_gate::keys::Holder;
 use dhow_gate::{Query, RequestInfo, ResourceRequest, Target, User, Verb, media, options};
 use dhow_spans::{Owner, Tracer};
 use futures_util::FutureExt;
@@ -41,6 +43,7 @@ use tracing::{Instrument, debug_span, warn};
 pub(crate) struct App {
     pub(crate) store: Arc<Store>,
     pub(crate) certs: Arc<Certs>,
+    pub(crate) holders: Arc<Holders>,
     pub(crate) audit: Option<Arc<Audit>>,
     pub(crate) access: Arc<Access>,
     pub(crate) streams: Arc<Streams>,
@@ -131,6 +134,7 @@ async fn route(
     {
         return Err(app.membership.witness_error());
     }
+    let key_check = check_key(app, certificate).await;
     let user = match auth::authenticate(&app.access, certificate, request.headers()) {
         // A token that was made at another member a moment ago may not have come here yet.
         Err(_) if request.headers().contains_key(AUTHORIZATION) && app.store.barrier().await.is_ok() => {
@@ -145,6 +149,7 @@ async fn route(
         }
         other => other,
     };
+    let user = key_check.and(user);
     if let Some(audit) = &app.audit {
         audit::begin(audit, user.as_ref().ok(), &info, &mut request);
     }
@@ -164,7 +169,7 @@ async fn route(
     let answering = pin!(async {
         match aggregation::remote(&app.aggregation, &info.target) {
             Some(remote) => Box::pin(aggregation::forward(&app.aggregation, &user, &remote, request)).await,
-            None => dispatch(app, &user, &info, &query, request).await,
+            None => dispatch(app, (&user, certificate), &info, &query, request).await,
         }
     });
     let mut answer = match limit {
@@ -178,16 +183,26 @@ async fn route(
     Ok(answer)
 }
 
+/// Refuses a certificate that is revoked.
+async fn check_key(app: &App, certificate: Option<&ClientCertificate>) -> Result<(), ApiError> {
+    let Some(credential) = certificate.and_then(|shown| shown.credential.as_ref()) else { return Ok(()) };
+    match credential.holder {
+        // A witness has no records, but its links know this much.
+        Holder::Member(id) if app.membership.links.is_removed(id) => Err(credential.refusal()),
+        _ => app.holders.check(credential).await,
+    }
+}
+
 /// Hands a request that may be made to whoever answers such ones.
 async fn dispatch(
     app: &Arc<App>,
-    user: &User,
+    (user, certificate): (&User, Option<&ClientCertificate>),
     info: &RequestInfo,
     query: &Query<'_>,
     request: Request<RequestBody>,
 ) -> Result<ApiResponse, ApiError> {
     match &info.target {
-        Target::Path(path) => Box::pin(nonresource::handle(app, user, path, query, request)).await,
+        Target::Path(path) => Box::pin(nonresource::handle(app, (user, certificate), path, query, request)).await,
         Target::Resource(target) if target.group == discovery::METRICS_GROUP => {
             Box::pin(usage::handle(&app.metrics, info.verb, target, query, request.headers())).await
         }

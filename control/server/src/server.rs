@@ -6,10 +6,10 @@ use crate::config::Config;
 use crate::error::ServerError;
 use crate::membership::members::{self, TokenFor};
 use crate::membership::{follow, kubeconfig};
-use crate::pki::{self, certs};
+use crate::pki::certs;
 use crate::router::App;
 
-use dhow_pki::{Identity, San, Usage};
+use dhow_pki::Identity;
 use dhow_quic::Endpoint;
 use dhow_store::Replica;
 use dhow_tasks::Tasks;
@@ -103,10 +103,9 @@ impl Server {
         self.kubeconfig.clone()
     }
 
-    /// A certificate for a node that lives in this process.
+    /// A certificate for a node that lives in this process. When it first connects, it takes over the name.
     pub fn issue_node_identity(&self, name: &str) -> Result<Identity, ServerError> {
-        let certs = &self.app.certs;
-        let identity = certs.issue(&pki::node_subject(name), &[San::Dns(name.to_owned())], Usage::Both)?;
+        let identity = self.app.certs.issue_node(name, &self.app.holders.local_key(name)?)?;
         let (store, cert_pem, name) = (self.app.store.clone(), identity.cert_pem.clone(), name.to_owned());
         self.background.spawn("record of a certificate", async move { certs::record(&store, &cert_pem, &name).await });
         Ok(identity)

@@ -71,6 +71,9 @@ pub enum SnapshotError {
     /// The message ahead of it is larger than any of ours.
     #[error("the message that precedes the snapshot is too large: {0} bytes")]
     Message(usize),
+    /// The message ahead of it names a sender other than the authenticated peer.
+    #[error("the snapshot from member {0} names another sender")]
+    Sender(u64),
     #[error("the store is closed")]
     Closed,
     /// The directory to restore into is not empty; nothing was changed.

@@ -415,20 +415,31 @@ impl Replica {
     }
 
     /// Takes a message of another member. Never blocks; when too many wait it is lost.
-    pub fn receive(&self, message: Bytes) {
-        // Consensus expects messages to be lost.
-        let _ = self.inbox.try_send(FromPeer::Message(message));
+    /// `from` is the authenticated peer; a message that names another sender is dropped.
+    pub fn receive(&self, from: u64, message: Bytes) {
+        if dhow_consensus::sender_of(&message) == Some(from) {
+            // Consensus expects messages to be lost.
+            let _ = self.inbox.try_send(FromPeer::Message(message));
+        }
+    }
+
+    /// Reports that a removed member has sent a message, which was dropped. A leader tells it of its removal.
+    pub fn receive_from_removed(&self, from: u64) {
+        self.receive(from, dhow_consensus::empty_message(from));
     }
 
     /// Takes a snapshot that another member's [`Peers::send_snapshot`] streams. Nothing of it counts before all of it
     /// has come and is what was sent.
-    pub async fn receive_snapshot(&self, mut stream: impl AsyncRead + Unpin) -> Result<(), SnapshotError> {
+    pub async fn receive_snapshot(&self, from: u64, mut stream: impl AsyncRead + Unpin) -> Result<(), SnapshotError> {
         let len = stream.read_u32_le().await.map_err(SnapshotError::Read)? as usize;
         if len > MESSAGE_BYTES_MAX {
             return Err(SnapshotError::Message(len));
         }
         let mut message = vec![0; len];
         stream.read_exact(&mut message).await.map_err(SnapshotError::Read)?;
+        if dhow_consensus::sender_of(&message) != Some(from) {
+            return Err(SnapshotError::Sender(from));
+        }
         let mut reader = Reader::default();
         let mut piece = BytesMut::with_capacity(256 << 10);
         while stream.read_buf(&mut piece).await.map_err(SnapshotError::Read)? > 0 {

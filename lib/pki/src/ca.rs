@@ -70,12 +70,19 @@ impl Ca {
     pub fn create(common_name: &str, now: Time) -> Result<Self, PkiError> {
         let subject = Subject { common_name: common_name.to_owned(), organizations: Vec::new() };
         let key = KeyPair::generate()?;
-        let mut params = params(&subject, &[], now, CA_VALID_MS)?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages =
-            vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-        let cert = params.self_signed(&key)?;
+        let cert = ca_params(&subject, now)?.self_signed(&key)?;
         Ok(Self { cert_pem: cert.pem(), key_pem: Some(key.serialize_pem()), cert_der: cert.der().clone() })
+    }
+
+    /// Signs a new certificate for the CA's name and key, valid until ten years from `now`. Certificates that the CA has
+    /// issued verify against either one.
+    pub fn renewed_cert_pem(&self, now: Time) -> Result<String, PkiError> {
+        let current = certificate_info(&self.cert_der)?;
+        let mut params = ca_params(&current.subject, now)?;
+        // The start never moves forward, so a renewal by a clock that is ahead does no harm.
+        params.not_before = params.not_before.min(date(current.not_before)?);
+        let key = KeyPair::from_pem(self.key_pem.as_deref().ok_or(PkiError::NoKey)?)?;
+        Ok(params.self_signed(&key)?.pem())
     }
 
     /// Takes an authority from PEM texts, as written by an earlier [`Ca::create`].
@@ -98,11 +105,6 @@ impl Ca {
     /// The authority's private key, if it is here: whoever has it is the cluster.
     pub fn key_pem(&self) -> Option<&str> {
         self.key_pem.as_deref()
-    }
-
-    /// SHA-256 of the certificate's DER form, in hex: what a join token pins.
-    pub fn cert_der_sha256_hex(&self) -> String {
-        sha256_hex(&self.cert_der)
     }
 
     /// Makes a key and signs a certificate for it.
@@ -198,7 +200,9 @@ pub struct CertificateInfo {
 impl CertificateInfo {
     /// When a fresh certificate should be asked for: after two thirds of its life, so that many attempts may fail.
     pub fn renew_after(&self) -> Time {
-        self.not_before + self.not_after.ms_since(self.not_before) / 3 * 2
+        let two_thirds = self.not_before + self.not_after.ms_since(self.not_before) / 3 * 2;
+        // A CA keeps its start when it is renewed, so its life grows.
+        two_thirds.max(self.not_after - CA_VALID_MS / 3)
     }
 
     /// How long it was made for. It is valid a little before that, for clocks that are behind.
@@ -236,6 +240,18 @@ pub fn certificate_info(cert_der: &[u8]) -> Result<CertificateInfo, PkiError> {
     })
 }
 
+/// The DNS names among the subject alternative names of a DER certificate.
+pub fn dns_names_of(cert_der: &[u8]) -> Result<Vec<String>, PkiError> {
+    let (_, cert) =
+        x509_parser::parse_x509_certificate(cert_der).map_err(|err| PkiError::Malformed(err.to_string()))?;
+    let sans = cert.subject_alternative_name().map_err(|err| PkiError::Malformed(err.to_string()))?;
+    let names = sans.iter().flat_map(|sans| &sans.value.general_names).filter_map(|name| match name {
+        x509_parser::extensions::GeneralName::DNSName(name) => Some((*name).to_owned()),
+        _ => None,
+    });
+    Ok(names.collect())
+}
+
 /// Who a DER certificate speaks for. Says nothing about whether it can be trusted.
 pub fn subject_of(cert_der: &[u8]) -> Result<Subject, PkiError> {
     let (_, cert) =
@@ -247,10 +263,12 @@ pub(crate) fn subject_in(name: &x509_parser::x509::X509Name<'_>) -> Result<Subje
     let text = |attr: &x509_parser::x509::AttributeTypeAndValue<'_>| {
         attr.as_str().map(str::to_owned).map_err(|err| PkiError::Malformed(err.to_string()))
     };
-    let common_name = match name.iter_common_name().next() {
-        Some(attr) => text(attr)?,
-        None => String::new(),
-    };
+    let mut common_names = name.iter_common_name();
+    let common_name = common_names.next().map(text).transpose()?.unwrap_or_default();
+    // Tools disagree on which one counts, so an approver could see a different user than the server does.
+    if common_names.next().is_some() {
+        return Err(PkiError::Malformed("the subject has more than one common name".to_owned()));
+    }
     let organizations = name.iter_organization().map(text).collect::<Result<_, _>>()?;
     Ok(Subject { common_name, organizations })
 }
@@ -265,7 +283,7 @@ pub fn certificate_sha256_hex(cert_pem: &str) -> Result<String, PkiError> {
 }
 
 /// SHA-256 in lower-case hex.
-fn sha256_hex(bytes: &[u8]) -> String {
+pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|b| format!("{b:02x}")).collect()
 }
 
@@ -296,6 +314,13 @@ fn params(subject: &Subject, sans: &[San], now: Time, valid_ms: u64) -> Result<C
     Ok(params)
 }
 
+fn ca_params(subject: &Subject, now: Time) -> Result<CertificateParams, PkiError> {
+    let mut params = params(subject, &[], now, CA_VALID_MS)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+    Ok(params)
+}
+
 fn limit_to(params: &mut CertificateParams, usage: Usage) {
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = match usage {
@@ -320,7 +345,7 @@ mod tests {
     fn a_loaded_ca_issues_what_the_created_one_would() {
         let created = Ca::create("dhow", NOW).unwrap();
         let ca = Ca::load(created.cert_pem(), created.key_pem().unwrap()).unwrap();
-        assert_eq!(ca.cert_der_sha256_hex(), created.cert_der_sha256_hex());
+        assert_eq!(ca.cert_der, created.cert_der);
         let known = Ca::without_key(created.cert_pem()).unwrap();
         assert_eq!((known.cert_pem(), known.key_pem()), (created.cert_pem(), None));
         let refused =
@@ -352,6 +377,20 @@ mod tests {
         assert_eq!(certificate_info_pem(ca.cert_pem()).unwrap().usage, None);
         let signed = ca.sign_csr(&csr_for(&identity.key_pem, "x").unwrap(), &subject, &[], Usage::Both, NOW, valid_ms);
         assert!(crate::server_config(&Identity { cert_pem: signed.unwrap(), ..identity }, None, &[]).is_ok());
+    }
+
+    #[test]
+    fn a_renewed_ca_keeps_its_name_key_and_start() {
+        let ca = Ca::create("dhow", NOW).unwrap();
+        let old = certificate_info_pem(ca.cert_pem()).unwrap();
+        let due = old.renew_after();
+        assert_eq!(due, NOW + CA_VALID_MS / 3 * 2);
+        let renewed = ca.renewed_cert_pem(due).unwrap();
+        let new = certificate_info_pem(&renewed).unwrap();
+        assert_eq!(new, CertificateInfo { not_after: due + CA_VALID_MS, ..old });
+        assert_eq!(new.renew_after(), due + CA_VALID_MS / 3 * 2);
+        let key = |pem| crate::KeyId::of_certificate_pem(pem).unwrap();
+        assert_eq!(key(&renewed), key(ca.cert_pem()));
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod code;
 mod foreign;
 mod jwk;
 mod jwt;
+mod key_id;
 mod request;
 mod seal;
 mod tls;
@@ -19,12 +20,13 @@ pub mod token;
 
 pub use ca::{
     Ca, CertificateInfo, Identity, San, Subject, Usage, certificate_info, certificate_info_pem, certificate_sha256_hex,
-    csr_for, new_csr, new_key, subject_of,
+    csr_for, dns_names_of, new_csr, new_key, subject_of,
 };
 pub use code::{CodeStatement, verify_code};
 pub use foreign::{Trust, foreign_client_config};
 pub use jwk::{KeySet, TOKEN_ALGORITHMS, unverified_claims};
 pub use jwt::{PublicKey, TokenKey};
+pub use key_id::KeyId;
 pub use request::{KeyUse, SigningRequest, certificate_pem};
 pub use tls::{ServerCert, api_server_config, client_config, pinned_client_config, server_config};
 

@@ -4,7 +4,7 @@
 //! library that builds all other certificates here cannot encode.
 
 use crate::ca::{Subject, first_certificate, subject_in};
-use crate::{Ca, PkiError};
+use crate::{Ca, KeyId, PkiError};
 use dhow_types::Time;
 use std::net::IpAddr;
 use x509_parser::cri_attributes::ParsedCriAttribute;
@@ -34,6 +34,7 @@ impl KeyUse {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SigningRequest {
     pub subject: Subject,
+    pub key: KeyId,
     pub dns_names: Vec<String>,
     pub ips: Vec<IpAddr>,
     pub emails: Vec<String>,
@@ -62,6 +63,7 @@ impl SigningRequest {
         let sans = extensions.flatten().find(|extension| extension.oid == OID_X509_EXT_SUBJECT_ALT_NAME);
         let mut read = Self {
             subject: subject_in(&info.subject)?,
+            key: KeyId::of_public_key(&info.subject_pki.subject_public_key.data),
             dns_names: Vec::new(),
             ips: Vec::new(),
             emails: Vec::new(),
@@ -251,6 +253,13 @@ mod tests {
             let identity = Identity { cert_pem, key_pem: key.serialize_pem() };
             crate::server_config(&identity, None, &[]).unwrap();
         }
+    }
+
+    /// The fixture was made by `openssl req -new -subj /CN=alice/CN=jane`.
+    #[test]
+    fn a_subject_with_several_common_names_is_refused() {
+        let error = SigningRequest::parse(include_bytes!("request/two_names.pem")).unwrap_err().to_string();
+        assert!(error.contains("more than one common name"), "{error}");
     }
 
     /// Made by `openssl req -new -newkey rsa:2048 -nodes -subj /O=dev/O=ops/CN=jane`.

@@ -13,6 +13,13 @@ const HASH_LEN: usize = 64;
 const ID_LEN: usize = 6;
 const SECRET_LEN: usize = 16;
 
+/// The key in a token's Secret that restricts it to an agent of this name.
+pub const NODE_NAME: &str = "dhow-node-name";
+/// The key in a token's Secret that restricts it to one agent. The Secret is deleted when that agent joins.
+pub const SINGLE_USE: &str = "dhow-single-use";
+/// The key in a token's Secret that restricts it to a control node of this name.
+pub const MEMBER_NAME: &str = "dhow-member-name";
+
 /// A token for `dhow agent --token`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
@@ -27,7 +34,8 @@ pub struct JoinToken {
 /// A text that is no join token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not a join token: expected `dhow1.<64 hex digits>.<6 letters>.<16 letters>`, as printed by `dhow token create`"
+    "not a join token: expected `dhow1.<64 hex digits>.<6 letters>.<16 letters>`, as printed by `dhow token create \
+     --agent` or `dhow member add`"
 )]
 pub struct TokenError;
 
@@ -105,7 +113,7 @@ mod tests {
     fn a_token_is_read_back_and_knows_its_cluster() {
         let ca = Ca::create("dhow", Time::from_secs(1_780_000_000)).unwrap();
         let other = Ca::create("dhow", Time::from_secs(1_780_000_000)).unwrap();
-        let token = JoinToken::random(&ca.cert_der_sha256_hex()).unwrap();
+        let token = JoinToken::random(&certificate_sha256_hex(ca.cert_pem()).unwrap()).unwrap();
         assert_eq!(token.to_string().parse(), Ok(token.clone()));
         assert!(token.accepts(ca.cert_pem()).unwrap());
         assert!(!token.accepts(other.cert_pem()).unwrap());

@@ -4,9 +4,9 @@ use crate::endpoint::{DATAGRAM_BYTES, STREAMS_START};
 use crate::error::QuicError;
 use crate::header::{HEADER_BYTES_MAX, StreamHeader};
 use crate::relay::packet::NodeAddr;
-use crate::tls::subject;
 use crate::unread::{Reader, Readers};
 use bytes::Bytes;
+use dhow_pki::{KeyId, Subject, subject_of};
 use quinn::{SendStream, VarInt};
 use rustls_pki_types::CertificateDer;
 use std::io;
@@ -41,6 +41,7 @@ struct Inner {
     connection: quinn::Connection,
     peer: String,
     organizations: Vec<String>,
+    key: KeyId,
     readers: Readers,
     /// Streams that the peer has opened and that live still, and how many it may.
     accepted: Arc<AtomicU32>,
@@ -52,14 +53,15 @@ impl Connection {
         let peer = connection
             .peer_identity()
             .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok())
-            .and_then(|chain| subject(chain.first()?));
-        let Some((peer, organizations)) = peer else {
+            .and_then(|chain| Some((subject_of(chain.first()?).ok()?, KeyId::of_certificate(chain.first()?).ok()?)))
+            .filter(|(subject, _)| !subject.common_name.is_empty());
+        let Some((Subject { common_name: peer, organizations }, key)) = peer else {
             connection.close(RESET, b"no name");
-            return Err(QuicError::Identity("peer's certificate has no common name".to_owned()));
+            return Err(QuicError::Identity("peer's certificate must have exactly one common name".to_owned()));
         };
         let allowed = AtomicU32::new(STREAMS_START);
         let accepted = Arc::default();
-        Ok(Connection(Arc::new(Inner { connection, peer, organizations, readers, accepted, allowed })))
+        Ok(Connection(Arc::new(Inner { connection, peer, organizations, key, readers, accepted, allowed })))
     }
 
     /// The common name of the peer's verified certificate, `system:node:n1` for one.
@@ -70,6 +72,11 @@ impl Connection {
     /// Whether the peer's verified certificate names this organization.
     pub fn is_in(&self, organization: &str) -> bool {
         self.0.organizations.iter().any(|one| one == organization)
+    }
+
+    /// The key in the peer's verified certificate.
+    pub fn key(&self) -> &KeyId {
+        &self.0.key
     }
 
     /// Where the peer is.

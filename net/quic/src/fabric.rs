@@ -14,6 +14,7 @@ use crate::header::{StreamHeader, decode_datagram, encode_datagram};
 use crate::reach::reach;
 use crate::relay::packet::NodeAddr;
 use crate::relay::search::search;
+use crate::roster::Roster;
 use bytes::Bytes;
 use dhow_mesh::Workload;
 use dhow_switch::{BoxFuture, Duplex, NetError, Remote, Switch};
@@ -77,6 +78,7 @@ struct Inner {
     switch: Switch,
     kubelet: mpsc::Sender<KubeletStream>,
     peers: Mutex<BTreeMap<NodeName, Arc<Peer>>>,
+    roster: Roster,
     /// How the peers are linked that are.
     paths: watch::Sender<BTreeMap<NodeName, Path>>,
     slow_datagrams: Arc<Semaphore>,
@@ -162,6 +164,7 @@ impl Fabric {
             switch: switch.clone(),
             kubelet,
             peers: Mutex::default(),
+            roster: Roster::default(),
             paths: watch::Sender::new(BTreeMap::new()),
             slow_datagrams: Arc::new(Semaphore::new(SLOW_DATAGRAMS_MAX)),
             runtime: Handle::current(),
@@ -180,6 +183,11 @@ impl Fabric {
     /// By which path each node is linked that has a link now.
     pub fn paths(&self) -> watch::Receiver<BTreeMap<NodeName, Path>> {
         self.0.paths.subscribe()
+    }
+
+    /// The nodes that may have links to this one.
+    pub fn roster(&self) -> Roster {
+        self.0.roster.clone()
     }
 
     /// Ends all connections and waits until the peers have been told.
@@ -231,7 +239,10 @@ impl Inner {
 
     /// Dials a node, and serves the link to its end. Those who wait hear what became of it.
     async fn dial(self: Arc<Self>, node: NodeName, addr: SocketAddr) {
-        let made = reach(&self.endpoint, &node, addr).await;
+        let made = match reach(&self.endpoint, &node, addr).await {
+            Ok(connection) if !self.roster.admit(&node, &connection).await => Err(revoked(&node)),
+            made => made,
+        };
         let peer = self.peer(&node);
         let has_called = peer.borrow().usable(Some(addr)).is_some();
         match made {
@@ -450,11 +461,21 @@ async fn accept(inner: Weak<Inner>, endpoint: Endpoint) {
             connection.close();
             continue;
         };
+        inner.spawn(serve_caller(inner.clone(), node, connection));
+    }
+}
+
+async fn serve_caller(inner: Arc<Inner>, node: NodeName, connection: Connection) {
+    if inner.roster.admit(&node, &connection).await {
         // A connection that the peer has dialled serves our own connects too: it may be the only way to a peer behind
         // a NAT.
         inner.keep(&node, Kept::new(connection.clone(), None));
-        inner.spawn(serve_node(inner.clone(), node, connection));
+        serve_node(inner, node, connection).await;
     }
+}
+
+fn revoked(node: &NodeName) -> QuicError {
+    QuicError::Lost(format!("node `{node}` was removed or replaced"))
 }
 
 enum Event {
@@ -472,7 +493,8 @@ async fn serve_node(inner: Arc<Inner>, node: NodeName, connection: Connection) {
     };
     let why = tokio::select! {
         biased;
-        // First, so that it hears what the node says at once.
+        () = inner.roster.close_when_revoked(&node, &connection) => revoked(&node),
+        // Before `serve`, so that it hears what the node says at once.
         why = search(&inner.endpoint, &connection, taken) => why,
         why = serve(inner.clone(), connection.clone(), Trust::Node) => why,
     };

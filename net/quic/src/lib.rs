@@ -3,7 +3,8 @@
 //! An [`Endpoint`] dials and accepts on one UDP port. A [`Connection`] exposes the name in its peer's certificate. A
 //! [`BiStream`] starts with a [`StreamHeader`] that identifies its content. [`Fabric`] connects a node's switch to its
 //! peers: one persistent connection per peer, one stream per TCP connection between Pods, and datagrams for UDP. If two
-//! nodes cannot reach each other, a [`Relay`] on a control node forwards their packets.
+//! nodes cannot reach each other, a [`Relay`] on a control node forwards their packets. The [`Roster`] ends the
+//! links to nodes that have left the cluster.
 //!
 //! Invariants: both sides always require a certificate from the cluster's CA. No quinn or rustls type leaves this
 //! crate. A stalled reader blocks only its own stream. Reading a stream header is bounded in bytes and in time. A Pod
@@ -18,6 +19,7 @@ mod fabric;
 mod header;
 mod reach;
 mod relay;
+mod roster;
 mod runtime;
 mod tls;
 mod unread;
@@ -28,6 +30,7 @@ pub use error::QuicError;
 pub use fabric::{Fabric, KubeletStream, Path};
 pub use header::StreamHeader;
 pub use relay::{Relay, RelayFigures};
+pub use roster::Roster;
 pub use tls::Tls;
 
 /// What a node's certificate is called before its name.

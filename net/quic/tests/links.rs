@@ -734,3 +734,46 @@ async fn a_farewell_reaches_the_peer_and_waits_for_nothing_else() {
     idle.close();
     idle.drained().await;
 }
+
+#[tokio::test]
+async fn a_node_is_dialed_by_its_common_name() {
+    let (ca, other) = (Ca::new(), Ca::new());
+    let caller = ca.endpoint("system:node:n1", "n1");
+    let foreign = Tls { ca_pem: ca.0.pem(), ..other.issue("system:node:n2", "unrelated") };
+    for (identity, name, want) in [
+        (ca.issue("system:node:n2", "unrelated"), "n2", true),
+        (ca.issue("system:node:n2", "unrelated"), "dhow-control", false),
+        (foreign, "n2", false),
+    ] {
+        let node = Endpoint::bind(at("127.0.0.1:0"), &identity).unwrap();
+        assert_eq!(caller.connect(node.local_addr(), name).await.is_ok(), want, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn links_end_when_a_node_is_removed_or_its_name_gets_another_key() {
+    let ca = Ca::new();
+    let n1 = Node::start(&ca, "n1");
+    let roster = n1.fabric.roster();
+    let [old, new] = [(); 2].map(|()| ca.issue("system:node:n2", "n2"));
+    let key = |tls: &Tls| Some(dhow_pki::KeyId::of_certificate_pem(&tls.cert_pem).unwrap().to_string());
+    let [old_machine, new_machine] = [&old, &new].map(|tls| Endpoint::bind(at("127.0.0.1:0"), tls).unwrap());
+    let is_served = async |link: &dhow_quic::Connection| {
+        let header = StreamHeader::Tcp { from: at("10.64.64.2:1"), to: at("10.64.0.2:80") };
+        let Ok(mut stream) = link.open(&header).await else { return false };
+        stream.read_u8().await.is_ok()
+    };
+    // An agent of an earlier release publishes no key.
+    roster.insert(NodeName::new("n2"), None);
+    roster.enforce();
+    let old_link = old_machine.connect(n1.addr, "n1").await.unwrap();
+    assert!(is_served(&old_link).await);
+    roster.insert(NodeName::new("n2"), key(&new));
+    assert!(!is_served(&old_link).await);
+    let new_link = new_machine.connect(n1.addr, "n1").await.unwrap();
+    assert!(is_served(&new_link).await);
+    roster.remove(&NodeName::new("n2"));
+    assert!(!is_served(&new_link).await);
+    assert!(!is_served(&new_machine.connect(n1.addr, "n1").await.unwrap()).await);
+    n1.stop().await;
+}

@@ -26,7 +26,7 @@ use dhow_client::{Client, ClientError};
 use dhow_engine::{Compiler, Engine, EngineError};
 use dhow_files::{Lock, LockError};
 use dhow_image::{PullError, Store};
-use dhow_pki::Identity;
+use dhow_pki::{Identity, KeyId};
 use dhow_quic::{Endpoint, Fabric, KubeletStream, QuicError, Tls};
 use dhow_routes::{INGRESS_PORTS, SERVICE_PORTS};
 use dhow_switch::{NodePortEvent, NodePorts, Switch};
@@ -183,6 +183,7 @@ impl Node {
             Err(_) if saved_address(&data_dir) == Some(node_ip) => Endpoint::bind_ahead(any_port, &tls)?,
             bound => bound?,
         };
+        let key = KeyId::of_certificate_pem(&tls.cert_pem).map_err(|err| QuicError::Identity(err.to_string()))?;
         let switch = Switch::new(switch_config(&name, node_ip, addresses_of(client.server()).await));
         let (kubelet_streams, kubelet_queue) = mpsc::channel::<KubeletStream>(KUBELET_QUEUE_MAX);
         let fabric = Fabric::start(endpoint.clone(), switch.clone(), kubelet_streams);
@@ -211,6 +212,7 @@ impl Node {
             tokens: Tokens::new(client.clone()),
             links: RwLock::new(BTreeMap::new()),
             paths: fabric.paths(),
+            roster: fabric.roster(),
             sandboxes: Sandboxes::default(),
             standing,
             meters: UsageMeters::default(),
@@ -261,6 +263,7 @@ impl Node {
             ready: says_ready,
             client,
             node: name,
+            key,
             quic,
             capacity,
             links,
@@ -487,7 +490,7 @@ async fn run(
                 tracing::error!(given, cidr, "this node's Pod CIDR has changed: restart its agent");
             }
         }
-        registration.keep(cidr, stop).await;
+        registration.keep(stop).await;
     });
 }
 

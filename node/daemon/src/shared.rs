@@ -9,6 +9,7 @@ use dhow_agent::env::{PodLocation, ServiceLink};
 use dhow_agent::eviction::{Pressure, Thresholds};
 use dhow_client::Client;
 use dhow_engine::Engine;
+use dhow_quic::Roster;
 use dhow_spans::Tracer;
 use dhow_switch::Switch;
 use dhow_types::{IpPair, NodeName};
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) tokens: Tokens,
     pub(crate) links: RwLock<BTreeMap<String, Arc<ServiceLink>>>,
     pub(crate) paths: watch::Receiver<Paths>,
+    pub(crate) roster: Roster,
     pub(crate) sandboxes: Sandboxes,
     /// What the watch of nodes shows of this one.
     pub(crate) standing: watch::Sender<StoredNodeState>,

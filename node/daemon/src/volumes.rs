@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use dhow_agent::volumes::{FilePlan, MountPlan};
+use dhow_agent::volumes::{CREATED_ANNOTATION, FilePlan, MountPlan};
 use dhow_files::Found;
 use dhow_runtime_contract::Mount;
 
@@ -20,6 +20,7 @@ use crate::pods::container_files::encode;
 pub(crate) mod api_access;
 pub(crate) mod host_path;
 pub(crate) mod in_memory;
+mod local;
 pub(crate) mod reclaim;
 pub(crate) mod refresh;
 pub(crate) mod set_up;
@@ -56,6 +57,11 @@ pub(crate) enum DiskError {
     /// A name that could leave the directory of volumes.
     #[error("`{0}` is not a valid name for a volume directory")]
     BadName(String),
+    /// A local volume that was created once is not on this machine's disk.
+    #[error(
+        "the data of PersistentVolume `{0}` is missing on this node; restore its directory, or start empty with `kubectl annotate pv {0} {CREATED_ANNOTATION}-`"
+    )]
+    Lost(String),
     /// Nothing is there to be mounted.
     #[error("the subPath `{0}` does not exist in the volume, and is not created for a read-only mount")]
     NoSubPath(String),

@@ -159,6 +159,18 @@ impl PeerMessage {
     }
 }
 
+/// The member that a message names as its sender. The driver compares it with the authenticated peer.
+pub fn sender_of(message: &[u8]) -> Option<u64> {
+    let word = message.get(1..)?.first_chunk()?;
+    Some(Sender::of(u64::from_le_bytes(*word)).member)
+}
+
+/// A message without content, which stands in for those of a removed member. Its only effect is that a leader tells that
+/// member of its removal.
+pub fn empty_message(from: u64) -> Bytes {
+    PeerMessage::Engine(Bytes::new()).encode(Sender { member: from, witness: false })
+}
+
 /// [`PeerMessage::Engine`] without a copy in between.
 pub(crate) fn encode_engine(from: Sender, message: &eraftpb::Message) -> Bytes {
     let mut out = Vec::with_capacity(16 + message.compute_size() as usize);
@@ -253,6 +265,7 @@ mod tests {
         ] {
             for from in [Sender { member: 6, witness: true }, Sender { member: 6, witness: false }] {
                 assert_eq!(PeerMessage::decode(&peer_message.encode(from)), Some((from, peer_message.clone())));
+                assert_eq!(sender_of(&peer_message.encode(from)), Some(6));
             }
             let bytes = peer_message.encode(Sender { member: 6, witness: false });
             for len in 0..bytes.len() {

@@ -5,6 +5,7 @@ mod bucket;
 pub mod certificates;
 pub mod impersonation;
 mod ingress;
+pub mod keys;
 pub mod oidc;
 pub mod rbac;
 pub mod review;

@@ -7,10 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
+use dhow_gate::keys::Credential;
 use dhow_gate::request::percent_decode;
 use dhow_gate::token::{self, Holder, ISSUER, TokenError};
 use dhow_gate::user::BOOTSTRAPPERS;
 use dhow_gate::write::View;
+use dhow_pki::{CertificateInfo, KeyId, PkiError};
 use dhow_state::Key;
 use dhow_types::Time;
 use http::HeaderMap;
@@ -23,6 +25,18 @@ pub(crate) struct ClientCertificate {
     user: User,
     /// A connection may outlive its certificate, so every request is looked at.
     not_after: Time,
+    pub(crate) key: KeyId,
+    pub(crate) dns_names: Vec<String>,
+    /// Present if the certificate can be revoked.
+    pub(crate) credential: Option<Credential>,
+}
+
+impl ClientCertificate {
+    /// Whether `user` is the subject of this certificate, valid or expired, and not someone whom a token names or whom the
+    /// subject impersonates.
+    pub(crate) fn is_of(&self, user: &User) -> bool {
+        self.user == *user || self.user.clone().expired().as_ref() == Some(user)
+    }
 }
 
 /// Why a bearer's token speaks for nobody.
@@ -115,12 +129,20 @@ pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
     words.next().filter(|token| !token.is_empty())
 }
 
-/// Who a certificate speaks for that the TLS layer has verified, all but its age.
-pub(crate) fn certificate_user(der: &[u8]) -> Option<ClientCertificate> {
-    let facts = dhow_pki::certificate_info(der).ok()?;
-    let subject = facts.subject;
-    let user = || User::authenticated(subject.common_name.clone(), subject.organizations.clone());
-    (!subject.common_name.is_empty()).then(|| ClientCertificate { user: user(), not_after: facts.not_after })
+/// Reads a certificate that the TLS layer has verified, except for its age. One without a common name is no credential.
+pub(crate) fn certificate_user(der: &[u8]) -> Result<Option<ClientCertificate>, PkiError> {
+    let CertificateInfo { subject, not_after, .. } = dhow_pki::certificate_info(der)?;
+    if subject.common_name.is_empty() {
+        return Ok(None);
+    }
+    let (user, key) = (User::authenticated(subject.common_name, subject.organizations), KeyId::of_certificate(der)?);
+    let credential = Credential::of(&user, key.clone());
+    Ok(Some(ClientCertificate { user, not_after, key, dns_names: dhow_pki::dns_names_of(der)?, credential }))
+}
+
+/// The ID of the join token that `user` has authenticated with.
+pub(crate) fn token_id(user: &User) -> Option<&str> {
+    user.name.strip_prefix("system:bootstrap:").filter(|_| user.is_in(BOOTSTRAPPERS))
 }
 
 /// The name of the Secret that holds a join token.

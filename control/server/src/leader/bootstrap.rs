@@ -93,7 +93,7 @@ async fn publish_authentication(leader: &Leader) -> Result<(), ApiError> {
         "kind": "ConfigMap",
         "metadata": metadata(NAME),
         "data": {
-            "client-ca-file": leader.certs.ca.cert_pem(),
+            "client-ca-file": leader.membership.ca_pem(),
             "requestheader-allowed-names": json!([aggregation::CLIENT]).to_string(),
             "requestheader-client-ca-file": aggregation::front_proxy_ca(&leader.aggregation),
             "requestheader-extra-headers-prefix": r#"["X-Remote-Extra-"]"#,
@@ -336,17 +336,7 @@ mod tests {
     fn members_on_one_port_share_a_slice_and_the_first_has_the_services_name() {
         let member = |id: u64, address: &str, ready: bool| {
             let address = address.parse().unwrap();
-            (
-                Member {
-                    id,
-                    name: format!("m{id}"),
-                    address,
-                    witness: false,
-                    version: String::new(),
-                    names: Vec::new(),
-                },
-                ready,
-            )
+            (Member::new(id, &format!("m{id}"), address), ready)
         };
         let members = [
             member(1, "192.0.2.1:6443", true),

@@ -16,6 +16,7 @@
 
 use crate::access::auth;
 use crate::membership::Membership;
+use crate::membership::agents::invalid_request;
 use crate::membership::member::{self, Cluster, Member};
 use crate::membership::members::{check_removal, client_of, conflict, forget, turn, unavailable};
 use crate::pki;
@@ -26,9 +27,9 @@ use bytes::Bytes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
-use dhow_gate::user::BOOTSTRAPPERS;
 use dhow_gate::write::claims;
-use dhow_pki::Usage;
+use dhow_pki::token::{MEMBER_NAME, NODE_NAME, SINGLE_USE};
+use dhow_pki::{SigningRequest, Usage};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{MemberChange, Status, WriteError};
 use serde::{Deserialize, Serialize};
@@ -53,9 +54,8 @@ const LOOK: Duration = Duration::from_millis(100);
 /// heard of everybody yet.
 const ASK: Duration = Duration::from_secs(2);
 
-/// The keys of a token's Secret: the name that it is good for, whether only a witness may have it, and the number of
-/// the member that was taken in by it.
-pub(crate) const BOUND_NAME: &str = "dhow-member-name";
+/// The keys of a token's Secret: whether only a witness may have it, and the number of the member that was taken in by
+/// it.
 pub(crate) const BOUND_WITNESS: &str = "dhow-member-witness";
 const BOUND_MEMBER: &str = "dhow-member-id";
 
@@ -118,8 +118,7 @@ pub(crate) fn attest(membership: &Membership, user: &User, body: &Bytes) -> Resu
     if user.member().is_some_and(is_full) && !request["permit"].is_null() {
         return Ok((body.clone(), false));
     }
-    let token = user.name.strip_prefix("system:bootstrap:").filter(|_| user.is_in(BOOTSTRAPPERS));
-    let permit = match (token, user.member()) {
+    let permit = match (auth::token_id(user), user.member()) {
         (Some(id), _) => Permit::Token(id.to_owned()),
         (None, Some(id)) => Permit::Member(id),
         (None, None) => Permit::Administrator,
@@ -139,6 +138,7 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
     for name in &request.names {
         pki::read_san(name).map_err(|error| ApiError::bad_request(error.to_string()))?;
     }
+    let key = SigningRequest::parse(request.csr.as_bytes()).map_err(|error| invalid_request(&error))?.key;
     let _turn = turn(membership).await;
     let status = membership.store.replica.status().await.map_err(unavailable)?;
     let (may, token) = rights(membership, &request, &status)?;
@@ -150,14 +150,12 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
     }
     let version = request.settings.version.clone();
     let names = if witness { request.names.clone() } else { Vec::new() };
-    let take_in = |id| Member { id, name: name.to_owned(), address, witness, version, names };
+    let take_in = |id| Member { witness, version, names, key_id: Some(key), ..Member::new(id, name, address) };
     let member = record(membership, take_in, former.as_ref(), token).await?;
     let certificate = membership
         .certs
         .sign_member(member.id, &member.names(&membership.store.services), &request.csr)
-        .map_err(|error| {
-            ApiError::bad_request(format!("invalid certificate signing request: {}", dhow_types::Chain(&error)))
-        });
+        .map_err(|error| invalid_request(&error));
     let certificate = match certificate {
         Ok(certificate) => certificate,
         Err(error) => return Err(give_up(membership, &member, former.as_ref(), error).await),
@@ -178,26 +176,28 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
         forget(membership, former).await;
     }
     info!(member = member.id, name, %address, "a control node is joining");
-    welcome(membership, &member, &certificate)
+    welcome(membership, &member, &certificate).await
 }
 
 /// What a member must have.
-fn welcome(membership: &Membership, member: &Member, certificate: &str) -> Result<ApiResponse, ApiError> {
-    let state = membership.store.replica.state();
-    let (cluster, _) = Cluster::of(&state).ok_or_else(|| ApiError::internal("the cluster record is missing"))?;
-    let members = member::all(&state);
-    drop(state);
+async fn welcome(membership: &Membership, member: &Member, certificate: &str) -> Result<ApiResponse, ApiError> {
+    let (cluster, members) = {
+        let state = membership.store.replica.state();
+        (Cluster::of(&state), member::all(&state))
+    };
+    let (cluster, _) = cluster.ok_or_else(|| ApiError::internal("the cluster record is missing"))?;
     let mut answer = json!({
         "id": member.id,
         "cluster": cluster.id,
         "certificate": certificate,
-        "ca": membership.certs.ca.cert_pem(),
+        "ca": membership.ca_pem(),
         "members": members,
     });
     if member.witness {
         // It can make no certificate by itself, its administrator's neither.
         let admin = membership.certs.issue(&pki::admin_subject(), &[], Usage::Client);
         let admin = admin.map_err(|error| ApiError::internal(dhow_types::Chain(&error).to_string()))?;
+        pki::certs::record(&membership.store, &admin.cert_pem, &member.name).await;
         answer["admin"] = json!({"certificate": admin.cert_pem, "key": admin.key_pem});
     } else {
         answer["caKey"] = json!(membership.certs.ca.key_pem());
@@ -264,7 +264,10 @@ fn rights(membership: &Membership, request: &Request, status: &Status) -> Result
     let object = membership.store.replica.state().get(&key).cloned().ok_or_else(ApiError::unauthorized)?;
     let tree = object.tree();
     let value = |key: &str| auth::secret_value(&tree, key);
-    let Some(bound) = value(BOUND_NAME) else { return Ok((May::Join, None)) };
+    if value(NODE_NAME).or_else(|| value(SINGLE_USE)).is_some() {
+        return Err(ApiError::bad_request("the token is for an agent: create one with `dhow member add`"));
+    }
+    let Some(bound) = value(MEMBER_NAME) else { return Ok((May::Join, None)) };
     let another = format!("create another token with `dhow member add {}`", request.name);
     if bound != request.name {
         return Err(ApiError::bad_request(format!(
@@ -486,7 +489,7 @@ mod tests {
 
     fn member(id: u64) -> Member {
         let address = format!("192.0.2.{id}:6443").parse().unwrap();
-        Member { id, name: format!("m{id}"), address, witness: id == 3, version: String::new(), names: Vec::new() }
+        Member { witness: id == 3, ..Member::new(id, &format!("m{id}"), address) }
     }
 
     /// Members 1 to 3 vote, 4 is a learner.

@@ -1,20 +1,27 @@
-//! Signs the first certificate of an agent that joins with a token.
+//! Admits agents that join with a token, and revokes their keys.
 
+use crate::access::auth;
 use crate::membership::Membership;
+use crate::membership::member::{self, Member};
 use crate::pki::{self, certs};
 use crate::protocol::body::{RequestBody, read_body};
 use crate::protocol::response::{self, ApiResponse, Style};
+use crate::store::Store;
 use dhow_api::status::{ApiError, Details, Reason};
 use dhow_api::{Tree, meta};
+use dhow_gate::User;
+use dhow_gate::keys::{self, NODE_KEYS};
 use dhow_gate::write::View;
-use dhow_state::Key;
+use dhow_pki::token::{NODE_NAME, SINGLE_USE};
+use dhow_pki::{KeyId, PkiError, San};
+use dhow_state::{Expect, Key, Op, Txn};
 use serde_json::json;
 
 /// Names that a node may not have, since its certificate would then speak for another.
 const RESERVED_NAMES: [&str; 3] = [pki::QUIC_SERVER_NAME, "localhost", "kubernetes"];
 
-/// Gives a node that has a join token its certificate.
-pub(crate) async fn join(membership: &Membership, body: RequestBody) -> Result<ApiResponse, ApiError> {
+/// Gives a node that has a join token its certificate. From then on, the name belongs to that certificate's key.
+pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
     let request: Tree = serde_json::from_slice(&body)
         .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
@@ -25,18 +32,104 @@ pub(crate) async fn join(membership: &Membership, body: RequestBody) -> Result<A
         return Err(ApiError::bad_request(format!("invalid node name `{name}`: {why}")));
     }
     membership.store.barrier().await?;
+    let spend_token = check_token(&membership.store, user, name)?;
     // Its pods' Secrets would be open to the newcomer.
     if membership.store.view().get(&Key::new("nodes", "", name)).is_some() {
         let message = format!(
             "a node `{name}` exists: choose another name or, if its machine was reinstalled, remove the old \
-             node first with `kubectl delete node {name}`"
+             node first with `dhow node remove {name}` or `kubectl delete node {name}`"
         );
         return Err(ApiError::new(409, Reason::AlreadyExists, message).with_details(Details::of("nodes", name)));
     }
-    let certificate = membership.certs.sign_node(name, csr).map_err(|error| {
-        ApiError::bad_request(format!("invalid certificate signing request: {}", dhow_types::Chain(&error)))
-    })?;
-    tracing::info!(node = name, "signed a node's certificate");
+    let names = server_names(membership, name, &[]);
+    let certificate = membership.certs.sign_node(name, &names, csr).map_err(|error| invalid_request(&error))?;
+    let key = KeyId::of_certificate_pem(&certificate).map_err(|error| invalid_request(&error))?;
+    let ops = spend_token.into_iter().chain([keys::assign(name, &key)]).collect();
+    // Only the token has a precondition: another node has just used it.
+    let used = |error: ApiError| if error.code == 409 { ApiError::unauthorized() } else { error };
+    membership.store.write_raw(Txn { ops }).await.map_err(used)?;
+    tracing::info!(node = name, %key, "signed a node's certificate");
     certs::record(&membership.store, &certificate, name).await;
-    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca.cert_pem()}), Style::PLAIN))
+    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.ca_pem()}), Style::PLAIN))
+}
+
+/// Refuses a token that is for another name. Returns the deletion of a single-use token.
+fn check_token(store: &Store, user: &User, name: &str) -> Result<Option<Op>, ApiError> {
+    let Some(id) = auth::token_id(user) else { return Ok(None) };
+    let key = Key::new("secrets", "kube-system", auth::token_secret_name(id));
+    let secret = store.view().get(&key).ok_or_else(ApiError::unauthorized)?;
+    let tree = secret.tree();
+    if let Some(bound) = auth::secret_value(&tree, NODE_NAME).filter(|bound| bound != name) {
+        return Err(ApiError::bad_request(format!(
+            "the token was created for the node `{bound}`, not for `{name}`: start the agent with `--name {bound}`"
+        )));
+    }
+    let delete = Op::Delete { key, expect: Expect::At(secret.revision), last: None };
+    Ok(auth::secret_value(&tree, SINGLE_USE).map(|_| delete))
+}
+
+pub(crate) fn invalid_request(error: &PkiError) -> ApiError {
+    ApiError::bad_request(format!("invalid certificate signing request: {}", dhow_types::Chain(error)))
+}
+
+/// The names that a node's certificate is valid for as a server. `had` are those of the certificate that is renewed.
+///
+/// Agents of earlier releases dial a node by its name, so that name is included unless clients use it for another server.
+pub(crate) fn server_names(membership: &Membership, node: &str, had: &[String]) -> Vec<San> {
+    let mut members = member::all(&membership.store.replica.state());
+    members.push(membership.member.clone());
+    if may_serve_as(node, &members, had) { vec![San::Dns(node.to_owned())] } else { Vec::new() }
+}
+
+fn may_serve_as(node: &str, members: &[Member], had: &[String]) -> bool {
+    let parent = node.split_once('.').map(|(_, parent)| parent);
+    let covers = |name: &String| {
+        let name = name.trim().to_ascii_lowercase();
+        name == node || name.strip_prefix("*.").is_some_and(|domain| Some(domain) == parent)
+    };
+    let is_service = [".svc", ".svc.cluster.local"].iter().any(|suffix| node.ends_with(suffix));
+    // An agent on a control node's machine has that hostname by default. If it had the name before, it stays reachable.
+    let is_host = members.iter().any(|member| member.host.as_deref() == Some(node));
+    let is_api = members.iter().any(|member| member.names.iter().any(covers));
+    !is_service && !is_api && (!is_host || had.iter().any(|name| name == node))
+}
+
+/// DELETE `/dhow/v1/nodes/NAME`: revokes the node's keys. The Node is left to the client, which deletes it as usual.
+pub(crate) async fn revoke(membership: &Membership, name: &str) -> Result<ApiResponse, ApiError> {
+    let store = &membership.store;
+    store.barrier().await?;
+    let exists = |key: &Key| store.view().get(key).is_some();
+    let certificate = certs::key_of_node(name);
+    // A Node that an earlier release deleted has left only the record of its certificate.
+    if ![&Key::new("nodes", "", name), &Key::new(NODE_KEYS, "", name), &certificate].into_iter().any(exists) {
+        let message = format!("no node is named `{name}`");
+        return Err(ApiError::new(404, Reason::NotFound, message).with_details(Details::of("nodes", name)));
+    }
+    let unlist = exists(&certificate).then(|| Op::Delete { key: certificate, expect: Expect::Present, last: None });
+    store.write_raw(Txn { ops: unlist.into_iter().chain([keys::revoke_node(name)]).collect() }).await?;
+    tracing::info!(node = name, "revoked a node's keys");
+    Ok(response::tree(200, &json!({"name": name}), Style::PLAIN))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_no_server_for_the_names_of_other_servers() {
+        let names = ["API.example.test", "*.cp.example.test", "192.0.2.7"].map(str::to_owned).to_vec();
+        let member = Member::new(2, "m2", "192.0.2.2:6443".parse().unwrap());
+        let members = [Member { names, host: Some("alpha".to_owned()), ..member }];
+        for (node, at_join, at_renewal) in [
+            ("n1", true, true),
+            ("n1.example.test", true, true),
+            ("api.example.test", false, false),
+            ("a.cp.example.test", false, false),
+            ("hook.default.svc", false, false),
+            ("alpha", false, true),
+        ] {
+            let found = (may_serve_as(node, &members, &[]), may_serve_as(node, &members, &[node.to_owned()]));
+            assert_eq!(found, (at_join, at_renewal), "{node}");
+        }
+    }
 }

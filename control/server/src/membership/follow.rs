@@ -15,7 +15,7 @@ const RECHECK_EVERY: Duration = Duration::from_secs(3600);
 /// The rest before members are read anew, when the watch has ended or, on a witness, when they were asked for.
 const FOLLOW_REST: Duration = Duration::from_secs(1);
 
-/// How often a witness, which holds no objects, asks another member for the list.
+/// How often a witness, which holds no objects, asks another member for the list if the membership is unchanged.
 const WITNESS_ASKS_EVERY: Duration = Duration::from_secs(60);
 
 /// Says it once, and aloud, when this member is none any more.
@@ -57,6 +57,7 @@ async fn watch_members(membership: &Membership) {
     let filter = dhow_store::Filter::new(member::MEMBERS, None);
     let Ok(mut watch) = membership.store.replica.watch(filter, dhow_store::From::Now) else { return };
     loop {
+        membership.links.add_removed(member::removed(&membership.store.replica.state()));
         take_members(membership, member::all(&membership.store.replica.state()));
         // A record of this member that is not true is tried again as long as it takes.
         let wait = match update_own_record(membership).await {
@@ -79,10 +80,20 @@ async fn ask_members(membership: &Membership) {
         let asked = tokio::time::timeout(FOLLOW_REST * 5, client.get("/dhow/v1/members/records")).await;
         let Ok(Ok(answer)) = asked else { continue };
         if let Ok(members) = serde_json::from_value(answer["members"].clone()) {
+            membership.links.add_removed(serde_json::from_value(answer["removed"].clone()).unwrap_or_default());
             take_members(membership, members);
-            tokio::time::sleep(WITNESS_ASKS_EVERY).await;
+            // Elapsed or changed: either way it is time to ask again.
+            let _changed = tokio::time::timeout(WITNESS_ASKS_EVERY, until_members_differ(membership)).await;
             return;
         }
+    }
+}
+
+/// Waits until consensus has other members than the list that is known here.
+async fn until_members_differ(membership: &Membership) {
+    let known: Vec<u64> = membership.known_members().iter().map(|member| member.id).collect();
+    while membership.store.replica.status().await.is_ok_and(|status| status.members.ids() == known) {
+        tokio::time::sleep(FOLLOW_REST).await;
     }
 }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use dhow_client::{Client, ClientError, Method};
 use dhow_gate::authorize::MEMBER_JOIN_PATH;
 use dhow_pki::token::JoinToken;
-use dhow_pki::{Ca, Identity};
+use dhow_pki::{Ca, Identity, KeyId};
 use dhow_types::Chain;
 use serde::Deserialize;
 use serde_json::{Value as Tree, json};
@@ -127,7 +127,10 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     // What the server calls the CA must be what is trusted already.
     let is_trusted = match &credential {
         Credential::Token(token) => token.accepts(&answer.ca)?,
-        Credential::Former(former) => former.ca_pem == answer.ca,
+        // The CA's certificate may have been renewed since.
+        Credential::Former(former) => {
+            KeyId::of_certificate_pem(&former.ca_pem)? == KeyId::of_certificate_pem(&answer.ca)?
+        }
     };
     if !is_trusted {
         return Err(refused(OTHER_CA));

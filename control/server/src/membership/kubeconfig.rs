@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_pki::{Identity, Usage};
 use dhow_tasks::Tasks;
-use dhow_types::Chain;
+use dhow_types::{Backoff, Chain};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,9 @@ use tracing::{info, warn};
 
 /// How often the administrator's certificate is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
+
+/// Delays before a witness's attempts to have its administrator key recorded.
+const RECORD_RETRY: Backoff = Backoff::from_ms(500, 600_000);
 
 /// `https://ip:port`, as clients on this host reach it.
 pub(crate) fn local_url(mut address: SocketAddr) -> String {
@@ -46,6 +49,10 @@ pub(crate) fn start(
 
 async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, sender: watch::Sender<String>) {
     certs::record(&membership.store, &admin.cert_pem, &membership.member.name).await;
+    // A witness cannot write, and one that joined under an earlier release has no record of this key, which its removal
+    // needs. The member that renews the certificate writes the record.
+    let mut is_recorded = !membership.member.witness;
+    let mut backoff = RECORD_RETRY;
     let mut members = membership.members.subscribe();
     loop {
         let text = render(&membership, &url, &admin, &membership.known_members());
@@ -54,15 +61,16 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
             *known = text;
             changed
         });
-        let look = LOOK_EVERY.min(membership.certs.renewal_interval_max());
+        let look =
+            if is_recorded { LOOK_EVERY } else { backoff.next_delay() }.min(membership.certs.renewal_interval_max());
         let woken = membership.store.stop.or(tokio::time::timeout(look, members.changed())).await;
         let (None | Some(Ok(Err(_)))) = woken else {
-            if is_due(&admin) {
+            if !is_recorded || is_due(&admin) {
                 match renewed(&membership, &admin).await {
                     Ok(fresh) => {
                         info!("renewed the administrator's certificate");
                         certs::record(&membership.store, &fresh.cert_pem, &membership.member.name).await;
-                        admin = fresh;
+                        (admin, is_recorded) = (fresh, true);
                     }
                     Err(error) => warn!(
                         error = %Chain(&error), "renewing the administrator's certificate failed; retrying"
@@ -89,7 +97,7 @@ fn is_due(identity: &Identity) -> bool {
 fn render(membership: &Membership, url: &str, admin: &Identity, members: &[Member]) -> String {
     let others: Vec<&Member> =
         members.iter().filter(|member| member.id != membership.member.id && !member.witness).collect();
-    let ca = STANDARD.encode(membership.certs.ca.cert_pem());
+    let ca = STANDARD.encode(membership.ca_pem());
     let mut servers: Vec<(String, String)> =
         others.iter().map(|member| (format!("dhow-{}", member.name), member.url())).collect();
     let own = (format!("dhow-{}", membership.member.name), url.to_owned());

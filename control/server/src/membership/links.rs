@@ -4,6 +4,9 @@
 //! connections are served. Messages use one ordered stream in each direction. A message that cannot be sent is dropped
 //! and reported to consensus, which resends what matters.
 //!
+//! Messages of a removed member are dropped; its connection only serves to tell it of its removal. A member that is not
+//! known here is heard, because it may have joined and become the leader while this one was away.
+//!
 //! | task | ends | on failure |
 //! |---|---|---|
 //! | sender, one per peer | at stop | dials again with backoff |
@@ -14,11 +17,12 @@ use crate::membership::member::{ClusterId, Member};
 use crate::pki::QUIC_SERVER_NAME;
 use bytes::{BufMut, Bytes, BytesMut};
 use dhow_gate::user::{CONTROL_NODES, CONTROL_USER_PREFIX};
+use dhow_pki::KeyId;
 use dhow_quic::{BiStream, Connection, Endpoint, Opened, QuicError, StreamHeader};
 use dhow_store::{Peers, Replica, Snapshot, ThreadHandle};
 use dhow_tasks::{Stop, Tasks};
 use dhow_types::Backoff;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -62,6 +66,8 @@ struct Inner {
     me: u64,
     cluster: ClusterId,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
+    /// The IDs of members that were removed.
+    removed: Mutex<BTreeSet<u64>>,
     /// Set once the port is open.
     endpoint: OnceLock<Endpoint>,
     /// Set once the store is open; before, nothing is taken from others.
@@ -78,8 +84,18 @@ struct Peer {
     id: u64,
     /// Where it listens; `None` for one that is not, or no longer, in the list of members.
     address: Mutex<Option<SocketAddr>>,
+    /// The key in its record.
+    key: Mutex<Option<KeyId>>,
     connection: Mutex<Option<Connection>>,
     queue: Queue,
+}
+
+impl Peer {
+    /// Whether the other end of a connection is this member. A cluster that was restored from a backup has the same CA
+    /// and gives out IDs again, so the ID alone does not tell.
+    fn is_at(&self, connection: &Connection) -> bool {
+        member_of(connection) == Some(self.id) && lock(&self.key).as_ref().is_none_or(|key| key == connection.key())
+    }
 }
 
 /// What waits for a peer.
@@ -162,6 +178,7 @@ impl Links {
             me,
             cluster,
             peers: Mutex::default(),
+            removed: Mutex::default(),
             endpoint: OnceLock::new(),
             replica: OnceLock::new(),
             thread,
@@ -189,13 +206,29 @@ impl Links {
     /// Who the others are now and where they listen.
     pub(crate) fn set_members(&self, members: &[Member]) {
         for member in members.iter().filter(|member| member.id != self.0.me) {
-            *lock(&self.peer(member.id).address) = Some(member.address);
+            let peer = self.peer(member.id);
+            *lock(&peer.address) = Some(member.address);
+            lock(&peer.key).clone_from(&member.key_id);
         }
         for peer in lock(&self.0.peers).values() {
             if !members.iter().any(|member| member.id == peer.id) {
                 *lock(&peer.address) = None;
             }
         }
+    }
+
+    /// Stops hearing these members, for good.
+    pub(crate) fn add_removed(&self, ids: Vec<u64>) {
+        lock(&self.0.removed).extend(ids);
+    }
+
+    /// The members that are known to be removed.
+    pub(crate) fn removed(&self) -> BTreeSet<u64> {
+        lock(&self.0.removed).clone()
+    }
+
+    pub(crate) fn is_removed(&self, id: u64) -> bool {
+        lock(&self.0.removed).contains(&id)
     }
 
     /// The thread of the store and of the links to the others.
@@ -227,8 +260,8 @@ impl Links {
         if let Some(peer) = peers.get(&id) {
             return peer.clone();
         }
-        let peer =
-            Arc::new(Peer { id, address: Mutex::default(), connection: Mutex::default(), queue: Queue::default() });
+        let (address, key, connection, queue) = Default::default();
+        let peer = Arc::new(Peer { id, address, key, connection, queue });
         peers.insert(id, peer.clone());
         drop(peers);
         let (links, sending) = (self.clone(), peer.clone());
@@ -246,7 +279,12 @@ impl Links {
             warn!(peer = connection.peer(), "rejected a link from a peer that is not another control node");
             return connection.close();
         };
-        self.keep(&self.peer(id), connection);
+        let peer = self.peer(id);
+        if !peer.is_at(&connection) {
+            warn!(member = id, "rejected a link from a control node whose key is not the recorded one");
+            return connection.close();
+        }
+        self.keep(&peer, connection);
     }
 
     /// Makes a connection the one to a peer, and serves what comes over it.
@@ -350,7 +388,7 @@ impl Links {
         let endpoint = self.0.endpoint.get().ok_or_else(|| QuicError::Lost("the port is not open yet".to_owned()))?;
         let dialling = tokio::time::timeout(DIAL, endpoint.connect_control(address, QUIC_SERVER_NAME));
         let connection = dialling.await.unwrap_or(Err(QuicError::TimedOut))?;
-        if member_of(&connection) != Some(peer.id) {
+        if !peer.is_at(&connection) {
             let found = connection.peer().to_owned();
             connection.close();
             return Err(QuicError::Identity(format!("`{found}` responded at {address} instead of member {}", peer.id)));
@@ -386,7 +424,10 @@ impl Links {
                      backup of the other"
                 );
             }
-            StreamHeader::Raft { .. } => receive_messages(replica, stream).await,
+            StreamHeader::Raft { .. } => receive_messages(&self, from, replica, stream).await,
+            StreamHeader::Snapshot { .. } if self.is_removed(from) => {
+                return warn!(from, "rejected a snapshot from a removed control node");
+            }
             StreamHeader::Snapshot { .. } => {
                 let received = receive_snapshot(from, replica.clone(), stream);
                 on(&self.0.workers, received).await.and_then(|received| received)
@@ -429,7 +470,7 @@ async fn write_both(stream: &mut BiStream, before: &[u8], message: &[u8]) -> io:
     stream.write_all(message).await
 }
 
-async fn receive_messages(replica: &Replica, mut stream: BiStream) -> io::Result<()> {
+async fn receive_messages(links: &Links, from: u64, replica: &Replica, mut stream: BiStream) -> io::Result<()> {
     loop {
         let length = stream.read_u32().await? as usize;
         if length > MESSAGE_BYTES_MAX {
@@ -442,12 +483,16 @@ async fn receive_messages(replica: &Replica, mut stream: BiStream) -> io::Result
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
-        replica.receive(message.freeze());
+        if links.is_removed(from) {
+            replica.receive_from_removed(from);
+        } else {
+            replica.receive(from, message.freeze());
+        }
     }
 }
 
 async fn receive_snapshot(from: u64, replica: Replica, mut stream: BiStream) -> io::Result<()> {
-    let answer = match replica.receive_snapshot(&mut stream).await {
+    let answer = match replica.receive_snapshot(from, &mut stream).await {
         Ok(()) => TAKEN,
         Err(error) => {
             warn!(from, error = %dhow_types::Chain(&error), "receiving a snapshot failed");
@@ -477,10 +522,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn members_are_served_on_the_stores_thread_and_all_others_are_not() {
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
-        let member = |id: u64| {
-            let (name, version) = (id.to_string(), String::new());
-            Member { id, name, address: at(id as u16), witness: false, version, names: Vec::new() }
-        };
+        let member = |id: u64| Member::new(id, &id.to_string(), at(id as u16));
         let (thread, handle) = Thread::new().unwrap();
         let tasks = Tasks::new("links");
         let links = Links::new(1, ClusterId([0; 16]), &[member(1), member(2)], handle, &tasks);

@@ -5,7 +5,7 @@ use crate::pki::{self, MemberNames};
 use crate::store::CLUSTERS;
 use bytes::Bytes;
 use dhow_gate::write::{ServiceRanges, claims};
-use dhow_pki::San;
+use dhow_pki::{KeyId, San};
 use dhow_state::{Expect, Key, Object, Op, State};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -69,12 +69,25 @@ pub(crate) struct Member {
     /// Which version of the program it runs.
     #[serde(default)]
     pub(crate) version: String,
-    /// Further names of a witness, whose certificates the others make.
+    /// The additional names of its API server. The others put them into a witness's certificate, and keep them out of
+    /// those of nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) names: Vec<String>,
+    /// Its machine's hostname, if that is a name of its API server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) host: Option<String>,
+    /// The key of its certificate. Earlier releases recorded none.
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "key")]
+    pub(crate) key_id: Option<KeyId>,
 }
 
 impl Member {
+    /// A member that stores objects and runs this version.
+    pub(crate) fn new(id: u64, name: &str, address: SocketAddr) -> Member {
+        let (name, version) = (name.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+        Member { id, name, address, witness: false, version, names: Vec::new(), host: None, key_id: None }
+    }
+
     /// `https://ip:port`
     pub(crate) fn url(&self) -> String {
         format!("https://{}", self.address)
@@ -175,6 +188,11 @@ pub(crate) fn next(state: &State) -> (u64, Expect) {
     }
 }
 
+/// The IDs that were given out and have no record any more. An ID is never given out again.
+pub(crate) fn removed(state: &State) -> Vec<u64> {
+    (FOUNDER..next(state).0).filter(|id| state.get(&key_of(*id)).is_none()).collect()
+}
+
 /// Writes down the number that the next member gets.
 pub(crate) fn put_next(next: u64, expect: Expect) -> Op {
     let value = json!({"metadata": {"name": "members"}, "spec": {"nextMember": next}}).to_string().into();
@@ -259,7 +277,7 @@ mod tests {
 
     fn member(id: u64) -> Member {
         let address = format!("192.0.2.{id}:6443").parse().unwrap();
-        Member { id, name: format!("m{id}"), address, witness: false, version: "1".to_owned(), names: Vec::new() }
+        Member::new(id, &format!("m{id}"), address)
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use crate::access::auth;
 use crate::clock::now;
 use crate::membership::Membership;
-use crate::membership::admit::{self, BOUND_NAME, BOUND_WITNESS, JoinRequest};
+use crate::membership::admit::{self, BOUND_WITNESS, JoinRequest};
 use crate::membership::member::{self, Member};
 use crate::pki::certs;
 use crate::protocol::body::{RequestBody, read_body};
@@ -19,8 +19,8 @@ use dhow_api::{Tree, meta};
 use dhow_client::{Client, ClientError};
 use dhow_gate::user::CONTROL_BOOTSTRAPPERS;
 use dhow_gate::write::claims;
-use dhow_gate::{User, authorize};
-use dhow_pki::token::JoinToken;
+use dhow_gate::{User, authorize, keys};
+use dhow_pki::token::{JoinToken, MEMBER_NAME};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{MemberChange, Status};
 use futures_util::future::join_all;
@@ -61,7 +61,8 @@ pub(crate) async fn handle(
         return Ok(response::tree(200, &about_self(membership).await, Style::PLAIN));
     }
     if method == Method::GET && path == "/dhow/v1/members/records" {
-        return Ok(response::tree(200, &json!({"members": membership.known_members()}), Style::PLAIN));
+        let records = json!({"members": membership.known_members(), "removed": membership.links.removed()});
+        return Ok(response::tree(200, &records, Style::PLAIN));
     }
     if membership.member.witness && method != Method::GET {
         // It may not ask for it in its own name.
@@ -276,8 +277,8 @@ pub(crate) enum TokenFor<'a> {
 
 /// Makes a join token and keeps it as Kubernetes keeps bootstrap tokens.
 pub(crate) async fn create_token(membership: &Membership, what: TokenFor<'_>) -> Result<JoinToken, ApiError> {
-    let ca_hash = membership.certs.ca.cert_der_sha256_hex();
-    let token = JoinToken::random(&ca_hash).map_err(|error| ApiError::internal(error.to_string()))?;
+    let token = dhow_pki::certificate_sha256_hex(&membership.ca_pem()).and_then(|hash| JoinToken::random(&hash));
+    let token = token.map_err(|error| ApiError::internal(error.to_string()))?;
     let mut data = json!({
         "token-id": token.id,
         "token-secret": token.secret,
@@ -289,7 +290,7 @@ pub(crate) async fn create_token(membership: &Membership, what: TokenFor<'_>) ->
         data[auth::EXTRA_GROUPS] = CONTROL_BOOTSTRAPPERS.into();
     }
     if let TokenFor::Member(Some(name)) | TokenFor::Witness(name) = what {
-        data[BOUND_NAME] = name.into();
+        data[MEMBER_NAME] = name.into();
     }
     if let TokenFor::Witness(_) = what {
         data[BOUND_WITNESS] = "true".into();
@@ -337,21 +338,24 @@ pub(crate) async fn remove_orphans(membership: &Membership) -> Result<(), ApiErr
 
 /// Takes a member's record away, with what it had claimed.
 pub(crate) async fn forget(membership: &Membership, member: &Member) {
-    let mut ops = vec![Op::Delete { key: member.key(), expect: Expect::Present, last: None }];
-    {
-        let state = membership.store.replica.state();
-        // Another one may have its name by now, and with it what is kept under that.
-        let claimed = member.claims().map(|what| claims::claim_key(&what));
-        let is_its = |key: &Key| state.get(key).is_some_and(|claim| admit::is_held_by(&claim.tree(), member));
-        let has_heir = member::all(&state).iter().any(|other| other.name == member.name && other.id != member.id);
-        let [own, admin] = certs::keys_of_member(member.id, &member.name);
-        let shown = [Some(own), Some(admin).filter(|_| !has_heir)].into_iter().flatten();
-        let gone = claimed.into_iter().filter(is_its).chain(shown.filter(|key| state.get(key).is_some()));
-        ops.extend(gone.map(|key| Op::Delete { key, expect: Expect::Present, last: None }));
-    }
-    if let Err(error) = membership.store.replica.write(Txn { ops }).await {
+    if let Err(error) = membership.store.replica.write(Txn { ops: forgetting(membership, member) }).await {
         warn!(member = member.id, %error, "removing the record of a control node failed");
     }
+}
+
+fn forgetting(membership: &Membership, member: &Member) -> Vec<Op> {
+    let state = membership.store.replica.state();
+    // Another one may have its name by now, and with it what is kept under that.
+    let claimed = member.claims().map(|what| claims::claim_key(&what));
+    let is_its = |key: &Key| state.get(key).is_some_and(|claim| admit::is_held_by(&claim.tree(), member));
+    let has_heir = member::all(&state).iter().any(|other| other.name == member.name && other.id != member.id);
+    let [own, admin] = certs::keys_of_member(member.id, &member.name);
+    let records = [Some(member.key()), Some(own), Some(admin).filter(|_| !has_heir)].into_iter().flatten();
+    let gone = claimed.into_iter().filter(is_its).chain(records.filter(|key| state.get(key).is_some()));
+    // Any other control node has the CA's key, and could issue itself another administrator certificate.
+    let admin_key = certs::admin_key_of(&state, &member.name).filter(|_| member.witness && !has_heir);
+    let deletions = gone.map(|key| Op::Delete { key, expect: Expect::Present, last: None });
+    deletions.chain(admin_key.as_ref().map(keys::revoke_administrator)).collect()
 }
 
 fn named(membership: &Membership, name: &str) -> Result<Member, ApiError> {
@@ -402,7 +406,11 @@ async fn remove(membership: &Membership, name: &str) -> Result<ApiResponse, ApiE
     if is_in(&status.members.voters) || is_in(&status.members.learners) {
         membership.store.replica.change_members(vec![MemberChange::Remove(member.id)]).await.map_err(unavailable)?;
     }
-    forget(membership, &member).await;
+    let ops = forgetting(membership, &member);
+    if !ops.is_empty() {
+        // The member keeps its access until this succeeds, so a failure is the caller's to retry.
+        membership.store.write_raw(Txn { ops }).await?;
+    }
     admit::delete_used_tokens(membership, member.id).await;
     info!(member = member.id, name = member.name, "removed a control node");
     Ok(response::tree(200, &json!({"id": member.id, "name": member.name}), Style::PLAIN))

@@ -1,18 +1,21 @@
-//! Renews certificates: this control node's own, and on request those of agents, witnesses and administrators.
+//! Renews certificates: this control node's own, the CA's, and on request those of agents, witnesses and administrators.
 
-use crate::clock::seed;
+use crate::access::auth::ClientCertificate;
+use crate::clock::{now, seed};
 use crate::error::ServerError;
-use crate::membership::{Membership, witness};
-use crate::pki;
+use crate::membership::{Membership, agents, witness};
 use crate::pki::certs::record;
+use crate::pki::{self, authority};
 use crate::protocol::body::{RequestBody, read_body};
 use crate::protocol::response::{self, ApiResponse, Style};
 
-use dhow_api::status::ApiError;
+use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::user::MASTERS;
-use dhow_pki::PkiError;
+use dhow_gate::write::View;
+use dhow_pki::{PkiError, SigningRequest};
+use dhow_state::Key;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +41,7 @@ pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
         if membership.store.stop.or(tokio::time::sleep(look)).await.is_none() {
             return;
         }
+        authority::renew_if_due(&membership.store, &membership.certs, now()).await;
         if look < rest && !membership.certs.lacks_names() {
             continue;
         }
@@ -63,17 +67,34 @@ async fn renew_own(membership: &Membership) -> Result<(), ServerError> {
     membership.certs.install(identity, names)
 }
 
-/// POST `/dhow/v1/renew`: a fresh certificate for whoever shows a good one, or one that was.
-pub(crate) async fn renew(membership: &Membership, user: &User, body: RequestBody) -> Result<ApiResponse, ApiError> {
+/// POST `/dhow/v1/renew`: renews the certificate of the connection, even an expired one, for the same key.
+pub(crate) async fn renew(
+    membership: &Membership,
+    user: &User,
+    shown: Option<&ClientCertificate>,
+    body: RequestBody,
+) -> Result<ApiResponse, ApiError> {
     let body = read_body(body).await?;
+    let refused = |why: String| ApiError::new(403, Reason::Forbidden, why);
+    let Some(shown) = shown.filter(|shown| shown.is_of(user)) else {
+        return Err(refused(format!("`{}` did not authenticate with a certificate that could be renewed", user.name)));
+    };
     let request: Tree = serde_json::from_slice(&body)
         .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
     let csr = meta::text(&request, "csr");
-    let bad = |error: PkiError| {
-        ApiError::bad_request(format!("invalid certificate signing request: {}", dhow_types::Chain(&error)))
-    };
+    let bad = |error: PkiError| agents::invalid_request(&error);
+    if SigningRequest::parse(csr.as_bytes()).map_err(bad)?.key != shown.key {
+        return Err(refused("a certificate can only be renewed for its own key".to_owned()));
+    }
     let (certificate, holder) = match (user.node().or(user.expired_node()), user.member().or(user.expired_member())) {
-        (Some(node), _) => (membership.certs.sign_node(node, csr).map_err(bad)?, node.to_owned()),
+        (Some(node), _) => {
+            membership.store.barrier().await?;
+            if membership.store.view().get(&Key::new("nodes", "", node)).is_none() {
+                return Err(refused(format!("node `{node}` is not registered: restart its agent")));
+            }
+            let names = agents::server_names(membership, node, &shown.dns_names);
+            (membership.certs.sign_node(node, &names, csr).map_err(bad)?, node.to_owned())
+        }
         (None, Some(id)) => {
             let member = crate::membership::member::all(&membership.store.replica.state())
                 .into_iter()
@@ -97,5 +118,5 @@ pub(crate) async fn renew(membership: &Membership, user: &User, body: RequestBod
     };
     info!(user = user.name, "renewed a certificate");
     record(&membership.store, &certificate, &holder).await;
-    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca.cert_pem()}), Style::PLAIN))
+    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.ca_pem()}), Style::PLAIN))
 }

@@ -7,17 +7,17 @@
 
 use crate::clock::now;
 use crate::error::ServerError;
-use crate::pki::{self, MemberNames};
+use crate::pki::{self, MemberNames, authority};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::Store;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_gate::certificates;
-use dhow_pki::{Ca, CertificateInfo, Identity, PkiError, San, ServerCert, Subject, Usage};
+use dhow_gate::{User, certificates, keys};
+use dhow_pki::{Ca, CertificateInfo, Identity, KeyId, KeyUse, PkiError, San, ServerCert, Subject, Usage};
 use dhow_quic::{Endpoint, Tls};
-use dhow_state::{Expect, Key, Op, Txn};
+use dhow_state::{Expect, Key, Op, State, Txn};
 use serde_json::json;
 use std::time::Duration;
 use tracing::{info, warn};
@@ -91,9 +91,14 @@ impl Certs {
     }
 
     /// A node's certificate for a key that only the node knows.
-    pub(crate) fn sign_node(&self, name: &str, csr_pem: &str) -> Result<String, PkiError> {
+    pub(crate) fn sign_node(&self, name: &str, names: &[San], csr_pem: &str) -> Result<String, PkiError> {
+        self.ca.sign_csr(csr_pem, &pki::node_subject(name), names, Usage::Both, now(), self.valid_ms)
+    }
+
+    /// The identity of a node that runs in this process.
+    pub(crate) fn issue_node(&self, name: &str, key_pem: &str) -> Result<Identity, PkiError> {
         let (subject, names) = (pki::node_subject(name), [San::Dns(name.to_owned())]);
-        self.ca.sign_csr(csr_pem, &subject, &names, Usage::Both, now(), self.valid_ms)
+        self.ca.issue_for(key_pem, &subject, &names, Usage::Both, now(), self.valid_ms)
     }
 
     /// An administrator's certificate for a key that only they know.
@@ -141,7 +146,8 @@ pub(crate) async fn record(store: &Store, cert_pem: &str, holder: &str) {
         Err(error) => return warn!(%error, "parsing an issued certificate failed"),
     };
     let key = key_of(&facts.subject.common_name, holder);
-    let record = json!({"metadata": {"name": &*key.name}, "spec": describe(&facts, holder)});
+    let key_id = KeyId::of_certificate_pem(cert_pem).ok();
+    let record = json!({"metadata": {"name": &*key.name}, "spec": describe(&facts, holder), "key": key_id});
     let put = Op::Put { key, value: record.to_string().into(), expect: Expect::Any, expires: Some(facts.not_after) };
     if let Some(Err(error)) = store.stop.or(store.replica.write(Txn::one(put))).await {
         tracing::debug!(%error, "recording a certificate failed");
@@ -156,6 +162,17 @@ fn key_of(common_name: &str, holder: &str) -> Key {
 /// The records of what a control node holds.
 pub(crate) fn keys_of_member(id: u64, name: &str) -> [Key; 2] {
     [key_of(&pki::member_subject(id).common_name, name), key_of(&pki::admin_subject().common_name, name)]
+}
+
+/// The record of a node's certificate.
+pub(crate) fn key_of_node(name: &str) -> Key {
+    key_of(&pki::node_subject(name).common_name, name)
+}
+
+/// The key of the latest administrator certificate that a control node holds.
+pub(crate) fn admin_key_of(state: &State, name: &str) -> Option<KeyId> {
+    let record = state.get(&key_of(&pki::admin_subject().common_name, name))?;
+    serde_json::from_value(record.part("key")).ok()
 }
 
 fn describe(facts: &CertificateInfo, holder: &str) -> Tree {
@@ -178,16 +195,22 @@ fn describe(facts: &CertificateInfo, holder: &str) -> Tree {
 }
 
 /// An approved request with its certificate, or with the reason why there is none.
-pub(crate) fn sign_request(certs: &Certs, mut tree: Tree) -> Tree {
+pub(crate) async fn sign_request(store: &Store, certs: &Certs, mut tree: Tree) -> Result<Tree, ApiError> {
     let made = certificates::read(&tree).and_then(|request| {
         let uses = certificates::uses(&tree, &request)?;
         let (from, to) = certificates::validity(&tree, now(), certs.valid_ms);
-        let end = dhow_pki::certificate_info_pem(certs.ca.cert_pem()).map_or(to, |ca| to.min(ca.not_after));
-        let signed = certs.ca.sign_request(&request, &uses, (from, end));
-        signed.map_err(|error| dhow_types::Chain(&error).to_string())
+        let ca = dhow_pki::certificate_info_pem(&authority::published(store, certs));
+        let signed = certs.ca.sign_request(&request, &uses, (from, ca.map_or(to, |ca| to.min(ca.not_after))));
+        let cert_pem = signed.map_err(|error| dhow_types::Chain(&error).to_string())?;
+        Ok((cert_pem, request, uses.contains(&KeyUse::CLIENT_AUTH)))
     });
     match made {
-        Ok(cert_pem) => {
+        Ok((cert_pem, request, is_for_client)) => {
+            let user = User::authenticated(request.subject.common_name, request.subject.organizations);
+            let node = user.node().filter(|_| is_for_client);
+            if let Some(op) = node.and_then(|node| keys::add(node, &request.key, &store.view())) {
+                store.write_raw(Txn::one(op)).await?;
+            }
             info!(request = meta::name(&tree), user = meta::text(&tree, "spec.username"), "signed a certificate");
             meta::set(&mut tree, "status.certificate", STANDARD.encode(cert_pem));
         }
@@ -199,13 +222,13 @@ pub(crate) fn sign_request(certs: &Certs, mut tree: Tree) -> Tree {
             meta::set(&mut tree, "status.conditions", conditions);
         }
     }
-    tree
+    Ok(tree)
 }
 
 /// GET `/dhow/v1/certificates`: the CA, then all that were written down and are not over.
 pub(crate) fn list(store: &Store, certs: &Certs) -> Result<ApiResponse, ApiError> {
-    let ca =
-        dhow_pki::certificate_info_pem(certs.ca.cert_pem()).map_err(|error| ApiError::internal(error.to_string()))?;
+    let ca = dhow_pki::certificate_info_pem(&authority::published(store, certs))
+        .map_err(|error| ApiError::internal(error.to_string()))?;
     let mut certificates = vec![describe(&ca, "all control nodes")];
     let state = store.replica.state();
     certificates.extend(state.list(CERTIFICATES, None).filter_map(|record| record.tree().get("spec").cloned()));

@@ -1,8 +1,9 @@
 //! Serves non-resource URLs: discovery, health, version, OpenAPI, the CA, joining, and the registry.
 
 use crate::access::accounts;
+use crate::access::auth::ClientCertificate;
 use crate::aggregation::{self, Aggregation};
-use crate::api::{statuses, write};
+use crate::api::{statuses, volumes, write};
 use crate::backup;
 use crate::images::{self, compiled};
 use crate::membership::{agents, encryption, members, renewal};
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, discovery, openapi};
-use dhow_gate::authorize::{ISSUER_PATH, JWKS_PATH};
+use dhow_gate::authorize::{ISSUER_PATH, JWKS_PATH, RENEW_PATH};
 use dhow_gate::media::{self, Accepted, Encoding, Endpoint, Shape};
 use dhow_gate::{Query, User};
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
@@ -34,13 +35,16 @@ const MINOR: &str = "36";
 /// Answers a request for a path that is no object.
 pub(crate) async fn handle(
     app: &Arc<App>,
-    user: &User,
+    (user, certificate): (&User, Option<&ClientCertificate>),
     path: &str,
     query: &Query<'_>,
     request: Request<RequestBody>,
 ) -> Result<ApiResponse, ApiError> {
     if path == "/v2" || path.starts_with("/v2/") {
         return images::handle(&app.images, user, request).await;
+    }
+    if path == RENEW_PATH && request.method() == Method::POST {
+        return renewal::renew(&app.membership, user, certificate, request.into_body()).await;
     }
     if let Some(rest) = path.strip_prefix("/dhow/v1/") {
         return own(app, user, rest, request).await;
@@ -52,9 +56,7 @@ pub(crate) async fn handle(
     match path.trim_end_matches('/') {
         "" => root(query, headers),
         "/version" => show(&version(), query, headers),
-        "/cacerts" => {
-            Ok(response::new(200, "application/x-pem-file", response::full(app.certs.ca.cert_pem().to_owned())))
-        }
+        "/cacerts" => Ok(response::new(200, "application/x-pem-file", response::full(app.membership.ca_pem()))),
         "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
         "/metrics" => prometheus::page(&app.membership, &app.streams.nodes, &app.spans),
         JWKS_PATH => accounts::jwks(&app.access),
@@ -92,9 +94,12 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
     if let (&Method::POST, Some(namespace)) = (&head.method, rest.strip_prefix("buckets/")) {
         return write::change_keys(&app.admission, namespace, body).await;
     }
+    if let (&Method::DELETE, Some(name)) = (&head.method, rest.strip_prefix("nodes/")) {
+        return agents::revoke(&app.membership, name).await;
+    }
     match (&head.method, rest) {
-        (&Method::POST, "join") => agents::join(&app.membership, body).await,
-        (&Method::POST, "renew") => renewal::renew(&app.membership, user, body).await,
+        (&Method::POST, "join") => agents::join(&app.membership, user, body).await,
+        (&Method::POST, "volumes") => volumes::mark_created(&app.admission, user, body).await,
         (&Method::POST, "statuses") => statuses::write(&app.admission, user, body).await,
         (&Method::GET, "certificates") => {
             app.store.barrier().await?;

@@ -5,6 +5,7 @@ use crate::audit::Peer;
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
 use dhow_api::status::ApiError;
+use dhow_gate::keys::{Credential, Holder};
 use dhow_tasks::{Stop, Tasks};
 use dhow_write_batching::{Gather, InlineExecutor};
 use http::{Method, Request, Version};
@@ -76,9 +77,12 @@ async fn connection((socket, peer): (TcpStream, IpAddr), tls: TlsAcceptor, app: 
     };
     let (_, session) = stream.get_ref();
     let is_h2 = session.alpn_protocol() == Some(b"h2");
-    let certificate =
-        session.peer_certificates().and_then(|chain| chain.first()).and_then(|cert| auth::certificate_user(cert));
-    let certificate = certificate.map(Arc::new);
+    let certificate = session.peer_certificates().and_then(|chain| chain.first());
+    let certificate = match certificate.map(|cert| auth::certificate_user(cert)).transpose() {
+        Ok(certificate) => certificate.flatten().map(Arc::new),
+        Err(error) => return warn!(%peer, %error, "rejected a client certificate"),
+    };
+    let closing = closing(&app, certificate.as_ref().and_then(|shown| shown.credential.clone()), stop);
     let service = service_fn(move |mut request: Request<Incoming>| {
         if app.audit.is_some() {
             request.extensions_mut().insert(Peer(peer));
@@ -104,9 +108,9 @@ async fn connection((socket, peer): (TcpStream, IpAddr), tls: TlsAcceptor, app: 
         let served = async move {
             tokio::select! {
                 result = serving.as_mut() => result,
-                () = stop.stopped() => {
+                limit = closing => {
                     serving.as_mut().graceful_shutdown();
-                    drain(serving).await
+                    drain(serving, limit).await
                 }
             }
         };
@@ -117,9 +121,9 @@ async fn connection((socket, peer): (TcpStream, IpAddr), tls: TlsAcceptor, app: 
         let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
         tokio::select! {
             result = serving.as_mut() => result,
-            () = stop.stopped() => {
+            limit = closing => {
                 serving.as_mut().graceful_shutdown();
-                drain(serving).await
+                drain(serving, limit).await
             }
         }
     };
@@ -146,6 +150,22 @@ async fn aside(handled: impl Future<Output = ApiResponse> + Send + 'static) -> A
     })
 }
 
-async fn drain(serving: impl Future<Output = hyper::Result<()>>) -> hyper::Result<()> {
-    tokio::time::timeout(DRAIN, serving).await.unwrap_or(Ok(()))
+/// Waits until a connection must close, and returns how long its requests may continue.
+fn closing(app: &App, credential: Option<Credential>, stop: Stop) -> impl Future<Output = Duration> + Send + use<> {
+    let revoked = credential.map(|credential| {
+        // The request that removes a control node may have come over one of that node's connections.
+        let limit = if matches!(credential.holder, Holder::Node(_)) { Duration::ZERO } else { DRAIN };
+        (app.holders.revocation(credential), limit)
+    });
+    async move {
+        let Some((revoked, limit)) = revoked else {
+            stop.stopped().await;
+            return DRAIN;
+        };
+        stop.or(revoked).await.map_or(DRAIN, |()| limit)
+    }
+}
+
+async fn drain(serving: impl Future<Output = hyper::Result<()>>, limit: Duration) -> hyper::Result<()> {
+    tokio::time::timeout(limit, serving).await.unwrap_or(Ok(()))
 }

@@ -23,7 +23,8 @@ use crate::membership::member::{self, Cluster, ClusterId, FOUNDER, Member, Membe
 use crate::membership::{Membership, encryption, follow, kubeconfig, renewal};
 use crate::metrics::Metrics;
 use crate::pki::certs::{CertificateRequest, Certs, quic_tls};
-use crate::pki::{self, IssuedCertificates, StoreKeys, StoredKeys};
+use crate::pki::holders::Holders;
+use crate::pki::{self, IssuedCertificates, StoreKeys, StoredKeys, authority as ca_renewal};
 use crate::router::{App, serve};
 use crate::server::Server;
 use crate::store::{self, Store, cache, expiry};
@@ -35,7 +36,7 @@ use dhow_gate::webhook::Webhooks;
 use dhow_gate::write::ServiceRanges;
 use dhow_gate::write::claims::CLAIMS;
 use dhow_pki::token::JoinToken;
-use dhow_pki::{Ca, Usage};
+use dhow_pki::{Ca, KeyId, Usage};
 use dhow_quic::Endpoint;
 use dhow_registry::Registry;
 use dhow_state::{Expect, Op, Txn};
@@ -127,8 +128,8 @@ async fn serve(
         names: pki::MemberNames::of(member.address, &services).own(bound, extra),
         valid_ms,
     };
-    let controllers = controllers::config(&cluster_cidr, ca.cert_pem())?;
-    let controllers = dhow_controllers::Config { load_balancer_pool, acme_directory, packs: packs_pods, ..controllers };
+    let key_id = Some(KeyId::of_private_key(&own.key_pem)?);
+    let member = Member { names: tls_sans, host: pki::host_name(), key_id, ..member };
     let (identity, admin) = match given {
         Some(IssuedCertificates { identity, admin }) => (identity.clone(), admin.unwrap_or(identity)),
         None => (own.issue(&ca)?, ca.issue(&pki::admin_subject(), &[], Usage::Client, now(), valid_ms)?),
@@ -140,6 +141,7 @@ async fn serve(
     };
     let endpoint = opening.map_err(|source| ServerError::Quic { address: bound, source })?;
     links.set_endpoint(endpoint.clone());
+    links.add_removed(member::removed(&store.replica.state()));
     links.set_replica(store.replica.clone());
     let registry_dir = data_dir.join("registry");
     let registry = Registry::open(&registry_dir).map_err(|source| ServerError::Io { path: registry_dir, source })?;
@@ -150,6 +152,7 @@ async fn serve(
         .map_err(|source| ServerError::Io { path: compiled_dir, source })?;
 
     let tls = dhow_pki::api_server_config(&shown, certs.ca.cert_pem(), &["h2", "http/1.1"])?;
+    let holders = Arc::new(Holders::new(store.clone(), member.witness));
     let access = Arc::new(Access::new(store.clone(), certs.clone(), issuers));
     let streams = Arc::new(Streams { store: store.clone(), nodes: Nodes::default(), tasks: link_tasks.clone() });
     let admission = Arc::new(Admission::new(streams.clone()));
@@ -175,6 +178,7 @@ async fn serve(
     let app = Arc::new(App {
         store,
         certs,
+        holders: holders.clone(),
         audit,
         access,
         streams,
@@ -188,11 +192,19 @@ async fn serve(
         spans,
     });
     let on_member = move |connection| links.accepted(connection);
-    let accepting =
-        app.streams.nodes.clone().accept(endpoint.clone(), on_member, link_tasks.clone(), link_tasks.stop_token());
+    let accepting = app.streams.nodes.clone().accept(
+        endpoint.clone(),
+        holders,
+        on_member,
+        link_tasks.clone(),
+        link_tasks.stop_token(),
+    );
     link_tasks.spawn("node connections", accepting);
     let leader = Arc::new(leader_of(&app));
     let prepared = settle(&leader, &app.images, is_founding).await?;
+    ca_renewal::renew_if_due(&app.store, &app.certs, now()).await;
+    let controllers = controllers::config(&cluster_cidr, &app.membership.ca_pem())?;
+    let controllers = dhow_controllers::Config { load_balancer_pool, acme_directory, packs: packs_pods, ..controllers };
     let kubeconfig = kubeconfig::start(&app.membership, &background, &admin, bound);
     spawn_background(&app, &background, endpoint.strangers());
     if !app.membership.member.witness {
@@ -219,7 +231,6 @@ async fn warn_of_foreign_peers(mut strangers: watch::Receiver<u64>, stop: Stop) 
 fn leader_of(app: &App) -> Leader {
     Leader {
         store: app.store.clone(),
-        certs: app.certs.clone(),
         access: app.access.clone(),
         admission: app.admission.clone(),
         aggregation: app.aggregation.clone(),
@@ -468,18 +479,13 @@ async fn open_member(
 ) -> Result<Opened, ServerError> {
     let dir = &config.data_dir;
     let cluster = file.cluster(dir)?;
-    let member = member_at(file.id, &file.name, address, file.witness);
+    let member = Member { witness: file.witness, ..Member::new(file.id, &file.name, address) };
     let start = if file.id == FOUNDER { Start::New } else { Start::Join };
     let (replica, links, store_keys) = open_store(config, &member, start, (cluster, &file.members), tasks).await?;
     if std::mem::take(&mut file.fresh) {
         file.save(dir)?;
     }
     Ok(Opened { replica, links, store_keys, kept, file, member, is_founding: false, set_aside: None })
-}
-
-fn member_at(id: u64, name: &str, address: SocketAddr, witness: bool) -> Member {
-    let version = env!("CARGO_PKG_VERSION").to_owned();
-    Member { id, name: name.to_owned(), address, witness, version, names: Vec::new() }
 }
 
 /// The store of a member, and its links to those that it knows of its cluster.
@@ -524,7 +530,11 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         return Err(place(dir, "cannot be initialized: a witness can only join a cluster, not create one".to_owned()));
     }
     let name = config.name.clone().unwrap_or_else(|| own_name(address));
-    let member = member_at(FOUNDER, &name, address, false);
+    ca_renewal::check_founding_time(now()).map_err(|why| place(dir, format!("cannot be initialized: {why}")))?;
+    let key_pem = pki::founding_key(dir)?;
+    let key_id = Some(KeyId::of_private_key(&key_pem)?);
+    let (names, host) = (config.tls_sans.clone(), pki::host_name());
+    let member = Member { names, host, key_id, ..Member::new(FOUNDER, &name, address) };
     let id = ClusterId::random()?;
     let (replica, links, store_keys) = open_store(config, &member, Start::New, (id, &[]), tasks).await?;
     let recorded = Cluster::of(&replica.state()).map(|(cluster, _)| cluster);
@@ -534,7 +544,7 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         (None, None) => Ca::create("dhow-ca", now())?,
     };
     let kept = StoredKeys { ca, given: None };
-    pki::save(dir, &pki::founding_key(dir)?, &kept)?;
+    pki::save(dir, &key_pem, &kept)?;
     let cluster = Cluster {
         id: id.to_string(),
         ca_cert: kept.ca.cert_pem().to_owned(),

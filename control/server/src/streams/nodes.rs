@@ -4,9 +4,11 @@
 //! NAT are reachable too. Packets between nodes that cannot reach each other are relayed the same way. Other control
 //! nodes dial the same port.
 
+use crate::pki::holders::Holders;
 use crate::streams::liveness::LinkActivity;
 use dhow_api::status::ApiError;
-use dhow_gate::user::{CONTROL_USER_PREFIX, NODE_USER_PREFIX};
+use dhow_gate::keys::{Credential, Holder};
+use dhow_gate::user::{CONTROL_USER_PREFIX, NODE_USER_PREFIX, NODES};
 use dhow_quic::{BiStream, Connection, Endpoint, Relay, RelayFigures, StreamHeader};
 use dhow_tasks::{Stop, Tasks};
 use std::collections::BTreeMap;
@@ -60,7 +62,14 @@ impl<T: Clone> Latest<T> {
 
 impl Nodes {
     /// Takes connections until told to stop. Each is watched by one task that forgets it when it ends.
-    pub(crate) async fn accept(self, endpoint: Endpoint, on_member: impl Fn(Connection), tasks: Tasks, stop: Stop) {
+    pub(crate) async fn accept(
+        self,
+        endpoint: Endpoint,
+        holders: Arc<Holders>,
+        on_member: impl Fn(Connection),
+        tasks: Tasks,
+        stop: Stop,
+    ) {
         let mut next_id = 0;
         loop {
             let connection = tokio::select! {
@@ -72,24 +81,35 @@ impl Nodes {
                 on_member(connection);
                 continue;
             }
-            let Some(node) = connection.peer().strip_prefix(NODE_USER_PREFIX).map(str::to_owned) else {
-                debug!(peer = connection.peer(), "closed a connection from a peer that is not a node");
+            let node = connection.peer().strip_prefix(NODE_USER_PREFIX).filter(|_| connection.is_in(NODES));
+            // Agents do not dial witnesses, which cannot tell whether a node was removed.
+            let Some(node) = node.filter(|_| !holders.is_witness).map(str::to_owned) else {
+                debug!(peer = connection.peer(), "closed a connection from a peer that is not served here");
                 connection.close();
                 continue;
             };
             next_id += 1;
-            let id = next_id;
-            info!(%node, "node connected");
-            self.lock().add(&node, id, connection.clone());
-            let nodes = self.clone();
-            let stop = stop.clone();
+            let (id, nodes, holders, stop) = (next_id, self.clone(), holders.clone(), stop.clone());
             tasks.spawn("node connection", async move {
-                tokio::select! {
-                    () = stop.stopped() => connection.close(),
-                    why = nodes.relay.serve(&connection) => info!(%node, %why, "node disconnected"),
-                }
+                stop.or(nodes.serve(&node, id, &connection, &holders)).await;
+                connection.close();
                 nodes.lock().remove(&node, id);
             });
+        }
+    }
+
+    /// Offers a node's connection for streams and relays its packets, until it ends or its key is revoked.
+    async fn serve(&self, node: &str, id: u64, connection: &Connection, holders: &Holders) {
+        let credential = Credential { holder: Holder::Node(node.to_owned()), key: connection.key().clone() };
+        let revoked = holders.revocation(credential.clone());
+        if let Err(error) = holders.check(&credential).await {
+            return info!(node, why = error.message, "rejected a node's connection");
+        }
+        info!(node, "node connected");
+        self.lock().add(node, id, connection.clone());
+        tokio::select! {
+            () = revoked => info!(node, "disconnected a node whose key was revoked"),
+            why = self.relay.serve(connection) => info!(node, %why, "node disconnected"),
         }
     }
 

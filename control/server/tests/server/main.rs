@@ -9,6 +9,7 @@ mod backups;
 mod certificates;
 mod compiled;
 mod conversion;
+mod identity;
 mod layers;
 mod members;
 mod metrics_adapter;

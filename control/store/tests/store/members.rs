@@ -47,7 +47,7 @@ impl Network {
 impl Peers for Wire {
     fn send(&self, to: u64, message: Bytes) {
         if let Some(member) = self.network.reach(self.from, to) {
-            member.receive(message);
+            member.receive(self.from, message);
         }
     }
 
@@ -63,7 +63,7 @@ impl Peers for Wire {
                 Err(_) => {}
             }
             let taken = match network.reach(from, to) {
-                Some(member) => member.receive_snapshot(&stream[..]).await.is_ok(),
+                Some(member) => member.receive_snapshot(from, &stream[..]).await.is_ok(),
                 None => false,
             };
             if taken {
@@ -376,6 +376,9 @@ async fn a_member_that_lags_too_far_gets_a_snapshot() {
     cluster.network.cut.lock().unwrap().remove(&laggard);
     cluster.assert_equal().await;
     assert!(cluster.network.snapshots.lock().unwrap()[before..].contains(&laggard));
+    let stream = cluster.network.streams.lock().unwrap()[&laggard].clone();
+    let from_another = behind.receive_snapshot(9, &stream[..]).await;
+    assert!(matches!(from_another, Err(dhow_store::SnapshotError::Sender(9))), "{from_another:?}");
     assert!(matches!(watch.next().await, Some(WatchItem::Lagged)), "what lies between is not known");
     assert!(watch.next().await.is_none());
     // The image is on its disk, and its log goes on behind it.

@@ -14,7 +14,10 @@ mod claims;
 mod tokens;
 
 use claims::claimed;
-pub use claims::{DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, claim_name, size, to_release};
+pub use claims::{
+    CREATED_ANNOTATION, DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, claim_name, size,
+    to_release,
+};
 pub use tokens::TokenRequest;
 
 /// One volume of a pod.
@@ -38,6 +41,10 @@ pub enum VolumeContent {
     Local {
         /// How its volume names it.
         handle: String,
+        /// The name of the PersistentVolume.
+        volume: String,
+        /// Whether a node has reported the directory's creation. If it is missing then, its data is lost.
+        was_created: bool,
     },
     /// These files; replaced together when one of them changes. Read-only.
     Files {

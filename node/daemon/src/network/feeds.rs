@@ -10,12 +10,12 @@ use dhow_api::Tree;
 use dhow_client::Event;
 use dhow_mesh::{MeshError, Update};
 use dhow_tasks::Stop;
-use dhow_types::Chain;
+use dhow_types::{Chain, NodeName};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
-use crate::node::register::StoredNodeState;
+use crate::node::register::{KEY_ANNOTATION, StoredNodeState};
 use crate::shared::Shared;
 
 /// One kind of object that the tables are made of.
@@ -127,6 +127,9 @@ async fn follow(shared: Arc<Shared>, feed: Feed, listed: oneshot::Sender<()>, st
                 }
                 list.into_iter().for_each(|text| apply(&shared, &feed, &text));
                 known = present;
+                if feed.kind == Kind::Node {
+                    shared.roster.enforce();
+                }
                 if let Some(listed) = listed.take() {
                     // Nobody waits any more if the node is being stopped.
                     let _unheard = listed.send(());
@@ -211,8 +214,12 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
             });
         }
         Kind::Node if name == shared.node.as_str() => stand(shared, StoredNodeState::of(&tree)),
+        Kind::Node => {
+            let key = tree["metadata"]["annotations"][KEY_ANNOTATION].as_str();
+            shared.roster.insert(NodeName::new(name), key.map(str::to_owned));
+        }
         Kind::Slice => shared.control.slice(&tree),
-        Kind::Node | Kind::Namespace | Kind::Policy => {}
+        Kind::Namespace | Kind::Policy => {}
     }
 }
 
@@ -226,8 +233,9 @@ fn remove(shared: &Shared, feed: &Feed, (namespace, name): &(String, String)) {
             edit_links(shared, |links| links.remove(&format!("{namespace}/{name}")));
         }
         Kind::Node if *name == shared.node.as_str() => stand(shared, StoredNodeState::Unknown),
+        Kind::Node => shared.roster.remove(&NodeName::new(name.as_str())),
         Kind::Slice => shared.control.slice_gone(namespace, name),
-        Kind::Node | Kind::Namespace | Kind::Policy => {}
+        Kind::Namespace | Kind::Policy => {}
     }
 }
 

@@ -35,7 +35,7 @@ pub enum JoinError {
     #[error("invalid join token")]
     BadToken(#[from] dhow_pki::token::TokenError),
     /// The first start needs a token, and none was given.
-    #[error("this node has not joined yet: it needs a token; run `dhow token create` on the control node")]
+    #[error("this node has not joined yet: it needs a token; run `dhow token create --agent` on the control node")]
     NoToken,
     /// The data directory belongs to a node of another name.
     #[error("`{}` belongs to node `{kept}`, not to `{asked}`", data_dir.display())]
@@ -151,6 +151,11 @@ async fn ask(server: &str, token: &str, name: &str) -> Result<(Identity, String)
     let body = Bytes::from(json!({"name": name, "csr": csr}).to_string());
     let answer = client.json(Method::POST, "/dhow/v1/join", Some(("application/json", body))).await;
     let answer = answer.map_err(|err| match err.status() {
+        Some(status) if status.code == 401 => JoinError::Refused {
+            name: name.to_owned(),
+            message: "the token is unknown, expired or used: create another with `dhow token create --agent`"
+                .to_owned(),
+        },
         Some(status) => JoinError::Refused { name: name.to_owned(), message: status.message.clone() },
         None => lost(err),
     })?;

@@ -10,6 +10,7 @@ use dhow_agent::eviction::Pressure;
 use dhow_api::Tree;
 use dhow_client::{Client, ClientError, Event, PatchType, resource_path};
 use dhow_image::Store;
+use dhow_pki::KeyId;
 use dhow_tasks::Stop;
 use dhow_types::{Backoff, Chain, NodeName, Time};
 use serde_json::json;
@@ -60,6 +61,9 @@ fn arch(rust: &str) -> &str {
         other => other,
     }
 }
+
+/// The annotation of a Node with the ID of its agent's key. Other nodes refuse links with any other key.
+pub(crate) const KEY_ANNOTATION: &str = "dhow.dev/key-id";
 
 /// What the host has to give.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,6 +135,7 @@ impl StoredNodeState {
 pub(crate) struct Registration {
     pub(crate) client: Client,
     pub(crate) node: NodeName,
+    pub(crate) key: KeyId,
     /// Labels beside those that every node has.
     pub(crate) labels: BTreeMap<String, String>,
     /// Where its QUIC endpoint answers, on the node's own address.
@@ -185,9 +190,8 @@ impl Registration {
         }
     }
 
-    /// Makes the object, or renews what this node says of itself in it. One that is made again keeps its range, since
-    /// its pods have addresses from it.
-    async fn put_object(&self, cidrs: Option<&str>) -> Result<(), ClientError> {
+    /// The name, labels and annotations that this node sets on its Node.
+    fn metadata(&self) -> Tree {
         let mut labels = self.labels.clone();
         let own = [
             ("kubernetes.io/hostname", self.node.as_str()),
@@ -196,28 +200,34 @@ impl Registration {
             ("dhow.dev/runtime", "wasm"),
         ];
         labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        let mut annotations = json!({"dhow.dev/quic-address": self.quic.borrow().to_string()});
+        let mut annotations =
+            json!({"dhow.dev/quic-address": self.quic.borrow().to_string(), KEY_ANNOTATION: self.key});
         for (name, ports) in &*self.host_ports.borrow() {
             annotations[*name] = json!(ports);
         }
-        let meta = json!({
-            "name": self.node.as_str(),
-            "labels": labels,
-            "annotations": annotations,
-        });
+        json!({"name": self.node.as_str(), "labels": labels, "annotations": annotations})
+    }
+
+    async fn patch_metadata(&self) -> Result<(), ClientError> {
+        self.client.patch(&self.path(), PatchType::Merge, &json!({"metadata": self.metadata()})).await.map(drop)
+    }
+
+    /// Makes the object, or renews what this node says of itself in it. One that is made again keeps its range, since
+    /// its pods have addresses from it.
+    async fn put_object(&self, cidrs: Option<&str>) -> Result<(), ClientError> {
+        let meta = self.metadata();
         let ranges: Vec<&str> = cidrs.into_iter().flat_map(|cidrs| cidrs.split(',')).collect();
         let spec = ranges.first().map_or(json!({}), |first| json!({"podCIDR": first, "podCIDRs": ranges}));
         let object = json!({"apiVersion": "v1", "kind": "Node", "metadata": meta, "spec": spec});
         match self.client.create(&resource_path("", "v1", "nodes", None, None), &object).await {
-            Err(err) if err.is(409) => {
-                self.client.patch(&self.path(), PatchType::Merge, &json!({ "metadata": meta })).await.map(drop)
-            }
+            Err(err) if err.is(409) => self.patch_metadata().await,
             result => result.map(drop),
         }
     }
 
-    /// Keeps lease and status up to date until told to stop. `cidrs` are the ranges that the pods' addresses are from.
-    pub(crate) async fn keep(mut self, cidrs: String, stop: Stop) {
+    /// Keeps lease and status up to date until told to stop. A deleted Node is not created again: it would lack its
+    /// cordon and taints.
+    pub(crate) async fn keep(mut self, stop: Stop) {
         let Some(mut reach) = stop.or(Reach::begin(self.links.clone())).await else { return };
         let mut since = Since::all(now());
         let mut status_at: Option<tokio::time::Instant> = None;
@@ -225,6 +235,9 @@ impl Registration {
         let mut backoff = HEARTBEAT_RETRY;
         let mut published = *self.quic.borrow();
         loop {
+            if stop.or(self.wait_while_deleted()).await.is_none() {
+                return;
+            }
             let address = *self.quic.borrow();
             let turned = since.turn(*self.pressure.borrow_and_update(), reach.holds(), now());
             let standing = *self.standing.borrow_and_update();
@@ -240,8 +253,8 @@ impl Registration {
                 || images != changes
                 || status_at.is_none_or(|at| at.elapsed() >= STATUS_EVERY);
             let work = async {
-                if standing == StoredNodeState::Unknown || address != published {
-                    self.put_object(Some(&cidrs)).await?;
+                if address != published {
+                    self.patch_metadata().await?;
                 }
                 if status_due {
                     self.write_status(since).await?;
@@ -266,12 +279,6 @@ impl Registration {
                 }
                 Some(Err(err)) => {
                     self.note(Err(&err));
-                    // A node object that someone deleted is made again.
-                    if err.is(404)
-                        && let Err(err) = self.put_object(Some(&cidrs)).await
-                    {
-                        tracing::debug!(err = %Chain(&err), "registering the node again failed");
-                    }
                     tracing::warn!(err = %Chain(&err), "heartbeat failed, retrying");
                     status_at = None;
                     backoff.next_delay()
@@ -281,6 +288,22 @@ impl Registration {
             if stop.or(news).await.is_none() {
                 return;
             }
+        }
+    }
+
+    async fn wait_while_deleted(&mut self) {
+        if *self.standing.borrow() != StoredNodeState::Unknown {
+            return;
+        }
+        tracing::error!(node = %self.node, "this node was deleted: restart its agent to register it again");
+        self.ready.send_replace(false);
+        if self.standing.wait_for(|standing| *standing != StoredNodeState::Unknown).await.is_err() {
+            // The feed ended, as it does at the stop.
+            std::future::pending::<()>().await;
+        }
+        // An administrator has created the Node, for example from a saved manifest.
+        if let Err(err) = self.patch_metadata().await {
+            tracing::warn!(err = %Chain(&err), "updating the Node's address and key failed: restart its agent");
         }
     }
 

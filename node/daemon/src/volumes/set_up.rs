@@ -13,7 +13,7 @@ use dhow_runtime_contract::Mount;
 use dhow_types::{Chain, IpPair, Uid};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{DiskError, VolumeDir, in_memory, mount, open_to_all, remove_if_there, write_files};
+use super::{DiskError, VolumeDir, in_memory, local, mount, open_to_all, remove_if_there, write_files};
 use crate::layout::{AttemptDir, Layout, Removal};
 use crate::shared::Shared;
 use crate::volumes::host_path::HostPaths;
@@ -116,8 +116,8 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         }
     }
     let node = Disk { layout: shared.layout.clone(), host_paths: shared.host_paths.clone() };
-    let uid = uid.clone();
-    on_disk(shared, move || {
+    let (uid, unreported) = (uid.clone(), local::unreported(&plans));
+    let volumes = on_disk(shared, move || {
         let prepare = |VolumePlan { name, content }: VolumePlan| {
             let place = match images.get(&name) {
                 Some((_, files)) => files.clone().into(),
@@ -128,7 +128,11 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
         Ok(PodVolumes { images: images.into_values().map(|(image, _)| image).collect(), ..places.into() })
     })
-    .await
+    .await?;
+    for volume in unreported {
+        Box::pin(local::report_created(shared, &volume)).await?;
+    }
+    Ok(volumes)
 }
 
 /// Makes the files in the volumes of a pod that runs be what their sources say now.
@@ -220,9 +224,14 @@ impl Disk {
                 write_files(&on_disk, files)?;
                 Ok(on_disk.into())
             }
-            VolumeContent::Local { handle } => {
-                let dir = self.layout.local_volume(handle).ok_or_else(|| DiskError::BadName(handle.clone()));
-                dir.map(VolumeDir::from)
+            VolumeContent::Local { handle, volume, was_created } => {
+                let dir = self.layout.local_volume(handle).ok_or_else(|| DiskError::BadName(handle.clone()))?;
+                match (dir.try_exists().map_err(DiskError::Io)?, was_created) {
+                    (true, _) => {}
+                    (false, true) => return Err(DiskError::Lost(volume.clone())),
+                    (false, false) => local::create(&dir)?,
+                }
+                Ok(dir.into())
             }
             VolumeContent::HostPath { path, kind } => self.host_paths.open(path, kind),
             // Its files were fetched before.

@@ -63,12 +63,12 @@ pub const MEMBERS: &str = "members.dhow.dev";
 /// A control node holds the key of the cluster's CA: to forbid it anything would only seem to. A witness does not, and
 /// must not have it by asking for it.
 fn control_nodes(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
-    user.member().is_some_and(|id| !is_witness(id, view) || witness_may(info))
-}
-
-fn is_witness(member: u64, view: &dyn View) -> bool {
-    let record = view.get(&Key::new(MEMBERS, "", member.to_string()));
-    record.is_some_and(|record| record.tree()["spec"]["witness"] == true)
+    let Some(member) = user.member() else { return false };
+    match view.get(&Key::new(MEMBERS, "", member.to_string())) {
+        Some(record) => record.tree()["spec"]["witness"] != true || witness_may(info),
+        // A witness has no records, and serves nothing but the members and their status.
+        None => view.list(MEMBERS).is_empty(),
+    }
 }
 
 /// What a witness needs: to know the other members, and to renew its certificate or join anew.
@@ -143,6 +143,9 @@ pub const RENEW_PATH: &str = "/dhow/v1/renew";
 /// Where agents tell how many of their pods are at once.
 pub const STATUSES_PATH: &str = "/dhow/v1/statuses";
 
+/// Where agents report that they have created the directory of a local volume.
+pub const VOLUMES_PATH: &str = "/dhow/v1/volumes";
+
 /// Below it agents get programs compiled.
 const COMPILED_PATH: &str = "/dhow/v1/compiled/";
 
@@ -162,7 +165,9 @@ fn nodes(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
     let Some(node) = user.node() else { return false };
     match &info.target {
         // Whose pods they are is looked at one by one.
-        Target::Path(path) if path == RENEW_PATH || path == STATUSES_PATH => info.method == "post",
+        Target::Path(path) if [RENEW_PATH, STATUSES_PATH, VOLUMES_PATH].contains(&path.as_str()) => {
+            info.method == "post"
+        }
         Target::Path(path) if path.starts_with(COMPILED_PATH) => matches!(info.method.as_str(), "get" | "post"),
         Target::Path(path) if bucket::allows_batch(node, &info.method, path, view) => true,
         Target::Path(path) => info.verb == Verb::Get && (path == "/v2" || path.starts_with("/v2/")),
@@ -592,6 +597,7 @@ mod tests {
         let (away, gone) = (witness.clone().expired().unwrap(), member(4).expired().unwrap());
         for (user, method, path, want) in [
             (&full, "GET", "/dhow/v1/backup", true),
+            (&member(4), "GET", "/dhow/v1/backup", false),
             (&witness, "GET", "/dhow/v1/backup", false),
             (&witness, "GET", "/api/v1/secrets", false),
             (&witness, "POST", "/dhow/v1/members", false),

@@ -18,6 +18,8 @@ pub const LOCAL_DRIVER: &str = "dhow.dev/local";
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// Keeps a volume until its node has let go of what it held.
 pub const DATA_FINALIZER: &str = "dhow.dev/local-volume";
+/// Set on a volume once its node has created the directory.
+pub const CREATED_ANNOTATION: &str = "dhow.dev/volume-created";
 /// Keeps a volume that a claim is bound to.
 const PROTECTION: &str = "kubernetes.io/pv-protection";
 
@@ -78,7 +80,7 @@ pub(super) fn claimed(
         return Err(format!("persistentvolumeclaim \"{name}\" was not created for this pod (pod is not owner)"));
     }
     let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default();
-    let Some(PersistentVolume { spec, .. }) = volume.as_ref().filter(|_| phase == "Bound") else {
+    let Some(PersistentVolume { metadata, spec }) = volume.as_ref().filter(|_| phase == "Bound") else {
         return Err(format!("persistentvolumeclaim \"{name}\" has no volume: its phase is \"{phase}\""));
     };
     let of = spec.claim_ref.as_ref().and_then(|of| of.uid.as_deref());
@@ -93,7 +95,11 @@ pub(super) fn claimed(
         if !lies_on(spec, &place.node_name) {
             return Err("the volume is on another node".to_owned());
         }
-        Some(VolumeContent::Local { handle: source.volume_handle.clone() })
+        Some(VolumeContent::Local {
+            handle: source.volume_handle.clone(),
+            volume: metadata.name.clone().unwrap_or_default(),
+            was_created: metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
+        })
     } else if let Some(source) = &spec.local {
         Some(VolumeContent::HostPath { path: source.path.clone(), kind: "Directory".to_owned() })
     } else {

@@ -1,0 +1,52 @@
+//! Records that a node has created the directory of a local volume, so that a missing one is known to be lost.
+
+use crate::admission::Admission;
+use crate::protocol::body::{RequestBody, read_body};
+use crate::protocol::response::{self, ApiResponse, Style};
+use dhow_api::kinds::{Kind, Kinds};
+use dhow_api::status::ApiError;
+use dhow_api::{Tree, meta};
+use dhow_gate::User;
+use dhow_gate::authorize::VOLUMES_PATH;
+use dhow_gate::write::{self as plan, Name};
+use serde::Deserialize;
+use serde_json::json;
+
+/// The annotation with the time of the report. Agents read it.
+const CREATED: &str = "dhow.dev/volume-created";
+
+#[derive(Deserialize)]
+struct Report {
+    name: String,
+}
+
+/// POST `/dhow/v1/volumes`. Nodes have no permission to change a volume that is in use, so the server annotates it.
+pub(crate) async fn mark_created(
+    admission: &Admission,
+    user: &User,
+    body: RequestBody,
+) -> Result<ApiResponse, ApiError> {
+    let node = user.node().ok_or_else(|| ApiError::forbidden_path(&user.name, "post", VOLUMES_PATH))?;
+    let report: Report = serde_json::from_slice(&read_body(body).await?)
+        .map_err(|error| ApiError::bad_request(format!("error decoding the volume's report: {error}")))?;
+    let kind: &Kind = &Kinds::built_in().by_kind("v1", "PersistentVolume").expect("the kind is built in");
+    let name = Name { namespace: "", name: &report.name };
+    let written = admission.write(kind, false, |ctx| {
+        let volume = ctx.view.get(&plan::key_of(kind, name)).map(|volume| volume.tree());
+        let Some(mut volume) = volume.filter(|volume| is_only_on(node, volume)) else {
+            return Err(ApiError::refused("persistentvolumes", name.name, "the volume is not on the reporting node"));
+        };
+        if meta::annotation(&volume, CREATED).is_none() {
+            meta::set_annotation(&mut volume, CREATED, &ctx.now.to_rfc3339());
+        }
+        plan::update(ctx, kind, name, volume)
+    });
+    written.await?;
+    Ok(response::tree(200, &json!({"name": report.name}), Style::PLAIN))
+}
+
+fn is_only_on(node: &str, volume: &Tree) -> bool {
+    let [term] = meta::list(volume, "spec.nodeAffinity.required.nodeSelectorTerms") else { return false };
+    meta::list(term, "matchExpressions")
+        .contains(&json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}))
+}

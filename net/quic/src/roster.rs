@@ -1,0 +1,66 @@
+//! The nodes that belong to the cluster, so that links to removed and replaced nodes end.
+
+use crate::connection::Connection;
+use dhow_types::NodeName;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How long a link from an unknown node or key is held before it is closed. A node that has just registered may dial
+/// before its Node has arrived here.
+const ARRIVAL: Duration = Duration::from_secs(3);
+
+/// The nodes that may have links to this one. Cheap to clone. Until [`Roster::enforce`] is called, every node with a valid
+/// certificate may.
+#[derive(Clone, Default)]
+pub struct Roster(watch::Sender<Nodes>);
+
+#[derive(Default)]
+struct Nodes {
+    /// The ID of each node's key. Agents of earlier releases publish none.
+    keys: BTreeMap<NodeName, Option<String>>,
+    is_enforced: bool,
+}
+
+impl Nodes {
+    fn allows(&self, node: &NodeName, connection: &Connection) -> bool {
+        let matches = |key: &Option<String>| key.as_ref().is_none_or(|key| key == connection.key().as_str());
+        !self.is_enforced || self.keys.get(node).is_some_and(matches)
+    }
+}
+
+impl Roster {
+    /// Adds a node, with the ID of its key if that is known. Links with another key end.
+    pub fn insert(&self, node: NodeName, key: Option<String>) {
+        self.0.send_if_modified(|nodes| nodes.keys.insert(node, key.clone()) != Some(key));
+    }
+
+    /// Removes a node and ends its links.
+    pub fn remove(&self, node: &NodeName) {
+        self.0.send_if_modified(|nodes| nodes.keys.remove(node).is_some());
+    }
+
+    /// Declares that all nodes have been inserted.
+    pub fn enforce(&self) {
+        self.0.send_if_modified(|nodes| !std::mem::replace(&mut nodes.is_enforced, true));
+    }
+
+    /// Whether a new link may be used. Closes it otherwise.
+    pub(crate) async fn admit(&self, node: &NodeName, connection: &Connection) -> bool {
+        let mut nodes = self.0.subscribe();
+        let allowed = async { nodes.wait_for(|nodes| nodes.allows(node, connection)).await.is_ok() };
+        let is_allowed = tokio::time::timeout(ARRIVAL, allowed).await.unwrap_or(false);
+        if !is_allowed {
+            tracing::warn!(%node, "rejected a link with a node that was removed or replaced");
+            connection.close();
+        }
+        is_allowed
+    }
+
+    /// Waits until a link is no longer allowed, and closes it.
+    pub(crate) async fn close_when_revoked(&self, node: &NodeName, connection: &Connection) {
+        // `self` holds the sender, so the wait cannot fail.
+        let _revoked = self.0.subscribe().wait_for(|nodes| !nodes.allows(node, connection)).await.is_ok();
+        connection.close();
+    }
+}

@@ -1,0 +1,46 @@
+//! Creates the directories of local volumes and reports that, so that a directory that goes missing is not replaced by an
+//! empty one.
+
+use std::fs;
+use std::path::Path;
+
+use dhow_agent::volumes::{VolumeContent, VolumePlan};
+use dhow_types::Chain;
+use serde_json::json;
+
+use super::{DiskError, open_to_all};
+use crate::shared::Shared;
+
+const PATH: &str = "/dhow/v1/volumes";
+
+/// Creates a volume's directory durably: after its report, a power cut must not make it look lost.
+pub(super) fn create(dir: &Path) -> Result<(), DiskError> {
+    fs::create_dir_all(dir).map_err(DiskError::Io)?;
+    open_to_all(dir)?;
+    dir.ancestors().skip(1).take(2).try_for_each(dhow_files::sync_directory).map_err(DiskError::Io)
+}
+
+/// The names of the local PersistentVolumes whose creation has not been reported.
+pub(super) fn unreported(plans: &[VolumePlan]) -> Vec<String> {
+    let name = |plan: &VolumePlan| match &plan.content {
+        VolumeContent::Local { volume, was_created: false, .. } => Some(volume.clone()),
+        _ => None,
+    };
+    plans.iter().filter_map(name).collect()
+}
+
+/// Reports that a volume's directory exists. A node that is offline does so at a later mount.
+pub(super) async fn report_created(shared: &Shared, volume: &str) -> Result<(), String> {
+    if shared.objects.is_offline() {
+        return Ok(());
+    }
+    match shared.client.create(PATH, &json!({"name": volume})).await {
+        Ok(_) => Ok(()),
+        // A control node of an earlier release, or a webhook that forbids the annotation.
+        Err(err) if err.is(400) || err.is(403) => {
+            tracing::warn!(volume, err = %Chain(&err), "a volume's creation was not recorded; its loss would go unnoticed");
+            Ok(())
+        }
+        Err(err) => Err(format!("recording the creation of volume \"{volume}\": {}", Chain(&err))),
+    }
+}

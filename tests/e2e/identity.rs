@@ -1,0 +1,90 @@
+//! Tests join tokens, and the deletion, replacement and removal of a node.
+
+use crate::harness::{ON_FULL_DISKS, eventually, own_address, text};
+use crate::members::{Member, Process};
+use std::fs::File;
+use std::process::Command;
+
+/// A program that ends at once.
+const EMPTY: &str = r#"(module (memory (export "memory") 1) (func (export "_start")))"#;
+
+const CLAIM: &str = "
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+";
+
+const POD: &str = "
+apiVersion: v1
+kind: Pod
+metadata: {name: NAME}
+spec:
+  restartPolicy: Never
+  containers: [{name: c, image: 'empty:1', volumeMounts: [{name: d, mountPath: /d}]}]
+  volumes: [{name: d, persistentVolumeClaim: {claimName: data}}]
+";
+
+fn until_contains(wanted: &str, mut read: impl FnMut() -> String) {
+    eventually(|| {
+        let found = read();
+        if found.contains(wanted) { Ok(()) } else { Err(found) }
+    });
+}
+
+#[test]
+fn tokens_are_listed_and_deleted_and_a_plain_one_warns() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Member::first(dir.path());
+    for (flags, warns, row) in [
+        (&[][..], true, "control <any> unlimited"),
+        (&["--control"], false, "control <any> unlimited"),
+        (&["--agent"], false, "agent <any> unlimited"),
+        (&["--name", "n1", "--once"], false, "agent n1 once"),
+    ] {
+        let output = server.run(&[&["token", "create"], flags].concat());
+        assert_eq!(text(&output.stderr).contains("can also join a control node"), warns, "{flags:?}");
+        let token: dhow_pki::token::JoinToken = text(&output.stdout).parse().unwrap();
+        let list = server.dhow(&["token", "list"]).split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(list.contains(&format!("EXPIRES {} {row} 20", token.id)) && !list.contains(&token.secret), "{list}");
+        server.dhow(&["token", "delete", &token.to_string()]);
+        assert!(server.try_dhow(&["token", "delete", &token.id]).unwrap_err().contains("no join token has the ID"));
+    }
+}
+
+#[test]
+fn a_node_is_deleted_replaced_and_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Member::first(dir.path());
+    let log_of = |machine: &str| dir.path().join(format!("{machine}.log"));
+    let log = |machine: &str| std::fs::read_to_string(log_of(machine)).unwrap();
+    let start = |machine: &str| {
+        let (data, token) = (dir.path().join(machine), server.dhow(&["token", "create", "--name", "n1", "--once"]));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
+        command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", "n1"]);
+        command.args(["--node-ip", &own_address(&data).to_string()]).args(ON_FULL_DISKS).arg("--data-dir").arg(data);
+        Process::start(command.stderr(File::create(log_of(machine)).unwrap())).0
+    };
+    let with_file = |name: &str, bytes: &[u8]| {
+        std::fs::write(dir.path().join(name), bytes).unwrap();
+        dir.path().join(name).to_str().unwrap().to_owned()
+    };
+    let apply = |manifest: &str| server.dhow(&["apply", "-f", &with_file("manifest.yaml", manifest.as_bytes())]);
+    let _old = start("old");
+    server.dhow(&["push", &with_file("empty.wasm", &wat::parse_str(EMPTY).unwrap()), "empty:1"]);
+    apply(CLAIM);
+    apply(&POD.replace("NAME", "first"));
+    until_contains("Succeeded", || server.dhow(&["get", "pod", "first", "-o", "jsonpath={.status.phase}"]));
+
+    server.dhow(&["delete", "node", "n1"]);
+    until_contains("this node was deleted", || log("old"));
+    assert!(server.try_dhow(&["get", "node", "n1"]).is_err(), "a running agent does not register again");
+
+    let _new = start("new");
+    apply(&POD.replace("NAME", "second"));
+    until_contains("is missing on this node", || server.dhow(&["describe", "pod", "second"]));
+
+    server.dhow(&["node", "remove", "n1"]);
+    assert!(server.try_dhow(&["get", "node", "n1"]).is_err() && server.try_dhow(&["get", "pod", "second"]).is_err());
+    until_contains("is revoked", || log("new"));
+}
