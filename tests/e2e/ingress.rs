@@ -1,8 +1,10 @@
-//! Tests an Ingress with TLS and a LoadBalancer Service, created with `kubectl` and called with `curl`.
+//! Tests an Ingress with TLS and a LoadBalancer Service, and the guards of Ingresses, with `kubectl` and `curl`.
 
-use crate::harness::{Cluster, eventually, find_kubectl, has_programs, http_get, text};
+use crate::harness::{Cluster, eventually, find_kubectl, get_once, has_programs, http_get, text};
 use serde_json::{Value as Tree, json};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+const NGINX: &str = "nginx.ingress.kubernetes.io";
 
 fn object(cluster: &Cluster, kind: &str, name: &str) -> Tree {
     serde_json::from_str(&cluster.dhow(&["get", kind, name, "-o", "json"])).unwrap()
@@ -87,4 +89,39 @@ fn an_ingress_with_tls_leads_to_the_sample() {
         (SocketAddr::new(cluster.address(), free), format!("https://kubernetes.default.svc:{free}/version"));
     let version = eventually(|| ask(&[at], &["-k"], &url));
     assert!(version.contains("gitVersion"), "{version}");
+}
+
+#[test]
+fn guards_and_the_owners_of_hosts_hold_on_a_node() {
+    let Some((kubectl, _)) = find_kubectl() else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let ports = ["--ingress-http-port", "0", "--ingress-https-port", "0"];
+    let cluster = Cluster::start_on(Ipv4Addr::LOCALHOST.into(), dir.path(), &ports);
+    let create = |namespace: &str, name: &str, rule: &str, annotation: &str| {
+        let (rule, annotation) = (format!("--rule={rule}"), format!("--annotation={NGINX}/{annotation}"));
+        let output = cluster.run(&kubectl, &["-n", namespace, "create", "ingress", name, &rule, &annotation]);
+        (output.status.success(), text(&output.stderr))
+    };
+    cluster.ok(&kubectl, &["create", "namespace", "aaa"]);
+    let (is_created, warning) = create("default", "login", "x/*=web:80", "auth-url=http://sso.test/check");
+    assert!(is_created && warning.contains("Warning:") && warning.contains("are denied"), "{warning}");
+    let (is_created, refusal) = create("aaa", "canary", "x/*=web:80", "canary=true");
+    assert!(!is_created && refusal.contains("belongs to namespace `default`"), "{refusal}");
+    assert!(create("aaa", "blog", "x/blog*=web:80", "permanent-redirect=http://blog.test/").0);
+    let at = eventually(|| {
+        let port = &object(&cluster, "ingress", "login")["status"]["loadBalancer"]["ingress"][0]["ports"][0]["port"];
+        let port = port.as_u64().ok_or_else(|| "no port yet".to_owned())?;
+        Ok(SocketAddr::new(cluster.address(), u16::try_from(port).unwrap()))
+    });
+    let expect = |path: &str, part: &str| {
+        eventually(|| get_once(at, path).and_then(|answer| if answer.contains(part) { Ok(()) } else { Err(answer) }));
+    };
+    expect("/", "this route is closed");
+    expect("/blog", "location: http://blog.test/");
+    cluster.ok(&kubectl, &["label", "namespace", "default", "dhow.dev/isolation=strict"]);
+    expect("/blog", "this route is closed");
+    eventually(|| {
+        let events = cluster.ok(&kubectl, &["-n", "aaa", "get", "events"]);
+        if events.contains("HostTaken") { Ok(()) } else { Err(events) }
+    });
 }

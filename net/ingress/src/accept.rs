@@ -50,22 +50,16 @@ pub(crate) struct Acceptor {
     pub(crate) closed: mpsc::Sender<Infallible>,
 }
 
-/// Listens on the first of these ports that the host gives.
-pub(crate) fn listen(ip: IpAddr, ports: &[u16]) -> io::Result<TcpListener> {
-    let mut refused = io::Error::other("no port to listen on");
-    for port in ports {
-        let socket = if ip.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        socket.set_reuseaddr(true)?;
-        if ip.is_ipv6() {
-            // Clients of IPv4 have a socket of their own.
-            SockRef::from(&socket).set_only_v6(true)?;
-        }
-        match socket.bind(SocketAddr::new(ip, *port)).and_then(|()| socket.listen(BACKLOG)) {
-            Ok(listener) => return Ok(listener),
-            Err(error) => refused = io::Error::new(error.kind(), format!("port {port}: {error}")),
-        }
+/// Listens on a port of the host.
+pub(crate) fn listen(ip: IpAddr, port: u16) -> io::Result<TcpListener> {
+    let socket = if ip.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    if ip.is_ipv6() {
+        // Clients of IPv4 have a socket of their own.
+        SockRef::from(&socket).set_only_v6(true)?;
     }
-    Err(refused)
+    let listener = socket.bind(SocketAddr::new(ip, port)).and_then(|()| socket.listen(BACKLOG));
+    listener.map_err(|error| io::Error::new(error.kind(), format!("port {port}: {error}")))
 }
 
 /// What a port with TLS says to its clients.

@@ -2,13 +2,15 @@
 
 use crate::body::{RequestBody, ResponseBody};
 use crate::client::Client;
+use crate::hashing::Busy;
 use crate::headers;
 use crate::mirror::send_copies;
 use crate::pages::{self, RequestTarget};
 use crate::proxied::{ProxiedRequest, TOO_LONG};
+use crate::proxy::Routing;
 use crate::upstream::AttemptTimeouts;
 use dhow_mesh::TrafficPolicy;
-use dhow_routes::{Https, Policy, Rule, Target};
+use dhow_routes::{BasicAuth, Https, Policy, Refusal, Rule, TARGET_BYTES_MAX, Target};
 use dhow_spans::{Owner, Span};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version, header};
@@ -22,6 +24,10 @@ use tokio::time::Instant;
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// How long it may take to begin a response, as with ingress-nginx.
 const HEAD_MAX: Duration = Duration::from_secs(60);
+
+const CLOSED: &str = "this route is closed because its configuration cannot be enforced\n";
+const TOO_COSTLY: &str = "the request is too long for the regular expressions of this host\n";
+const REWRITE_TOO_LONG: &str = "the rewritten address is too long\n";
 
 /// Answers one request of a client.
 pub(crate) async fn answer(client: &Client, mut request: Request<Incoming>) -> Response<ResponseBody> {
@@ -64,11 +70,20 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
         let origin = request.headers().get(header::ORIGIN)?.to_str().ok()?;
         Some((cors, cors.allowed_origin(origin)?))
     });
+    // Browsers send no password with a preflight. Only this answer is exempt: nothing reaches the backend.
     if let Some((cors, origin)) = &origin
         && request.method() == Method::OPTIONS
         && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
     {
         return pages::preflight(cors, origin.clone());
+    }
+    if let Some(auth) = &policy.auth
+        && let Some(refused) = Box::pin(authenticate(&routing, auth, request.headers())).await
+    {
+        return refused;
+    }
+    if let Some(own) = answer_here(client, &rule, &host, &request) {
+        return own;
     }
     let chosen = rule.choose(request.headers(), client.draw());
     let chosen = chosen.map(|backend| (backend, &routing.upstreams[backend.upstream]));
@@ -76,6 +91,9 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
         return pages::error(rule.missing, "the route has no service to forward to\n");
     };
     let mark = rule.affinity.as_ref().and_then(|affinity| affinity.of(request.headers())).map(str::to_owned);
+    if let Err((status, words)) = rewrite(&rule, &mut request) {
+        return pages::error(status, words);
+    }
     let upgrade = prepare(client, &rule, host, &mut request);
     backend.request.apply(request.headers_mut());
     let mut request = request.map(|body| RequestBody::new(body, policy.body_max));
@@ -113,10 +131,10 @@ fn take_host(request: &mut Request<Incoming>) -> Option<HeaderValue> {
     request.headers().get(header::HOST).cloned()
 }
 
-/// What a rule answers by itself.
+/// The answers that come before authentication.
 fn refuse(
     client: &Client,
-    routing: &crate::proxy::Routing,
+    routing: &Routing,
     rule: &Rule,
     host: &HeaderValue,
     request: &Request<Incoming>,
@@ -125,54 +143,91 @@ fn refuse(
     if let Some(answer) = &policy.challenge {
         return Some(pages::challenge(answer));
     }
+    match policy.refusal {
+        Some(Refusal::Closed) => return Some(pages::error(rule.missing, CLOSED)),
+        Some(Refusal::TooCostly) => return Some(pages::error(StatusCode::URI_TOO_LONG, TOO_COSTLY)),
+        None => {}
+    }
     if !policy.allows_client(client.addr.ip()) {
         return Some(pages::error(StatusCode::FORBIDDEN, "your address is not allowed\n"));
     }
-    let place = || {
-        let host = host.to_str().unwrap_or("");
-        let end = host.rfind(':').filter(|colon| !host[*colon..].contains(']')).unwrap_or(host.len());
-        let port = host.get(end + 1..).and_then(|port| port.parse().ok());
-        let scheme = if client.is_tls { "https" } else { "http" };
-        RequestTarget { scheme, host: &host[..end], port, uri: request.uri() }
-    };
     if policy.https == Https::Required && !client.is_tls {
-        let RequestTarget { host, port, uri, .. } = place();
+        let RequestTarget { host, port, uri, .. } = place(client, host, request);
         // Who came to another port than it named was forwarded, and will be there too.
         let is_forwarded = port.unwrap_or(80) != client.real_port;
         let port = if is_forwarded { String::new() } else { pages::shown_port("https", routing.https_port) };
         let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
         return Some(pages::moved(StatusCode::PERMANENT_REDIRECT, &format!("https://{host}{port}{path}")));
     }
-    if let Some(auth) = &policy.auth {
-        let given = request.headers().get(header::AUTHORIZATION).map_or(&b""[..], HeaderValue::as_bytes);
-        let passwords = routing.routes.passwords.get(&auth.secret);
-        // A browser asks without a password whether it may ask.
-        let is_preflight = request.method() == Method::OPTIONS && policy.cors.is_some();
-        if !is_preflight && !passwords.is_some_and(|passwords| passwords.accept(given)) {
-            return Some(pages::unauthorized(&auth.realm));
-        }
+    None
+}
+
+fn place<'a>(client: &Client, host: &'a HeaderValue, request: &'a Request<Incoming>) -> RequestTarget<'a> {
+    let host = host.to_str().unwrap_or("");
+    let end = host.rfind(':').filter(|colon| !host[*colon..].contains(']')).unwrap_or(host.len());
+    let port = host.get(end + 1..).and_then(|port| port.parse().ok());
+    let scheme = if client.is_tls { "https" } else { "http" };
+    RequestTarget { scheme, host: &host[..end], port, uri: request.uri() }
+}
+
+/// Refuses a request without the right password.
+async fn authenticate(routing: &Routing, auth: &BasicAuth, headers: &HeaderMap) -> Option<Response<ResponseBody>> {
+    let given = headers.get(header::AUTHORIZATION).map_or(&b""[..], HeaderValue::as_bytes);
+    let accepted = match routing.routes.passwords.get(&auth.secret) {
+        Some(passwords) => passwords.accept(given, &routing.hashing, &auth.secret.namespace).await,
+        None => Ok(false),
+    };
+    match accepted {
+        Ok(true) => None,
+        Ok(false) => Some(pages::unauthorized(&auth.realm)),
+        Err(Busy) => Some(pages::error(StatusCode::TOO_MANY_REQUESTS, "too many password checks are waiting\n")),
     }
+}
+
+/// The answers that an admitted client gets from the rule itself.
+fn answer_here(
+    client: &Client,
+    rule: &Rule,
+    host: &HeaderValue,
+    request: &Request<Incoming>,
+) -> Option<Response<ResponseBody>> {
+    let policy = &rule.policy;
     if let Some(redirect) = &policy.redirect {
-        return Some(pages::moved(redirect.status, &pages::location(redirect, &rule.path, place())));
+        let location = pages::location(redirect, &rule.path, place(client, host, request));
+        return Some(match location.len() > TARGET_BYTES_MAX {
+            true => pages::error(StatusCode::URI_TOO_LONG, REWRITE_TOO_LONG),
+            false => pages::moved(redirect.status, &location),
+        });
     }
     let length = request.body().size_hint().exact();
     (length > policy.body_max && policy.body_max.is_some())
         .then(|| pages::error(StatusCode::PAYLOAD_TOO_LARGE, TOO_LONG))
 }
 
+/// Sets the path that the endpoint is asked for.
+fn rewrite(rule: &Rule, request: &mut Request<Incoming>) -> Result<(), (StatusCode, &'static str)> {
+    let uri = request.uri();
+    let target = match (rule.policy.path.apply(&rule.path, uri.path()), uri.query()) {
+        (Some(path), Some(query)) => format!("{path}?{query}"),
+        (Some(path), None) => path,
+        (None, _) if uri.authority().is_some() => {
+            *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+            return Ok(());
+        }
+        (None, _) => return Ok(()),
+    };
+    if target.len() > TARGET_BYTES_MAX {
+        return Err((StatusCode::URI_TOO_LONG, REWRITE_TOO_LONG));
+    }
+    let invalid = (StatusCode::INTERNAL_SERVER_ERROR, "the rewritten path is not valid\n");
+    let target = if target.is_empty() { "/".to_owned() } else { target };
+    *request.uri_mut() = Uri::from(PathAndQuery::try_from(target).map_err(|_| invalid)?);
+    Ok(())
+}
+
 /// Makes the request the endpoint's. Gives what becomes of the connection if the protocol is changed.
 fn prepare(client: &Client, rule: &Rule, host: HeaderValue, request: &mut Request<Incoming>) -> Option<OnUpgrade> {
     let policy = &rule.policy;
-    let path = policy.path.apply(&rule.path, request.uri().path());
-    if path.is_some() || request.uri().authority().is_some() {
-        let uri = request.uri();
-        let target = match (path, uri.query()) {
-            (Some(path), Some(query)) => PathAndQuery::try_from(format!("{path}?{query}")).ok(),
-            (Some(path), None) => PathAndQuery::try_from(path).ok(),
-            (None, _) => uri.path_and_query().cloned(),
-        };
-        *request.uri_mut() = Uri::from(target.unwrap_or_else(|| PathAndQuery::from_static("/")));
-    }
     let changes = headers::strip(request.headers_mut()).filter(|_| request.version() == Version::HTTP_11);
     let upgrade = changes.is_some().then(|| hyper::upgrade::on(&mut *request));
     *request.version_mut() = Version::HTTP_11;

@@ -1,7 +1,6 @@
 //! TLS certificates and keys, selected by server name.
 
 use crate::proxy::Routing;
-use dhow_routes::Host;
 use rustls::crypto::ring::default_provider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -66,15 +65,9 @@ impl ResolvesServerCert for KeyFinder {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let name = hello.server_name().unwrap_or("").to_ascii_lowercase();
         let routing = self.routing.borrow();
-        let certificates = routing.routes.table.listeners.get(&self.port).map_or(&[][..], |port| &port.certificates);
-        let fitting = certificates.iter().filter(|(host, _)| match host {
-            // The star of a certificate stands for one part.
-            Host::Suffix(suffix) => name.strip_suffix(&**suffix).is_some_and(|first| !first.contains('.')),
-            host => host.covers(&name),
-        });
-        let keys = fitting.filter_map(|(host, secret)| Some((host, routing.routes.keys.get(secret)?)));
-        // `Exact` comes before `Suffix`, and that before `Any`.
-        let found = keys.min_by_key(|(host, _)| *host).map(|(_, key)| key.0.clone());
+        let secrets = routing.routes.table.listeners.get(&self.port).map(|port| port.certificates(&name));
+        let found = secrets.into_iter().flatten().find_map(|secret| routing.routes.keys.get(secret));
+        let found = found.map(|key| key.0.clone());
         found.or_else(|| self.unknown.as_ref().map(|key| key.0.clone()))
     }
 }

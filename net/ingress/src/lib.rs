@@ -9,6 +9,7 @@
 //! | `accept`, `client` | one listener; one client connection |
 //! | `answer` | one request, from its head to the response head |
 //! | `proxied` | forwarding to an endpoint, and retries |
+//! | `passwords`, `hashing` | basic authentication, and the threads for its hashes |
 //! | `stream` | TCP and TLS passthrough |
 //! | `upstream` | the endpoints of a Service and their idle connections |
 //! | `link`, `http1`, `http2` | one connection to an endpoint |
@@ -23,6 +24,7 @@ mod accept;
 mod answer;
 mod body;
 mod client;
+mod hashing;
 mod headers;
 mod http1;
 mod http2;

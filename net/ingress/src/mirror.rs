@@ -104,7 +104,7 @@ mod tests {
             spans: dhow_spans::Tracer::default(),
         });
         let backends = Arc::new(Backends::of_pod("10.64.0.2:80".parse().unwrap()));
-        let upstream = Arc::new(Upstream::new(backends, |addr| Arc::new(Peer::new(addr, Protocol::Http))));
+        let upstream = Arc::new(Upstream::new(backends, |addr| Arc::new(Peer::new(addr, Protocol::Http, "d".into()))));
         let minute = Duration::from_secs(60);
         let times = AttemptTimeouts { connect: minute, head: minute, silence: None, end: None };
         let mut request = Request::new(RequestBody::empty());

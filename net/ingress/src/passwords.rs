@@ -1,14 +1,19 @@
 //! Verifies passwords against `htpasswd` hashes.
 
+use crate::hashing::{Busy, Hashing};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dhow_routes::{BCRYPT_COST_MAX, bcrypt_cost};
 use parking_lot::RwLock;
 use ring::digest;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Credentials that were right are remembered, since some hashes take a tenth of a second on purpose. When there are more, all are
 /// forgotten.
 const KNOWN_MAX: usize = 1024;
+/// The longest password for Apache's hash, which reads it some thousand times. `htpasswd` takes no longer one.
+const APR1_BYTES_MAX: usize = 255;
 
 /// Users and the hashes of their passwords.
 #[derive(Debug, Default)]
@@ -33,23 +38,35 @@ impl Passwords {
         }
     }
 
-    /// Whether an `Authorization` header is right.
-    pub(crate) fn accept(&self, header: &[u8]) -> bool {
+    /// Describes the users who cannot log in because their hash is too expensive, if there are any.
+    pub fn fault(&self) -> Option<String> {
+        let count = self.users.values().filter(|hash| bcrypt_cost(hash) > Some(BCRYPT_COST_MAX)).count();
+        (count > 0).then(|| format!("users with a bcrypt cost above {BCRYPT_COST_MAX} are denied ({count} of them)"))
+    }
+
+    /// Whether an `Authorization` header is right. The work is charged to `namespace`.
+    pub(crate) async fn accept(
+        self: &Arc<Self>,
+        header: &[u8],
+        hashing: &Hashing,
+        namespace: &Arc<str>,
+    ) -> Result<bool, Busy> {
         let mut mark = [0; 32];
         mark.copy_from_slice(digest::digest(&digest::SHA256, header).as_ref());
         if self.known.read().contains(&mark) {
-            return true;
+            return Ok(true);
         }
-        let Some(encoded) = std::str::from_utf8(header).ok().and_then(|header| header.split_once(' ')) else {
-            return false;
+        let Some((user, password)) = credentials(header).filter(|(user, _)| self.users.contains_key(user)) else {
+            return Ok(false);
         };
-        let decoded = STANDARD.decode(encoded.1.trim()).ok().filter(|_| encoded.0.eq_ignore_ascii_case("basic"));
-        let Some((user, password)) =
-            decoded.as_deref().and_then(|text| std::str::from_utf8(text).ok()).and_then(|text| text.split_once(':'))
-        else {
-            return false;
-        };
-        let is_right = self.users.get(user).is_some_and(|hash| is_hash_of(hash, password));
+        let this = self.clone();
+        hashing.run(namespace, move || this.verify(mark, &this.users[&user], &password)).await
+    }
+
+    fn verify(&self, mark: [u8; 32], hash: &str, password: &str) -> bool {
+        // A browser sends several requests at once, of which only the first needs the hash.
+        let is_known = self.known.read().contains(&mark);
+        let is_right = is_known || is_hash_of(hash, password);
         if is_right {
             let mut known = self.known.write();
             if known.len() >= KNOWN_MAX {
@@ -61,17 +78,26 @@ impl Passwords {
     }
 }
 
-/// Whether a hash can be compared here.
-pub(crate) fn is_hash_of(hash: &str, password: &str) -> bool {
+/// The user and the password of an `Authorization` header.
+fn credentials(header: &[u8]) -> Option<(String, String)> {
+    let (scheme, encoded) = std::str::from_utf8(header).ok()?.split_once(' ')?;
+    let decoded = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let (user, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
+    Some((user.to_owned(), password.to_owned()))
+}
+
+/// Whether a hash can be compared here, and is that of the password.
+fn is_hash_of(hash: &str, password: &str) -> bool {
     let same = |one: &[u8], other: &[u8]| {
         one.len() == other.len() && one.iter().zip(other).fold(0, |all, (one, other)| all | (one ^ other)) == 0
     };
     if let Some(rest) = hash.strip_prefix("$apr1$") {
         let salt = rest.split('$').next().unwrap_or("");
-        return same(hash.as_bytes(), apr1(password.as_bytes(), salt.as_bytes()).as_bytes());
+        return password.len() <= APR1_BYTES_MAX
+            && same(hash.as_bytes(), apr1(password.as_bytes(), salt.as_bytes()).as_bytes());
     }
-    if ["$2y$", "$2a$", "$2b$"].iter().any(|kind| hash.starts_with(kind)) {
-        return bcrypt::verify(password, hash).unwrap_or(false);
+    if let Some(cost) = bcrypt_cost(hash) {
+        return cost <= BCRYPT_COST_MAX && bcrypt::verify(password, hash).unwrap_or(false);
     }
     if let Some(encoded) = hash.strip_prefix("{SHA}") {
         let made = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, password.as_bytes());
@@ -137,9 +163,20 @@ mod tests {
         }
     }
 
+    /// Computing the hash would take days.
     #[test]
-    fn a_header_is_right_or_not() {
-        let passwords = Passwords::from_file("# comment\nann:{PLAIN}a:b\n");
+    fn an_expensive_hash_is_reported_and_never_computed() {
+        let hash = "$2y$31$c4WoMPo3SXsafkva.HHa6uXQZWr7oboPiC2bT/r7q1BB8I2s0BRqC";
+        assert!(!is_hash_of(hash, "myPassword"));
+        assert!(Passwords::from_file(&format!("ann:{hash}")).fault().unwrap().contains("cost above 14"));
+        assert_eq!(Passwords::from_file(&format!("ann:{}", hash.replace("$31$", "$14$"))).fault(), None);
+        let long = "x".repeat(APR1_BYTES_MAX + 1);
+        assert!(!is_hash_of(&apr1(long.as_bytes(), b"salt"), &long));
+    }
+
+    #[tokio::test]
+    async fn a_header_is_right_or_not() {
+        let passwords = Arc::new(Passwords::from_file("# comment\nann:{PLAIN}a:b\n"));
         for (header, is_right) in [
             ("Basic YW5uOmE6Yg==", true),
             ("basic YW5uOmE6Yg==", true),
@@ -148,7 +185,11 @@ mod tests {
             ("Basic", false),
             ("", false),
         ] {
-            assert_eq!(passwords.accept(header.as_bytes()), is_right, "{header}");
+            assert_eq!(
+                passwords.accept(header.as_bytes(), &Hashing::default(), &"a".into()).await,
+                Ok(is_right),
+                "{header}"
+            );
         }
     }
 }

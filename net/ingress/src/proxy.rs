@@ -1,6 +1,7 @@
 //! Reconciles the proxy's listeners and routes with the desired state.
 
 use crate::accept::{self, Acceptor};
+use crate::hashing::Hashing;
 use crate::keys::Key;
 use crate::mirror::Copies;
 use crate::passwords::Passwords;
@@ -34,6 +35,8 @@ const GATHER: Duration = Duration::from_millis(10);
 const STOP_MAX: Duration = Duration::from_secs(3);
 /// What is added to a port that needs rights which the process has not: 80 becomes 8080, 443 becomes 8443.
 const UNPRIVILEGED: u16 = 8000;
+/// The ports for which Ingresses and Gateways come before Services.
+const WEB_PORTS: [u16; 2] = [80, 443];
 
 /// Where the proxy listens.
 #[derive(Clone, Debug)]
@@ -80,6 +83,8 @@ pub(crate) struct Routing {
     pub(crate) upstreams: Vec<Arc<Upstream>>,
     /// By which port clients come by https.
     pub(crate) https_port: u16,
+    /// The same for all versions of the routes.
+    pub(crate) hashing: Arc<Hashing>,
 }
 
 impl Routing {
@@ -188,7 +193,7 @@ struct Keeper {
     opened: watch::Sender<BTreeMap<u16, Event>>,
     routing: watch::Sender<Arc<Routing>>,
     /// The endpoints that some upstream has.
-    peers: BTreeMap<(SocketAddr, Protocol), Weak<Peer>>,
+    peers: BTreeMap<(SocketAddr, Protocol, Arc<str>), Weak<Peer>>,
     /// What tells the clients of an open port to go; dropping it does, too.
     doors: BTreeMap<u16, Opened>,
     /// The endpoints of services that are not there.
@@ -230,7 +235,7 @@ impl Keeper {
             changes.borrow_and_update();
             let routes = self.wanted.borrow_and_update().clone();
             self.close_unwanted(&routes).await;
-            let events = self.open_wanted(&routes);
+            let events = self.open_wanted(&routes).await;
             self.route(routes);
             // Not before: whoever hears of a port may come at once.
             let is_whole = self.tell(events);
@@ -269,19 +274,27 @@ impl Keeper {
         let unwanted: Vec<u16> =
             self.doors.keys().filter(|port| !routes.table.listeners.contains_key(port)).copied().collect();
         for port in unwanted {
-            if let Some(mut acceptor) = self.doors.remove(&port) {
-                acceptor.leave.send_replace(true);
-                let None = acceptor.closed.recv().await;
-            }
+            self.close(port).await;
+        }
+    }
+
+    async fn close(&mut self, port: u16) {
+        if let Some(mut acceptor) = self.doors.remove(&port) {
+            acceptor.leave.send_replace(true);
+            let None = acceptor.closed.recv().await;
         }
     }
 
     /// Opens what is wanted and not open.
-    fn open_wanted(&mut self, routes: &Routes) -> BTreeMap<u16, Event> {
+    async fn open_wanted(&mut self, routes: &Routes) -> BTreeMap<u16, Event> {
         let listeners = &routes.table.listeners;
         let mut events = BTreeMap::new();
         for port in listeners.keys() {
-            let event = match self.doors.remove(port).map_or_else(|| self.open(*port), Ok) {
+            let opened = match self.doors.remove(port) {
+                Some(opened) => Ok(opened),
+                None => self.open(*port).await,
+            };
+            let event = match opened {
                 Ok(mut opened) => {
                     self.open_second(*port, &mut opened);
                     let event = opened.event();
@@ -307,14 +320,14 @@ impl Keeper {
     }
 
     /// Opens a port on the first address.
-    fn open(&mut self, port: u16) -> io::Result<Opened> {
+    async fn open(&mut self, port: u16) -> io::Result<Opened> {
         let candidates = match self.config.ports.get(&port) {
             Some(chosen) => vec![*chosen],
             None if port < 1024 => vec![port, port + UNPRIVILEGED],
             None => vec![port],
         };
         let ips = self.config.ips.first.into();
-        let listener = accept::listen(self.config.ips.first, &candidates)?;
+        let listener = self.listen(port, &candidates).await?;
         let real = listener.local_addr()?.port();
         let tls = accept::tls(self.routing.subscribe(), port)?;
         let (leave, (closes, closed)) = (watch::Sender::new(false), mpsc::channel(1));
@@ -324,11 +337,33 @@ impl Keeper {
         Ok(opened)
     }
 
+    /// Listens on the first candidate that the host gives. For HTTP and HTTPS, a Service or another listener that has
+    /// it must give way.
+    async fn listen(&mut self, port: u16, candidates: &[u16]) -> io::Result<TcpListener> {
+        let mut result = Err(io::Error::other("no port to listen on"));
+        for real in candidates {
+            let mut vacant = None;
+            if WEB_PORTS.contains(&port) {
+                let mut others = self.doors.iter().filter(|(other, _)| !WEB_PORTS.contains(other));
+                if let Some(other) = others.find(|(_, opened)| opened.real == *real).map(|(other, _)| *other) {
+                    self.close(other).await;
+                }
+                vacant = self.switch.vacate_port(self.config.ips, *real).await;
+            }
+            result = accept::listen(self.config.ips.first, *real);
+            drop(vacant);
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
     /// Opens a port on the second address too, unless somebody else has it there now.
     fn open_second(&mut self, port: u16, opened: &mut Opened) {
         let missing = self.config.ips.second.filter(|_| opened.ips.second.is_none());
         let Some((ip, closes)) = missing.zip(opened.closes.upgrade()) else { return };
-        match accept::listen(ip, &[opened.real]) {
+        match accept::listen(ip, opened.real) {
             Ok(listener) => {
                 opened.ips.second = Some(ip);
                 self.serve(port, opened, listener, closes);
@@ -386,19 +421,24 @@ impl Keeper {
                     Protocol::Declared => protocol.map_or(Protocol::Http, |name| Protocol::declared(&name)),
                     protocol => protocol,
                 };
-                Arc::new(Upstream::new(backends, |addr| self.peer(addr, protocol)))
+                Arc::new(Upstream::new(backends, |addr| self.peer(addr, protocol, &wanted.service.namespace)))
             })
             .collect();
         if changed {
-            self.routing.send_replace(Arc::new(Routing { routes, upstreams, https_port }));
+            self.routing.send_replace(Arc::new(Routing {
+                routes,
+                upstreams,
+                https_port,
+                hashing: old.hashing.clone(),
+            }));
             self.peers.retain(|_, peer| peer.strong_count() > 0);
         }
     }
 
-    fn peer(&mut self, addr: SocketAddr, protocol: Protocol) -> Arc<Peer> {
-        let slot = self.peers.entry((addr, protocol)).or_default();
+    fn peer(&mut self, addr: SocketAddr, protocol: Protocol, namespace: &Arc<str>) -> Arc<Peer> {
+        let slot = self.peers.entry((addr, protocol, namespace.clone())).or_default();
         slot.upgrade().unwrap_or_else(|| {
-            let peer = Arc::new(Peer::new(addr, protocol));
+            let peer = Arc::new(Peer::new(addr, protocol, namespace.clone()));
             *slot = Arc::downgrade(&peer);
             peer
         })

@@ -60,7 +60,11 @@ pub(crate) async fn pass_on(arrival: &ClientOrigin, mut socket: TcpStream, host:
             continue;
         };
         let addr = chosen.peer.addr();
-        match timeout(CONNECT_MAX, arrival.switch.dial_for_client(addr)).await {
+        let dial = async {
+            chosen.peer.check_namespace(&arrival.switch).await?;
+            arrival.switch.dial_for_client(addr).await
+        };
+        match timeout(CONNECT_MAX, dial).await {
             Ok(Ok(stream)) => {
                 arrival.switch.note_connection(&upstream.backends, addr);
                 drop(vigil);

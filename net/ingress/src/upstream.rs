@@ -10,6 +10,7 @@ use dhow_routes::Protocol;
 use dhow_switch::{NetError, Switch};
 use dhow_types::Rng;
 use http::{Request, Response, Uri, Version, header, uri};
+use parking_lot::Mutex;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,6 +24,9 @@ const FREE_MAX: usize = 256;
 const FREE_TIME_MAX: Duration = Duration::from_secs(4);
 /// Handles of connections of HTTP/2 that are kept for an endpoint.
 const SHARED_MAX: usize = 16;
+/// How long it is remembered that an endpoint is in its Service's namespace. An address rests for longer before another
+/// Pod gets it.
+const CHECKED_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A port of a service, as a table of routes refers to it.
 pub(crate) struct Upstream {
@@ -31,10 +35,14 @@ pub(crate) struct Upstream {
     peers: Vec<Arc<Peer>>,
 }
 
-/// One endpoint. All services that have it share it.
+/// One endpoint. All Services of one namespace that have it share it.
 pub(crate) struct Peer {
     addr: SocketAddr,
     protocol: Protocol,
+    /// The namespace of these Services.
+    namespace: Arc<str>,
+    /// When the address was last found to be in that namespace.
+    checked: Mutex<Option<Instant>>,
     /// What stands for it in cookies.
     pub(crate) mark: String,
     free: ArrayQueue<Box<Http1>>,
@@ -115,7 +123,7 @@ impl Upstream {
 }
 
 impl Peer {
-    pub(crate) fn new(addr: SocketAddr, protocol: Protocol) -> Self {
+    pub(crate) fn new(addr: SocketAddr, protocol: Protocol, namespace: Arc<str>) -> Self {
         let ip = match addr.ip() {
             IpAddr::V4(ip) => u128::from(ip.to_bits()),
             IpAddr::V6(ip) => ip.to_bits(),
@@ -125,6 +133,8 @@ impl Peer {
         Self {
             addr,
             protocol,
+            namespace,
+            checked: Mutex::new(None),
             mark: format!("{mark:016x}"),
             free: ArrayQueue::new(FREE_MAX),
             shared: ArrayQueue::new(SHARED_MAX),
@@ -212,7 +222,22 @@ impl SelectedEndpoint<'_> {
 }
 
 impl Peer {
+    /// Refuses an address of another namespace. The proxy passes every network policy, so a hand-written EndpointSlice
+    /// would otherwise expose any Pod.
+    pub(crate) async fn check_namespace(&self, switch: &Switch) -> Result<(), NetError> {
+        if self.checked.lock().is_some_and(|at| at.elapsed() < CHECKED_TIME_MAX) {
+            return Ok(());
+        }
+        match switch.namespace_at(self.addr).await {
+            Some(namespace) if *namespace != *self.namespace => return Err(NetError::Denied),
+            Some(_) => *self.checked.lock() = Some(Instant::now()),
+            None => {}
+        }
+        Ok(())
+    }
+
     async fn connect(&self, switch: &Switch, host: &str) -> Result<Link, NetError> {
+        self.check_namespace(switch).await?;
         let stream = switch.dial_for_ingress(self.addr).await?;
         match self.protocol {
             Protocol::Https => Link::secure(stream, host).await.map_err(|error| {

@@ -21,6 +21,7 @@ mod host_stream;
 mod listener;
 mod loopback;
 mod node_ports;
+mod owner;
 mod pipe;
 mod pod;
 mod pod_dns;
@@ -37,7 +38,8 @@ pub use error::{NetError, ReadError, Reset};
 pub use held::{ServiceWatch, Waiting};
 pub use listener::Listener;
 pub use node_ports::{
-    HostPort, HostPortEvent, HostPorts, NodePort, NodePortEvent, NodePorts, close_on_drop, listen, reset_on_drop,
+    HostPort, HostPortEvent, HostPorts, NodePort, NodePortEvent, NodePorts, VacantPort, close_on_drop, listen,
+    reset_on_drop,
 };
 pub use pod::{Bound, PodIdentity, PodNet, Traffic};
 pub use pod_dns::{DnsPolicy, PodDns};

@@ -1,5 +1,6 @@
 //! Node ports: host sockets, reconciled with the Service tables.
 
+mod handover;
 mod pod_ports;
 mod tcp;
 mod udp;
@@ -15,6 +16,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::Instant;
 
+pub(crate) use handover::PortKeeper;
+pub use handover::VacantPort;
 pub(crate) use pod_ports::OpenPorts;
 pub use pod_ports::{HostPort, HostPortEvent, HostPorts};
 pub use tcp::{close_on_drop, listen, reset_on_drop};
@@ -86,6 +89,7 @@ impl NodePorts {
         let (stop, stopped) = watch::channel(false);
         let (numbers, known) = watch::channel(BTreeMap::new());
         let keeper = Keeper {
+            requests: switch.port_keeper().connect(),
             switch: switch.clone(),
             host_ips: host_ips.into(),
             events,
@@ -128,6 +132,7 @@ impl Drop for NodePorts {
 /// The one owner of all node ports.
 struct Keeper {
     switch: Switch,
+    requests: mpsc::Receiver<handover::Request>,
     host_ips: IpPair,
     events: mpsc::Sender<NodePortEvent>,
     /// Each with its number on this host, and a task for each socket.
@@ -152,6 +157,7 @@ impl Keeper {
             let (has_both, has_fronts) = (self.open_second(), self.adjust_fronts());
             tokio::select! {
                 _ = stopped.changed() => break,
+                Some(request) = self.requests.recv() => self.vacate(request).await,
                 changed = changes.changed() => {
                     if changed.is_err() { break }
                     tokio::time::sleep(GATHER).await;

@@ -6,7 +6,7 @@ use crate::egress::{Egress, is_open};
 use crate::error::NetError;
 use crate::held::{Held, Waiting};
 use crate::loopback::Loopback;
-use crate::node_ports::{NodePort, OpenPorts, UdpGate};
+use crate::node_ports::{NodePort, OpenPorts, PortKeeper, UdpGate};
 use crate::pod::{Pod, PodIdentity, PodNet};
 use crate::pod_dns::Question;
 use crate::policy::{Contact, PolicyCache};
@@ -118,6 +118,7 @@ struct Inner {
     began: Instant,
     node_port: AtomicU16,
     holds_web_ports: AtomicBool,
+    port_keeper: PortKeeper,
     udp_gate: UdpGate,
     open_ports: OpenPorts,
     resolver: Resolver,
@@ -157,6 +158,7 @@ impl Switch {
             began: Instant::now(),
             node_port: AtomicU16::new(0),
             holds_web_ports: AtomicBool::new(false),
+            port_keeper: PortKeeper::default(),
             udp_gate: UdpGate::new(),
             open_ports: OpenPorts::default(),
             resolver,
@@ -546,6 +548,10 @@ impl Switch {
 
     pub(crate) fn holds_web_ports(&self) -> bool {
         self.0.holds_web_ports.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn port_keeper(&self) -> &PortKeeper {
+        &self.0.port_keeper
     }
 
     pub(crate) fn udp_gate(&self) -> &UdpGate {

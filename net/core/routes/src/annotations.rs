@@ -1,8 +1,11 @@
 //! Parses the ingress-nginx annotations, which configure features that Ingress has no fields for.
 
+use crate::guards::{self, Closes};
+use crate::pattern::{Extent, PatternError, Patterns};
 use crate::policy::HeaderEdits;
 use crate::{
-    Affinity, Backend, BasicAuth, Canary, Cors, ObjectName, Path, PathRewrite, Policy, Problem, Protocol, Redirect,
+    Affinity, Backend, BasicAuth, Canary, Cors, CorsDialect, ObjectName, Path, PathRewrite, Policy, Problem, Protocol,
+    Redirect, Refusal,
 };
 use dhow_api::{Tree, meta};
 use dhow_net_types::{Cidr, RETRIES_MAX, RetryRule};
@@ -17,6 +20,9 @@ const CORS_HEADERS: &str =
 const CORS_SECONDS: u64 = 1_728_000;
 /// The longest time that an annotation may ask for: a week.
 const SECONDS_MAX: u64 = 604_800;
+/// Variables in a rewrite or redirect. Each can repeat the request's path, and agents of earlier releases do not limit
+/// the result, so admission refuses more.
+const VARIABLES_MAX: usize = 64;
 
 /// They say how nginx does its work. Here it is done without being told, so nobody misses them.
 const NEEDLESS: &[&str] = &[
@@ -48,6 +54,9 @@ pub(crate) struct Annotations {
     pub(crate) canary: Option<Canary<()>>,
     pub(crate) forces_https: bool,
     pub(crate) redirects_to_https: bool,
+    pub(crate) closes: Closes,
+    /// The size of the annotations, which every route of the Ingress has a copy of.
+    pub(crate) bytes: usize,
     has_patterns: bool,
 }
 
@@ -78,20 +87,25 @@ impl Annotations {
         let canary = Canary { backend: Backend::new((), 0), header: None, cookie: None, total: 100 };
         all.canary = Some(canary);
         let given = meta::annotations(tree).filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.trim())));
+        let client_check = meta::annotation(tree, &format!("{PREFIX}auth-tls-verify-client")).unwrap_or("").trim();
         for (name, value) in given {
             let understood = all.take(&mut parts, name, value).or_else(|| parts.take(name, value));
-            match understood {
-                Some(true) => {}
-                Some(false) => {
-                    let words = format!("annotation `{PREFIX}{name}`: invalid value `{value}` is ignored");
-                    problems.push(Problem::new("InvalidAnnotation", words));
-                }
-                None if NEEDLESS.contains(&name) => {}
-                None => {
-                    let words = format!("annotation `{PREFIX}{name}` is not supported and is ignored");
-                    problems.push(Problem::new("UnsupportedAnnotation", words));
-                }
+            let closes = match understood {
+                None => guards::closes(name, value, client_check),
+                // Skipping an entry would admit the clients that it was meant for.
+                Some(false) if name == "denylist-source-range" => Closes::Paths,
+                Some(_) => Closes::Nothing,
+            };
+            all.closes = all.closes.max(closes);
+            all.bytes += understood.map_or(0, |_| value.len());
+            // Closed routes are reported first, because only some problems are shown.
+            let at = if closes == Closes::Nothing { problems.len() } else { 0 };
+            if let Some(problem) = problem((name, value), understood, closes) {
+                problems.insert(at, problem);
             }
+        }
+        if all.closes != Closes::Nothing {
+            all.policy.refusal = Some(Refusal::Closed);
         }
         all.join(parts, tree, problems);
         all
@@ -149,11 +163,7 @@ impl Annotations {
     fn join(&mut self, parts: Parts, tree: &Tree, problems: &mut Vec<Problem>) {
         let Parts { cors, is_cors, redirect, redirect_code, .. } = &parts;
         if *is_cors {
-            let mut cors = cors.clone().unwrap_or_else(default_cors);
-            if cors.origins.is_empty() {
-                cors.origins.push("*".to_owned());
-            }
-            self.policy.cors = Some(cors);
+            self.policy.cors = Some(cors.clone().unwrap_or_else(default_cors));
         }
         if let Some((location, status)) = redirect.clone() {
             self.policy.redirect = Some(Redirect {
@@ -166,7 +176,11 @@ impl Annotations {
             });
         }
         match parts.auth_type.as_str() {
-            "" => {}
+            "" if parts.auth_secret.is_empty() => {}
+            "" => {
+                let words = format!("annotation `{PREFIX}auth-secret` has no effect without `auth-type: basic`");
+                problems.push(Problem::new("InvalidAnnotation", words));
+            }
             "basic" if !parts.auth_secret.is_empty() => {
                 let secret = match parts.auth_secret.split_once('/') {
                     // A Secret of another namespace is not the Ingress' to use.
@@ -215,14 +229,43 @@ impl Annotations {
         }
     }
 
-    /// The path that an Ingress asks for; `None` if its pattern is malformed.
-    pub(crate) fn path(&self, kind: &str, text: &str) -> Option<Path> {
-        let is_pattern = self.has_patterns && text.contains(['(', ')', '[', ']', '*', '+', '?', '|', '^', '$', '\\']);
-        match kind {
-            _ if is_pattern => Path::pattern(text),
-            "Exact" => Some(Path::Exact(text.to_owned())),
-            _ => Some(Path::prefix(text)),
+    /// Drops everything of variable size. A guard is replaced with a refusal.
+    pub(crate) fn reduce(&mut self) {
+        self.policy = Policy { refusal: self.policy.is_guarded().then_some(Refusal::Closed), ..Policy::default() };
+        self.affinity = None;
+        if let Some(canary) = &mut self.canary {
+            (canary.header, canary.cookie) = (None, None);
         }
+    }
+
+    /// The path that an Ingress asks for.
+    pub(crate) fn path(&self, kind: &str, text: &str, patterns: &mut Patterns) -> Result<Path, PatternError> {
+        let is_pattern = self.has_patterns && text.contains(['(', ')', '[', ']', '*', '+', '?', '|', '^', '$', '\\']);
+        Ok(match kind {
+            _ if is_pattern => Path::Pattern { text: text.to_owned(), pattern: patterns.read(text, Extent::Start)? },
+            "Exact" => Path::Exact(text.to_owned()),
+            _ => Path::prefix(text),
+        })
+    }
+}
+
+/// The problem with one annotation. `understood` is `None` if its name is not known.
+fn problem((name, value): (&str, &str), understood: Option<bool>, closes: Closes) -> Option<Problem> {
+    let subject = format!("annotation `{PREFIX}{name}`");
+    let effect = match closes {
+        Closes::Nothing => "is ignored",
+        Closes::Paths => "cannot be enforced: all requests to this Ingress are denied",
+        Closes::Hosts => "cannot be enforced: all requests to this Ingress and its hosts are denied",
+    };
+    let is_template = matches!(name, "rewrite-target" | "permanent-redirect" | "temporal-redirect");
+    match understood {
+        Some(true) if is_template && value.matches('$').count() > VARIABLES_MAX => {
+            Some(Problem::refusal("InvalidAnnotation", format!("{subject} has more than {VARIABLES_MAX} variables")))
+        }
+        Some(true) => None,
+        Some(false) => Some(Problem::new("InvalidAnnotation", format!("{subject}: invalid value `{value}` {effect}"))),
+        None if closes == Closes::Nothing && NEEDLESS.contains(&name) => None,
+        None => Some(Problem::new("UnsupportedAnnotation", format!("{subject} is not supported and {effect}"))),
     }
 }
 
@@ -316,25 +359,34 @@ fn take_retry(retry: &mut RetryRule, name: &str, value: &str) -> Option<bool> {
 
 fn default_cors() -> Cors {
     Cors {
-        origins: Vec::new(),
+        origins: vec!["*".to_owned()],
         methods: CORS_METHODS.to_owned(),
         headers: CORS_HEADERS.to_owned(),
         expose: String::new(),
         credentials: true,
         max_age: CORS_SECONDS,
+        dialect: CorsDialect::Nginx,
     }
 }
 
 fn take_cors(cors: &mut Cors, name: &str, value: &str) -> Option<bool> {
     let is_header = HeaderValue::from_str(value).is_ok();
     match name {
+        "allow-origin" if value.is_empty() => {}
         "allow-origin" => {
-            cors.origins = value.split(',').map(|origin| origin.trim().to_owned()).filter(|o| !o.is_empty()).collect();
+            // A star anywhere else, as in `https://*`, would let every site read responses with cookies.
+            let is_valid = |origin: &&str| *origin == "*" || !origin.replacen("://*.", "", 1).contains('*');
+            let given = value.split(',').map(str::trim).filter(|origin| !origin.is_empty());
+            cors.origins = given.clone().filter(is_valid).map(str::to_owned).collect();
+            return Some(cors.origins.len() == given.count());
         }
         "allow-methods" if is_header => cors.methods = value.to_owned(),
         "allow-headers" if is_header => cors.headers = value.to_owned(),
         "expose-headers" if is_header => cors.expose = value.to_owned(),
-        "allow-credentials" => return truth(value, &mut cors.credentials),
+        "allow-credentials" => {
+            cors.credentials = false;
+            return truth(value, &mut cors.credentials);
+        }
         "max-age" => return number(value, &mut cors.max_age),
         "allow-methods" | "allow-headers" | "expose-headers" => return Some(false),
         _ => return None,
@@ -343,7 +395,12 @@ fn take_cors(cors: &mut Cors, name: &str, value: &str) -> Option<bool> {
 }
 
 fn truth(value: &str, into: &mut bool) -> Option<bool> {
-    number(value, into)
+    match value {
+        "true" | "True" | "TRUE" | "t" | "T" | "1" => *into = true,
+        "false" | "False" | "FALSE" | "f" | "F" | "0" => *into = false,
+        _ => return Some(false),
+    }
+    Some(true)
 }
 
 fn number<T: std::str::FromStr>(value: &str, into: &mut T) -> Option<bool> {

@@ -1,21 +1,23 @@
 //! Merges the routes of all objects into one table.
 
-use crate::{Canary, Draft, Host, Listener, ObjectName, Rule, Table, Upstream};
-use dhow_types::Time;
-use std::collections::BTreeMap;
+use crate::owners::Usage;
+use crate::{Canary, Claim, Draft, Host, Listener, ObjectName, Owners, Rule, Table, Upstream};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Takes drafts in any order.
 #[derive(Debug, Default)]
 pub struct Builder {
     drafts: Vec<(u16, Draft)>,
-    canaries: Vec<(u16, Draft)>,
+    /// By port, namespace, host and path: a canary only joins a route of its own namespace.
+    canaries: BTreeMap<(u16, Arc<str>, Claim), Vec<Canary<Upstream>>>,
     streams: Vec<(u16, Draft)>,
     listeners: BTreeMap<u16, Listener>,
+    owners: Arc<Owners>,
 }
 
 /// A route that another object has already.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Clash {
     /// Whose route does not count.
     pub loser: ObjectName,
@@ -28,6 +30,11 @@ pub struct Clash {
 }
 
 impl Builder {
+    /// Starts a table whose hosts have these owners.
+    pub fn new(owners: Arc<Owners>) -> Self {
+        Self { owners, ..Self::default() }
+    }
+
     /// Opens a port.
     pub fn listen(&mut self, port: u16, is_tls: bool) -> &mut Listener {
         let listener = self.listeners.entry(port).or_default();
@@ -37,9 +44,17 @@ impl Builder {
 
     /// Adds a route behind some ports. One with canaries and no backends is for the route of the same host and path.
     pub fn add(&mut self, ports: &[u16], draft: &Draft) {
-        let is_canary = draft.rule.backends.is_empty() && !draft.rule.canaries.is_empty();
-        let list = if is_canary { &mut self.canaries } else { &mut self.drafts };
-        list.extend(ports.iter().map(|port| (*port, draft.clone())));
+        if self.owners.check(&draft.host, draft.user(), Usage::Path).is_err() {
+            return;
+        }
+        for port in ports {
+            if draft.rule.backends.is_empty() && !draft.rule.canaries.is_empty() {
+                let key = (*port, draft.rule.origin.namespace.clone(), Claim::of(draft));
+                self.canaries.entry(key).or_default().extend(draft.rule.canaries.iter().cloned());
+            } else {
+                self.drafts.push((*port, draft.clone()));
+            }
+        }
     }
 
     /// Adds a route for whole connections behind a port.
@@ -49,9 +64,10 @@ impl Builder {
 
     /// The table, and the routes that others have already.
     pub fn build(self) -> (Table, Vec<Clash>) {
-        let Builder { mut drafts, canaries, mut streams, listeners } = self;
-        let age = |(_, draft): &(u16, Draft)| -> (bool, Time, ObjectName) {
-            (draft.is_default, draft.created, draft.rule.origin.clone())
+        let Builder { mut drafts, mut canaries, mut streams, listeners, owners } = self;
+        // A route that is attached to an open and a closed listener for the same host is closed.
+        let age = |(_, draft): &(u16, Draft)| {
+            (draft.is_default, draft.created, draft.rule.origin.clone(), draft.rule.policy.refusal.is_none())
         };
         drafts.sort_by_cached_key(age);
         streams.sort_by_cached_key(age);
@@ -61,40 +77,40 @@ impl Builder {
             let next = places.len();
             *places.entry(upstream).or_insert(next)
         };
-        let mut clashes: Vec<Clash> = Vec::new();
-        let mut owners: BTreeMap<(u16, Host, String), ObjectName> = BTreeMap::new();
+        let mut clashes = BTreeSet::new();
+        let mut winners: BTreeMap<(u16, Claim), ObjectName> = BTreeMap::new();
         for (port, mut draft) in drafts {
+            let (claim, origin) = (Claim::of(&draft), draft.rule.origin.clone());
             if draft.rule.conditions.is_empty() {
-                let kind = std::mem::discriminant(&draft.rule.path);
-                let key = (port, draft.host.clone(), format!("{kind:?} {}", draft.rule.path.text()));
-                let origin = draft.rule.origin.clone();
-                if let Some(winner) = owners.insert(key.clone(), origin.clone()) {
-                    owners.insert(key, winner.clone());
-                    let path = draft.rule.path.text().to_owned();
-                    let clash = Clash { loser: origin, winner, host: draft.host, path };
-                    // Within one object, or for a default, the first is meant; and once is enough for all ports.
-                    if clash.loser != clash.winner && !draft.is_default && !clashes.contains(&clash) {
-                        clashes.push(clash);
+                let key = (port, claim.clone());
+                if let Some(winner) = winners.get(&key) {
+                    // Within one object, or for a default, the first is meant.
+                    if origin != *winner && !draft.is_default {
+                        let (winner, Claim { host, path }) = (winner.clone(), claim);
+                        clashes.insert(Clash { loser: origin, winner, host, path: path.1 });
                     }
                     continue;
                 }
-            }
-            for (_, canary) in canaries.iter().filter(|(other, canary)| {
-                *other == port && canary.host == draft.host && canary.rule.path.is_same(&draft.rule.path)
-            }) {
-                draft.rule.canaries.extend(canary.rule.canaries.iter().cloned());
+                winners.insert(key, origin.clone());
+                draft.rule.canaries.extend(canaries.remove(&(port, origin.namespace, claim)).unwrap_or_default());
             }
             let rule = Arc::new(placed(draft.rule, &mut place));
-            table.listeners.entry(port).or_default().insert(&draft.host, draft.one_label, rule);
+            table.listeners.entry(port).or_default().insert(&draft.host, draft.one_label, draft.gateway, rule);
         }
         for (port, draft) in streams {
             let rule = Arc::new(placed(draft.rule, &mut place));
-            table.listeners.entry(port).or_default().streams().insert(&draft.host, draft.one_label, rule);
+            table.listeners.entry(port).or_default().streams().insert(
+                &draft.host,
+                draft.one_label,
+                draft.gateway,
+                rule,
+            );
         }
+        table.listeners.values_mut().for_each(|listener| listener.owners = owners.clone());
         let mut upstreams: Vec<(usize, Upstream)> = places.into_iter().map(|(upstream, at)| (at, upstream)).collect();
         upstreams.sort_unstable_by_key(|(at, _)| *at);
         table.upstreams = upstreams.into_iter().map(|(_, upstream)| upstream).collect();
-        (table, clashes)
+        (table, clashes.into_iter().collect())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Request matching beyond host and path.
 
+use crate::pattern::{Pattern, Work};
 use http::{HeaderMap, HeaderName, Method};
 use percent_encoding::percent_decode_str;
-use regex_lite::Regex;
 use std::borrow::Cow;
 
 /// A request as the table sees it.
@@ -26,19 +26,14 @@ pub enum Text {
     /// This one.
     Exact(String),
     /// One that the pattern matches as a whole.
-    Pattern(Regex),
+    Pattern(Pattern),
 }
 
 impl Text {
-    /// A pattern for whole values; `None` if it is malformed.
-    pub fn pattern(text: &str) -> Option<Self> {
-        Regex::new(&format!("^(?:{text})$")).ok().map(Self::Pattern)
-    }
-
-    fn matches(&self, value: &str) -> bool {
+    fn matches(&self, value: &str, work: &Work) -> bool {
         match self {
             Self::Exact(own) => own == value,
-            Self::Pattern(pattern) => pattern.is_match(value),
+            Self::Pattern(pattern) => pattern.is_match(value, work),
         }
     }
 }
@@ -60,24 +55,24 @@ impl Conditions {
         self.method.is_none() && self.headers.is_empty() && self.query.is_empty()
     }
 
-    pub(crate) fn hold(&self, target: &Target<'_>) -> bool {
+    pub(crate) fn hold(&self, target: &Target<'_>, work: &Work) -> bool {
         self.method.as_ref().is_none_or(|method| method == target.method)
             && self.headers.iter().all(|(name, wanted)| {
                 let mut values = target.headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
                 match values.next() {
                     None => false,
                     Some(first) => match values.next() {
-                        None => wanted.matches(first),
+                        None => wanted.matches(first, work),
                         // Several lines of one header are one list.
                         Some(second) => {
                             let all: Vec<&str> = [first, second].into_iter().chain(values).collect();
-                            wanted.matches(&all.join(","))
+                            wanted.matches(&all.join(","), work)
                         }
                     },
                 }
             })
             && self.query.iter().all(|(name, wanted)| {
-                parameter(target.query.unwrap_or(""), name).is_some_and(|value| wanted.matches(&value))
+                parameter(target.query.unwrap_or(""), name).is_some_and(|value| wanted.matches(&value, work))
             })
     }
 }

@@ -13,8 +13,9 @@ pub use read::{Gateway, GatewayListener, ListenerProtocol, SecretRef};
 pub use route::Route;
 pub use status::{Condition, GatewayStatus, ListenerStatus, ParentStatus, Statuses, class_status, route_status};
 
-use crate::ObjectName;
+use crate::{Kind, ObjectName, Problem};
 use dhow_api::{Tree, meta};
+use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
 use read::Grant;
 use std::collections::BTreeMap;
 
@@ -92,6 +93,23 @@ impl Gateways {
     pub fn put_namespace(&mut self, tree: &Tree) {
         let labels = meta::at(tree, "metadata.labels").cloned().unwrap_or_default();
         self.namespaces.insert(meta::name(tree).to_owned(), labels);
+    }
+
+    /// Whether a namespace is strictly isolated.
+    pub fn is_strict(&self, namespace: &str) -> bool {
+        self.namespaces.get(namespace).is_some_and(|labels| labels[ISOLATION_LABEL] == ISOLATION_STRICT)
+    }
+
+    /// The problems that a served Gateway or a route has regardless of other objects.
+    pub(crate) fn problems(&self, kind: Kind, name: &ObjectName) -> &[Problem] {
+        match kind {
+            Kind::Route(kind) => self.routes.get(&(kind, name.clone())).map_or(&[], |route| &route.problems),
+            _ => self.served(name).map_or(&[], |gateway| &gateway.problems),
+        }
+    }
+
+    fn served(&self, name: &ObjectName) -> Option<&Gateway> {
+        self.gateways.get(name).filter(|gateway| self.classes.contains_key(&gateway.class))
     }
 
     /// Whether there is no Gateway at all, so that nothing has to be looked at.

@@ -1,6 +1,10 @@
 //! Host names with an optional wildcard as the first label.
 
+use std::collections::BTreeMap;
 use std::fmt;
+
+/// With more hosts, searching a text for each is slower than parsing it.
+const SEARCHED_MAX: usize = 16;
 
 /// For which hosts a rule is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,6 +49,57 @@ impl Host {
             _ => return None,
         };
         Some(narrower.clone())
+    }
+
+    /// The name, the suffix with its dot, or nothing.
+    pub(crate) fn key(&self) -> &str {
+        match self {
+            Self::Exact(text) | Self::Suffix(text) => text,
+            Self::Any => "",
+        }
+    }
+
+    /// The keys of the wildcards above a key, the closest first.
+    pub(crate) fn wider_keys(key: &str) -> impl Iterator<Item = &str> {
+        key.match_indices('.').filter(|(at, _)| *at > 0).map(|(at, _)| &key[at..])
+    }
+}
+
+/// The hosts that an object names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostSet(BTreeMap<Box<str>, Host>);
+
+impl FromIterator<Host> for HostSet {
+    fn from_iter<I: IntoIterator<Item = Host>>(hosts: I) -> Self {
+        Self(hosts.into_iter().map(|host| (host.key().into(), host)).collect())
+    }
+}
+
+impl HostSet {
+    /// The hosts.
+    pub fn iter(&self) -> impl Iterator<Item = &Host> {
+        self.0.values()
+    }
+
+    /// Whether the sets have a host in common, or one has a wildcard above a host of the other.
+    pub fn overlaps(&self, other: &HostSet) -> bool {
+        other.iter().any(|host| self.covers(host)) || self.iter().any(|host| other.covers(host))
+    }
+
+    /// Whether the JSON text of an object may name overlapping hosts. This is much cheaper than parsing it.
+    pub fn may_overlap(&self, json: &[u8]) -> bool {
+        self.0.len() > SEARCHED_MAX
+            || str::from_utf8(json)
+                .is_ok_and(|json| json.contains("\"*.") || self.0.keys().any(|key| json.contains(&**key)))
+    }
+
+    pub(crate) fn contains(&self, host: &Host) -> bool {
+        self.0.contains_key(host.key())
+    }
+
+    /// Whether it has a host, or a wildcard above it.
+    pub(crate) fn covers(&self, host: &Host) -> bool {
+        self.contains(host) || Host::wider_keys(host.key()).any(|key| self.0.contains_key(key))
     }
 }
 

@@ -1,14 +1,19 @@
 //! Ingresses: their rules, certificates and classes.
 
 use crate::annotations::Annotations;
+use crate::budget::ENTRY_BYTES;
+use crate::guards::Closes;
+use crate::owners::{CHALLENGES, Claimant, Usage, User};
+use crate::pattern::{PatternError, Patterns};
 use crate::{
-    Backend, Canary, Conditions, Draft, Host, Https, ObjectName, Path, Policy, PortRef, Problem, Rule, Upstream,
-    challenge,
+    Backend, Canary, Cost, Draft, Host, HostClaim, HostSet, Https, ObjectName, Owners, Path, Policy, PortRef, Problem,
+    Refusal, Rule, Upstream, challenge,
 };
 use dhow_api::{Tree, meta};
 use dhow_net_types::ServiceId;
 use dhow_types::Time;
 use http::StatusCode;
+use std::collections::BTreeSet;
 
 /// What an IngressClass says whose Ingresses are served here.
 pub const CONTROLLER: &str = "dhow.dev/ingress";
@@ -59,7 +64,13 @@ pub struct Claim {
     /// The host.
     pub host: Host,
     /// The type and the text of the path.
-    pub path: (String, String),
+    pub path: (&'static str, String),
+}
+
+impl Claim {
+    pub(crate) fn of(draft: &Draft) -> Self {
+        Self { host: draft.host.clone(), path: (draft.rule.path.kind(), draft.rule.path.text().to_owned()) }
+    }
 }
 
 /// An Ingress as the table needs it.
@@ -76,7 +87,15 @@ pub struct Ingress {
     /// Its routes.
     pub drafts: Vec<Draft>,
     /// What it alone may have. Canaries have nothing.
-    pub claims: Vec<Claim>,
+    pub claims: BTreeSet<Claim>,
+    /// The hosts of its rules and certificates.
+    pub hosts: HostSet,
+    /// The hosts that it can own: all but those that only a canary's rules name.
+    pub host_claims: Vec<HostClaim>,
+    /// The resources that it needs.
+    pub cost: Cost,
+    closes: Closes,
+    pub(crate) claimant: Claimant,
     /// Its certificates.
     pub certificates: Vec<Certificate>,
     /// What of it cannot be done.
@@ -91,42 +110,68 @@ impl Ingress {
         let field = meta::at(tree, "spec.ingressClassName").and_then(Tree::as_str);
         let class = field.or_else(|| meta::annotation(tree, OLD_CLASS)).map(str::to_owned);
         let mut problems = Vec::new();
-        let annotations = Annotations::read(tree, &mut problems);
-        let certificates: Vec<Certificate> =
-            meta::list(tree, "spec.tls").iter().filter_map(|tls| certificate(&name, tls)).collect();
-        let has_tls = |host: &Host| {
-            let mut all = meta::list(tree, "spec.tls").iter();
-            all.any(|tls| {
-                let mut hosts = meta::list(tls, "hosts").iter().filter_map(Tree::as_str).map(Host::parse).peekable();
-                hosts.peek().is_none() || hosts.any(|own| own.intersect(host).is_some_and(|both| both == *host))
-            })
-        };
+        let mut annotations = Annotations::read(tree, &mut problems);
+        let (rules, tls) = (meta::list(tree, "spec.rules"), meta::list(tree, "spec.tls"));
+        let rule_hosts = || rules.iter().map(|rule| Host::parse(meta::text(rule, "host")));
+        let tls_hosts: HostSet = tls.iter().flat_map(hosts_of).collect();
+        let is_all_tls = tls.iter().any(|tls| meta::list(tls, "hosts").is_empty());
+        let paths = 1 + rules.iter().map(|rule| meta::list(rule, "http.paths").len()).sum::<usize>();
+        let others = tls.iter().map(|tls| meta::list(tls, "hosts").len().max(1)).sum::<usize>();
+        let bytes = paths.saturating_mul(ENTRY_BYTES + annotations.bytes).saturating_add(others * ENTRY_BYTES);
+        let claimant = Claimant::read(tree);
+        let claimed = rule_hosts().filter(|_| annotations.canary.is_none()).chain(tls_hosts.iter().cloned());
+        let claim = |host| HostClaim { one_label: true, ..claimant.claim(host) };
+        let claimed: HostSet = claimed.collect();
         let mut ingress = Self {
+            certificates: tls.iter().filter_map(|tls| certificate(&name, tls)).collect(),
             name,
             uid: meta::uid(tree).to_owned(),
             created,
             class,
             drafts: Vec::new(),
-            claims: Vec::new(),
-            certificates,
+            claims: BTreeSet::new(),
+            hosts: rule_hosts().chain(tls_hosts.iter().cloned()).collect(),
+            host_claims: claimed.iter().map(claim).collect(),
+            cost: Cost { patterns: 0, bytes },
+            closes: annotations.closes,
+            claimant,
             problems,
         };
-        for rule in meta::list(tree, "spec.rules") {
-            let host = Host::parse(meta::text(rule, "host"));
+        if ingress.cost.check().is_err() {
+            // It is never served, and a copy of its policy for each path would not fit in memory.
+            annotations.reduce();
+        }
+        let mut patterns = Patterns::default();
+        for (rule, host) in rules.iter().zip(rule_hosts()) {
+            let has_tls = is_all_tls || tls_hosts.covers(&host);
             for path in meta::list(rule, "http.paths") {
-                let (kind, text) = (meta::text(path, "pathType"), meta::text(path, "path"));
-                let Some(asked) = annotations.path(kind, text) else {
-                    let words = format!("path `{text}` is not a supported regular expression and is ignored");
-                    ingress.problems.push(Problem::new("InvalidPath", words));
-                    continue;
-                };
-                ingress.draft(&annotations, (host.clone(), asked, path.get("backend")), has_tls(&host), false);
+                let text = meta::text(path, "path");
+                match annotations.path(meta::text(path, "pathType"), text, &mut patterns) {
+                    Ok(asked) => {
+                        ingress.draft(&annotations, (host.clone(), asked, path.get("backend")), has_tls, false)
+                    }
+                    Err(error) => ingress.skip_pattern(&annotations, (host.clone(), text), error),
+                }
             }
         }
+        ingress.cost.patterns = patterns.cost;
         if let Some(backend) = meta::at(tree, "spec.defaultBackend") {
             ingress.draft(&annotations, (Host::Any, Path::prefix("/"), Some(backend)), false, true);
         }
         ingress
+    }
+
+    /// The requests of a guarded path must not fall through to an open one.
+    fn skip_pattern(&mut self, annotations: &Annotations, (host, text): (Host, &str), error: PatternError) {
+        let is_closed = annotations.policy.is_guarded() && annotations.canary.is_none();
+        if is_closed {
+            self.push(host, self.rule(Path::superset(text), Policy::refusing(Refusal::Closed)), false);
+        }
+        let effect = if is_closed { ": all requests that it might match are denied" } else { " and is ignored" };
+        self.problems.push(match error {
+            PatternError::Unsupported => Problem::new("InvalidPath", format!("path `{text}` {error}{effect}")),
+            _ => Problem::refusal("InvalidPath", format!("path `{text}` {error}")),
+        });
     }
 
     fn draft(
@@ -138,14 +183,15 @@ impl Ingress {
     ) {
         if let Some(answer) = backend.and_then(challenge::read) {
             let policy = Policy { challenge: Some(answer.to_owned()), ..Policy::default() };
-            let rule = self.rule(path, policy);
-            self.drafts.push(Draft { host, one_label: true, created: self.created, is_default, rule });
-            return;
+            return self.push(host, self.rule(path, policy), is_default);
         }
         let Some(service) = backend.and_then(|backend| meta::at(backend, "service")) else {
             let words =
                 format!("the backend of `{host}{}` is not a Service; its requests get an error response", path.text());
             self.problems.push(Problem::new("InvalidBackend", words));
+            if annotations.policy.is_guarded() && annotations.canary.is_none() {
+                self.push(host, self.rule(path, Policy::refusing(Refusal::Closed)), is_default);
+            }
             return;
         };
         let port = match (meta::text(service, "port.name"), meta::int(service, "port.number")) {
@@ -162,37 +208,85 @@ impl Ingress {
             policy.https = Https::Required;
         }
         let (backends, canaries) = match &annotations.canary {
+            // Its requests would get the policy of the main route, which may be open.
+            Some(_) if policy.refusal.is_some() => return,
             Some(canary) => {
                 let Canary { backend, header, cookie, total } = canary.clone();
                 (Vec::new(), vec![Canary { backend: Backend::new(upstream, backend.weight), header, cookie, total }])
             }
             None => (vec![Backend::new(upstream, 1)], Vec::new()),
         };
-        if canaries.is_empty() && !is_default {
-            let kind = match &path {
-                Path::Exact(_) => "Exact",
-                Path::Prefix(_) => "Prefix",
-                Path::Pattern { .. } => "Pattern",
-            };
-            self.claims.push(Claim { host: host.clone(), path: (kind.to_owned(), path.text().to_owned()) });
-        }
         let rule = Rule { backends, canaries, affinity: annotations.affinity.clone(), ..self.rule(path, policy) };
-        self.drafts.push(Draft { host, one_label: true, created: self.created, is_default, rule });
+        self.push(host, rule, is_default);
+    }
+
+    fn push(&mut self, host: Host, rule: Rule<Upstream>, is_default: bool) {
+        let created = self.claimant.since(&host);
+        let draft = Draft { host, one_label: true, created, gateway: None, is_default, rule };
+        if !draft.rule.backends.is_empty() && !is_default {
+            self.claims.insert(Claim::of(&draft));
+        }
+        self.drafts.push(draft);
     }
 
     /// A rule that no service answers for yet.
     fn rule(&self, path: Path, policy: Policy) -> Rule<Upstream> {
-        Rule {
-            origin: self.name.clone(),
-            path,
-            conditions: Conditions::default(),
-            policy,
-            backends: Vec::new(),
-            canaries: Vec::new(),
-            mirrors: Vec::new(),
-            missing: StatusCode::SERVICE_UNAVAILABLE,
-            affinity: None,
+        Rule::new(self.name.clone(), path, policy, StatusCode::SERVICE_UNAVAILABLE)
+    }
+
+    /// Whether two versions of an Ingress have the same effect on other objects.
+    pub fn has_same_claims(&self, other: &Ingress) -> bool {
+        (&self.class, &self.host_claims, &self.claims, self.closes)
+            == (&other.class, &other.host_claims, &other.claims, other.closes)
+    }
+
+    /// Whether it closes the other Ingresses of its namespace and hosts.
+    pub fn closes_hosts(&self) -> bool {
+        self.closes == Closes::Hosts
+    }
+
+    /// The parts that are not served because of other objects. `served` includes the served Ingresses whose hosts
+    /// overlap with its own.
+    pub fn conflicts(&self, served: &[&Ingress], owners: &Owners) -> Vec<Problem> {
+        let user = User::of(&self.name);
+        let certified = self.certificates.iter().flat_map(|certificate| &certificate.hosts);
+        let mut problems: Vec<Problem> =
+            certified.filter_map(|host| owners.check(host, user, Usage::Certificate).err()).collect();
+        for draft in self.drafts.iter().filter(|draft| !draft.is_default) {
+            let usage = if draft.rule.path.text().starts_with(CHALLENGES) { Usage::Challenge } else { Usage::Path };
+            problems.extend(owners.check(&draft.host, user, usage).err().or_else(|| self.rival(draft, served, owners)));
         }
+        let siblings = served.iter().filter(|other| other.name.namespace == self.name.namespace);
+        for other in siblings.filter(|other| other.closes_hosts() && other.name != self.name) {
+            if let Some(host) = self.hosts.iter().find(|host| other.hosts.contains(host)) {
+                let message = format!(
+                    "Ingress `{}` has a guard for host `{host}` that cannot be enforced: all requests are denied",
+                    other.name.name
+                );
+                problems.push(Problem::new("HostClosed", message));
+            }
+        }
+        problems.dedup();
+        problems
+    }
+
+    /// Reports the Ingress that has the host and path of a draft instead.
+    fn rival(&self, draft: &Draft, served: &[&Ingress], owners: &Owners) -> Option<Problem> {
+        let claim = Claim::of(draft);
+        let (host, path) = (&claim.host, &claim.path.1);
+        let rivals = served.iter().filter(|other| other.claims.contains(&claim));
+        let rivals = rivals.filter(|other| owners.check(host, User::of(&other.name), Usage::Path).is_ok());
+        let winner = &rivals.min_by_key(|other| (other.claimant.since(host), &other.name))?.name;
+        if draft.rule.canaries.is_empty() {
+            let message =
+                format!("`{host}{path}` belongs to the older Ingress `{winner}`, which receives its requests");
+            return (*winner != self.name && self.claims.contains(&claim)).then(|| Problem::new("PathTaken", message));
+        }
+        let message = format!(
+            "`{host}{path}` belongs to namespace `{}`: a canary must be in the namespace of its main Ingress",
+            winner.namespace
+        );
+        (winner.namespace != self.name.namespace).then(|| Problem::refusal("ForeignCanary", message))
     }
 
     /// The services that it names, each once.
@@ -209,8 +303,12 @@ impl Ingress {
     }
 }
 
+fn hosts_of(tls: &Tree) -> impl Iterator<Item = Host> {
+    meta::list(tls, "hosts").iter().filter_map(Tree::as_str).map(Host::parse)
+}
+
 fn certificate(ingress: &ObjectName, tls: &Tree) -> Option<Certificate> {
     let secret = meta::text(tls, "secretName");
-    let hosts = meta::list(tls, "hosts").iter().filter_map(Tree::as_str).map(Host::parse).collect();
+    let hosts = hosts_of(tls).collect();
     (!secret.is_empty()).then(|| Certificate { hosts, secret: ObjectName::new(&ingress.namespace, secret) })
 }

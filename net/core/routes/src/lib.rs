@@ -5,32 +5,44 @@
 //! [`Table`], which maps a [`Target`] to a [`Rule`]. The proxy routes with the table; the controllers parse the same
 //! objects with the same code to report their problems.
 //!
-//! Invariants: a malformed part of an object is skipped with a [`Problem`] and affects no other part. If two objects
-//! claim the same host and path, the older one wins. A lookup is logarithmic in the number of hosts, and in the number
+//! Invariants: a malformed part of an object is skipped with a [`Problem`] and affects no other part, but a guard that
+//! cannot be enforced closes its routes. If two objects claim the same host and path, the older one wins. Hosts have
+//! [`Owners`], and each namespace has a budget ([`Cost`]). A lookup is logarithmic in the number of hosts, and in the number
 //! of paths for each path segment. Deliberately absent: sockets, certificates, the clock and Service endpoints.
 
 mod annotations;
+mod bcrypt;
+mod budget;
 mod builder;
 mod challenge;
 mod conditions;
 pub mod gateway;
+mod guards;
 mod host;
 mod host_ports;
 mod ingress;
 mod objects;
+mod owners;
+mod pattern;
 mod policy;
+mod review;
 mod rule;
 mod table;
 
+pub use bcrypt::{BCRYPT_COST_MAX, bcrypt_cost};
+pub use budget::{Budgets, Cost};
 pub use builder::{Builder, Clash};
 pub use challenge::challenge_backend;
 pub use conditions::{Conditions, Target, Text};
-pub use host::Host;
+pub use host::{Host, HostSet};
 pub use host_ports::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 pub use ingress::{CONTROLLER, Certificate, Claim, Ingress, IngressClasses};
 pub use objects::{Built, Kind, Objects, Owner};
-pub use policy::{BasicAuth, Cors, HeaderEdits, Https, PathRewrite, Policy, Redirect};
-pub use rule::{Affinity, Backend, Canary, Draft, Path, PortRef, Protocol, Rule, Upstream};
+pub use owners::{HOSTS_SINCE, HostClaim, Owners};
+pub use pattern::Pattern;
+pub use policy::{BasicAuth, Cors, CorsDialect, HeaderEdits, Https, PathRewrite, Policy, Redirect, Refusal};
+pub use review::Summary;
+pub use rule::{Affinity, Backend, Canary, Draft, Path, PortRef, Protocol, Rule, TARGET_BYTES_MAX, Upstream};
 pub use table::{Listener, Table};
 
 #[cfg(test)]
@@ -38,6 +50,11 @@ mod tests;
 
 use std::fmt;
 use std::sync::Arc;
+
+/// Problems of one object that are reported as warnings or events. The others follow when these are solved.
+pub const REPORTED_MAX: usize = 16;
+/// Messages quote what users wrote. The middle of a longer one is left out.
+const MESSAGE_BYTES_MAX: usize = 512;
 
 /// The namespace and the name of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -68,10 +85,23 @@ pub struct Problem {
     pub reason: &'static str,
     /// What is wrong, and what happens instead.
     pub message: String,
+    /// Whether admission refuses a write that introduces it.
+    pub is_refusal: bool,
 }
 
 impl Problem {
     pub(crate) fn new(reason: &'static str, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into() }
+        let mut message = message.into();
+        if message.len() > MESSAGE_BYTES_MAX {
+            let boundary = |at: usize| (0..=at).rfind(|at| message.is_char_boundary(*at)).unwrap_or(0);
+            let middle = boundary(MESSAGE_BYTES_MAX / 2)..boundary(message.len() - MESSAGE_BYTES_MAX / 2);
+            message.replace_range(middle, "...");
+            message.shrink_to_fit();
+        }
+        Self { reason, message, is_refusal: false }
+    }
+
+    pub(crate) fn refusal(reason: &'static str, message: impl Into<String>) -> Self {
+        Self { is_refusal: true, ..Self::new(reason, message) }
     }
 }

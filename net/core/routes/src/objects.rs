@@ -1,9 +1,12 @@
 //! One node's copy of all objects that configure ingress traffic.
 
 use crate::gateway::{ClusterLookup, Gateways, ListenerProtocol, RouteKind};
-use crate::{Builder, Clash, Host, Ingress, IngressClasses, ObjectName, Table};
+use crate::table::HostCertificate;
+use crate::{Budgets, Builder, Clash, Host, HostClaim, Ingress, IngressClasses, ObjectName, Owners, Path, Table};
 use dhow_api::{Tree, meta};
+use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The port for plain text, and the one for TLS.
 pub(crate) const HTTP: u16 = 80;
@@ -24,7 +27,7 @@ pub enum Kind {
     Route(RouteKind),
     /// Who may refer to objects of other namespaces.
     ReferenceGrant,
-    /// Whose labels some Gateways look at.
+    /// Has the labels that Gateways select, and the one for strict isolation.
     Namespace,
 }
 
@@ -42,6 +45,23 @@ impl Kind {
         Kind::ReferenceGrant,
         Kind::Namespace,
     ];
+
+    /// The kinds of the Gateway API that name hosts.
+    pub const OF_GATEWAYS: [Kind; 5] = [
+        Kind::Gateway,
+        Kind::Route(RouteKind::Http),
+        Kind::Route(RouteKind::Grpc),
+        Kind::Route(RouteKind::Tls),
+        Kind::Route(RouteKind::Tcp),
+    ];
+
+    /// The name under which its objects are stored.
+    pub fn stored(self) -> String {
+        match self.resource() {
+            ("", _, plural) => plural.to_owned(),
+            (group, _, plural) => format!("{plural}.{group}"),
+        }
+    }
 
     /// Its group, version and plural.
     pub fn resource(self) -> (&'static str, &'static str, &'static str) {
@@ -74,12 +94,29 @@ pub struct Owner {
     pub uid: String,
 }
 
+/// A Secret that an object names for a host.
+#[derive(Debug)]
+pub(crate) struct KeyUse {
+    pub(crate) port: u16,
+    pub(crate) host: Host,
+    pub(crate) since: Time,
+    pub(crate) secret: ObjectName,
+    pub(crate) owner: Owner,
+}
+
+/// A table under construction.
+struct Parts {
+    builder: Builder,
+    built: Built,
+    keys: Vec<KeyUse>,
+}
+
 /// Takes objects in, and makes a table of them.
 #[derive(Debug, Default)]
 pub struct Objects {
-    classes: BTreeMap<String, Tree>,
-    ingresses: BTreeMap<ObjectName, Ingress>,
-    gateways: Gateways,
+    pub(crate) classes: BTreeMap<String, Tree>,
+    pub(crate) ingresses: BTreeMap<ObjectName, Ingress>,
+    pub(crate) gateways: Gateways,
 }
 
 /// What follows from all objects.
@@ -136,55 +173,98 @@ impl Objects {
 
     /// The routes of all objects that are served here.
     pub fn build(&self, facts: &dyn ClusterLookup) -> Built {
-        let mut builder = Builder::default();
-        let mut built = Built::default();
-        self.add_ingresses(&mut builder, &mut built);
+        let owners = Arc::new(self.owners());
+        let mut parts = Parts { builder: Builder::new(owners.clone()), built: Built::default(), keys: Vec::new() };
+        self.add_ingresses(&mut parts, &owners);
         if !self.gateways.is_empty() {
-            self.add_gateways(&mut builder, &mut built, facts);
+            self.add_gateways(&mut parts, &owners, facts);
+        }
+        let Parts { mut builder, mut built, mut keys } = parts;
+        keys.sort_by(|one, other| (one.since, &one.owner.name).cmp(&(other.since, &other.owner.name)));
+        for KeyUse { port, host, secret, owner, .. } in keys {
+            let certificate = HostCertificate { host, secret: secret.clone(), by: owner.name.clone() };
+            builder.listen(port, true).certificates.push(certificate);
+            built.keys.entry(secret).or_insert(owner);
         }
         (built.table, built.clashes) = builder.build();
         built
     }
 
-    fn add_ingresses(&self, builder: &mut Builder, built: &mut Built) {
+    /// The owners of the hosts that the served objects name.
+    pub(crate) fn owners(&self) -> Owners {
+        Owners::new(&self.claims(), |namespace| self.gateways.is_strict(namespace))
+    }
+
+    pub(crate) fn claims(&self) -> Vec<HostClaim> {
+        let of_ingresses = self.served_ingresses().into_iter().flat_map(|ingress| &ingress.host_claims);
+        of_ingresses.cloned().chain(self.gateways.claims()).collect()
+    }
+
+    /// The oldest first.
+    pub(crate) fn served_ingresses(&self) -> Vec<&Ingress> {
         let classes = IngressClasses::read(self.classes.values());
-        for ingress in self.ingresses.values().filter(|ingress| classes.have(ingress)) {
+        let mut served: Vec<&Ingress> = self.ingresses.values().filter(|ingress| classes.have(ingress)).collect();
+        served.sort_by_key(|ingress| ingress.created);
+        served
+    }
+
+    fn add_ingresses(&self, Parts { builder, built, keys }: &mut Parts, owners: &Owners) {
+        let served = self.served_ingresses();
+        let closing = served.iter().filter(|ingress| ingress.closes_hosts());
+        let closed: BTreeSet<(&str, &Host)> =
+            closing.flat_map(|ingress| ingress.hosts.iter().map(|host| (&*ingress.name.namespace, host))).collect();
+        let mut budgets = Budgets::default();
+        for ingress in &served {
             builder.listen(HTTP, false);
-            let listener = builder.listen(HTTPS, true);
+            builder.listen(HTTPS, true);
+            let namespace = &*ingress.name.namespace;
+            if budgets.charge(namespace, ingress.cost).is_err() {
+                add_over_budget(builder, ingress);
+                continue;
+            }
             for certificate in &ingress.certificates {
                 let any = [Host::Any];
                 let hosts = if certificate.hosts.is_empty() { &any[..] } else { &certificate.hosts };
-                listener.certificates.extend(hosts.iter().map(|host| (host.clone(), certificate.secret.clone())));
-                built.keys.entry(certificate.secret.clone()).or_insert_with(|| owner(ingress));
+                for host in hosts.iter().filter(|host| owners.check_certificate(host, namespace).is_ok()) {
+                    let (since, secret) = (ingress.claimant.since(host), certificate.secret.clone());
+                    keys.push(KeyUse { port: HTTPS, host: host.clone(), since, secret, owner: owner(ingress) });
+                }
             }
             for draft in &ingress.drafts {
                 if let Some(auth) = draft.rule.policy.auth.as_ref().filter(|auth| !auth.secret.name.is_empty()) {
                     built.passwords.entry(auth.secret.clone()).or_insert_with(|| owner(ingress));
                 }
-                builder.add(&[HTTP, HTTPS], draft);
+                match draft.rule.canaries.is_empty() && closed.contains(&(namespace, &draft.host)) {
+                    true => builder.add(&[HTTP, HTTPS], &draft.closed()),
+                    false => builder.add(&[HTTP, HTTPS], draft),
+                }
             }
         }
     }
 
-    fn add_gateways(&self, builder: &mut Builder, built: &mut Built, facts: &dyn ClusterLookup) {
-        let resolved = self.gateways.resolve(facts);
+    fn add_gateways(&self, Parts { builder, keys, .. }: &mut Parts, owners: &Owners, facts: &dyn ClusterLookup) {
+        let resolved = self.gateways.resolve(facts, owners);
         for (port, protocol) in &resolved.ports {
             let listener = builder.listen(*port, !matches!(protocol, ListenerProtocol::Http | ListenerProtocol::Tcp));
             listener.is_raw = *protocol == ListenerProtocol::Tcp;
             // That one is the port of Ingresses too.
             listener.is_passthrough = *protocol == ListenerProtocol::Tls && *port != HTTPS;
         }
-        for (port, host, secret, gateway) in resolved.keys {
-            builder.listen(port, true).certificates.push((host, secret.clone()));
-            built.keys.entry(secret).or_insert_with(|| Owner {
-                api_version: "gateway.networking.k8s.io/v1",
-                kind: "Gateway",
-                name: gateway.name,
-                uid: gateway.uid,
-            });
-        }
+        keys.extend(resolved.keys);
         resolved.drafts.iter().for_each(|(port, draft)| builder.add(&[*port], draft));
         resolved.streams.iter().for_each(|(port, draft)| builder.add_stream(*port, draft));
+    }
+}
+
+/// Closes the guarded paths of an Ingress that is not served, so that their requests reach no open route.
+fn add_over_budget(builder: &mut Builder, ingress: &Ingress) {
+    for draft in ingress.drafts.iter().filter(|draft| draft.rule.policy.is_guarded() && draft.rule.canaries.is_empty())
+    {
+        let mut closed = draft.closed();
+        if let Path::Pattern { text, .. } = &draft.rule.path {
+            closed.rule.path = Path::superset(text);
+        }
+        builder.add(&[HTTP, HTTPS], &closed);
     }
 }
 

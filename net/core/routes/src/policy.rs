@@ -40,6 +40,17 @@ pub struct Policy {
     pub redirect: Option<Redirect>,
     /// The text that an ACME authority is to find here, whatever else the policy says.
     pub challenge: Option<String>,
+    /// The reason that no request is served.
+    pub refusal: Option<Refusal>,
+}
+
+/// The reason that a rule serves no request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// It has a guard that cannot be enforced.
+    Closed,
+    /// It stands in for the real rule, which would take too much pattern matching to find.
+    TooCostly,
 }
 
 /// Whether requests in plain text are sent to https.
@@ -78,6 +89,20 @@ pub struct Cors {
     pub credentials: bool,
     /// How many seconds a browser remembers all that.
     pub max_age: u64,
+    /// The meaning of a star in the origins.
+    pub dialect: CorsDialect,
+}
+
+/// The meaning of a star in the allowed origins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CorsDialect {
+    /// `*` is answered with `*`, for which browsers withhold responses to requests with cookies. Within a name, a star
+    /// stands for one label.
+    #[default]
+    Nginx,
+    /// With credentials, which are off by default, `*` is answered with the request's origin. A star can stand for
+    /// several labels.
+    GatewayApi,
 }
 
 impl Cors {
@@ -86,13 +111,15 @@ impl Cors {
         let covers = |own: &String| match own.split_once('*') {
             Some(("", "")) => true,
             Some((start, end)) => {
-                origin.len() > start.len() + end.len() && origin.starts_with(start) && origin.ends_with(end)
+                let is_label = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+                let star = origin.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+                star.is_some_and(|star| !star.is_empty() && (self.dialect == CorsDialect::GatewayApi || is_label(star)))
             }
             None => own == origin,
         };
         let found = self.origins.iter().find(|own| covers(own))?;
-        // A star does not go with cookies: then the site is named.
-        let shown = if found == "*" && !self.credentials { "*" } else { origin };
+        let names_any = self.credentials && self.dialect == CorsDialect::GatewayApi;
+        let shown = if found == "*" && !names_any { "*" } else { origin };
         HeaderValue::from_str(shown).ok()
     }
 }
@@ -178,6 +205,15 @@ pub struct Redirect {
 }
 
 impl Policy {
+    pub(crate) fn refusing(refusal: Refusal) -> Self {
+        Self { refusal: Some(refusal), ..Self::default() }
+    }
+
+    /// Whether it keeps some clients out.
+    pub(crate) fn is_guarded(&self) -> bool {
+        self.refusal.is_some() || self.auth.is_some() || !self.allow.is_empty() || !self.deny.is_empty()
+    }
+
     /// Whether a client may come.
     pub fn allows_client(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();

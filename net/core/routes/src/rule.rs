@@ -1,10 +1,15 @@
 //! One routing rule: the requests that it matches and the Services that handle them.
 
-use crate::{Conditions, HeaderEdits, Host, ObjectName, Policy};
+use crate::owners::User;
+use crate::{Conditions, HeaderEdits, Host, ObjectName, Pattern, Policy, Refusal};
 use dhow_net_types::ServiceId;
 use dhow_types::Time;
 use http::{HeaderMap, HeaderName, StatusCode, header};
-use regex_lite::Regex;
+use std::sync::Arc;
+
+/// The longest request target or redirect location that a rewrite may produce, which is the longest URI that the `http`
+/// crate accepts. Expansion stops soon after it, and the request gets status 414.
+pub const TARGET_BYTES_MAX: usize = 65_534;
 
 /// A port of a service that answers requests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -72,7 +77,7 @@ pub enum Path {
         /// As it was written.
         text: String,
         /// Made of it.
-        pattern: Regex,
+        pattern: Pattern,
     },
 }
 
@@ -82,16 +87,9 @@ impl Path {
         Self::Prefix(text.trim_end_matches('/').to_owned())
     }
 
-    /// A pattern that does not care for case, as ingress-nginx has them; `None` if it is malformed.
-    pub fn pattern(text: &str) -> Option<Self> {
-        let pattern = Regex::new(&format!("^(?i:{})", text.trim_start_matches('^'))).ok()?;
-        Some(Self::Pattern { text: text.to_owned(), pattern })
-    }
-
-    /// A pattern for whole paths; `None` if it is malformed.
-    pub fn whole_pattern(text: &str) -> Option<Self> {
-        let pattern = Regex::new(&format!("^(?:{text})$")).ok()?;
-        Some(Self::Pattern { text: text.to_owned(), pattern })
+    /// A substitute for a pattern that cannot be used, for a closed rule. It matches at least the same paths.
+    pub(crate) fn superset(text: &str) -> Self {
+        Self::Pattern { text: text.to_owned(), pattern: Pattern::superset(text) }
     }
 
     /// As it is written in objects.
@@ -108,11 +106,13 @@ impl Path {
         match self {
             Self::Prefix(prefix) => path.get(prefix.len()..).unwrap_or(""),
             Self::Exact(_) => "",
-            Self::Pattern { pattern, .. } => pattern.find(path).map_or("", |found| &path[found.end()..]),
+            Self::Pattern { pattern, .. } => {
+                pattern.captures(path).and_then(|found| found.get(0)).map_or("", |found| &path[found.end()..])
+            }
         }
     }
 
-    /// Fills what the groups have found into a template.
+    /// Fills what the groups have found into a template, or enough of it to exceed [`TARGET_BYTES_MAX`].
     pub(crate) fn expand(&self, template: &str, path: &str) -> String {
         let found = match self {
             Self::Pattern { pattern, .. } => pattern.captures(path),
@@ -120,7 +120,7 @@ impl Path {
         };
         let mut out = String::with_capacity(template.len() + path.len());
         let mut rest = template;
-        while let Some((before, after)) = rest.split_once('$') {
+        while let Some((before, after)) = rest.split_once('$').filter(|_| out.len() <= TARGET_BYTES_MAX) {
             out.push_str(before);
             let digits = after.len() - after.trim_start_matches(|c: char| c.is_ascii_digit()).len();
             match after[..digits].parse::<usize>() {
@@ -135,9 +135,13 @@ impl Path {
         if out.starts_with('/') { out } else { format!("/{out}") }
     }
 
-    /// Whether both are for the same paths.
-    pub(crate) fn is_same(&self, other: &Path) -> bool {
-        std::mem::discriminant(self) == std::mem::discriminant(other) && self.text() == other.text()
+    /// The name of its type. Paths with the same type and text match the same requests.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Self::Exact(_) => "Exact",
+            Self::Prefix(_) => "Prefix",
+            Self::Pattern { .. } => "Pattern",
+        }
     }
 }
 
@@ -218,12 +222,37 @@ pub struct Draft {
     pub host: Host,
     /// Whether the star of the host stands for one part of a name alone, as in Ingresses.
     pub one_label: bool,
-    /// When its object was made: the older one wins.
+    /// Since when its object has named the host: the older one wins.
     pub created: Time,
+    /// For a route of the Gateway API, the namespace of its Gateway.
+    pub gateway: Option<Arc<str>>,
     /// It answers only if no other does.
     pub is_default: bool,
     /// The route.
     pub rule: Rule<Upstream>,
+}
+
+impl Draft {
+    pub(crate) fn user(&self) -> User<'_> {
+        User { namespace: &self.rule.origin.namespace, gateway: self.gateway.as_deref() }
+    }
+
+    /// A copy that takes at least the same requests and serves none of them. ACME challenges stay open.
+    pub(crate) fn closed(&self) -> Self {
+        let Rule { origin, path, conditions, policy, missing, .. } = &self.rule;
+        let policy = Policy { challenge: policy.challenge.clone(), ..Policy::refusing(Refusal::Closed) };
+        let rule = Rule { conditions: conditions.clone(), ..Rule::new(origin.clone(), path.clone(), policy, *missing) };
+        Self { host: self.host.clone(), gateway: self.gateway.clone(), rule, ..*self }
+    }
+}
+
+impl<U> Rule<U> {
+    /// A rule without backends.
+    pub(crate) fn new(origin: ObjectName, path: Path, policy: Policy, missing: StatusCode) -> Self {
+        let (backends, canaries, mirrors) = (Vec::new(), Vec::new(), Vec::new());
+        let conditions = Conditions::default();
+        Self { origin, path, conditions, policy, backends, canaries, mirrors, missing, affinity: None }
+    }
 }
 
 impl Rule {

@@ -1,11 +1,19 @@
 //! Finds the rule for a request.
 
-use crate::{Conditions, Host, ObjectName, Path, Rule, Target, Upstream};
-use http::{HeaderMap, Method};
+use crate::owners::{CHALLENGES, HostOwner, User};
+use crate::pattern::Work;
+use crate::{Conditions, Host, ObjectName, Owners, Path, Policy, Refusal, Rule, Target, Upstream};
+use http::{HeaderMap, Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+/// The result of a lookup that was abandoned.
+static TOO_COSTLY: LazyLock<Arc<Rule>> = LazyLock::new(|| {
+    let policy = Policy::refusing(Refusal::TooCostly);
+    Arc::new(Rule::new(ObjectName::new("", ""), Path::prefix("/"), policy, StatusCode::URI_TOO_LONG))
+});
 
 /// All routes of a cluster. Immutable: a change of an object makes a new one.
 #[derive(Debug, Default)]
@@ -19,8 +27,9 @@ pub struct Table {
 /// The routes behind one port.
 #[derive(Debug, Default)]
 pub struct Listener {
-    /// The Secrets with the keys for its hosts, if it speaks TLS.
-    pub certificates: Vec<(Host, ObjectName)>,
+    /// The certificates of its hosts, if it speaks TLS, the oldest first.
+    pub(crate) certificates: Vec<HostCertificate>,
+    pub(crate) owners: Arc<Owners>,
     /// Whether it speaks TLS.
     pub is_tls: bool,
     /// Whether it passes on all that comes, whatever that is.
@@ -32,6 +41,24 @@ pub struct Listener {
     /// By what follows the star: `.example.com`.
     suffixes: BTreeMap<Box<str>, Paths>,
     any: Paths,
+}
+
+/// A certificate that an Ingress or a Gateway provides.
+#[derive(Debug)]
+pub(crate) struct HostCertificate {
+    pub(crate) host: Host,
+    pub(crate) secret: ObjectName,
+    pub(crate) by: ObjectName,
+}
+
+/// One search for a rule.
+struct Lookup<'a> {
+    target: &'a Target<'a>,
+    /// The path in its plain form.
+    path: &'a str,
+    /// If set, only rules that this owner permits apply.
+    owner: Option<&'a HostOwner>,
+    work: Work,
 }
 
 /// The rules of one host.
@@ -47,6 +74,7 @@ struct Paths {
 #[derive(Clone, Debug)]
 struct Entry {
     one_label: bool,
+    gateway: Option<Arc<str>>,
     rule: Arc<Rule>,
 }
 
@@ -54,7 +82,29 @@ impl Listener {
     /// The rule for a whole connection to a host, which is passed on as it is.
     pub fn find_stream(&self, host: &str) -> Option<&Arc<Rule>> {
         let (method, headers) = (Method::GET, HeaderMap::new());
-        self.streams.as_ref()?.find(&Target { host, path: "/", query: None, method: &method, headers: &headers })
+        let target = Target { host, path: "/", query: None, method: &method, headers: &headers };
+        let host = bare(host);
+        // On a port that also terminates TLS, passthrough would replace the certificate and all routes of the host.
+        let owner = self.owners.of(&host).filter(|owner| owner.is_strict || !self.is_passthrough);
+        self.streams.as_ref()?.search(&host, &Lookup { target: &target, path: "/", owner, work: Work::default() })
+    }
+
+    /// The Secrets with a certificate for a server name in lower case, the best first: the owner's before others, then
+    /// that of the closest host, then the oldest.
+    pub fn certificates(&self, name: &str) -> Vec<&ObjectName> {
+        let name = name.trim_end_matches('.');
+        let owner = self.owners.of(name);
+        let is_foreign = |one: &HostCertificate| owner.is_some_and(|owner| !owner.permits(User::of(&one.by)));
+        let fitting = self.certificates.iter().filter(|one| match &one.host {
+            // The star of a certificate stands for one label.
+            Host::Suffix(suffix) => name.strip_suffix(&**suffix).is_some_and(|first| !first.contains('.')),
+            host => host.covers(name),
+        });
+        let is_strict = owner.is_some_and(|owner| owner.is_strict);
+        let mut fitting: Vec<_> = fitting.filter(|one| !(is_strict && is_foreign(one))).collect();
+        // `Exact` sorts before `Suffix`, and that before `Any`.
+        fitting.sort_by_key(|one| (is_foreign(one), &one.host));
+        fitting.into_iter().map(|one| &one.secret).collect()
     }
 
     /// Whether some connections are passed on as they are.
@@ -69,31 +119,39 @@ impl Listener {
     /// The rule that applies to a request: that of the closest host, there that of the closest path, there the one with the most
     /// conditions, and of equal ones the oldest.
     pub fn find(&self, target: &Target<'_>) -> Option<&Arc<Rule>> {
-        let host = bare(target.host);
-        let path = plain(target.path);
-        if let Some(found) = self.exact.get(&*host).and_then(|paths| paths.find(&path, target, true)) {
+        let (host, path) = (bare(target.host), plain(target.path));
+        let is_challenge = path.starts_with(CHALLENGES);
+        let owner = if is_challenge || self.owners.has_strict { self.owners.of(&host) } else { None };
+        let owner = owner.filter(|owner| owner.is_strict || is_challenge);
+        let lookup = Lookup { target, path: &path, owner, work: Work::default() };
+        let found = self.search(&host, &lookup);
+        if lookup.work.is_exceeded() { Some(&TOO_COSTLY) } else { found }
+    }
+
+    fn search(&self, host: &str, lookup: &Lookup<'_>) -> Option<&Arc<Rule>> {
+        if let Some(found) = self.exact.get(host).and_then(|paths| paths.find(lookup, true)) {
             return Some(found);
         }
         if !self.suffixes.is_empty() {
             let mut one_label = true;
             for (at, _) in host.match_indices('.') {
                 let paths = if at == 0 { None } else { self.suffixes.get(&host[at..]) };
-                if let Some(found) = paths.and_then(|paths| paths.find(&path, target, one_label)) {
+                if let Some(found) = paths.and_then(|paths| paths.find(lookup, one_label)) {
                     return Some(found);
                 }
                 one_label = false;
             }
         }
-        self.any.find(&path, target, true)
+        self.any.find(lookup, true)
     }
 
-    pub(crate) fn insert(&mut self, host: &Host, one_label: bool, rule: Arc<Rule>) {
+    pub(crate) fn insert(&mut self, host: &Host, one_label: bool, gateway: Option<Arc<str>>, rule: Arc<Rule>) {
         let paths = match host {
             Host::Exact(name) => self.exact.entry(name.clone()).or_default(),
             Host::Suffix(suffix) => self.suffixes.entry(suffix.clone()).or_default(),
             Host::Any => &mut self.any,
         };
-        let entry = Entry { one_label, rule };
+        let entry = Entry { one_label, gateway, rule };
         match &entry.rule.path {
             Path::Exact(text) => insert(paths.exact.entry(text.as_str().into()).or_default(), entry),
             Path::Prefix(text) => insert(paths.prefixes.entry(text.as_str().into()).or_default(), entry),
@@ -119,8 +177,13 @@ fn rank(conditions: &Conditions) -> (bool, usize, usize) {
 }
 
 impl Paths {
-    fn find(&self, path: &str, target: &Target<'_>, is_one_label: bool) -> Option<&Arc<Rule>> {
-        let applies = |entry: &&Entry| (is_one_label || !entry.one_label) && entry.rule.conditions.hold(target);
+    fn find(&self, lookup: &Lookup<'_>, is_one_label: bool) -> Option<&Arc<Rule>> {
+        let Lookup { target, path, owner, ref work } = *lookup;
+        let is_permitted = |entry: &Entry| {
+            let user = User { namespace: &entry.rule.origin.namespace, gateway: entry.gateway.as_deref() };
+            (is_one_label || !entry.one_label) && owner.is_none_or(|owner| owner.permits(user))
+        };
+        let applies = |entry: &&Entry| is_permitted(entry) && entry.rule.conditions.hold(target, work);
         let of = |entries: &'_ Vec<Entry>| entries.iter().position(|entry| applies(&entry));
         if let Some(entries) = self.exact.get(path)
             && let Some(at) = of(entries)
@@ -128,7 +191,10 @@ impl Paths {
             return Some(&entries[at].rule);
         }
         let pattern = self.patterns.iter().find(|entry| {
-            matches!(&entry.rule.path, Path::Pattern { pattern, .. } if pattern.is_match(path)) && applies(entry)
+            // Patterns that are not permitted must not use up the request's work.
+            is_permitted(entry)
+                && matches!(&entry.rule.path, Path::Pattern { pattern, .. } if pattern.is_match(path, work))
+                && entry.rule.conditions.hold(target, work)
         });
         let mut end = path.trim_end_matches('/').len();
         loop {

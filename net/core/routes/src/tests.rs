@@ -1,5 +1,7 @@
 //! Table tests of Ingress routing.
 
+mod tenants;
+
 use crate::{Builder, Https, Ingress, IngressClasses, Table, Target, challenge_backend};
 use dhow_api::Tree;
 use http::{HeaderMap, HeaderName, Method};

@@ -28,7 +28,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 pub(crate) struct World {
-    switch: Switch,
+    pub(crate) switch: Switch,
     proxy: Proxy,
     pods: BTreeMap<String, Arc<Counts>>,
     keys: Mutex<BTreeMap<ObjectName, Key>>,

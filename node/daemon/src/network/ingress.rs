@@ -69,7 +69,8 @@ pub(crate) async fn serve(
             () = secrets.changed() => {
                 due.get_or_insert_with(|| Instant::now() + GATHER);
             }
-            () = at(due) => {
+            // Without the Namespaces, no host would be strictly isolated.
+            () = at(due), if lists.contains(&Kind::Namespace) => {
                 due = None;
                 let built = objects.build(&AssumeResolved);
                 secrets.want(&built);

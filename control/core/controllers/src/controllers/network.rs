@@ -6,6 +6,7 @@ pub(super) mod endpoints;
 pub(super) mod endpointslice;
 pub(super) mod endpointslice_mirroring;
 pub(super) mod gateway;
+mod hosts;
 pub(super) mod ingress;
 pub(super) mod load_balancer;
 mod slices;

@@ -216,3 +216,23 @@ fn a_gateway_gets_certificates_for_its_listeners() {
         world.list("events").into_iter().find(|event| meta::text(event, "reason") == "CertificateIssued").unwrap();
     assert_eq!(meta::text(&told, "involvedObject.kind"), "Gateway");
 }
+
+#[test]
+fn no_certificate_is_ordered_for_the_host_of_another_namespace() {
+    let (mut world, orders) = world(Some(DIRECTORY));
+    world.create(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}));
+    let mut owner = ingress("web", "web", &["shop.test"]);
+    owner["metadata"] = json!({"name": "web", "namespace": "shop"});
+    world.create(owner);
+    world.pass(MINUTE_MS);
+    world.create(ingress("one", "one", &["shop.test"]));
+    world.create(ingress("two", "two", &["own.test", "shop.test"]));
+    world.settle();
+    assert_eq!(*orders.borrow(), ["own.test"]);
+    let told = world.events("HostTaken");
+    assert!(told.iter().any(|message| message.starts_with("host `shop.test` belongs to namespace `shop`")), "{told:?}");
+    assert!(told.iter().any(|message| message.starts_with("no certificate is ordered")), "{told:?}");
+    world.delete(INGRESSES, "shop", "web", Propagation::Background);
+    world.settle();
+    assert!(certificate(&world, "one").is_string(), "the host is free again");
+}

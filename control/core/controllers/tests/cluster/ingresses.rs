@@ -112,6 +112,17 @@ fn a_load_balancer_has_the_addresses_of_the_nodes_that_opened_its_ports() {
 }
 
 #[test]
+fn a_load_balancer_hears_that_ingresses_have_its_port() {
+    let mut world = World::new(2, &["n1"]);
+    world.create(service("first", json!({})));
+    open(&mut world, "n1", &["192.0.2.1"], "", "80=80");
+    assert_eq!(world.events("PortTaken"), Vec::<String>::new());
+    open(&mut world, "n1", &["192.0.2.1"], "80=80,443=443", "80=8080");
+    assert_eq!(points(&world, "services", "first"), ["192.0.2.1 8080"]);
+    assert!(world.events("PortTaken")[0].contains("kept for Ingresses"));
+}
+
+#[test]
 fn a_pool_gives_each_service_an_address_of_its_own() {
     let pool = ["192.0.2.8/31", "2001:db8::/64"].map(str::to_owned).to_vec();
     let mut world = World::with(Config { load_balancer_pool: pool, ..Config::default() }, &["n1"]);

@@ -72,6 +72,15 @@ const ADMISSION: &[Plugin] = &[
         ..NOTHING
     },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },
+    Plugin {
+        resources: super::routes::RESOURCES,
+        default: super::routes::date_hosts,
+        admit: super::routes::admit,
+        ..NOTHING
+    },
+    Plugin { resources: &["ingresses.networking.k8s.io"], admit: super::passwords::admit_ingress, ..NOTHING },
+    Plugin { resources: &["secrets"], admit: super::passwords::admit_secret, ..NOTHING },
+    Plugin { resources: super::routes::POLICIES, admit: super::routes::warn_of_policy, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], claim: accept_names, ..NOTHING },
     Plugin { resources: &["services"], admit: super::external_ips::admit, ..NOTHING },
     Plugin {

@@ -18,6 +18,7 @@ mod deletions;
 mod evictions;
 mod forms;
 mod reads;
+mod routes;
 mod services;
 mod statuses;
 mod subresources;

@@ -1,15 +1,19 @@
 //! Attaches routes to Gateway listeners.
 
-use super::read::{From, Gateway, GatewayListener, ListenerProtocol};
-use super::route::{BackendRef, Parent, Route, RouteRule};
+use super::read::{From, Gateway, GatewayListener, ListenerProtocol, NO_CLIENT_CERTIFICATES};
+use super::route::{BackendRef, Parent, Route, RouteRule, UNSUPPORTED};
 use super::status::{Condition, GatewayStatus, ListenerStatus, ParentStatus, Statuses};
 use super::{Gateways, RouteKind};
-use crate::objects::{HTTP, HTTPS};
-use crate::{Backend, Draft, Host, ObjectName, PortRef, Protocol, Rule, Upstream};
+use crate::objects::{HTTP, HTTPS, KeyUse};
+use crate::owners::{Usage, User};
+use crate::{
+    Backend, Budgets, Draft, Host, HostClaim, Kind, ObjectName, Owner, Owners, PortRef, Problem, Protocol, Rule,
+    Upstream,
+};
 use dhow_api::Tree;
 use dhow_net_types::ServiceId;
 use http::StatusCode;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What else of the cluster the answers depend on.
 pub trait ClusterLookup {
@@ -47,8 +51,10 @@ pub struct Resolved {
     pub drafts: Vec<(u16, Draft)>,
     /// Routes of streams, by port.
     pub streams: Vec<(u16, Draft)>,
-    /// Keys of hosts, by port, with the Gateway that asks for each.
-    pub keys: Vec<(u16, Host, ObjectName, Gateway)>,
+    /// Keys of hosts.
+    pub(crate) keys: Vec<KeyUse>,
+    /// The hosts that objects name and may not use.
+    pub(crate) conflicts: Vec<(Kind, ObjectName, Problem)>,
     /// What the objects are told.
     pub statuses: Statuses,
 }
@@ -58,9 +64,18 @@ struct Attachable<'a> {
     gateway: &'a Gateway,
     listener: &'a GatewayListener,
     conditions: Vec<Condition>,
-    /// Whether requests come through it.
+    /// Whether it has a port and routes. Those of a closed listener deny all requests.
     is_served: bool,
+    /// The reason that it may not serve its host, or not with its own certificate.
+    conflict: Option<Problem>,
     attached: usize,
+}
+
+/// The inputs from outside the Gateway API.
+#[derive(Clone, Copy)]
+struct World<'a> {
+    facts: &'a dyn ClusterLookup,
+    owners: &'a Owners,
 }
 
 /// Protocols that can share a port.
@@ -72,33 +87,56 @@ fn family(protocol: ListenerProtocol) -> ListenerProtocol {
 }
 
 impl Gateways {
+    /// The hosts that served listeners name, and those of the routes that they admit.
+    pub fn claims(&self) -> Vec<HostClaim> {
+        let mut claims = Vec::new();
+        for gateway in self.gateways.keys().filter_map(|name| self.served(name)) {
+            claims.extend(gateway.listeners.iter().map(|listener| gateway.claimant.claim(&listener.host)));
+        }
+        for route in self.routes.values().filter(|route| route.kind != RouteKind::Tcp && route.cost.check().is_ok()) {
+            let mut admitted = BTreeSet::new();
+            for (parent, gateway) in route.parents.iter().filter_map(|one| Some((one, self.served(&one.gateway)?))) {
+                let meant = gateway.listeners.iter().filter(|listener| is_meant(parent, gateway, listener));
+                for listener in meant.filter(|listener| self.lets_in((gateway, listener), route)) {
+                    let within = |host: &&Host| listener.host == **host || listener.host.covers(host.key());
+                    admitted.extend(route.hosts.iter().filter(within).map(|host| (host, &gateway.name.namespace)));
+                }
+            }
+            for (host, gateway) in admitted {
+                claims.push(HostClaim { gateway: Some(gateway.clone()), ..route.claimant.claim(host) });
+            }
+        }
+        claims
+    }
+
     /// Joins all objects.
-    pub fn resolve(&self, facts: &dyn ClusterLookup) -> Resolved {
-        let mut resolved = Resolved::default();
-        let mut gateways: Vec<&Gateway> =
-            self.gateways.values().filter(|gateway| self.classes.contains_key(&gateway.class)).collect();
-        gateways.sort_by_key(|gateway| (gateway.created, gateway.name.clone()));
+    pub fn resolve(&self, facts: &dyn ClusterLookup, owners: &Owners) -> Resolved {
+        let (world, mut resolved, mut budgets) = (World { facts, owners }, Resolved::default(), Budgets::default());
+        let mut gateways: Vec<&Gateway> = self.gateways.keys().filter_map(|name| self.served(name)).collect();
+        gateways.sort_by_key(|gateway| gateway.created);
         // These are what Ingresses have.
         let mut families = BTreeMap::from([(HTTP, ListenerProtocol::Http), (HTTPS, ListenerProtocol::Https)]);
         let mut all: Vec<Attachable<'_>> = Vec::new();
         for gateway in gateways {
+            let charged = budgets.charge(&gateway.name.namespace, gateway.cost);
             for listener in &gateway.listeners {
-                let one = self.examine((gateway, listener), &mut families, facts);
-                if let (true, Some(protocol)) = (one.is_served, listener.protocol) {
-                    // A port of HTTPS and TLS has to end the one and pass on the other.
-                    let spoken = resolved.ports.entry(listener.port).or_insert(protocol);
-                    *spoken = (*spoken).min(protocol);
-                    let keys = listener.certificates.iter().map(|key| key.name.clone());
-                    resolved.keys.extend(keys.map(|key| (listener.port, listener.host.clone(), key, gateway.clone())));
-                }
+                let one = self.examine((gateway, listener), charged.as_ref().err(), &mut families, world);
+                resolved.open(&one);
                 all.push(one);
             }
         }
-        for route in self.routes.values() {
+        let mut routes: Vec<&Route> = self.routes.values().collect();
+        routes.sort_by_key(|route| route.created);
+        for route in routes {
+            let meant = |parent| all.iter().filter(|one| is_meant(parent, one.gateway, one.listener)).count();
+            let listeners = route.parents.iter().map(meant).sum();
+            let charged = budgets.charge(&route.name.namespace, route.cost.times(listeners));
             let parents: Vec<ParentStatus> = route
                 .parents
                 .iter()
-                .filter_map(|parent| self.attach(route, parent, &mut all, facts, &mut resolved))
+                .filter_map(|parent| {
+                    self.attach((route, parent), charged.as_ref().err(), &mut all, world, &mut resolved)
+                })
                 .collect();
             resolved.statuses.routes.push((route.kind, route.name.clone(), parents));
         }
@@ -110,14 +148,16 @@ impl Gateways {
     fn examine<'a>(
         &self,
         (gateway, listener): (&'a Gateway, &'a GatewayListener),
+        over_budget: Option<&Problem>,
         families: &mut BTreeMap<u16, ListenerProtocol>,
-        facts: &dyn ClusterLookup,
+        World { facts, owners }: World<'_>,
     ) -> Attachable<'a> {
         let mut accepted = Condition::good("Accepted");
         let mut conflicted = Condition::bad("Conflicted", "NoConflicts", "");
-        match listener.protocol {
-            None => accepted = Condition::bad("Accepted", "UnsupportedProtocol", "the protocol is not supported"),
-            Some(protocol) => {
+        match (listener.protocol, over_budget) {
+            (_, Some(problem)) => accepted = Condition::bad("Accepted", problem.reason, &problem.message),
+            (None, _) => accepted = Condition::bad("Accepted", "UnsupportedProtocol", "the protocol is not supported"),
+            (Some(protocol), _) => {
                 let known = *families.entry(listener.port).or_insert(family(protocol));
                 let others =
                     gateway.listeners.iter().filter(|other| other.port == listener.port && other.name != listener.name);
@@ -134,16 +174,29 @@ impl Gateways {
                 }
             }
         }
-        let resolved = self.resolve_keys(gateway, listener, facts);
+        let mut resolved = self.resolve_keys(gateway, listener, facts);
         let has_keys = resolved.holds || resolved.reason == "InvalidRouteKinds";
+        let check = |usage| owners.check(&listener.host, User::of(&gateway.name), usage).err();
+        let mut conflict = check(Usage::Path);
+        if let Some(problem) = &conflict {
+            conflicted =
+                Condition { holds: true, ..Condition::bad("Conflicted", "HostnameConflict", &problem.message) };
+        } else if let Some(problem) = check(Usage::Certificate).filter(|_| !listener.certificates.is_empty()) {
+            // Its routes are still served, with the owner's certificate.
+            resolved = Condition::bad("ResolvedRefs", "RefNotPermitted", &problem.message);
+            conflict = Some(problem);
+        }
         let is_served = accepted.holds && !conflicted.holds && has_keys;
-        let programmed = match (is_served, facts.is_open(listener.port)) {
+        if listener.is_closed && accepted.holds {
+            accepted = Condition::bad("Accepted", UNSUPPORTED, NO_CLIENT_CERTIFICATES);
+        }
+        let programmed = match (is_served && !listener.is_closed, facts.is_open(listener.port)) {
             (true, true) => Condition::good("Programmed"),
             (true, false) => Condition::bad("Programmed", "Pending", "no node is listening on the port yet"),
             (false, _) => Condition::bad("Programmed", "Invalid", "see the other conditions"),
         };
         let conditions = vec![accepted, programmed, resolved, conflicted];
-        Attachable { gateway, listener, conditions, is_served, attached: 0 }
+        Attachable { gateway, listener, conditions, is_served, conflict, attached: 0 }
     }
 
     fn resolve_keys(&self, gateway: &Gateway, listener: &GatewayListener, facts: &dyn ClusterLookup) -> Condition {
@@ -192,42 +245,39 @@ impl Gateways {
     /// Attaches a route to the listeners of one parent. `None`: the parent is nobody here.
     fn attach(
         &self,
-        route: &Route,
-        parent: &Parent,
+        (route, parent): (&Route, &Parent),
+        over_budget: Option<&Problem>,
         all: &mut [Attachable<'_>],
-        facts: &dyn ClusterLookup,
+        World { facts, owners }: World<'_>,
         resolved: &mut Resolved,
     ) -> Option<ParentStatus> {
-        let of_gateway = |one: &Attachable<'_>| parent.is_gateway && one.gateway.name == parent.gateway;
-        if !all.iter().any(of_gateway) {
+        if !all.iter().any(|one| parent.is_gateway && one.gateway.name == parent.gateway) {
             return None;
         }
-        let is_meant = |one: &Attachable<'_>| {
-            of_gateway(one)
-                && parent.section.as_ref().is_none_or(|name| *name == one.listener.name)
-                && parent.port.is_none_or(|port| port == one.listener.port)
-        };
-        let refs = self.resolve_backends(route, facts);
+        let status = |conditions| Some(ParentStatus { reference: parent.reference.clone(), conditions });
+        if let Some(problem) = over_budget {
+            return status(vec![Condition::bad("Accepted", problem.reason, &problem.message)]);
+        }
         let refuse = |reason, words: &str| Some(Condition::bad("Accepted", reason, words));
-        let mut refusal = match &route.fault {
-            Some(fault) => refuse("UnsupportedValue", fault),
-            None => refuse("NoMatchingParent", "the Gateway has no such listener"),
-        };
-        for one in all.iter_mut().filter(|one| is_meant(one)) {
-            if route.fault.is_some() {
-                break;
-            }
-            if !one.listener.kinds.contains(&route.kind) || !self.lets_in(one, route) {
+        let mut refusal = refuse("NoMatchingParent", "the Gateway has no such listener");
+        let mut taken: Option<Problem> = None;
+        for one in all.iter_mut().filter(|one| is_meant(parent, one.gateway, one.listener)) {
+            if !self.lets_in((one.gateway, one.listener), route) {
                 if refusal.as_ref().is_some_and(|refusal| refusal.reason == "NoMatchingParent") {
                     refusal = refuse("NotAllowedByListeners", "no listener allows this route kind from this namespace");
                 }
                 continue;
             }
-            let hosts = common_hosts(route, one.listener);
+            let (hosts, conflicts) = resolved.usable_hosts(route, one, owners);
+            taken = taken.or_else(|| conflicts.first().cloned());
+            resolved
+                .conflicts
+                .extend(conflicts.into_iter().map(|one| (Kind::Route(route.kind), route.name.clone(), one)));
             if hosts.is_empty() {
-                if refusal.is_some() {
-                    refusal = refuse("NoMatchingListenerHostname", "no listener matches the route's hostnames");
-                }
+                refusal = refusal.and_then(|_| match &taken {
+                    Some(problem) => refuse(problem.reason, &problem.message),
+                    None => refuse("NoMatchingListenerHostname", "no listener matches the route's hostnames"),
+                });
                 continue;
             }
             refusal = None;
@@ -237,17 +287,26 @@ impl Gateways {
                     RouteKind::Http | RouteKind::Grpc => &mut resolved.drafts,
                     RouteKind::Tls | RouteKind::Tcp => &mut resolved.streams,
                 };
-                let drafts = hosts.iter().flat_map(|host| self.drafts(route, host));
+                let drafts = hosts.iter().flat_map(|host| self.drafts(route, host, one.gateway));
+                let drafts = drafts.map(|draft| if one.listener.is_closed { draft.closed() } else { draft });
                 list.extend(drafts.map(|draft| (one.listener.port, draft)));
             }
         }
+        let is_all_closed = route.rules.iter().all(|rule| rule.policy.refusal.is_some());
+        let fault = route.problems.first();
+        let refusal = refusal.or_else(|| refuse(UNSUPPORTED, &fault.filter(|_| is_all_closed)?.message));
+        let partly = fault.or(taken.as_ref()).filter(|_| refusal.is_none()).map(|problem| Condition {
+            holds: true,
+            ..Condition::bad("PartiallyInvalid", problem.reason, &problem.message)
+        });
         let accepted = refusal.unwrap_or_else(|| Condition::good("Accepted"));
-        Some(ParentStatus { reference: parent.reference.clone(), conditions: vec![accepted, refs] })
+        status([accepted, self.resolve_backends(route, facts)].into_iter().chain(partly).collect())
     }
 
-    fn lets_in(&self, one: &Attachable<'_>, route: &Route) -> bool {
-        match &one.listener.from {
-            From::Same => one.gateway.name.namespace == route.name.namespace,
+    fn lets_in(&self, (gateway, listener): (&Gateway, &GatewayListener), route: &Route) -> bool {
+        match &listener.from {
+            _ if !listener.kinds.contains(&route.kind) => false,
+            From::Same => gateway.name.namespace == route.name.namespace,
             From::All => true,
             From::Nobody => false,
             From::Selected(selector) => {
@@ -284,11 +343,12 @@ impl Gateways {
         backend.service.namespace == route.name.namespace || self.permits(from, ("Service", &backend.service))
     }
 
-    fn drafts(&self, route: &Route, host: &Host) -> Vec<Draft> {
+    fn drafts(&self, route: &Route, host: &Host, gateway: &Gateway) -> Vec<Draft> {
         let draft = |rule: &RouteRule, (path, conditions): &(_, _)| Draft {
             host: host.clone(),
             one_label: false,
-            created: route.created,
+            created: route.claimant.since(host),
+            gateway: Some(gateway.name.namespace.clone()),
             is_default: false,
             rule: Rule {
                 origin: route.name.clone(),
@@ -322,6 +382,50 @@ impl Gateways {
     }
 }
 
+impl Resolved {
+    /// Adds the port and the certificates of a listener.
+    fn open(&mut self, Attachable { gateway, listener, is_served, conflict, .. }: &Attachable<'_>) {
+        self.conflicts.extend(conflict.iter().map(|problem| (Kind::Gateway, gateway.name.clone(), problem.clone())));
+        let Some(protocol) = listener.protocol.filter(|_| *is_served) else { return };
+        // A port of HTTPS and TLS has to end the one and pass on the other.
+        let spoken = self.ports.entry(listener.port).or_insert(protocol);
+        *spoken = (*spoken).min(protocol);
+        // Only the references of HTTPS listeners have been checked for a ReferenceGrant.
+        let usable = listener.certificates.iter().filter(|_| protocol == ListenerProtocol::Https && conflict.is_none());
+        self.keys.extend(usable.map(|key| KeyUse {
+            port: listener.port,
+            host: listener.host.clone(),
+            since: gateway.claimant.since(&listener.host),
+            secret: key.name.clone(),
+            owner: Owner {
+                api_version: "gateway.networking.k8s.io/v1",
+                kind: "Gateway",
+                name: gateway.name.clone(),
+                uid: gateway.uid.clone(),
+            },
+        }));
+    }
+
+    /// The hosts that a route serves on a listener, and the reasons that it may not serve the others.
+    fn usable_hosts(&self, route: &Route, one: &Attachable<'_>, owners: &Owners) -> (Vec<Host>, Vec<Problem>) {
+        let port = one.listener.port;
+        let terminates = port == HTTPS || self.ports.get(&port) == Some(&ListenerProtocol::Https);
+        let usage = if route.kind == RouteKind::Tls && terminates { Usage::Passthrough } else { Usage::Path };
+        let user = User { namespace: &route.name.namespace, gateway: Some(&one.gateway.name.namespace) };
+        let (mut hosts, mut conflicts) = (common_hosts(route, one.listener), Vec::new());
+        hosts.retain(|host| owners.check(host, user, usage).map_err(|problem| conflicts.push(problem)).is_ok());
+        (hosts, conflicts)
+    }
+}
+
+/// Whether a parent reference selects a listener.
+fn is_meant(parent: &Parent, gateway: &Gateway, listener: &GatewayListener) -> bool {
+    parent.is_gateway
+        && gateway.name == parent.gateway
+        && parent.section.as_ref().is_none_or(|name| *name == listener.name)
+        && parent.port.is_none_or(|port| port == listener.port)
+}
+
 /// The hosts that both a route and a listener are for.
 fn common_hosts(route: &Route, listener: &GatewayListener) -> Vec<Host> {
     if route.hosts.is_empty() || route.kind == RouteKind::Tcp {
@@ -333,7 +437,7 @@ fn common_hosts(route: &Route, listener: &GatewayListener) -> Vec<Host> {
 fn gateway_statuses(all: Vec<Attachable<'_>>, facts: &dyn ClusterLookup) -> Vec<(ObjectName, GatewayStatus)> {
     let mut statuses: Vec<(ObjectName, GatewayStatus)> = Vec::new();
     for one in all {
-        let Attachable { gateway, listener, conditions, is_served, attached } = one;
+        let Attachable { gateway, listener, conditions, is_served, attached, .. } = one;
         let status = match statuses.last_mut() {
             Some((name, status)) if *name == gateway.name => status,
             _ => {
@@ -342,7 +446,7 @@ fn gateway_statuses(all: Vec<Attachable<'_>>, facts: &dyn ClusterLookup) -> Vec<
                 &mut statuses.last_mut().expect("a status was just pushed").1
             }
         };
-        if is_served {
+        if is_served && !listener.is_closed {
             status.ports.push(listener.port);
         }
         let (name, kinds) = (listener.name.clone(), listener.kinds.clone());

@@ -1,10 +1,21 @@
 //! Parses Gateways and ReferenceGrants.
 
 use super::{GROUP, RouteKind};
-use crate::{Host, ObjectName};
+use crate::budget::{ENTRY_BYTES, LISTENER_BYTES};
+use crate::owners::Claimant;
+use crate::{Cost, Host, ObjectName, Problem};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
+
+/// The effect of asking for client certificates.
+pub(super) const NO_CLIENT_CERTIFICATES: &str = "client certificates cannot be verified: all requests are denied";
+/// Fields of a Gateway that have no effect, and what happens instead.
+const IGNORED: [(&str, &str); 3] = [
+    ("spec.addresses", "the Gateway listens on the nodes' addresses"),
+    ("spec.tls.backend", "backends get no client certificate"),
+    ("spec.infrastructure.parametersRef", "the parameters are ignored"),
+];
 
 /// What a listener speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +65,8 @@ pub struct GatewayListener {
     /// The kinds of routes that it takes, and whether it names others that it cannot take.
     pub(super) kinds: Vec<RouteKind>,
     pub(super) has_invalid_kinds: bool,
+    /// Whether it requires client certificates, which the proxy cannot verify.
+    pub(super) is_closed: bool,
 }
 
 /// A Gateway.
@@ -71,13 +84,34 @@ pub struct Gateway {
     pub listeners: Vec<GatewayListener>,
     /// Whether it asks for addresses of its own.
     pub has_addresses: bool,
+    pub(crate) cost: Cost,
+    pub(super) claimant: Claimant,
+    pub(super) problems: Vec<Problem>,
 }
 
 impl Gateway {
-    pub(super) fn read(tree: &Tree) -> Self {
+    pub(crate) fn read(tree: &Tree) -> Self {
         let name = ObjectName::new(meta::namespace(tree), meta::name(tree));
-        let listeners = meta::list(tree, "spec.listeners").iter().map(|one| listener(&name, one)).collect();
+        let given = meta::list(tree, "spec.listeners");
+        let listeners: Vec<GatewayListener> = given.iter().map(|one| listener(&name, tree, one)).collect();
+        let closed = listeners.iter().filter(|listener| listener.is_closed);
+        let closed = closed.map(|listener| format!("listener `{}`: {NO_CLIENT_CERTIFICATES}", listener.name));
+        let ignored = IGNORED.iter().filter(|(field, _)| meta::at(tree, field).is_some_and(is_set));
+        let ignored = ignored.map(|(field, effect)| format!("`{field}` is not supported: {effect}"));
+        let options = given.iter().filter(|one| meta::at(one, "tls.options").is_some_and(is_set));
+        let options = options.map(|one| format!("listener `{}`: `tls.options` are ignored", meta::text(one, "name")));
+        let problems = closed.chain(ignored).chain(options).map(|message| Problem::new("UnsupportedValue", message));
+        // Agents of earlier releases would turn such a port to TLS, for all of its hosts.
+        let plain =
+            listeners.iter().filter(|one| matches!(one.protocol, Some(ListenerProtocol::Http | ListenerProtocol::Tcp)));
+        let plain = plain.filter(|one| !one.certificates.is_empty()).map(|one| {
+            Problem::refusal("UnsupportedValue", format!("listener `{}` does not use TLS: remove its `tls`", one.name))
+        });
+        let bytes = listeners.iter().map(|listener| LISTENER_BYTES + listener.certificates.len() * ENTRY_BYTES).sum();
         Self {
+            cost: Cost { patterns: 0, bytes },
+            claimant: Claimant::read(tree),
+            problems: problems.chain(plain).collect(),
             uid: meta::uid(tree).to_owned(),
             created: meta::creation_timestamp(tree).unwrap_or_default(),
             class: meta::text(tree, "spec.gatewayClassName").to_owned(),
@@ -88,7 +122,23 @@ impl Gateway {
     }
 }
 
-fn listener(gateway: &ObjectName, tree: &Tree) -> GatewayListener {
+fn is_set(value: &Tree) -> bool {
+    value.as_array().is_some_and(|list| !list.is_empty()) || value.as_object().is_some_and(|map| !map.is_empty())
+}
+
+/// Whether a listener admits only clients with a valid certificate.
+fn verifies_clients(gateway: &Tree, listener: &Tree) -> bool {
+    let mut per_port = meta::list(gateway, "spec.tls.frontend.perPort").iter();
+    let of_gateway = match per_port.find(|one| one.get("port") == listener.get("port")) {
+        Some(one) => meta::at(one, "tls.validation"),
+        None => meta::at(gateway, "spec.tls.frontend.default.validation"),
+    };
+    // Before version 1.4 of the API, the setting was part of the listener.
+    let mut validations = of_gateway.into_iter().chain(meta::at(listener, "tls.frontendValidation"));
+    validations.any(|validation| meta::text(validation, "mode") != "AllowInsecureFallback")
+}
+
+fn listener(gateway: &ObjectName, whole: &Tree, tree: &Tree) -> GatewayListener {
     let passes_through = meta::text(tree, "tls.mode") == "Passthrough";
     let (protocol, own): (_, &[RouteKind]) = match meta::text(tree, "protocol") {
         "HTTP" => (Some(ListenerProtocol::Http), &[RouteKind::Http, RouteKind::Grpc]),
@@ -120,6 +170,7 @@ fn listener(gateway: &ObjectName, tree: &Tree) -> GatewayListener {
         protocol,
         host: Host::parse(meta::text(tree, "hostname")),
         certificates: meta::list(tree, "tls.certificateRefs").iter().map(secret).collect(),
+        is_closed: protocol == Some(ListenerProtocol::Https) && verifies_clients(whole, tree),
         from,
         kinds: kinds.copied().collect(),
         has_invalid_kinds: asked.iter().any(|asked| !own.iter().any(|kind| is_kind(kind, asked))),

@@ -2,8 +2,11 @@
 
 use super::RouteKind;
 use super::read::target;
-use crate::policy::{Cors, HeaderEdits, PathRewrite, Policy, Redirect};
-use crate::{Conditions, Host, ObjectName, Path, Text};
+use crate::budget::ENTRY_BYTES;
+use crate::owners::Claimant;
+use crate::pattern::{Extent, Pattern, PatternError, Patterns};
+use crate::policy::{Cors, CorsDialect, HeaderEdits, PathRewrite, Policy, Redirect, Refusal};
+use crate::{Conditions, Cost, Host, ObjectName, Path, Problem, Text};
 use dhow_api::{Tree, meta};
 use dhow_net_types::{BACKOFF_MS, RETRIES_MAX, RetryRule};
 use dhow_types::{Time, duration_ms};
@@ -11,6 +14,14 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 
 /// A million: what mirrors count by.
 const MILLION: u64 = 1_000_000;
+/// Parents of a route, as in the Gateway API's definitions. Admission refuses more, and further ones are ignored.
+const PARENTS_MAX: usize = 32;
+/// Header and query conditions of a match, and header changes of a rule or backend. A rule with more is closed. The
+/// Gateway API's definitions allow 16 in each list.
+const HEADERS_MAX: usize = 128;
+
+/// The reason of conditions and problems about a part that cannot be served.
+pub(super) const UNSUPPORTED: &str = "UnsupportedValue";
 
 /// A route of any kind.
 #[derive(Clone, Debug)]
@@ -21,11 +32,14 @@ pub struct Route {
     pub kind: RouteKind,
     /// When it was made.
     pub created: Time,
-    pub(super) hosts: Vec<Host>,
+    pub(crate) hosts: Vec<Host>,
     pub(super) parents: Vec<Parent>,
     pub(super) rules: Vec<RouteRule>,
-    /// Why it cannot be served at all.
-    pub(super) fault: Option<String>,
+    /// Its cost for one listener.
+    pub(crate) cost: Cost,
+    pub(super) claimant: Claimant,
+    /// The reasons that rules are closed.
+    pub(super) problems: Vec<Problem>,
 }
 
 /// The listeners that a route wants to attach to.
@@ -60,7 +74,7 @@ pub(super) struct BackendRef {
 }
 
 impl Route {
-    pub(super) fn read(kind: RouteKind, tree: &Tree) -> Self {
+    pub(crate) fn read(kind: RouteKind, tree: &Tree) -> Self {
         let name = ObjectName::new(meta::namespace(tree), meta::name(tree));
         let parent = |one: &Tree| Parent {
             gateway: target(&name.namespace, one),
@@ -70,121 +84,172 @@ impl Route {
             port: meta::int(one, "port").and_then(|port| u16::try_from(port).ok()),
             reference: one.clone(),
         };
-        let mut fault = None;
-        let rules = meta::list(tree, "spec.rules").iter().map(|one| rule(kind, &name, one, &mut fault)).collect();
+        let (parents, given) = (meta::list(tree, "spec.parentRefs"), meta::list(tree, "spec.rules"));
+        let mut reader = Reader { kind, route: &name, patterns: Patterns::default(), faults: Vec::new() };
+        let (mut rules, mut problems) = (Vec::new(), Vec::new());
+        for (at, one) in given.iter().enumerate() {
+            let mut rule = reader.rule(one);
+            if !reader.faults.is_empty() {
+                rule.policy = Policy::refusing(Refusal::Closed);
+                (rule.backends, rule.mirrors) = (Vec::new(), Vec::new());
+            }
+            problems.extend(reader.faults.drain(..).map(|fault| match fault.is_refusal {
+                true => Problem::refusal(fault.reason, format!("spec.rules[{at}]: {}", fault.message)),
+                false => {
+                    Problem::new(fault.reason, format!("spec.rules[{at}]: {}: its requests are denied", fault.message))
+                }
+            }));
+            rules.push(rule);
+        }
+        if parents.len() > PARENTS_MAX {
+            problems.push(Problem::refusal(UNSUPPORTED, format!("spec.parentRefs has more than {PARENTS_MAX} items")));
+        }
+        let hosts: Vec<Host> =
+            meta::list(tree, "spec.hostnames").iter().filter_map(Tree::as_str).map(Host::parse).collect();
+        let bytes = given.iter().map(rule_bytes).fold(ENTRY_BYTES, usize::saturating_add);
         Self {
             kind,
             created: meta::creation_timestamp(tree).unwrap_or_default(),
-            hosts: meta::list(tree, "spec.hostnames").iter().filter_map(Tree::as_str).map(Host::parse).collect(),
-            parents: meta::list(tree, "spec.parentRefs").iter().map(parent).collect(),
+            cost: Cost { patterns: reader.patterns.cost, bytes }.times(hosts.len().max(1)),
+            hosts,
+            parents: parents.iter().take(PARENTS_MAX).map(parent).collect(),
             rules,
-            fault,
+            claimant: Claimant::read(tree),
+            problems,
             name,
         }
     }
-}
 
-fn rule(kind: RouteKind, route: &ObjectName, tree: &Tree, fault: &mut Option<String>) -> RouteRule {
-    let mut policy = Policy::default();
-    let mut mirrors = Vec::new();
-    for filter in meta::list(tree, "filters") {
-        if let Err(why) = take_filter(route, filter, &mut policy, &mut mirrors) {
-            fault.get_or_insert(why);
-        }
-    }
-    let time = |path: &str| duration_ms(meta::text(tree, path)).filter(|ms| *ms > 0);
-    policy.total_ms = time("timeouts.request");
-    policy.read_ms = time("timeouts.backendRequest");
-    policy.retry = meta::at(tree, "retry").filter(|tree| tree.is_object()).map(retry);
-    let matches: Vec<_> = meta::list(tree, "matches").iter().filter_map(|one| condition(kind, one, fault)).collect();
-    let is_open = meta::list(tree, "matches").is_empty();
-    RouteRule {
-        matches: if is_open { vec![(Path::prefix("/"), Conditions::default())] } else { matches },
-        policy,
-        backends: meta::list(tree, "backendRefs").iter().map(|one| backend(route, one, fault)).collect(),
-        mirrors,
+    pub(crate) fn parent_count(&self) -> usize {
+        self.parents.len()
     }
 }
 
-fn backend(route: &ObjectName, tree: &Tree, fault: &mut Option<String>) -> BackendRef {
-    let mut policy = Policy::default();
-    for filter in meta::list(tree, "filters") {
-        if let Err(why) = take_filter(route, filter, &mut policy, &mut Vec::new()) {
-            fault.get_or_insert(why);
+/// The estimated size of a rule's table entries for one host: each match has a copy of the filters and backends.
+fn rule_bytes(rule: &Tree) -> usize {
+    let bytes = |field: &str| rule.get(field).map_or(0, |part| part.to_string().len());
+    let entry = ENTRY_BYTES + bytes("filters") + bytes("backendRefs") + bytes("retry");
+    meta::list(rule, "matches").len().max(1).saturating_mul(entry).saturating_add(bytes("matches"))
+}
+
+/// Parses the rules of one route.
+struct Reader<'a> {
+    kind: RouteKind,
+    route: &'a ObjectName,
+    patterns: Patterns,
+    /// The reasons that the current rule cannot be served as it is written.
+    faults: Vec<Problem>,
+}
+
+impl Reader<'_> {
+    fn rule(&mut self, tree: &Tree) -> RouteRule {
+        let (mut policy, mirrors) = self.filters(tree);
+        let time = |path: &str| duration_ms(meta::text(tree, path)).filter(|ms| *ms > 0);
+        policy.total_ms = time("timeouts.request");
+        policy.read_ms = time("timeouts.backendRequest");
+        policy.retry = meta::at(tree, "retry").filter(|tree| tree.is_object()).map(retry);
+        let mut matches: Vec<_> = meta::list(tree, "matches").iter().filter_map(|one| self.condition(one)).collect();
+        if meta::list(tree, "matches").is_empty() {
+            matches.push((Path::prefix("/"), Conditions::default()));
+        }
+        let backend = |one| {
+            let (Policy { request, response, .. }, _) = self.filters(one);
+            BackendRef { request, response, ..backend(self.route, one) }
+        };
+        RouteRule { matches, policy, backends: meta::list(tree, "backendRefs").iter().map(backend).collect(), mirrors }
+    }
+
+    fn filters(&mut self, tree: &Tree) -> (Policy, Vec<BackendRef>) {
+        let (mut policy, mut mirrors) = (Policy::default(), Vec::new());
+        for filter in meta::list(tree, "filters") {
+            if let Err(why) = take_filter(self.route, filter, &mut policy, &mut mirrors) {
+                self.faults.push(Problem::new(UNSUPPORTED, why));
+            }
+        }
+        let count = |edits: &HeaderEdits| edits.set.len() + edits.add.len() + edits.remove.len();
+        if count(&policy.request) + count(&policy.response) > HEADERS_MAX {
+            self.faults.push(Problem::refusal(UNSUPPORTED, format!("filters change more than {HEADERS_MAX} headers")));
+        }
+        (policy, mirrors)
+    }
+
+    /// A pattern that cannot be used closes the rule, for all requests that it might match.
+    fn pattern(&mut self, text: &str) -> Pattern {
+        self.patterns.read(text, Extent::Whole).unwrap_or_else(|error| {
+            let fault = Problem::new(UNSUPPORTED, format!("`{text}` {error}"));
+            self.faults.push(Problem { is_refusal: error != PatternError::Unsupported, ..fault });
+            Pattern::superset(text)
+        })
+    }
+
+    fn path(&mut self, text: &str) -> Path {
+        Path::Pattern { text: text.to_owned(), pattern: self.pattern(text) }
+    }
+
+    fn text(&mut self, tree: &Tree) -> Text {
+        match (meta::text(tree, "type"), meta::text(tree, "value")) {
+            ("RegularExpression", value) => Text::Pattern(self.pattern(value)),
+            (_, value) => Text::Exact(value.to_owned()),
         }
     }
+
+    /// Parses a match. `None` if no request can satisfy it.
+    fn condition(&mut self, tree: &Tree) -> Option<(Path, Conditions)> {
+        let value = meta::at(tree, "path.value").and_then(Tree::as_str).unwrap_or("/");
+        let path = match meta::text(tree, "path.type") {
+            _ if self.kind == RouteKind::Grpc => self.call(tree),
+            "Exact" => Path::Exact(value.to_owned()),
+            "RegularExpression" => self.path(value),
+            _ => Path::prefix(value),
+        };
+        let mut conditions = Conditions::default();
+        if self.kind != RouteKind::Grpc && !meta::text(tree, "method").is_empty() {
+            conditions.method = Method::from_bytes(meta::text(tree, "method").as_bytes()).ok();
+        }
+        let (headers, query) = (meta::list(tree, "headers"), meta::list(tree, "queryParams"));
+        if headers.len() + query.len() > HEADERS_MAX {
+            self.faults.push(Problem::refusal(UNSUPPORTED, format!("a match has more than {HEADERS_MAX} conditions")));
+        }
+        for one in headers.iter().take(HEADERS_MAX) {
+            let name = HeaderName::from_bytes(meta::text(one, "name").as_bytes()).ok()?;
+            // Of several conditions for one header the first counts.
+            if !conditions.headers.iter().any(|(known, _)| *known == name) {
+                conditions.headers.push((name, self.text(one)));
+            }
+        }
+        for one in query.iter().take(HEADERS_MAX) {
+            let name = meta::text(one, "name");
+            if !conditions.query.iter().any(|(known, _)| known == name) {
+                conditions.query.push((name.to_owned(), self.text(one)));
+            }
+        }
+        Some((path, conditions))
+    }
+
+    /// The path of a call of gRPC: `/service/method`.
+    fn call(&mut self, tree: &Tree) -> Path {
+        let (service, method) = (meta::text(tree, "method.service"), meta::text(tree, "method.method"));
+        if meta::text(tree, "method.type") == "RegularExpression" {
+            let part = |text: &str| if text.is_empty() { "[^/]+".to_owned() } else { format!("(?:{text})") };
+            return self.path(&format!("/{}/{}", part(service), part(method)));
+        }
+        match (service, method) {
+            ("", "") => Path::prefix("/"),
+            (service, "") => Path::prefix(&format!("/{service}")),
+            ("", method) => self.path(&format!("/[^/]+/{}", regex_lite::escape(method))),
+            (service, method) => Path::Exact(format!("/{service}/{method}")),
+        }
+    }
+}
+
+fn backend(route: &ObjectName, tree: &Tree) -> BackendRef {
     BackendRef {
         service: target(&route.namespace, tree),
         is_service: matches!(meta::text(tree, "kind"), "" | "Service") && meta::text(tree, "group").is_empty(),
         port: meta::int(tree, "port").and_then(|port| u16::try_from(port).ok()).unwrap_or(0),
         weight: meta::int(tree, "weight").and_then(|weight| u32::try_from(weight).ok()).unwrap_or(1),
-        request: policy.request,
-        response: policy.response,
-    }
-}
-
-fn condition(kind: RouteKind, tree: &Tree, fault: &mut Option<String>) -> Option<(Path, Conditions)> {
-    let mut refuse = |why: String| {
-        fault.get_or_insert(why);
-        None::<()>
-    };
-    let text = |one: &Tree, refuse: &mut dyn FnMut(String) -> Option<()>| {
-        let value = meta::text(one, "value");
-        match meta::text(one, "type") {
-            "RegularExpression" => Text::pattern(value).or_else(|| {
-                refuse(format!("`{value}` is not a supported regular expression"));
-                None
-            }),
-            _ => Some(Text::Exact(value.to_owned())),
-        }
-    };
-    let path = match kind {
-        RouteKind::Grpc => call(tree),
-        _ => {
-            let value = meta::at(tree, "path.value").and_then(Tree::as_str).unwrap_or("/");
-            match meta::text(tree, "path.type") {
-                "Exact" => Some(Path::Exact(value.to_owned())),
-                "RegularExpression" => Path::whole_pattern(value),
-                _ => Some(Path::prefix(value)),
-            }
-        }
-    };
-    let Some(path) = path else {
-        refuse("a path is not a supported regular expression".to_owned());
-        return None;
-    };
-    let mut conditions = Conditions::default();
-    if kind != RouteKind::Grpc && !meta::text(tree, "method").is_empty() {
-        conditions.method = Method::from_bytes(meta::text(tree, "method").as_bytes()).ok();
-    }
-    for one in meta::list(tree, "headers") {
-        let name = HeaderName::from_bytes(meta::text(one, "name").as_bytes()).ok()?;
-        // Of several conditions for one header the first counts.
-        if !conditions.headers.iter().any(|(known, _)| *known == name) {
-            conditions.headers.push((name, text(one, &mut refuse)?));
-        }
-    }
-    for one in meta::list(tree, "queryParams") {
-        let name = meta::text(one, "name");
-        if !conditions.query.iter().any(|(known, _)| known == name) {
-            conditions.query.push((name.to_owned(), text(one, &mut refuse)?));
-        }
-    }
-    Some((path, conditions))
-}
-
-/// The path of a call of gRPC: `/service/method`.
-fn call(tree: &Tree) -> Option<Path> {
-    let (service, method) = (meta::text(tree, "method.service"), meta::text(tree, "method.method"));
-    if meta::text(tree, "method.type") == "RegularExpression" {
-        let part = |text: &str| if text.is_empty() { "[^/]+".to_owned() } else { format!("(?:{text})") };
-        return Path::whole_pattern(&format!("/{}/{}", part(service), part(method)));
-    }
-    match (service, method) {
-        ("", "") => Some(Path::prefix("/")),
-        (service, "") => Some(Path::prefix(&format!("/{service}"))),
-        ("", method) => Path::whole_pattern(&format!("/[^/]+/{}", regex_lite::escape(method))),
-        (service, method) => Some(Path::Exact(format!("/{service}/{method}"))),
+        request: HeaderEdits::default(),
+        response: HeaderEdits::default(),
     }
 }
 
@@ -196,8 +261,8 @@ fn take_filter(
 ) -> Result<(), String> {
     let part = |field: &str| filter.get(field).cloned().unwrap_or_default();
     match meta::text(filter, "type") {
-        "RequestHeaderModifier" => edit(&mut policy.request, &part("requestHeaderModifier")),
-        "ResponseHeaderModifier" => edit(&mut policy.response, &part("responseHeaderModifier")),
+        "RequestHeaderModifier" => edit(&mut policy.request, &part("requestHeaderModifier"))?,
+        "ResponseHeaderModifier" => edit(&mut policy.response, &part("responseHeaderModifier"))?,
         "URLRewrite" => {
             let rewrite = part("urlRewrite");
             policy.host = Some(meta::text(&rewrite, "hostname"))
@@ -223,12 +288,14 @@ fn take_filter(
             let to = mirror.get("backendRef").cloned().unwrap_or_default();
             let number = |path: &str| meta::int(&mirror, path).and_then(|number| u64::try_from(number).ok());
             let share = match (number("percent"), number("fraction.numerator")) {
-                (Some(percent), _) => percent * MILLION / 100,
-                (None, Some(part)) => part * MILLION / number("fraction.denominator").unwrap_or(100).max(1),
+                (Some(percent), _) => percent.saturating_mul(MILLION) / 100,
+                (None, Some(part)) => {
+                    part.saturating_mul(MILLION) / number("fraction.denominator").unwrap_or(100).max(1)
+                }
                 (None, None) => MILLION,
             };
             let weight = u32::try_from(share.min(MILLION)).unwrap_or(0);
-            mirrors.push(BackendRef { weight, ..backend(route, &to, &mut None) });
+            mirrors.push(BackendRef { weight, ..backend(route, &to) });
         }
         "CORS" => policy.cors = Some(cors(&part("cors"))),
         other => return Err(format!("filters of type {other} are not supported")),
@@ -244,18 +311,26 @@ fn path_rewrite(tree: &Tree) -> PathRewrite {
     }
 }
 
-fn edit(edits: &mut HeaderEdits, tree: &Tree) {
-    let pairs = |field: &str| -> Vec<(HeaderName, HeaderValue)> {
-        let pair = |one: &Tree| {
-            let name = HeaderName::from_bytes(meta::text(one, "name").as_bytes()).ok()?;
-            Some((name, HeaderValue::from_str(meta::text(one, "value")).ok()?))
-        };
-        meta::list(tree, field).iter().filter_map(pair).collect()
+/// A change that is skipped could let a header from the client through, so an invalid one is an error.
+fn edit(edits: &mut HeaderEdits, tree: &Tree) -> Result<(), String> {
+    if !tree.is_object() {
+        return Err("a header modifier has no settings".to_owned());
+    }
+    let pair = |one: &Tree| {
+        let name = meta::text(one, "name");
+        let pair =
+            HeaderName::from_bytes(name.as_bytes()).ok().zip(HeaderValue::from_str(meta::text(one, "value")).ok());
+        pair.ok_or_else(|| format!("header `{name}` has an invalid name or value"))
     };
-    edits.set.extend(pairs("set"));
-    edits.add.extend(pairs("add"));
-    let removed = meta::list(tree, "remove").iter().filter_map(Tree::as_str);
-    edits.remove.extend(removed.filter_map(|name| HeaderName::from_bytes(name.as_bytes()).ok()));
+    let pairs = |field: &str| meta::list(tree, field).iter().map(pair).collect::<Result<Vec<_>, _>>();
+    edits.set.extend(pairs("set")?);
+    edits.add.extend(pairs("add")?);
+    for name in meta::list(tree, "remove").iter().map(|name| name.as_str().unwrap_or("")) {
+        edits
+            .remove
+            .push(HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("`{name}` is not a header name"))?);
+    }
+    Ok(())
 }
 
 fn cors(tree: &Tree) -> Cors {
@@ -269,6 +344,7 @@ fn cors(tree: &Tree) -> Cors {
         expose: all("exposeHeaders").join(", "),
         credentials: meta::truth(tree, "allowCredentials"),
         max_age: meta::int(tree, "maxAge").and_then(|age| u64::try_from(age).ok()).unwrap_or(5),
+        dialect: CorsDialect::GatewayApi,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::gateway::{AssumeResolved, ClusterLookup};
 use crate::gateway::{GATEWAY_CONTROLLER, Gateways, RouteKind};
-use crate::{Kind, ObjectName, Objects, Table, Target};
+use crate::{Kind, ObjectName, Objects, Owners, Table, Target};
 use dhow_api::Tree;
 use http::{HeaderMap, HeaderName, Method};
 use serde_json::json;
@@ -157,10 +157,41 @@ fn listeners_are_told_what_is_wrong_with_them() {
         let mut gateways = Gateways::default();
         gateways.put_class(&class());
         gateways.put_gateway(&gateway(listeners.clone()));
-        let (_, status) = gateways.resolve(&Few).statuses.gateways.remove(0);
+        let (_, status) = gateways.resolve(&Few, &Owners::default()).statuses.gateways.remove(0);
         let found: Vec<String> = status.listeners.iter().map(|listener| bad(&listener.conditions)).collect();
         assert_eq!(found, expected, "{listeners}");
     }
+}
+
+#[test]
+fn closed_parts_and_taken_hosts_are_in_the_status() {
+    let tls = json!({"certificateRefs": [{"name": "k"}]});
+    let listener = |host: &str| json!({"name": host, "port": 443, "protocol": "HTTPS", "hostname": host, "tls": tls});
+    let mut tree = gateway(json!([listener("own.test"), listener("theirs.test"), listener("strict.test")]));
+    tree["metadata"]["creationTimestamp"] = json!("2026-01-01T00:00:00Z");
+    tree["spec"]["listeners"][0]["tls"]["frontendValidation"] = json!({});
+    let older = |namespace: &str| {
+        let spec = json!({"rules": [{"host": format!("{namespace}.test")}]});
+        crate::Ingress::read(&json!({"metadata": {"namespace": namespace, "name": "i"}, "spec": spec})).host_claims
+    };
+    let owners = Owners::new(&[older("theirs"), older("strict")].concat(), |namespace| namespace == "strict");
+    let rules = json!([{"backendRefs": to("s")}, {"filters": [{"type": "ExtensionRef"}]}]);
+    let mut gateways = Gateways::default();
+    gateways.put_class(&class());
+    gateways.put_gateway(&tree);
+    gateways.put_route(RouteKind::Http, &route("a", json!({"hostnames": ["theirs.test"], "rules": rules})));
+    gateways.put_route(RouteKind::Grpc, &route("a", json!({"hostnames": ["strict.test"], "rules": rules})));
+    let statuses = gateways.resolve(&Few, &owners).statuses;
+    let listeners: Vec<String> = statuses.gateways[0].1.listeners.iter().map(|one| bad(&one.conditions)).collect();
+    let expected = [
+        "Accepted=UnsupportedValue Programmed=Invalid",
+        "ResolvedRefs=RefNotPermitted",
+        "Programmed=Invalid Conflicted=HostnameConflict",
+    ];
+    assert_eq!(listeners, expected);
+    let [shared, taken] = [0, 1].map(|at| &statuses.routes[at].2[0].conditions);
+    assert_eq!((&*bad(shared), shared[2].kind), ("", "PartiallyInvalid"));
+    assert_eq!(bad(taken), "Accepted=HostTaken");
 }
 
 #[test]
@@ -210,7 +241,7 @@ fn routes_are_told_where_they_attach() {
             route["spec"]["parentRefs"][0][field] = value.clone();
         }
         gateways.put_route(RouteKind::Http, &route);
-        let (_, _, parents) = gateways.resolve(&Few).statuses.routes.remove(0);
+        let (_, _, parents) = gateways.resolve(&Few, &Owners::default()).statuses.routes.remove(0);
         assert_eq!(bad(&parents[0].conditions), expected, "{namespace} {parent} {spec}");
     }
 }

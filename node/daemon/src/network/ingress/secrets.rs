@@ -158,6 +158,9 @@ fn read(name: &ObjectName, known: &mut Known) -> Vec<Fault> {
             let is_file = file.contains(':');
             Arc::new(if is_file { Passwords::from_file(&file) } else { Passwords::from_users(users) })
         });
+        if let Some(why) = known.passwords.as_ref().and_then(|passwords| passwords.fault()) {
+            fault(owner, "InvalidPasswords", format!("Secret `{name}`: {why}"));
+        }
         if known.passwords.is_none() {
             fault(owner, "MissingPasswords", format!("Secret `{name}` not found: all requests are denied"));
         }

@@ -15,6 +15,7 @@ mod wanted;
 pub use order::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
 pub(crate) use wanted::{incomplete, is_built_in};
 
+use super::hosts;
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::{Propagation, Write};
@@ -43,6 +44,7 @@ const TLS: &str = "kubernetes.io/tls";
 pub(crate) const CONTROLLER: Controller = Controller { name: "acme-controller", wakes, reconcile };
 
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
+    hosts::wake_affected(cache, seen, &mut |ingress| wake_for(ingress, wake));
     let sides = || [&seen.old, &seen.new].into_iter().flatten();
     match &*seen.key.resource {
         resource::INGRESSES => sides().filter_map(|side| side.get::<Ingress>()).for_each(|one| wake_for(one, wake)),
@@ -90,6 +92,19 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let failed = |reason, why: &str| {
         Note::warning(asker, reason, format!("cannot issue a certificate for Secret `{secret}`: {why}"))
     };
+    if let Some(problem) = &wanted.refused {
+        plan.notes.push(Note::warning(
+            asker,
+            problem.reason,
+            format!("no certificate is ordered: {}", problem.message),
+        ));
+        // Nothing wakes a Gateway's request when the host becomes free.
+        plan.again_in(REMIND_MS);
+    }
+    if wanted.hosts.is_empty() {
+        plan.writes.extend(own_record.map(|record| delete(record, Propagation::Background).into()));
+        return plan;
+    }
     match standing(ctx, key, &wanted.hosts, record) {
         CertificateState::Good(until) => {
             plan.again_in(until.ms_since(ctx.now));

@@ -2,6 +2,7 @@
 //!
 //! All objects share one key, because the status of each depends on the others.
 
+use super::hosts;
 use crate::cache::{Cache, Seen};
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
@@ -24,15 +25,9 @@ const ROUTES: [RouteKind; 4] = [RouteKind::Http, RouteKind::Grpc, RouteKind::Tls
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "gateway-controller", wakes, reconcile };
 
-/// The name under which objects of a kind are stored.
-fn stored(kind: Kind) -> String {
-    let (group, _, plural) = kind.resource();
-    format!("{plural}.{group}")
-}
-
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     let is_own = seen.key.resource.ends_with(GROUP) || (seen.is(DEFINITIONS) && seen.key.name.ends_with(GROUP));
-    let has_any = || cache.everywhere_of(&stored(Kind::Gateway)).next().is_some();
+    let has_any = || cache.everywhere_of(&Kind::Gateway.stored()).next().is_some();
     let may_matter = match &*seen.key.resource {
         resource::NODES => {
             let (old, new) = seen.views::<Node>();
@@ -42,11 +37,12 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
             let (old, new) = seen.views::<Service>();
             old.map(|service| &service.ports) != new.map(|service| &service.ports)
         }
-        resource::SECRETS | resource::NAMESPACES => true,
+        resource::INGRESSES => hosts::changes_claims(seen),
+        resource::INGRESS_CLASSES | resource::SECRETS | resource::NAMESPACES => true,
         _ => false,
     };
     if is_own || (may_matter && has_any()) {
-        wake(Key::new(stored(Kind::Gateway), "", ""));
+        wake(Key::new(Kind::Gateway.stored(), "", ""));
     }
 }
 
@@ -54,7 +50,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     let mut plan = Plan::default();
     let cache = ctx.cache;
     let mut all = Gateways::default();
-    let class = stored(Kind::GatewayClass);
+    let class = Kind::GatewayClass.stored();
     let is_defined = cache.kinds().by_group_resource(&class).is_some();
     if is_defined && cache.object(&Key::new(class.as_str(), "", CLASS)).is_none() {
         let (api_version, spec) = (format!("{GROUP}/v1"), json!({"controllerName": GATEWAY_CONTROLLER}));
@@ -62,7 +58,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
             json!({"apiVersion": api_version, "kind": "GatewayClass", "metadata": {"name": CLASS}, "spec": spec});
         plan.write(Write::Create { tree });
     }
-    let classes: Vec<Tree> = cache.everywhere_of(&stored(Kind::GatewayClass)).map(|class| class.tree()).collect();
+    let classes: Vec<Tree> = cache.everywhere_of(&Kind::GatewayClass.stored()).map(|class| class.tree()).collect();
     for class in &classes {
         all.put_class(class);
         if meta::text(class, "spec.controllerName") == GATEWAY_CONTROLLER {
@@ -70,14 +66,14 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
             tell(&mut plan, class.clone(), status);
         }
     }
-    let trees = |kind| cache.everywhere_of(&stored(kind)).map(|object| object.tree()).collect::<Vec<Tree>>();
+    let trees = |kind: Kind| cache.everywhere_of(&kind.stored()).map(|object| object.tree()).collect::<Vec<Tree>>();
     trees(Kind::Gateway).iter().for_each(|tree| all.put_gateway(tree));
     trees(Kind::ReferenceGrant).iter().for_each(|tree| all.put_grant(tree));
     cache.all_of(resource::NAMESPACES, "").iter().for_each(|object| all.put_namespace(&object.metadata()));
     for kind in ROUTES {
         trees(Kind::Route(kind)).iter().for_each(|tree| all.put_route(kind, tree));
     }
-    let statuses = all.resolve(&Present(cache)).statuses;
+    let statuses = all.resolve(&Present(cache), &hosts::owners(cache, hosts::served(cache), &all)).statuses;
     for (name, status) in statuses.gateways {
         let Some(tree) = find(cache, Kind::Gateway, &name) else { continue };
         let addresses = addresses(cache, &status.ports);
@@ -96,7 +92,7 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
 }
 
 fn find(cache: &Cache, kind: Kind, name: &ObjectName) -> Option<Tree> {
-    let key = Key::new(stored(kind), Arc::clone(&name.namespace), Arc::clone(&name.name));
+    let key = Key::new(kind.stored(), Arc::clone(&name.namespace), Arc::clone(&name.name));
     cache.object(&key).filter(|object| !object.index.deleting).map(|object| object.tree())
 }
 

@@ -1,6 +1,6 @@
 //! Ingresses: writes their addresses to the status and reports problems as events. The nodes serve the traffic.
 
-use super::acme;
+use super::{acme, hosts};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::Write;
@@ -8,7 +8,7 @@ use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Ingress, Issuer, Node, Service, resource};
 use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
-use dhow_routes::{IngressClasses, PortRef, Upstream};
+use dhow_routes::{Budgets, IngressClasses, PortRef, Problem, REPORTED_MAX, Upstream};
 use dhow_state::Key;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -20,6 +20,7 @@ const PORTS: [u16; 2] = [80, 443];
 pub(crate) const CONTROLLER: Controller = Controller { name: "ingress-controller", wakes, reconcile };
 
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
+    hosts::wake_affected(cache, seen, &mut |ingress| wake(ingress.object.key.clone()));
     let mut wake_all = || cache.everywhere::<Ingress>().for_each(|ingress| wake(ingress.object.key.clone()));
     if seen.is(resource::INGRESSES) {
         wake(seen.key.clone());
@@ -65,7 +66,10 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         // That write brings the Ingress here again: one complaint is enough.
         return plan;
     }
-    for problem in &ingress.routes.problems {
+    let (related, owners) = hosts::related(ctx.cache, &ingress.routes.hosts);
+    let conflicts = ingress.routes.conflicts(&related, &owners);
+    let over_budget = charge(ctx.cache, &classes, ingress).err();
+    for problem in over_budget.iter().chain(&ingress.routes.problems).chain(&conflicts).take(REPORTED_MAX) {
         plan.notes.push(Note::warning(&ingress.object, problem.reason, problem.message.clone()));
     }
     if acme::is_built_in(ingress.issuer, ctx.cache) {
@@ -81,18 +85,21 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
             plan.notes.push(Note::warning(&ingress.object, "MissingService", message));
         }
     }
-    let age = |other: &Ingress| (other.routes.created, other.routes.name.clone());
-    let older = || ctx.cache.everywhere::<Ingress>().filter(|other| age(other) < age(ingress));
-    for claim in &ingress.routes.claims {
-        let mut others = older().filter(|other| other.routes.claims.contains(claim) && classes.have(&other.routes));
-        if let Some(other) = others.next() {
-            let (host, path, winner) = (&claim.host, &claim.path.1, &other.routes.name);
-            let message =
-                format!("`{host}{path}` belongs to the older Ingress `{winner}`, which receives its requests");
-            plan.notes.push(Note::warning(&ingress.object, "PathTaken", message));
-        }
-    }
     plan
+}
+
+/// Charges an Ingress to the budget of its namespace after the older ones, as the nodes do.
+fn charge(cache: &Cache, classes: &IngressClasses, ingress: &Ingress) -> Result<(), Problem> {
+    let (own, namespace) = (&ingress.routes, &*ingress.object.key.namespace);
+    let all = cache.all::<Ingress>(namespace).map(|other| &other.routes);
+    let mut older: Vec<_> =
+        all.filter(|other| classes.have(other) && (other.created, &other.name) < (own.created, &own.name)).collect();
+    older.sort_by_key(|other| other.created);
+    let mut budgets = Budgets::default();
+    for other in older {
+        let _reported_there = budgets.charge(namespace, other.cost);
+    }
+    budgets.charge(namespace, own.cost)
 }
 
 /// Where the nodes listen, in the form of `status.loadBalancer.ingress`.

@@ -99,11 +99,23 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
             );
             plan.notes.push(Note::warning(service.object, "PortTaken", words));
         }
+        if let Some(port) = service.ports.iter().find(|port| addresses.is_none() && is_of_ingresses(ctx.cache, **port))
+        {
+            let words = format!("port {} on the nodes is kept for Ingresses and Gateways: use another port", port.0);
+            plan.notes.push(Note::warning(service.object, "PortTaken", words));
+        }
         let mut tree = service.tree.clone();
         meta::set(&mut tree, "status.loadBalancer.ingress", points);
         plan.write(Write::UpdateStatus { tree });
     }
     plan
+}
+
+/// Whether the proxy of a node has a port, or its fallback, for HTTP or HTTPS.
+fn is_of_ingresses(cache: &Cache, (number, proto): (u16, Proto)) -> bool {
+    let nodes = cache.all::<Node>("").filter_map(|node| node.entry());
+    let mut held = nodes.flat_map(|node| [80, 443].map(|web| (web, node.ingress_ports.get(web, proto))));
+    held.any(|(web, real)| real == Some(number) || (web == number && real == Some(web + 8000)))
 }
 
 fn is_ours(service: &Object) -> bool {

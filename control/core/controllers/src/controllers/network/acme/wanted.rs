@@ -1,11 +1,12 @@
 //! Finds the certificates that Ingresses and Gateways request.
 
 use crate::cache::Cache;
+use crate::controllers::network::hosts;
 use crate::views::{Ingress, Issuer, resource};
 use dhow_api::kinds::DEFINITIONS;
 use dhow_api::{Tree, meta};
-use dhow_routes::IngressClasses;
 use dhow_routes::gateway::GATEWAY_CONTROLLER;
+use dhow_routes::{Host, IngressClasses, Problem};
 use dhow_state::{Key, Object};
 use dhow_types::Time;
 use std::collections::BTreeSet;
@@ -27,7 +28,10 @@ pub(crate) fn is_built_in(issuer: Issuer, cache: &Cache) -> bool {
 pub(super) struct WantedCertificate<'a> {
     /// The oldest object that asks for it. It is told how things stand.
     pub(super) asker: &'a Arc<Object>,
+    /// Without those of other namespaces.
     pub(super) hosts: BTreeSet<String>,
+    /// The reason that a host was left out.
+    pub(super) refused: Option<Problem>,
 }
 
 impl<'a> WantedCertificate<'a> {
@@ -37,7 +41,14 @@ impl<'a> WantedCertificate<'a> {
         all.extend(of_gateways(cache, secret));
         all.sort_by_key(|asked| (asked.created, asked.asker.key.clone()));
         let asker = all.first()?.asker;
-        Some(Self { asker, hosts: all.into_iter().flat_map(|asked| asked.hosts).collect() })
+        let mut hosts: BTreeSet<String> = all.into_iter().flat_map(|asked| asked.hosts).collect();
+        let (_, owners) = hosts::related(cache, &hosts.iter().map(|host| Host::parse(host)).collect());
+        let mut refused = None;
+        hosts.retain(|host| {
+            let checked = owners.check_certificate(&Host::parse(host), &secret.namespace);
+            checked.map_err(|problem| refused = Some(problem)).is_ok()
+        });
+        Some(Self { asker, hosts, refused })
     }
 }
 

@@ -1,0 +1,92 @@
+//! Admission of Ingresses, Gateways and routes: warnings about guards that cannot be enforced, the owners of hosts, and
+//! the budgets of namespaces.
+//!
+//! Nodes apply the same rules when they build their tables, which covers concurrent writes and objects of earlier
+//! releases. Agents of earlier releases do not, and depend on this check.
+
+use super::View;
+use super::admission::Attributes;
+use dhow_api::status::ApiError;
+use dhow_api::{Tree, meta};
+use dhow_routes::{Cost, HostSet, Kind, Objects, Problem, REPORTED_MAX, Summary};
+use dhow_state::Key;
+use dhow_types::Rng;
+use std::collections::BTreeSet;
+
+/// The resources that name hosts.
+pub(super) const RESOURCES: &[&str] = &[
+    "ingresses.networking.k8s.io",
+    "gateways.gateway.networking.k8s.io",
+    "httproutes.gateway.networking.k8s.io",
+    "grpcroutes.gateway.networking.k8s.io",
+    "tlsroutes.gateway.networking.k8s.io",
+    "tcproutes.gateway.networking.k8s.io",
+];
+/// Policies that exist if the Gateway API's own definitions are installed.
+pub(super) const POLICIES: &[&str] = &["backendtlspolicies.gateway.networking.k8s.io"];
+
+/// Records since when the object has named each host that another namespace named first.
+pub(super) fn date_hosts(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+    let Some(kind) = kind_of(attributes) else { return Ok(()) };
+    let related = related(attributes.ctx.view, &Summary::read(kind, tree).hosts, tree);
+    related.date_hosts(kind, tree, attributes.old, attributes.ctx.now);
+    Ok(())
+}
+
+/// Refuses the faults that a write introduces. Those that the object had before are warnings, so that it stays updatable.
+pub(super) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+    let Some(kind) = kind_of(attributes) else { return Ok(Vec::new()) };
+    let (view, summary) = (attributes.ctx.view, Summary::read(kind, tree));
+    let refuse = |problem: &Problem| ApiError::refused(&kind.stored(), meta::name(tree), &problem.message);
+    let mut related = related(view, &summary.hosts, tree);
+    let problems = related.review(kind, tree);
+    if problems.iter().any(|problem| problem.is_refusal) {
+        let before = attributes.old.map(|old| related.review(kind, old)).unwrap_or_default();
+        let before: BTreeSet<&str> = before.iter().map(|problem| problem.message.as_str()).collect();
+        if let Some(new) = problems.iter().find(|problem| problem.is_refusal && !before.contains(&*problem.message)) {
+            return Err(refuse(new));
+        }
+    }
+    if attributes.old.is_none_or(|old| summary.cost.exceeds(Summary::read(kind, old).cost)) {
+        (cost_of_others(view, kind, tree) + summary.cost).check().map_err(|problem| refuse(&problem))?;
+    }
+    Ok(problems.into_iter().take(REPORTED_MAX).map(|problem| problem.message).collect())
+}
+
+/// Warns that a policy has no effect.
+pub(super) fn warn_of_policy(_: &Attributes<'_>, _: &Tree) -> Result<Vec<String>, ApiError> {
+    Ok(vec!["Gateways of Dhow ignore BackendTLSPolicy and do not verify the certificates of backends".to_owned()])
+}
+
+fn kind_of(attributes: &Attributes<'_>) -> Option<Kind> {
+    let resource = attributes.kind.resource();
+    Kind::ALL.into_iter().find(|kind| kind.stored() == resource)
+}
+
+/// The stored objects that decide who may use some hosts.
+fn related(view: &dyn View, hosts: &HostSet, tree: &Tree) -> Objects {
+    let mut objects = Objects::default();
+    let mut namespaces = BTreeSet::from([meta::namespace(tree).into()]);
+    for kind in [Kind::IngressClass, Kind::GatewayClass, Kind::Ingress].into_iter().chain(Kind::OF_GATEWAYS) {
+        let is_filtered = matches!(kind, Kind::Ingress | Kind::Route(_));
+        for object in view.list(&kind.stored()).iter().filter(|one| !is_filtered || hosts.may_overlap(one.json())) {
+            objects.put(kind, &object.without(&["metadata.managedFields", "status"]));
+            namespaces.insert(object.key.namespace.clone());
+        }
+    }
+    for namespace in namespaces.into_iter().filter_map(|name| view.get(&Key::new("namespaces", "", name))) {
+        objects.put(Kind::Namespace, &namespace.metadata());
+    }
+    objects
+}
+
+/// The cost of the other objects that share a budget with this one.
+fn cost_of_others(view: &dyn View, kind: Kind, tree: &Tree) -> Cost {
+    let sharing = if kind == Kind::Ingress { &[Kind::Ingress][..] } else { &Kind::OF_GATEWAYS };
+    let of_kind = |of: &Kind| {
+        let all = view.list_in(&of.stored(), meta::namespace(tree));
+        let others = all.iter().filter(|one| *of != kind || *one.key.name != *meta::name(tree));
+        others.map(|one| Summary::read(*of, &one.without(&["metadata.managedFields", "status"])).cost).sum::<Cost>()
+    };
+    sharing.iter().map(of_kind).sum()
+}

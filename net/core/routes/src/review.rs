@@ -1,0 +1,100 @@
+//! Judges an object that is about to be stored, against the stored objects that name the same hosts.
+
+use crate::gateway::{AssumeResolved, Gateway, Route};
+use crate::owners::{Claimant, HOSTS_SINCE};
+use crate::{Cost, Host, HostSet, Ingress, IngressClasses, Kind, ObjectName, Objects, Problem};
+use dhow_api::{Tree, meta};
+use dhow_types::Time;
+use std::collections::BTreeMap;
+
+/// An Ingress, a Gateway or a route, judged without other objects.
+#[derive(Debug, Default)]
+pub struct Summary {
+    /// The hosts that it names; [`Host::Any`] for a part that names none.
+    pub hosts: HostSet,
+    /// Its cost, assuming one listener for each parent of a route.
+    pub cost: Cost,
+    /// The hosts that it can own, unlike those of a canary.
+    claimed: HostSet,
+    class: Option<String>,
+}
+
+impl Summary {
+    /// Parses an object.
+    pub fn read(kind: Kind, tree: &Tree) -> Self {
+        let (hosts, cost, class): (HostSet, _, _) = match kind {
+            Kind::Ingress => {
+                let Ingress { hosts, host_claims, cost, class, .. } = Ingress::read(tree);
+                return Self { hosts, cost, claimed: host_claims.into_iter().map(|claim| claim.host).collect(), class };
+            }
+            Kind::Gateway => {
+                let Gateway { listeners, cost, class, .. } = Gateway::read(tree);
+                (listeners.into_iter().map(|listener| listener.host).collect(), cost, Some(class))
+            }
+            Kind::Route(kind) => {
+                let route = Route::read(kind, tree);
+                let any = route.hosts.is_empty().then_some(Host::Any);
+                let cost = route.cost.times(route.parent_count());
+                (route.hosts.into_iter().chain(any).collect(), cost, None)
+            }
+            _ => return Self::default(),
+        };
+        Self { claimed: hosts.clone(), hosts, cost, class }
+    }
+}
+
+impl Objects {
+    /// Stores an object, and returns its problems. One that is not served has only those of its size.
+    pub fn review(&mut self, kind: Kind, tree: &Tree) -> Vec<Problem> {
+        self.put(kind, tree);
+        let (name, owners) = (ObjectName::new(meta::namespace(tree), meta::name(tree)), self.owners());
+        let Some(ingress) = self.ingresses.get(&name).filter(|_| kind == Kind::Ingress) else {
+            let conflicts = self.gateways.resolve(&AssumeResolved, &owners).conflicts.into_iter();
+            let own = conflicts.filter(|(of, by, _)| (*of, by) == (kind, &name)).map(|(.., problem)| problem);
+            return self.gateways.problems(kind, &name).iter().cloned().chain(own).collect();
+        };
+        let mut problems = ingress.problems.clone();
+        if IngressClasses::read(self.classes.values()).have(ingress) {
+            problems.extend(ingress.conflicts(&self.served_ingresses(), &owners));
+        } else {
+            problems.retain(|problem| problem.is_refusal);
+        }
+        problems
+    }
+
+    /// Sets the annotation that dates the hosts of `new`, whatever the client wrote there. A host that is added gets a
+    /// later time than all claims of other namespaces, also within one second and with a clock that is behind.
+    pub fn date_hosts(&self, kind: Kind, new: &mut Tree, old: Option<&Tree>, now: Time) {
+        let summary = Summary::read(kind, new);
+        let kept = old.map(|old| (Summary::read(kind, old), Claimant::read(old)));
+        let kept = kept.filter(|(before, _)| before.class == summary.class);
+        // The newest foreign claim of each key, and the newest at or below each wildcard.
+        let claims = self.claims();
+        let (mut at, mut below) = (BTreeMap::new(), BTreeMap::new());
+        let foreign = claims.iter().filter(|claim| *claim.by.namespace != *meta::namespace(new));
+        for claim in foreign {
+            let raise = |newest: &mut Time| *newest = claim.since.max(*newest);
+            raise(at.entry(claim.host.key()).or_insert(claim.since));
+            Host::wider_keys(claim.host.key()).for_each(|key| raise(below.entry(key).or_insert(claim.since)));
+        }
+        let created = meta::creation_timestamp(new).unwrap_or_default();
+        let entry = |host: &Host| {
+            let since = match &kept {
+                Some((before, claimant)) if before.claimed.contains(host) => claimant.since(host),
+                _ => {
+                    let keys = std::iter::once(host.key()).chain(Host::wider_keys(host.key()));
+                    let newest = *keys.filter_map(|key| at.get(key)).chain(below.get(host.key())).max()?;
+                    if newest < created { created } else { now.max(newest + 1) }
+                }
+            };
+            (since > created).then(|| format!("{host}={}", since.to_rfc3339_micro()))
+        };
+        let entries: Vec<String> =
+            summary.claimed.iter().filter(|host| **host != Host::Any).filter_map(entry).collect();
+        if !entries.is_empty() {
+            meta::set_annotation(new, HOSTS_SINCE, &entries.join(","));
+        } else if let Some(annotations) = meta::at_mut(new, "metadata.annotations").and_then(Tree::as_object_mut) {
+            annotations.remove(HOSTS_SINCE);
+        }
+    }
+}
