@@ -8,6 +8,7 @@
 //! ```
 
 use crate::error::{Code, Refusal};
+use crate::holdings::Recent;
 use crate::route::Reference;
 use http::StatusCode;
 use sha2::{Digest as _, Sha256};
@@ -102,6 +103,7 @@ pub(crate) struct Disk {
     pub(crate) removals: Mutex<usize>,
     /// Wakes whoever frees disk space: something was removed, or a push was refused for want of room.
     pub(crate) sweep_wanted: Notify,
+    pub(crate) recent: Mutex<Recent>,
 }
 
 impl Disk {
@@ -114,7 +116,13 @@ impl Disk {
         }
         let reserve_bytes =
             disk_space(root).map_or(0, |space| (space.total / 20).clamp(*RESERVE_BYTES.start(), *RESERVE_BYTES.end()));
-        Ok(Self { root: root.to_owned(), reserve_bytes, removals: Mutex::default(), sweep_wanted: Notify::new() })
+        Ok(Self {
+            root: root.to_owned(),
+            reserve_bytes,
+            removals: Mutex::default(),
+            sweep_wanted: Notify::new(),
+            recent: Mutex::default(),
+        })
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, usize> {

@@ -68,6 +68,10 @@ impl Refusal {
         Self::new(StatusCode::NOT_FOUND, Code::NameUnknown, format!("repository `{name}` not found"))
     }
 
+    pub(crate) fn blob_unknown(digest: &str) -> Self {
+        Self::new(StatusCode::NOT_FOUND, Code::BlobUnknown, format!("blob `{digest}` not found"))
+    }
+
     pub(crate) fn internal(err: &dyn std::fmt::Display) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, Code::Unsupported, format!("registry disk error: {err}"))
     }

@@ -6,12 +6,13 @@
 //! [`unpack`] are for backups.
 //!
 //! Invariants: a blob or manifest becomes visible only when it is complete and synced, and only under the digest of its
-//! content. A tag is updated by one rename. This crate does not know the caller: the server authenticates and
-//! authorizes first.
+//! content. Both are served only under a repository that has them. A tag is updated by one rename. This crate does
+//! not know the caller: the server authenticates and authorizes first.
 
 mod archive;
 mod disk;
 mod error;
+mod holdings;
 mod route;
 mod sweep;
 
@@ -120,7 +121,8 @@ impl Registry {
                 self.disk.remove_manifest(&name, &reference).await?;
                 Ok(respond(StatusCode::ACCEPTED, &[], Vec::new()))
             }
-            (Route::Blob { digest }, method) if read => {
+            (Route::Blob { name, digest }, method) if read => {
+                self.require_blob(&name, &digest).await?;
                 // Who asks whether it is here is about to push it.
                 if method == Method::HEAD {
                     self.disk.remove_damaged(&digest).await?;
@@ -128,8 +130,9 @@ impl Registry {
                 }
                 self.blob(&digest).await
             }
-            (Route::Blob { digest }, &Method::DELETE) => {
-                self.blocking(move |disk| disk.remove_blob(&digest)).await??;
+            (Route::Blob { name, digest }, &Method::DELETE) => {
+                self.require_blob(&name, &digest).await?;
+                self.blocking(move |disk| disk.remove_blob(&name, &digest)).await??;
                 Ok(respond(StatusCode::ACCEPTED, &[], Vec::new()))
             }
             (Route::Uploads { name }, &Method::POST) => match route::query_value(query, "digest") {
@@ -175,6 +178,15 @@ impl Registry {
         tokio::task::spawn_blocking(move || work(&disk)).await.map_err(|error| Refusal::internal(&error))
     }
 
+    async fn has_blob(&self, name: &str, digest: &Digest) -> Result<bool, Refusal> {
+        let (name, digest) = (name.to_owned(), digest.clone());
+        Ok(self.blocking(move |disk| disk.holds(&name, &digest)).await??)
+    }
+
+    async fn require_blob(&self, name: &str, digest: &Digest) -> Result<(), Refusal> {
+        if self.has_blob(name, digest).await? { Ok(()) } else { Err(Refusal::blob_unknown(digest.as_str())) }
+    }
+
     async fn manifest(&self, name: &str, reference: &Reference) -> Result<Response<RegistryBody>, Refusal> {
         let manifest = self.disk.manifest(name, reference).await?;
         let length = manifest.bytes.len().to_string();
@@ -208,7 +220,7 @@ impl Registry {
         for part in config.chain(tree["layers"].as_array().into_iter().flatten()) {
             let Some(digest) = part["digest"].as_str() else { continue };
             let digest: Digest = digest.parse()?;
-            if !self.disk.refresh(&digest)? {
+            if !self.has_blob(name, &digest).await? || !self.disk.refresh(&digest)? {
                 let message = format!("the manifest refers to the missing blob `{digest}`: push it first");
                 return Err(Refusal::new(StatusCode::NOT_FOUND, Code::ManifestBlobUnknown, message));
             }
@@ -220,9 +232,7 @@ impl Registry {
     }
 
     async fn blob(&self, digest: &Digest) -> Result<Response<RegistryBody>, Refusal> {
-        let (file, length) = self.disk.blob(digest).await?.ok_or_else(|| {
-            Refusal::new(StatusCode::NOT_FOUND, Code::BlobUnknown, format!("blob `{digest}` not found"))
-        })?;
+        let (file, length) = self.disk.blob(digest).await?.ok_or_else(|| Refusal::blob_unknown(digest.as_str()))?;
         let pieces = futures_util::stream::try_unfold(file, |mut file| async move {
             let mut piece = BytesMut::with_capacity(PIECE_BYTES);
             let read = file.read_buf(&mut piece).await?;
@@ -272,6 +282,7 @@ impl Registry {
     async fn finish(&self, name: &str, upload: &str, digest: &str) -> Result<Response<RegistryBody>, Refusal> {
         let digest: Digest = digest.parse()?;
         self.disk.finish(upload, &digest).await?;
+        self.disk.remember(name, &digest);
         let location = format!("/v2/{name}/blobs/{digest}");
         let fields = [(header::LOCATION, location.as_str()), (error::CONTENT_DIGEST, digest.as_str())];
         Ok(respond(StatusCode::CREATED, &fields, Vec::new()))

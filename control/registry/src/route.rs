@@ -17,7 +17,7 @@ pub(crate) enum Route {
     Catalog,
     Tags { name: String },
     Manifest { name: String, reference: Reference },
-    Blob { digest: Digest },
+    Blob { name: String, digest: Digest },
     Uploads { name: String },
     Upload { name: String, upload: String },
 }
@@ -49,10 +49,7 @@ impl Route {
             [ref name @ .., "manifests", reference] => {
                 Ok(Self::Manifest { name: repository(name)?, reference: self::reference(reference)? })
             }
-            [ref name @ .., "blobs", digest] => {
-                repository(name)?;
-                Ok(Self::Blob { digest: digest.parse()? })
-            }
+            [ref name @ .., "blobs", digest] => Ok(Self::Blob { name: repository(name)?, digest: digest.parse()? }),
             _ => Err(unknown()),
         }
     }

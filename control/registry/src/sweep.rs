@@ -135,22 +135,26 @@ impl Disk {
         Ok(needed)
     }
 
-    /// Removes a blob that no manifest needs.
-    pub(crate) fn remove_blob(&self, digest: &Digest) -> Result<(), Refusal> {
-        for name in self.repositories()? {
-            let needed = self.needed(&name, &BTreeSet::new(), Some(SystemTime::UNIX_EPOCH))?;
-            if needed.blobs.contains(digest.hex()) {
-                let message = format!("an image in repository `{name}` uses `{digest}`: remove the image instead");
-                return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, Code::Unsupported, message));
+    /// Removes a blob from a repository whose manifests do not need it. Its file stays while another one has it.
+    pub(crate) fn remove_blob(&self, name: &str, digest: &Digest) -> Result<(), Refusal> {
+        if self.refers_to(name, digest)? {
+            let message = format!("an image in repository `{name}` uses `{digest}`: remove the image instead");
+            return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, Code::Unsupported, message));
+        }
+        if self.forget(name, digest) {
+            return Ok(());
+        }
+        for other in self.repositories()? {
+            if self.refers_to(&other, digest)? {
+                return Ok(());
             }
         }
         let _removing = self.lock();
-        present(fs::remove_file(self.blob_path(digest)))?
-            .ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, Code::BlobUnknown, format!("blob `{digest}` not found")))
+        present(fs::remove_file(self.blob_path(digest)))?.ok_or_else(|| Refusal::blob_unknown(digest.as_str()))
     }
 }
 
-fn digest_of(part: &serde_json::Value) -> Option<String> {
+pub(crate) fn digest_of(part: &serde_json::Value) -> Option<String> {
     part["digest"].as_str()?.strip_prefix("sha256:").map(str::to_owned)
 }
 
@@ -161,7 +165,7 @@ pub(crate) fn names_in(dir: &Path) -> io::Result<BTreeSet<String>> {
 }
 
 /// `None` for a file that is not there: others work beside a sweep.
-fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -32,9 +32,9 @@ async fn ask(registry: &Registry, method: &str, path: &str, body: &[u8]) -> Answ
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
-async fn push_blob(registry: &Registry, bytes: &[u8]) -> Digest {
+async fn push_blob(registry: &Registry, name: &str, bytes: &[u8]) -> Digest {
     let digest = Digest::of(bytes);
-    let begun = ask(registry, "POST", "/v2/a/b/blobs/uploads/", b"").await;
+    let begun = ask(registry, "POST", &format!("/v2/{name}/blobs/uploads/"), b"").await;
     assert_eq!(begun.status, 202);
     let put = ask(registry, "PUT", &format!("{}?digest={digest}", begun.header("location")), bytes).await;
     assert_eq!((put.status, put.header("docker-content-digest")), (201, digest.as_str()));
@@ -45,13 +45,13 @@ async fn push_blob(registry: &Registry, bytes: &[u8]) -> Digest {
 async fn what_the_disk_has_damaged_can_be_pushed_again() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(dir.path()).unwrap();
-    let digest = push_blob(&registry, b"\0asm").await;
+    let digest = push_blob(&registry, "a/b", b"\0asm").await;
     let path = format!("/v2/a/b/blobs/{digest}");
     assert_eq!(ask(&registry, "HEAD", &path, b"").await.status, 200);
     let blob = std::fs::read_dir(dir.path().join("blobs")).unwrap().next().unwrap().unwrap().path();
     std::fs::write(blob, b"\0bsm").unwrap();
     assert_eq!(ask(&registry, "HEAD", &path, b"").await.status, 404);
-    push_blob(&registry, b"\0asm").await;
+    push_blob(&registry, "a/b", b"\0asm").await;
     assert_eq!(ask(&registry, "GET", &path, b"").await.body, b"\0asm");
 }
 
@@ -59,8 +59,8 @@ async fn what_the_disk_has_damaged_can_be_pushed_again() {
 async fn what_is_pushed_is_pulled_also_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(dir.path()).unwrap();
-    let layer = push_blob(&registry, b"\0asm").await;
-    let config = push_blob(&registry, b"{}").await;
+    let layer = push_blob(&registry, "a/b", b"\0asm").await;
+    let config = push_blob(&registry, "a/b", b"{}").await;
     let manifest =
         json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": {"digest": config.as_str()}, "layers": [{"digest": layer.as_str()}]})
             .to_string();
@@ -147,7 +147,7 @@ async fn uploads_are_bounded_and_forgotten_ones_make_room() {
 
 /// Pushes an image of one layer; gives the manifest's digest.
 async fn push_image(registry: &Registry, name: &str, tag: &str, layer: &[u8]) -> String {
-    let (layer, config) = (push_blob(registry, layer).await, push_blob(registry, b"{}").await);
+    let (layer, config) = (push_blob(registry, name, layer).await, push_blob(registry, name, b"{}").await);
     let manifest =
         json!({"mediaType": MANIFEST, "config": {"digest": config.as_str()}, "layers": [{"digest": layer.as_str()}]});
     let put = ask(registry, "PUT", &format!("/v2/{name}/manifests/{tag}"), manifest.to_string().as_bytes()).await;
@@ -183,7 +183,7 @@ async fn a_sweep_removes_what_nothing_names_and_nothing_else() {
         versions.push(push_image(&registry, "a/dev", "latest", version.as_bytes()).await);
         age(dir.path(), HOUR);
     }
-    let under_way = push_blob(&registry, b"its manifest comes soon").await;
+    let under_way = push_blob(&registry, "a/dev", b"its manifest comes soon").await;
     assert_eq!(sweep(&[]), Swept::default(), "two lost their tag a short time ago");
     age(dir.path(), 24 * HOUR);
     // A pod still runs the second version. The third one's blobs are about to be used by another image.
@@ -287,7 +287,7 @@ async fn blobs_are_removed_unless_an_image_needs_them() {
     let registry = Registry::open(dir.path()).unwrap();
     push_image(&registry, "a", "1", b"needed").await;
     for (blob, status) in
-        [(Digest::of(b"needed"), 405), (push_blob(&registry, b"alone").await, 202), (Digest::of(b"none"), 404)]
+        [(Digest::of(b"needed"), 405), (push_blob(&registry, "a", b"alone").await, 202), (Digest::of(b"none"), 404)]
     {
         assert_eq!(ask(&registry, "DELETE", &format!("/v2/a/blobs/{blob}"), b"").await.status, status);
     }
@@ -323,5 +323,33 @@ async fn a_chunk_must_begin_where_the_upload_ends() {
         let request = Request::builder().method(method).uri(path).header("content-range", range);
         let answer = registry.handle(request.body(Full::new(Bytes::from(body))).unwrap()).await;
         assert_eq!(answer.status(), status, "{method} {range}");
+    }
+}
+
+#[tokio::test]
+async fn a_blob_is_served_only_under_a_repository_that_has_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let image = push_image(&Registry::open(dir.path()).unwrap(), "a/x", "1", b"private").await;
+    let (registry, layer) = (Registry::open(dir.path()).unwrap(), Digest::of(b"private"));
+    let borrowing = json!({"layers": [{"digest": layer.as_str()}]}).to_string();
+    let index = json!({"manifests": [{"digest": image}]}).to_string();
+    let (own, foreign) = (format!("/v2/a/x/blobs/{layer}"), format!("/v2/b/x/blobs/{layer}"));
+    for (method, path, body, status) in [
+        ("GET", &own, "", 200),
+        ("PUT", &"/v2/b/x/manifests/1".to_owned(), &borrowing, 404),
+        ("PUT", &"/v2/b/x/manifests/1".to_owned(), &index, 201),
+        ("GET", &foreign, "", 404),
+        ("HEAD", &foreign, "", 404),
+        ("DELETE", &foreign, "", 404),
+        ("GET", &format!("/v2/b/x/blobs/{image}"), "", 404),
+        ("GET", &format!("/v2/b/x/manifests/{image}"), "", 404),
+        // Whoever has the content can upload it, and delete it again without harm to the others.
+        ("POST", &format!("/v2/b/x/blobs/uploads/?digest={layer}"), "private", 201),
+        ("GET", &foreign, "", 200),
+        ("DELETE", &foreign, "", 202),
+        ("GET", &foreign, "", 404),
+        ("GET", &own, "", 200),
+    ] {
+        assert_eq!(ask(&registry, method, path, body.as_bytes()).await.status, status, "{method} {path}");
     }
 }

@@ -1,0 +1,76 @@
+//! Decides which repositories have a blob. All blobs share one directory, but knowing a digest must not be enough to
+//! read one: a repository has a blob only if it was uploaded there, or if one of its manifests refers to it.
+
+use crate::disk::{Digest, Disk};
+use crate::sweep::{digest_of, names_in, present};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::{MutexGuard, PoisonError};
+use std::{fs, io};
+
+/// The number of remembered pairs of blob and repository, at most 12 MiB. Beyond it the oldest is forgotten; if it has
+/// no manifest yet, its push fails and must be repeated.
+const RECENT_MAX: usize = 16_384;
+
+/// Blobs that were recently uploaded to a repository or found in its manifests, as pairs of hex digest and repository.
+#[derive(Default)]
+pub(crate) struct Recent {
+    pairs: BTreeSet<(String, String)>,
+    order: VecDeque<(String, String)>,
+}
+
+impl Disk {
+    /// Whether a repository has a blob, provided that its file exists. Blocks.
+    pub(crate) fn holds(&self, name: &str, digest: &Digest) -> io::Result<bool> {
+        if self.recent().pairs.contains(&(digest.hex().to_owned(), name.to_owned())) {
+            return Ok(true);
+        }
+        let found = self.blob_path(digest).exists() && self.refers_to(name, digest)?;
+        if found {
+            self.remember(name, digest);
+        }
+        Ok(found)
+    }
+
+    /// Records that a repository has a blob.
+    pub(crate) fn remember(&self, name: &str, digest: &Digest) {
+        let (pair, mut recent) = ((digest.hex().to_owned(), name.to_owned()), self.recent());
+        if recent.pairs.insert(pair.clone()) {
+            recent.order.push_back(pair);
+        }
+        if recent.order.len() > RECENT_MAX
+            && let Some(oldest) = recent.order.pop_front()
+        {
+            recent.pairs.remove(&oldest);
+        }
+    }
+
+    /// Takes an uploaded blob from a repository. Returns whether another one recently had it too.
+    pub(crate) fn forget(&self, name: &str, digest: &Digest) -> bool {
+        let (pair, mut recent) = ((digest.hex().to_owned(), name.to_owned()), self.recent());
+        recent.pairs.remove(&pair);
+        recent.order.retain(|other| *other != pair);
+        recent.order.iter().any(|(hex, _)| hex == digest.hex())
+    }
+
+    /// Whether a manifest of the repository is the blob or refers to it. The entries of an index do not count, because
+    /// an index can list any digest. Blocks.
+    pub(crate) fn refers_to(&self, name: &str, digest: &Digest) -> io::Result<bool> {
+        let manifests = names_in(&self.manifests_dir(name))?;
+        if manifests.contains(digest.hex()) {
+            return Ok(true);
+        }
+        for hex in manifests {
+            let bytes = present(fs::read(self.root.join("blobs").join(hex)))?.unwrap_or_default();
+            let tree: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+            let parts = [&tree["config"]].into_iter().chain(tree["layers"].as_array().into_iter().flatten());
+            if parts.filter_map(digest_of).any(|part| part == digest.hex()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
