@@ -98,7 +98,8 @@ pub(crate) async fn handle(
         }
         let agent = agent.as_ref().and_then(|agent| agent.to_str().ok());
         let pretty = is_pretty(&Query::parse(uri.query().unwrap_or("")), agent);
-        response::error(&error, Style { encoding, pretty, gzip: false })
+        let answer = response::error(&error, Style { encoding, pretty, gzip: false });
+        if is_head { response::head_of(answer) } else { answer }
     }
     .instrument(span)
     .await;

@@ -188,11 +188,7 @@ impl Registry<'_> {
         let response = self.request(what, method, path, body).await?;
         match response.status {
             StatusCode::OK | StatusCode::CREATED | StatusCode::ACCEPTED | StatusCode::NO_CONTENT => Ok(response),
-            status => {
-                let said = &response.body[..response.body.len().min(300)];
-                let detail = String::from_utf8_lossy(said).trim().to_owned();
-                Err(PushError::Refused { what, status: status.as_u16(), detail })
-            }
+            status => Err(PushError::Refused { what, status: status.as_u16(), detail: message_of(&response.body) }),
         }
     }
 
@@ -205,6 +201,15 @@ impl Registry<'_> {
     ) -> Result<dhow_client::Response, PushError> {
         let sent = self.client.request(method, path, "*/*", body).await;
         sent.map_err(|error| PushError::Unreachable { what, detail: chain(&error) })
+    }
+}
+
+/// The message of the API server's `Status` or of the registry's error; otherwise the start of the body.
+fn message_of(body: &[u8]) -> String {
+    let tree: Value = serde_json::from_slice(body).unwrap_or_default();
+    match tree["message"].as_str().or(tree["errors"][0]["message"].as_str()) {
+        Some(message) => message.to_owned(),
+        None => String::from_utf8_lossy(&body[..body.len().min(300)]).trim().to_owned(),
     }
 }
 
