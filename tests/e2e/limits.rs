@@ -34,7 +34,7 @@ const SAID: [(&str, &str, &str, &str); 7] = [
     ("trap-in-init", "terminated", "Error", "`unreachable` instruction"),
     ("memories", "terminated", "ContainerCannotRun", "memory count too high"),
     ("half", "waiting", "CreateContainerError", "truncated after"),
-    ("compiled", "waiting", "CreateContainerError", "precompiled code"),
+    ("compiled", "waiting", "ImagePullBackOff", "not a WebAssembly program"),
 ];
 
 /// One that stores too much, one that floods its log, and one that takes too much memory.

@@ -21,6 +21,7 @@ mod members;
 mod messaging;
 mod nat;
 mod node_groups;
+mod node_limits;
 mod operators;
 mod pods;
 mod policies;
@@ -195,7 +196,7 @@ fn what_cannot_run_says_why_and_disturbs_nobody() {
             "CreateContainerConfigError",
             "nowhere",
         ),
-        broken("text", &files.image("text", b"this is no wasm"), "CreateContainerError", "not a WebAssembly program"),
+        broken("text", &files.image("text", b"this is no wasm"), "ImagePullBackOff", "not a WebAssembly program"),
         broken("import", &files.wat("import", UNKNOWN_IMPORT), "CreateContainerError", "acme:printer/paper"),
         broken("trap", &files.wat("trap", TRAP), "CrashLoopBackOff", "unreachable"),
         broken("exit", &files.wat("exit", EXIT), "CrashLoopBackOff", "\"exitCode\":3"),

@@ -54,6 +54,9 @@ pub(crate) struct Args {
     /// Allow Pods to use Wasm files on this machine as images (file:///…)
     #[arg(long)]
     allow_file_images: bool,
+    /// Allow Wasm files as images (file:///…) only under this directory; can be repeated
+    #[arg(long = "file-image-dir", value_name = "DIR")]
+    file_image_dirs: Vec<PathBuf>,
     /// Allow Pods to mount paths under this directory (hostPath); can be repeated
     #[arg(long = "allow-host-path", value_name = "DIR")]
     allow_host_paths: Vec<PathBuf>,
@@ -125,6 +128,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     config.metrics_address = args.metrics_bind_address;
     config.proxy_address = args.proxy_bind_address;
     config.allow_file_images = args.allow_file_images;
+    config.file_image_dirs = args.file_image_dirs;
     config.allow_host_paths = args.allow_host_paths;
     config.eviction = args.eviction_hard.unwrap_or_default();
     config.labels = args.node_labels.into_iter().collect();

@@ -66,6 +66,9 @@ pub(crate) struct Args {
     /// address
     #[arg(long, value_name = "IP:PORT")]
     proxy_bind_address: Option<SocketAddr>,
+    /// Allow Wasm files as images (file:///…) only under this directory; can be repeated
+    #[arg(long = "file-image-dir", value_name = "DIR")]
+    file_image_dirs: Vec<PathBuf>,
     /// Allow Pods to mount paths under this directory (hostPath); can be repeated
     #[arg(long = "allow-host-path", value_name = "DIR")]
     allow_host_paths: Vec<PathBuf>,
@@ -170,6 +173,7 @@ async fn start_node(
     config.proxy_address = args.proxy_bind_address.filter(|_| first);
     config.spans = spans.clone();
     config.allow_file_images = true;
+    config.file_image_dirs.clone_from(&args.file_image_dirs);
     config.allow_host_paths.clone_from(&args.allow_host_paths);
     config.eviction = args.eviction_hard.clone().unwrap_or_default();
     config.compile = Compile::Here(compile_worker::compiler());

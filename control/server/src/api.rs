@@ -5,4 +5,5 @@ pub(crate) mod read;
 pub(crate) mod statuses;
 pub(crate) mod volumes;
 pub(crate) mod watch;
+pub(crate) mod workloads;
 pub(crate) mod write;

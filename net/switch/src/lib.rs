@@ -43,6 +43,7 @@ pub use node_ports::{
 };
 pub use pod::{Bound, PodIdentity, PodNet, Traffic};
 pub use pod_dns::{DnsPolicy, PodDns};
+pub use policy::Verifier;
 pub use splice::splice;
 pub use stream::{KeepAlive, Stream};
 pub use switch::{BoxFuture, Config, Connecting, Duplex, Remote, Resolving, Switch};

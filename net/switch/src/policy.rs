@@ -1,22 +1,23 @@
 //! Enforces network policies on the connections, datagrams and DNS lookups of Pods.
 //!
 //! Each node decides for its own Pods: the source node checks egress and the destination node checks ingress. The
-//! identity of a remote Pod comes from its node, the only authority for that address.
+//! identity of a remote Pod comes from its node, and counts once the [`Verifier`] has confirmed that the node runs such
+//! a Pod.
 
 use crate::edges::{Edge, EdgeReading, Edges};
 use crate::error::NetError;
 use crate::pod::Pod;
 use crate::pod_dns::DnsPolicy;
 use crate::stream::Stream;
-use crate::switch::Switch;
+use crate::switch::{BoxFuture, Switch};
 use bytes::Bytes;
 use dhow_mesh::{ConversationState, Direction, Guard, Peer, Proto, Workload};
 use dhow_types::{NodeName, Time, Uid};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;
 
 /// How long the word of another node about one of its pods counts. An address rests for longer before another pod gets it.
@@ -81,8 +82,18 @@ enum Party {
     Address,
 }
 
-/// What another node has said of one of its pods, if anything, and when.
-type Heard = (Option<Arc<Workload>>, Time);
+/// Confirms that a node runs a Pod with the namespace, ServiceAccount and labels that it reports.
+pub type Verifier = Box<dyn Fn(&NodeName, &Arc<Workload>) -> BoxFuture<bool> + Send + Sync>;
+
+/// What another node has reported about one of its Pods.
+#[derive(Clone)]
+struct Heard {
+    /// `None` if the node reported nothing.
+    workload: Option<Arc<Workload>>,
+    is_verified: bool,
+    /// `None` if the report was fetched for metrics only, and decides nothing.
+    since: Option<Time>,
+}
 
 /// What a switch remembers for the policies.
 pub(crate) struct PolicyCache {
@@ -94,6 +105,8 @@ pub(crate) struct PolicyCache {
     far: Mutex<BTreeMap<IpAddr, Heard>>,
     /// How often another node has said that one of its pods has changed. Grows while `far` is locked.
     far_changes: AtomicU64,
+    /// Without one, other nodes are believed.
+    verifier: OnceLock<Verifier>,
     held: Arc<Semaphore>,
     dns: Arc<Workload>,
     /// Stand for callers that are no pods: nodes, the world outside, and who is not known.
@@ -109,6 +122,7 @@ impl Default for PolicyCache {
             workloads: Mutex::default(),
             far: Mutex::default(),
             far_changes: AtomicU64::new(0),
+            verifier: OnceLock::new(),
             held: Arc::new(Semaphore::new(HELD_MAX)),
             dns: Arc::new(Workload::dns()),
             nobodies: ["node", "outside", "unknown"]
@@ -135,18 +149,23 @@ impl PolicyCache {
 
     /// What was last heard of a pod of another node, however long ago.
     fn last_heard(&self, ip: IpAddr) -> Option<Option<Arc<Workload>>> {
-        self.far.lock().get(&ip).map(|(workload, _)| workload.clone())
+        self.far.lock().get(&ip).map(|heard| heard.workload.clone())
     }
 
-    fn far(&self, ip: IpAddr, now: Time) -> Option<Option<Arc<Workload>>> {
+    fn far(&self, ip: IpAddr, now: Time) -> Option<Heard> {
         let far = self.far.lock();
-        let (workload, since) = far.get(&ip)?;
-        let counts_ms = if workload.is_some() { FAR_MS } else { SILENT_MS };
-        (now.ms_since(*since) < counts_ms).then(|| workload.clone())
+        let heard = far.get(&ip)?;
+        let counts_ms = if heard.is_verified { FAR_MS } else { SILENT_MS };
+        (now.ms_since(heard.since?) < counts_ms).then(|| heard.clone())
     }
 }
 
 impl Switch {
+    /// Sets the check of what other nodes report about their Pods. Only the first call counts.
+    pub fn set_verifier(&self, verifier: Verifier) {
+        self.known().verifier.get_or_init(|| verifier);
+    }
+
     /// Says what a pod is: before its first connection, and whenever its labels change.
     pub fn set_workload(&self, uid: &Uid, workload: Workload) {
         let Some(pod) = self.pod(uid) else { return };
@@ -214,11 +233,18 @@ impl Switch {
         edge
     }
 
-    /// Has a node say what its pod is that calls for the first time.
+    /// Fetches the identity of a Pod that calls for the first time, for metrics. It is not verified here, so that
+    /// connections without policies do not depend on a control node.
     pub(crate) async fn meet(&self, node: &NodeName, ip: IpAddr) {
-        if self.known().last_heard(ip).is_none() && matches!(self.party(ip, false), Party::Far(_)) {
-            self.ask(node, ip).await;
+        if self.known().last_heard(ip).is_some() || !matches!(self.party(ip, false), Party::Far(_)) {
+            return;
         }
+        let workload = self.identify(node, ip).await;
+        let mut far = self.known().far.lock();
+        if far.len() >= FAR_MAX {
+            far.clear();
+        }
+        far.entry(ip).or_insert(Heard { workload, is_verified: false, since: None });
     }
 
     /// What the pod at the other end of a connection is, if it is one.
@@ -302,7 +328,8 @@ impl Switch {
         if !self.has_policies() {
             return Verdict::Allowed;
         }
-        match self.known().far(to.ip(), self.now()) {
+        // An unverified report is good enough here: a node that lies only exposes its own Pod.
+        match self.known().far(to.ip(), self.now()).map(|heard| heard.workload) {
             None => Verdict::Unknown(node.clone()),
             // Its node is older than policies, or the pod has gone.
             Some(None) => Verdict::Allowed,
@@ -467,31 +494,38 @@ impl Switch {
         }
         let Some(node) = tables.node_of(ip).filter(|node| *node != self.node()) else { return Party::Address };
         match self.known().far(ip, self.now()) {
-            Some(Some(workload)) => Party::Pod(workload),
-            Some(None) => Party::Address,
+            Some(Heard { workload: Some(workload), is_verified: true, .. }) => Party::Pod(workload),
+            Some(_) => Party::Address,
             None => Party::Far(node.clone()),
         }
     }
 
-    /// Has another node say what its pod is.
+    /// Has another node say what its pod is, and verifies that.
     async fn ask(&self, node: &NodeName, ip: IpAddr) {
         let changes = || self.known().far_changes.load(Ordering::Relaxed);
         for time in 1..=ASKED_MAX {
             let before = changes();
-            let workload = match self.remote() {
-                Some(remote) => remote.identify(node, ip).await,
-                None => None,
+            let workload = self.identify(node, ip).await;
+            let is_verified = match (&workload, self.known().verifier.get()) {
+                (Some(workload), Some(verify)) => verify(node, workload).await,
+                (workload, _) => workload.is_some(),
             };
-            let workload = workload.map(|workload| self.known().share(workload, self.pod_count()));
             let mut far = self.known().far.lock();
-            if changes() == before || time == ASKED_MAX {
+            // The Pod's labels may have changed between the report and its verification.
+            let may_be_outdated = changes() != before || (workload.is_some() && !is_verified && time == 1);
+            if !may_be_outdated || time == ASKED_MAX {
                 if far.len() >= FAR_MAX {
                     far.clear();
                 }
-                far.insert(ip, (workload, self.now()));
+                far.insert(ip, Heard { workload, is_verified, since: Some(self.now()) });
                 return;
             }
         }
+    }
+
+    async fn identify(&self, node: &NodeName, ip: IpAddr) -> Option<Arc<Workload>> {
+        let workload = self.remote()?.identify(node, ip).await?;
+        Some(self.known().share(workload, self.pod_count()))
     }
 }
 
@@ -507,7 +541,7 @@ mod tests {
     use crate::pod::PodIdentity;
     use crate::stream::Ends;
     use crate::switch::Config;
-    use crate::switch::{BoxFuture, Duplex, Remote};
+    use crate::switch::{Duplex, Remote};
     use dhow_mesh::Update;
     use dhow_outbound::{Resolver, Settings};
     use serde_json::json;
@@ -588,6 +622,28 @@ mod tests {
         });
         switch.set_remote(remote);
         assert_eq!(switch.caller([10, 64, 64, 9].into()).await.unwrap().name, "new");
+        switch.close();
+    }
+
+    #[tokio::test]
+    async fn a_node_cannot_claim_a_pod_that_it_does_not_run() {
+        let (switch, [server, _]) = first_node();
+        switch.set_remote(others(|_, _| Some(called("trusted"))));
+        switch.set_verifier(Box::new(|node, _| Box::pin(std::future::ready(node.as_str() == "n2"))));
+        let spec = json!({"podSelector": {}, "policyTypes": ["Ingress"], "ingress": [{"from": [{"podSelector": {}}]}]});
+        switch.apply(Update::policy(&json!({"metadata": {"name": "p", "namespace": "n"}, "spec": spec})).unwrap());
+        let to = SocketAddr::new(server.ip(), 80);
+        let _listener = server.listen(to, 8).unwrap();
+        for (node, from, want) in [("n2", "10.64.64.9:4000", true), ("n3", "10.64.128.9:4000", false)] {
+            let from: SocketAddr = from.parse().unwrap();
+            assert_eq!(switch.accept_remote(&NodeName::new(node), from, to).await.is_ok(), want, "{node}");
+            assert_eq!(switch.caller(from.ip()).await.is_some(), want, "{node}");
+        }
+        // Nor does it turn another node's Pod into a node, which would pass every policy, by reporting its address.
+        let status = json!({"addresses": [{"address": "10.64.128.9"}]});
+        switch.apply(Update::node(&json!({"metadata": {"name": "n4"}, "status": status})).unwrap());
+        let contact = Contact::from([10, 64, 128, 9].into(), 80, Proto::Tcp);
+        assert_eq!(switch.settle(&server.pod, &contact).await, Err(NetError::Denied));
         switch.close();
     }
 

@@ -341,8 +341,11 @@ impl Switch {
     /// A node may speak for its own pods and for itself. A range that we do not know yet is let through: our tables
     /// may be a moment behind, and the peer's certificate is the cluster's.
     fn check_claim(&self, peer: &NodeName, from: IpAddr) -> Result<(), NetError> {
-        match self.0.tables.read().node_of(from) {
+        let tables = self.0.tables.read();
+        match tables.node_of(from) {
             Some(owner) if owner != peer => Err(NetError::Denied),
+            // Policies take that address for a Pod of `kube-system`.
+            _ if tables.dns_ip() == Some(from) => Err(NetError::Denied),
             _ => Ok(()),
         }
     }

@@ -45,6 +45,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Whether `file://` images may be run.
     pub allow_file_images: bool,
+    /// If not empty, `file://` images are allowed below these directories and nowhere else.
+    pub file_image_dirs: Vec<PathBuf>,
     /// Directories of the host below which pods may mount what they name.
     pub allow_host_paths: Vec<PathBuf>,
     /// The address under which other nodes reach this one.
@@ -129,6 +131,7 @@ impl Config {
             ca_pem,
             data_dir: data_dir.into(),
             allow_file_images: false,
+            file_image_dirs: Vec::new(),
             allow_host_paths: Vec::new(),
             node_ip,
             node_port_ip: None,

@@ -183,11 +183,9 @@ impl Layout {
 
     /// Makes the directories that are always there.
     pub(crate) fn create(&self) -> io::Result<()> {
-        for dir in [self.images(), self.compiled()] {
-            std::fs::create_dir_all(dir)?;
-        }
-        // Secrets lie in them, and what guests keep and say is for no other user of the machine either.
-        for dir in ["pods", "volumes", "logs"].map(|name| self.root.join(name)) {
+        // Secrets, images and what guests write are not for other users of the machine.
+        let of_pods = ["pods", "volumes", "logs"].map(|name| self.root.join(name));
+        for dir in of_pods.into_iter().chain([self.images(), self.compiled()]) {
             std::fs::create_dir_all(&dir)?;
             std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700))?;
         }
@@ -384,7 +382,7 @@ mod tests {
         let layout = Layout::new(dir.path());
         std::fs::create_dir(dir.path().join("pods")).unwrap();
         layout.create().unwrap();
-        for name in ["pods", "volumes", "logs"] {
+        for name in ["pods", "volumes", "logs", "images", "compiled"] {
             let mode = std::fs::metadata(dir.path().join(name)).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o700, "{name}");
         }

@@ -4,3 +4,4 @@ pub(crate) mod feeds;
 pub(crate) mod health_checks;
 pub(crate) mod ingress;
 pub(crate) mod proxy;
+pub(crate) mod workloads;

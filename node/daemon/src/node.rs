@@ -46,7 +46,7 @@ use crate::kubelet;
 use crate::kubelet::usage::UsageMeters;
 use crate::last_known::{self, LastKnown};
 use crate::layout::Layout;
-use crate::network::{self, feeds, health_checks, proxy};
+use crate::network::{self, feeds, health_checks, proxy, workloads};
 use crate::node::address::follow_address;
 use crate::node::control_nodes::{ControlNodes, JoinedServer, LinkParts};
 use crate::node::events::{Recorder, record_node_event};
@@ -54,6 +54,7 @@ use crate::node::paths::report_paths;
 use crate::node::register::{Capacity, Registration, StoredNodeState};
 use crate::node::renew::Renewal;
 use crate::objects::ObjectReader;
+use crate::pods::image_access::ImageAccess;
 use crate::pods::images::Images;
 use crate::pods::runner::keep_running;
 use crate::pods::sandbox::Sandboxes;
@@ -185,6 +186,7 @@ impl Node {
         };
         let key = KeyId::of_certificate_pem(&tls.cert_pem).map_err(|err| QuicError::Identity(err.to_string()))?;
         let switch = Switch::new(switch_config(&name, node_ip, addresses_of(client.server()).await));
+        switch.set_verifier(workloads::verifier(client.clone()));
         let (kubelet_streams, kubelet_queue) = mpsc::channel::<KubeletStream>(KUBELET_QUEUE_MAX);
         let fabric = Fabric::start(endpoint.clone(), switch.clone(), kubelet_streams);
 
@@ -206,7 +208,12 @@ impl Node {
             layout,
             switch: switch.clone(),
             engine: engine.clone(),
-            images: Images::new(store, client.clone(), engine, (config.registries, config.allow_file_images)),
+            images: Images::new(
+                store,
+                client.clone(),
+                engine,
+                (config.registries, ImageAccess::new(config.allow_file_images, config.file_image_dirs)),
+            ),
             objects: ObjectReader::new(client.clone(), last_known.clone()),
             last_known,
             tokens: Tokens::new(client.clone()),
@@ -220,6 +227,8 @@ impl Node {
             thresholds: config.eviction,
             spans: config.spans.clone(),
             host_ports,
+            ingress_selection: watch::Sender::default(),
+            pod_cidrs: watch::Sender::default(),
             events: Recorder::start(&background, client.clone(), name.clone()),
             disk: Semaphore::new(DISK_WORK_MAX),
             host_paths: HostPaths::new(config.allow_host_paths),
@@ -481,14 +490,11 @@ async fn run(
     pods.spawn("deleted volumes", reclaim_volumes(shared.clone(), stop.clone()));
     background.spawn("last known", last_known::keep(shared.clone(), background.stop_token()));
     let is_offline = shared.last_known.is_offline();
-    pods.spawn("runner", keep_running(shared, ipam, stop));
+    pods.spawn("runner", keep_running(shared, (cidr.clone(), ipam), stop));
     let stop = background.stop_token();
     background.spawn("heartbeat", async move {
-        if is_offline {
-            let Some(given) = stop.or(registration.register(Some(&cidr))).await else { return };
-            if given != cidr {
-                tracing::error!(given, cidr, "this node's Pod CIDR has changed: restart its agent");
-            }
+        if is_offline && stop.or(registration.register(Some(&cidr))).await.is_none() {
+            return;
         }
         registration.keep(stop).await;
     });

@@ -11,6 +11,7 @@ mod env_files;
 pub(crate) mod exec;
 mod hooks;
 mod host_ports;
+pub(crate) mod image_access;
 pub(crate) mod images;
 mod limit_files;
 mod linking;

@@ -19,6 +19,7 @@ use tokio::sync::{Semaphore, watch};
 use crate::kubelet::usage::UsageMeters;
 use crate::last_known::LastKnown;
 use crate::layout::Layout;
+use crate::network::ingress::selection::Selection;
 use crate::node::control_nodes::ControlNodes;
 use crate::node::events::Recorder;
 use crate::node::paths::Paths;
@@ -56,6 +57,10 @@ pub(crate) struct Shared {
     pub(crate) standing: watch::Sender<StoredNodeState>,
     /// The annotations of the node that say by which ports the world comes in; none if by none.
     pub(crate) host_ports: watch::Sender<BTreeMap<&'static str, String>>,
+    /// Whether this node serves Ingresses and Gateways.
+    pub(crate) ingress_selection: watch::Sender<Selection>,
+    /// The Pod ranges of this node's Node, joined by commas; `None` until the watch has shown any.
+    pub(crate) pod_cidrs: watch::Sender<Option<String>>,
     pub(crate) events: Recorder,
     pub(crate) meters: UsageMeters,
     /// What the node is short of.

@@ -68,8 +68,8 @@ pub enum PullError {
         /// The image.
         name: String,
     },
-    /// There is no such file on the node.
-    #[error("image `{name}` was not found: the node has no such file; check its path")]
+    /// The node has no usable program at that path. The reason is withheld, so that a Pod learns nothing about other files.
+    #[error("image `{name}` is not a WebAssembly program that this node may read; check its path and its content")]
     NoSuchFile {
         /// The image.
         name: String,
@@ -135,7 +135,7 @@ pub enum PullError {
         name: String,
         size: u64,
     },
-    /// A file of the store, or a `file://` image, could not be read or written.
+    /// A file of the store could not be read or written.
     #[error("reading or writing `{}` failed", path.display())]
     Io {
         /// The file.

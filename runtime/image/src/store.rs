@@ -5,8 +5,8 @@ mod parts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::io::{self, Read as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -469,14 +469,11 @@ impl Store {
             let detail = "a file on the node has no signature; push it and sign it".to_owned();
             return Err(PullError::Unsigned { name: name.to_owned(), detail });
         }
-        let meta = match fs::metadata(&path) {
-            Ok(meta) if meta.is_file() => meta,
-            Ok(_) => return Err(PullError::NoSuchFile { name: name.to_owned() }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(PullError::NoSuchFile { name: name.to_owned() });
-            }
-            Err(error) => return Err(io_at(&path)(error)),
+        let unusable = |error: io::Error| {
+            tracing::debug!(path = %path.display(), %error, "reading a file image failed");
+            PullError::NoSuchFile { name: name.to_owned() }
         };
+        let (file, meta) = open_program(&path).map_err(unusable)?;
         let size = meta.len();
         if size > IMAGE_BYTES_MAX {
             return Err(PullError::TooLarge { name: name.to_owned(), size });
@@ -495,8 +492,11 @@ impl Store {
         {
             return Ok(self.file(name, &digest, size, true));
         }
-        let from = path.clone();
-        let bytes = blocking(move || fs::read(from)).await.map_err(io_at(&path))?;
+        let read = move || {
+            let mut bytes = Vec::new();
+            file.take(size).read_to_end(&mut bytes).map(|_| bytes)
+        };
+        let bytes = blocking(read).await.map_err(unusable)?;
         let (digest, len) = (digest_of(&bytes), bytes.len() as u64);
         let already_present = self.whole(&digest).await?.is_some();
         if !already_present {
@@ -513,6 +513,21 @@ impl Store {
         let parts = Parts::bare(digest.to_owned(), size);
         self.image(name, &Record { manifest: digest.to_owned(), parts, signed_by: None, shown: None }, already_present)
     }
+}
+
+/// Opens a regular file that starts with the magic number of WebAssembly.
+fn open_program(path: &Path) -> io::Result<(fs::File, fs::Metadata)> {
+    // Opening a pipe would block.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let (file, mut magic) = (fs::File::open(path)?, [0; 4]);
+    file.read_exact_at(&mut magic, 0)?;
+    if magic != *b"\0asm" {
+        return Err(io::Error::other("it does not start with the magic number"));
+    }
+    let meta = file.metadata()?;
+    Ok((file, meta))
 }
 
 /// A directory that goes when it is dropped.

@@ -28,7 +28,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             cluster_cidr: "10.64.0.0/10,fd64:686f:7700:1::/96".into(),
-            node_mask: 18,
+            node_mask: dhow_net_types::NODE_RANGE_PREFIX,
             seed: 1,
             ca_pem: None,
             node_grace_s: 50,

@@ -78,6 +78,8 @@ pub struct ResourceRequest {
     pub name: String,
     /// The only name that a list or watch of a collection asks for by `metadata.name=x`; empty if it asks for more.
     pub selected: String,
+    /// The only node whose objects a list or watch asks for, by `spec.nodeName=x`; empty if it asks for more.
+    pub node: String,
     /// The label selector of a list, as it was written; empty for everything else.
     pub labels: String,
     /// The sub-resource; empty if none.
@@ -150,6 +152,8 @@ impl RequestInfo {
         if collection && verb.is_read() {
             let selected = query.get("fieldSelector").and_then(single_name);
             resource.selected = selected.unwrap_or_default().to_owned();
+            let node = query.get("fieldSelector").and_then(|fields| single_value(fields, "spec.nodeName"));
+            resource.node = node.unwrap_or_default().to_owned();
             if verb == Verb::List {
                 resource.labels = query.get("labelSelector").unwrap_or_default().to_owned();
             }
@@ -286,6 +290,10 @@ pub(crate) fn single_name(fields: &str) -> Option<&str> {
 
 /// Returns the value that a field selector requires of the field `label`.
 pub(crate) fn single_value<'a>(fields: &'a str, label: &str) -> Option<&'a str> {
+    // What follows an escaped comma looks like a term, but is part of a value.
+    if fields.contains("\\,") {
+        return None;
+    }
     fields
         .split(',')
         .filter_map(|term| term.strip_prefix(label)?.strip_prefix('='))

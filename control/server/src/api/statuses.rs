@@ -43,7 +43,7 @@ pub(crate) async fn write(admission: &Admission, user: &User, body: RequestBody)
         )));
     }
     let written = told.into_iter().map(|one| async move {
-        match write_one(admission, node, one).await {
+        match write_one(admission, (user, node), one).await {
             Ok(()) => Tree::Null,
             Err(error) => error.to_tree(),
         }
@@ -53,7 +53,7 @@ pub(crate) async fn write(admission: &Admission, user: &User, body: RequestBody)
 
 async fn write_one(
     admission: &Admission,
-    node: &str,
+    (user, node): (&User, &str),
     Told { namespace, name, uid, status }: Told,
 ) -> Result<(), ApiError> {
     let name = Name { namespace: &namespace, name: &name };
@@ -68,7 +68,7 @@ async fn write_one(
             ));
         }
         plan::check_uid(ctx, &POD, name, &uid)?;
-        plan::patch(ctx, &POD, name, patch)
+        plan::patch(&ctx.of(user), &POD, name, patch)
     });
     written.await.map(drop)
 }

@@ -10,6 +10,8 @@ use dhow_api::kinds::Kind;
 use dhow_api::status::ApiError;
 use dhow_api::table::{self, Include};
 use dhow_api::{Tree, protobuf};
+use dhow_gate::User;
+use dhow_gate::access::node::may_show_secret;
 use dhow_gate::list::Page;
 use dhow_gate::media::{Accepted, Encoding, Endpoint, Shape};
 use dhow_gate::options::{self, At, ListOptions, Selection};
@@ -68,6 +70,7 @@ pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, Api
     };
     let stream = Stream {
         admission: call.state.clone(),
+        secrets_of: (call.user.node().is_some() && call.kind.resource() == "secrets").then(|| call.user.clone()),
         watch,
         show,
         initial: initial.as_ref().map(|page| page.items.iter().cloned().collect()).unwrap_or_default(),
@@ -99,6 +102,8 @@ async fn initial_state(
 /// One client's watch. It is the body of its answer: it works when the client reads, and is gone when the client is.
 struct Stream {
     admission: Arc<Admission>,
+    /// The user, if a node watches Secrets: each change is authorized again.
+    secrets_of: Option<User>,
     watch: Watch,
     show: Show,
     /// Objects of the initial state that have not been shown yet.
@@ -170,6 +175,10 @@ impl Stream {
         }
     }
 
+    fn may_show(&self, object: &Object) -> bool {
+        self.secrets_of.as_ref().is_none_or(|user| may_show_secret(user, object, &self.admission.store.view()))
+    }
+
     /// Begins to end the watch.
     fn end(&mut self) {
         self.phase = if self.bookmark.is_some() { Phase::Ending } else { Phase::Ended };
@@ -195,6 +204,14 @@ impl Stream {
             }
             match versions::event(&self.admission, &self.show.kind, &self.selection, &change).await {
                 Ok(None) => {}
+                Ok(Some(_)) if !self.may_show(&change.last) => {
+                    // To the node the Secret is gone.
+                    let (name, namespace) = (&*change.key.name, &*change.key.namespace);
+                    let meta =
+                        json!({"name": name, "namespace": namespace, "resourceVersion": change.revision.to_string()});
+                    let gone = self.show.shaped(json!({"apiVersion": "v1", "kind": "Secret", "metadata": meta}));
+                    piece.put(self.show.line(EventType::Deleted, &gone));
+                }
                 Ok(Some((ty, shown))) => self.show.put(piece, ty, &shown),
                 Err(error) => {
                     piece.put(self.show.line(EventType::Error, &error.to_tree()));

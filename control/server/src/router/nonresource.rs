@@ -3,7 +3,7 @@
 use crate::access::accounts;
 use crate::access::auth::ClientCertificate;
 use crate::aggregation::{self, Aggregation};
-use crate::api::{statuses, volumes, write};
+use crate::api::{statuses, volumes, workloads, write};
 use crate::backup;
 use crate::images::{self, compiled};
 use crate::membership::{agents, encryption, members, renewal};
@@ -108,6 +108,7 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         (&Method::GET, "backup") => backup::download(&app.backups, &app.images, head.uri.query().unwrap_or("")).await,
         (&Method::GET, "encryption") => encryption::status(&app.membership).await,
         (&Method::POST, "encryption") => encryption::rotate(&app.membership).await,
+        (&Method::POST, "workloads") => workloads::verify(&app.store, body).await,
         (&Method::GET, "images") => images::list(&app.images).await,
         (&Method::GET, "status") => members::handle(&app.membership, user, &head.method, head.uri.path(), body).await,
         _ if rest == "members" || rest.starts_with("members/") => {

@@ -13,6 +13,7 @@ mod identity;
 mod layers;
 mod members;
 mod metrics_adapter;
+mod node_access;
 mod nodes;
 mod readable;
 mod replication;

@@ -296,7 +296,9 @@ impl Tables {
     /// Whether an address stands for a node itself, this one or another.
     pub fn is_node(&self, ip: IpAddr) -> bool {
         let range = self.pod_ranges.range(..=ip).next_back();
-        self.node_addresses.contains_key(&ip) || range.is_some_and(|(_, (range, _))| gateway_of(range) == Some(ip))
+        // A node reports its own addresses. One in another node's Pod range is that Pod's.
+        self.node_addresses.get(&ip).is_some_and(|node| self.node_of(ip).is_none_or(|owner| owner == node))
+            || range.is_some_and(|(_, (range, _))| gateway_of(range) == Some(ip))
     }
 
     /// Whether there is any network policy.

@@ -2,8 +2,11 @@
 
 use ipnet::IpNet;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::str::FromStr;
+
+/// The prefix length of the IPv4 range that is allocated to a node's Pods.
+pub const NODE_RANGE_PREFIX: u8 = 18;
 
 /// A range of addresses that share their first bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -33,6 +36,23 @@ impl Cidr {
     /// Whether `addr` lies in the range; never for an address of the other family.
     pub fn contains(&self, addr: IpAddr) -> bool {
         self.0.contains(&addr)
+    }
+
+    /// Whether every address of `other` lies in the range.
+    pub fn covers(&self, other: Cidr) -> bool {
+        self.0.contains(&other.0)
+    }
+
+    /// Whether the ranges have an address in common.
+    pub fn overlaps(&self, other: Cidr) -> bool {
+        self.covers(other) || other.covers(*self)
+    }
+
+    /// The part of this IPv6 range whose addresses end in those of an IPv4 range. `None` if it has no room for them.
+    pub fn part_ending_in(&self, ipv4: Cidr) -> Option<Cidr> {
+        let (IpAddr::V6(high), IpAddr::V4(low)) = (self.first(), ipv4.first()) else { return None };
+        let first = Ipv6Addr::from_bits(high.to_bits() | u128::from(low.to_bits()));
+        Cidr::new(first.into(), 96 + ipv4.prefix()).filter(|_| (8..=96).contains(&self.prefix()))
     }
 }
 

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
-use crate::node::register::{KEY_ANNOTATION, StoredNodeState};
+use crate::node::register::{KEY_ANNOTATION, StoredNodeState, pod_cidrs};
 use crate::shared::Shared;
 
 /// One kind of object that the tables are made of.
@@ -32,7 +32,6 @@ enum Kind {
     Service,
     Slice,
     Node,
-    /// Nothing else.
     Namespace,
     /// Nothing else.
     Policy,
@@ -213,13 +212,21 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
                 None => links.remove(&key),
             });
         }
-        Kind::Node if name == shared.node.as_str() => stand(shared, StoredNodeState::of(&tree)),
+        Kind::Node if name == shared.node.as_str() => {
+            shared.ingress_selection.send_if_modified(|selection| selection.handle_node(&tree));
+            shared.pod_cidrs.send_replace(pod_cidrs(&tree));
+            stand(shared, StoredNodeState::of(&tree));
+        }
+        Kind::Namespace => {
+            shared.ingress_selection.send_if_modified(|selection| selection.handle_namespace(&tree));
+            shared.images.access.put_namespace(&tree);
+        }
+        Kind::Slice => shared.control.slice(&tree),
         Kind::Node => {
             let key = tree["metadata"]["annotations"][KEY_ANNOTATION].as_str();
             shared.roster.insert(NodeName::new(name), key.map(str::to_owned));
         }
-        Kind::Slice => shared.control.slice(&tree),
-        Kind::Namespace | Kind::Policy => {}
+        Kind::Policy => {}
     }
 }
 
@@ -234,8 +241,9 @@ fn remove(shared: &Shared, feed: &Feed, (namespace, name): &(String, String)) {
         }
         Kind::Node if *name == shared.node.as_str() => stand(shared, StoredNodeState::Unknown),
         Kind::Node => shared.roster.remove(&NodeName::new(name.as_str())),
+        Kind::Namespace => shared.images.access.remove_namespace(name),
         Kind::Slice => shared.control.slice_gone(namespace, name),
-        Kind::Namespace | Kind::Policy => {}
+        Kind::Policy => {}
     }
 }
 

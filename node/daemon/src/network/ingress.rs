@@ -1,6 +1,7 @@
 //! Serves Ingresses on this node: watches them and their Secrets, and updates the proxy's routes.
 
 mod secrets;
+pub(crate) mod selection;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_ingress::{Config, Event as PortEvent, Proxy, Routes};
 use dhow_mesh::Proto;
 use dhow_routes::gateway::{AssumeResolved, GROUP};
-use dhow_routes::{HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
+use dhow_routes::{Built, HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
 use dhow_switch::{NodePort, Switch};
 use dhow_tasks::Stop;
 use dhow_types::Chain;
@@ -48,6 +49,7 @@ pub(crate) async fn serve(
     }
     let mut objects = Objects::default();
     let mut secrets = Secrets::new(shared.clone());
+    let mut selection = shared.ingress_selection.subscribe();
     let mut opened = proxy.ports();
     let (mut due, mut note_due) = (None, None);
     let mut told = BTreeMap::new();
@@ -69,10 +71,14 @@ pub(crate) async fn serve(
             () = secrets.changed() => {
                 due.get_or_insert_with(|| Instant::now() + GATHER);
             }
+            Ok(()) = selection.changed() => {
+                due.get_or_insert_with(|| Instant::now() + GATHER);
+            }
             // Without the Namespaces, no host would be strictly isolated.
             () = at(due), if lists.contains(&Kind::Namespace) => {
                 due = None;
-                let built = objects.build(&AssumeResolved);
+                let Some(serves) = selection.borrow_and_update().serves() else { continue };
+                let built = if serves { objects.build(&AssumeResolved) } else { Built::default() };
                 secrets.want(&built);
                 let (keys, passwords) = secrets.found();
                 if WebPorts::PORTS.iter().all(|port| !built.table.listeners.contains_key(port)) && lists.is_superset(&WebPorts::LISTS.into()) {

@@ -213,7 +213,7 @@ impl Registration {
     }
 
     /// Makes the object, or renews what this node says of itself in it. One that is made again keeps its range, since
-    /// its pods have addresses from it.
+    /// its pods have addresses from it, unless another node has that range by now.
     async fn put_object(&self, cidrs: Option<&str>) -> Result<(), ClientError> {
         let meta = self.metadata();
         let ranges: Vec<&str> = cidrs.into_iter().flat_map(|cidrs| cidrs.split(',')).collect();
@@ -221,6 +221,10 @@ impl Registration {
         let object = json!({"apiVersion": "v1", "kind": "Node", "metadata": meta, "spec": spec});
         match self.client.create(&resource_path("", "v1", "nodes", None, None), &object).await {
             Err(err) if err.is(409) => self.patch_metadata().await,
+            Err(err) if err.is(422) && cidrs.is_some() => {
+                tracing::warn!(err = %Chain(&err), "the node's former Pod range was refused; asking for a new one");
+                Box::pin(self.put_object(None)).await
+            }
             result => result.map(drop),
         }
     }
@@ -513,7 +517,7 @@ async fn linger(
 }
 
 /// The ranges of a node's pods, joined by commas.
-fn pod_cidrs(node: &Tree) -> Option<String> {
+pub(crate) fn pod_cidrs(node: &Tree) -> Option<String> {
     let first = node.pointer("/spec/podCIDR")?.as_str()?;
     let all = node.pointer("/spec/podCIDRs").and_then(Tree::as_array).into_iter().flatten().filter_map(Tree::as_str);
     let others = all.filter(|range| *range != first);

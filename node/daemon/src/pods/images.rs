@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::objects::ObjectReader;
 use crate::pods::built_in::BuiltIn;
 use crate::pods::container_files::WritableFile;
+use crate::pods::image_access::ImageAccess;
 use crate::pods::toolbox::{self, Toolbox};
 use crate::singleflight::Singleflight;
 
@@ -40,7 +41,7 @@ pub(crate) struct Images {
     client: Client,
     registries: Registries,
     engine: Engine,
-    allow_files: bool,
+    pub(crate) access: ImageAccess,
     pulls: Singleflight<Key, Pulled>,
     pulling: Semaphore,
     toolbox: Toolbox,
@@ -61,7 +62,7 @@ impl Images {
         store: Store,
         client: Client,
         engine: Engine,
-        (registries, allow_files): (Registries, bool),
+        (registries, access): (Registries, ImageAccess),
     ) -> Self {
         let (pulls, pulling) = (Singleflight::new(), Semaphore::new(PULLS_MAX));
         let (toolbox, static_server) = (Toolbox::new(store.dir()), BuiltIn::static_server(store.dir()));
@@ -71,7 +72,7 @@ impl Images {
             client,
             registries,
             engine,
-            allow_files,
+            access,
             pulls,
             pulling,
             toolbox,
@@ -110,6 +111,7 @@ impl Images {
             return self.static_server.pulled().await.map_err(|err| PullFault::Failed(err.to_string()));
         }
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
+        self.access.check(&namespace, name).await.map_err(PullFault::Failed)?;
         // A node without its control nodes has no secrets to show, and pods go on with what they had.
         let is_offline = objects.is_offline();
         let (policy, had) = match policy {
@@ -182,7 +184,7 @@ impl Images {
     }
 
     fn sources<'a>(&'a self, secrets: &'a Keyring, had: &'a BTreeSet<String>) -> Sources<'a> {
-        let allow_files = self.allow_files;
+        let allow_files = self.access.allows_files;
         Sources { client: Some(&self.client), registries: &self.registries, secrets, allow_files, had }
     }
 
@@ -230,7 +232,7 @@ impl Images {
         pulled.map_err(|err| {
             // Where it lies on the node is not for the pod's owner to know.
             tracing::debug!(err = %Chain(&err), "reading a program in a container failed");
-            "cannot read the program".to_owned()
+            "cannot read the program: it must be a WebAssembly file".to_owned()
         })
     }
 

@@ -94,8 +94,8 @@ async fn watch_pods(client: Client, node: NodeName, events: mpsc::Sender<Event<B
 
 /// Runs pods until told to stop. If the loop panics, that is a fault of ours: everything that it started is ended, and
 /// a new loop takes the pods up as after a restart of the agent, so that one bad pod does not leave the others without
-/// care.
-pub(crate) async fn keep_running(shared: Arc<Shared>, ipam: Ipam, stop: Stop) {
+/// care. The same happens when the node gets another Pod range.
+pub(crate) async fn keep_running(shared: Arc<Shared>, (mut cidrs, mut ipam): (String, Ipam), stop: Stop) {
     while !stop.is_stopped() {
         let mut work = JoinSet::new();
         let (events, pods) = mpsc::channel(PODS_QUEUE_MAX);
@@ -105,21 +105,45 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, ipam: Ipam, stop: Stop) {
         work.spawn(eviction::run(shared.clone(), evictor, runner.answers.clone(), stop.clone()));
         work.spawn(usage::sample(shared.clone(), runner.answers.clone(), stop.clone()));
         work.spawn(runner.run(pods, stop.clone()));
-        let panicked = matches!(work.join_next().await, Some(Err(_)));
-        if !panicked {
-            // Told to stop: the others end as well.
-            while work.join_next().await.is_some() {}
-            return;
-        }
+        let pause = tokio::select! {
+            ended = work.join_next() => {
+                if !matches!(ended, Some(Err(_))) {
+                    // Told to stop: the others end as well.
+                    while work.join_next().await.is_some() {}
+                    return;
+                }
+                tracing::error!("the Pod loop panicked; restarting all Pods on this node");
+                AFTER_PANIC
+            }
+            moved = other_range(&shared, &cidrs) => {
+                tracing::warn!(old = cidrs, new = moved.0, "the node's Pod range has changed; restarting all its Pods");
+                (cidrs, ipam) = moved;
+                shared.last_known.put_range(&cidrs);
+                Duration::ZERO
+            }
+        };
         work.shutdown().await;
-        tracing::error!("the Pod loop panicked; restarting all Pods on this node");
         shared.engine.shutdown().await;
         for uid in shared.sandboxes.clear() {
             shared.switch.remove_pod(&uid);
         }
-        if stop.or(tokio::time::sleep(AFTER_PANIC)).await.is_none() {
+        if stop.or(tokio::time::sleep(pause)).await.is_none() {
             return;
         }
+    }
+}
+
+/// Waits until the Node has a usable IPv4 range that is not the one in `cidrs`.
+async fn other_range(shared: &Shared, cidrs: &str) -> (String, Ipam) {
+    let mut stored = shared.pod_cidrs.subscribe();
+    loop {
+        let other = stored.borrow_and_update().clone().filter(|new| new.split(',').next() != cidrs.split(',').next());
+        if let Some(other) = other
+            && let Ok(ipam) = Ipam::new(&other)
+        {
+            return (other, ipam);
+        }
+        stored.changed().await.expect("`shared` holds the sender");
     }
 }
 

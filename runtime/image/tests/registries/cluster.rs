@@ -171,6 +171,9 @@ async fn a_file_on_the_node_is_copied_and_read_again_when_it_changes() {
     let pull = || get(&store, &name, PullPolicy::Always, &client, true);
     let missing = pull().await.unwrap_err();
     assert!(matches!(missing, PullError::NoSuchFile { .. }) && missing.reason() == "ErrImagePull", "{missing}");
+    std::fs::write(&file, "a private key").unwrap();
+    assert_eq!(pull().await.unwrap_err().to_string(), missing.to_string(), "other files look like missing ones");
+    assert_eq!(std::fs::read_dir(dir.path().join("images/sha256")).unwrap().count(), 0, "and are not copied");
     std::fs::write(&file, WASM).unwrap();
     let first = pull().await.unwrap();
     assert_eq!((first.already_present, pull().await.unwrap().already_present), (false, true));

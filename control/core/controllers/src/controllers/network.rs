@@ -8,5 +8,6 @@ pub(super) mod endpointslice_mirroring;
 pub(super) mod gateway;
 mod hosts;
 pub(super) mod ingress;
+mod ingress_nodes;
 pub(super) mod load_balancer;
 mod slices;

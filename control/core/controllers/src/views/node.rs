@@ -4,6 +4,7 @@ use super::resources::{Resources, whole};
 use super::taints::blocking_taints;
 use crate::conditions::condition;
 use dhow_api::{Tree, meta};
+use dhow_net_types::{INGRESS_NODE_LABEL, is_ingress_node};
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 use dhow_state::Object;
 use dhow_types::Time;
@@ -79,6 +80,8 @@ pub(crate) struct Node {
 pub(crate) struct Entry<'a> {
     /// The node's address, and that of the other family if it has one. Both have the same ports.
     pub(crate) addresses: (&'a str, Option<&'a str>),
+    /// Whether an administrator has selected the node to serve Ingresses and Gateways.
+    pub(crate) is_selected: bool,
     /// Those that Ingresses and Gateways have.
     pub(crate) ingress_ports: &'a HostPorts,
     /// Those that Services of type LoadBalancer have.
@@ -107,7 +110,8 @@ impl Node {
         let is_open = self.ready == Some(ConditionStatus::True) && self.object.index.label(NO_ENTRY).is_none();
         let [ingress_ports, service_ports] = self.host_ports.as_ref().filter(|_| is_open)?;
         let addresses = (self.address.as_deref()?, self.second_address.as_deref());
-        Some(Entry { addresses, ingress_ports, service_ports })
+        let is_selected = is_ingress_node(self.object.index.label(INGRESS_NODE_LABEL));
+        Some(Entry { addresses, is_selected, ingress_ports, service_ports })
     }
 
     pub(super) fn read(object: &Arc<Object>) -> Self {

@@ -51,6 +51,23 @@ fn points(world: &World, resource: &str, name: &str) -> Vec<String> {
 }
 
 #[test]
+fn an_ingress_publishes_only_the_selected_nodes() {
+    let mut world = World::new(1, &["n1", "n2"]);
+    world.create(class("dhow", "dhow.dev/ingress"));
+    world.create(ingress("web", "dhow", "web"));
+    open(&mut world, "n1", &["192.0.2.1"], "80=80", "");
+    open(&mut world, "n2", &["192.0.2.2"], "80=80", "");
+    world.edit("nodes", "n2", |tree| meta::set_label(tree, dhow_net_types::INGRESS_NODE_LABEL, "true"));
+    world.settle();
+    let labels = json!({dhow_net_types::INGRESS_RESTRICTED_LABEL: "selected"});
+    world.create(
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system", "labels": labels}}),
+    );
+    world.settle();
+    assert_eq!(points(&world, "ingresses.networking.k8s.io", "web"), ["192.0.2.2 80"]);
+}
+
+#[test]
 fn an_ingress_says_where_it_is_and_what_is_wrong() {
     let mut world = World::new(1, &["n1", "n2"]);
     world.create(class("dhow", "dhow.dev/ingress"));

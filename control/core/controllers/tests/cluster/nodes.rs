@@ -35,6 +35,18 @@ fn each_node_gets_its_own_range() {
 }
 
 #[test]
+fn no_range_is_allocated_that_overlaps_another() {
+    let mut world = World::new(1, &[]);
+    for (name, range) in [("wide", "10.64.0.0/17"), ("narrow", "10.64.128.4/30")] {
+        let spec = json!({"podCIDR": range});
+        world.create(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": spec}));
+    }
+    world.add_node("new", json!({"cpu": "1", "memory": "1Gi", "pods": "10"}));
+    world.settle();
+    assert_eq!(meta::text(&world.get("nodes", "", "new").unwrap(), "spec.podCIDR"), "10.64.192.0/18");
+}
+
+#[test]
 fn a_lost_node_is_marked_and_its_pods_are_evicted_after_their_toleration() {
     let mut world = World::new(2, &["n1", "n2"]);
     world.create(deployment("web", 4, "web:1", json!({})));

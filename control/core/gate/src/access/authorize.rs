@@ -1,13 +1,11 @@
 //! Authorization. Each [`Rule`] either allows a request or has no opinion; a request that no rule allows is denied.
 
 use super::user::{AUTHENTICATED, BOOTSTRAPPERS, CONTROL_BOOTSTRAPPERS, MASTERS, SERVICE_ACCOUNTS, User};
-use super::{bucket, certificates, ingress, rbac};
+use super::{bucket, certificates, node, registry};
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
 use crate::view::{Name, View};
-use dhow_api::Tree;
 use dhow_api::meta;
 use dhow_api::status::{Access, ApiError};
-use dhow_routes::gateway::GROUP as GATEWAY_API;
 use dhow_state::Key;
 
 /// One authoriser: `true` allows, `false` has no opinion. What depends on the stored objects asks the view.
@@ -26,7 +24,7 @@ pub const RULES: [Rule; 10] = [
     bootstrappers,
     nodes,
     expired_nodes,
-    rbac::allows,
+    registry::roles_allow,
 ];
 
 /// Allows the request or says, in Kubernetes' words, who may not do what.
@@ -146,6 +144,9 @@ pub const STATUSES_PATH: &str = "/dhow/v1/statuses";
 /// Where agents report that they have created the directory of a local volume.
 pub const VOLUMES_PATH: &str = "/dhow/v1/volumes";
 
+/// Where agents verify what another node claims about one of its Pods.
+pub const WORKLOADS_PATH: &str = "/dhow/v1/workloads";
+
 /// Below it agents get programs compiled.
 const COMPILED_PATH: &str = "/dhow/v1/compiled/";
 
@@ -165,17 +166,15 @@ fn nodes(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
     let Some(node) = user.node() else { return false };
     match &info.target {
         // Whose pods they are is looked at one by one.
-        Target::Path(path) if [RENEW_PATH, STATUSES_PATH, VOLUMES_PATH].contains(&path.as_str()) => {
+        Target::Path(path) if [RENEW_PATH, STATUSES_PATH, VOLUMES_PATH, WORKLOADS_PATH].contains(&path.as_str()) => {
             info.method == "post"
         }
         Target::Path(path) if path.starts_with(COMPILED_PATH) => matches!(info.method.as_str(), "get" | "post"),
         Target::Path(path) if bucket::allows_batch(node, &info.method, path, view) => true,
-        Target::Path(path) => info.verb == Verb::Get && (path == "/v2" || path.starts_with("/v2/")),
+        Target::Path(path) => info.verb == Verb::Get && registry::node_may_pull(node, path, view),
         Target::Resource(resource) if bucket::allows(node, info.verb, resource, view) => true,
-        Target::Resource(resource) if is_content(resource) => {
-            info.verb.is_read()
-                && resource.subresource.is_empty()
-                && (is_named_by_pods_of(node, resource, view) || ingress::names(resource, view))
+        Target::Resource(resource) if info.verb.is_read() && resource.subresource.is_empty() => {
+            node::may_read(node, info.verb, resource, view)
         }
         Target::Resource(resource) if is_of_pod(info.verb, resource) => {
             is_bound_to(node, Name { namespace: &resource.namespace, name: &resource.name }, view)
@@ -233,73 +232,13 @@ fn expired_nodes(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
     info.target == Target::Path(RENEW_PATH.to_owned()) && info.method == "post" && view.get(&record).is_some()
 }
 
-/// Whether these are objects that hold what somebody may want to keep to themselves.
-fn is_content(request: &ResourceRequest) -> bool {
-    request.group.is_empty() && matches!(request.resource.as_str(), "configmaps" | "secrets" | "persistentvolumeclaims")
-}
-
-/// Whether a pod that is bound to the node names the one ConfigMap, Secret or claim that is asked for. A node that somebody has
-/// taken over tells no more than what its own pods were given.
-fn is_named_by_pods_of(node: &str, request: &ResourceRequest, view: &dyn View) -> bool {
-    let name = if request.name.is_empty() { &request.selected } else { &request.name };
-    if name.is_empty() || request.namespace.is_empty() {
-        return false;
-    }
-    let quoted = Tree::from(name.as_str()).to_string();
-    let mut pods = view.list_in("pods", &request.namespace).into_iter();
-    pods.any(|pod| {
-        pod.index.field("spec.nodeName") == Some(node)
-            // The text is searched first: most pods do not have the name anywhere and need not be parsed.
-            && (contains(pod.json(), quoted.as_bytes()) || contains(pod.json(), b"\"ephemeral\""))
-            && pod_names(&pod.tree(), &request.resource, name)
-    })
-}
-
 pub(crate) fn contains(text: &[u8], part: &[u8]) -> bool {
     text.windows(part.len()).any(|window| window == part)
-}
-
-/// Whether a pod's spec refers to a ConfigMap, Secret or claim: in an environment, a volume, or as a pull secret.
-fn pod_names(pod: &Tree, resource: &str, name: &str) -> bool {
-    let is = |tree: &Tree, path: &str| meta::text(tree, path) == name;
-    if resource == "persistentvolumeclaims" {
-        let own = |volume: &Tree| format!("{}-{}", meta::name(pod), meta::text(volume, "name")) == name;
-        return meta::list(pod, "spec.volumes").iter().any(|volume| {
-            is(volume, "persistentVolumeClaim.claimName") || (meta::at(volume, "ephemeral").is_some() && own(volume))
-        });
-    }
-    let (env_from, key_ref, volume, volume_name, projected) = match resource {
-        "secrets" => ("secretRef.name", "valueFrom.secretKeyRef.name", "secret", "secretName", "secret.name"),
-        _ => ("configMapRef.name", "valueFrom.configMapKeyRef.name", "configMap", "name", "configMap.name"),
-    };
-    let in_containers =
-        ["spec.initContainers", "spec.containers", "spec.ephemeralContainers"].into_iter().any(|containers| {
-            meta::list(pod, containers).iter().any(|container| {
-                meta::list(container, "envFrom").iter().any(|source| is(source, env_from))
-                    || meta::list(container, "env").iter().any(|variable| is(variable, key_ref))
-            })
-        });
-    let in_volumes = meta::list(pod, "spec.volumes").iter().any(|one| {
-        is(one, &format!("{volume}.{volume_name}"))
-            || meta::list(one, "projected.sources").iter().any(|source| is(source, projected))
-    });
-    let pulls = resource == "secrets" && meta::list(pod, "spec.imagePullSecrets").iter().any(|one| is(one, "name"));
-    in_containers || in_volumes || pulls
 }
 
 fn node_may(node: &str, verb: Verb, request: &ResourceRequest) -> bool {
     let resource = (request.group.as_str(), request.resource.as_str());
     let sub = request.subresource.as_str();
-    if verb.is_read() && sub.is_empty() {
-        return matches!(
-            resource,
-            ("", "pods" | "services" | "nodes" | "endpoints" | "namespaces" | "serviceaccounts" | "persistentvolumes")
-                | ("certificates.k8s.io", "certificatesigningrequests")
-                | ("discovery.k8s.io", "endpointslices")
-                | ("networking.k8s.io", "ingresses" | "ingressclasses" | "networkpolicies")
-                | (GATEWAY_API, _)
-        ) || (resource == ("coordination.k8s.io", "leases") && request.namespace == NODE_LEASES);
-    }
     match (resource, sub, verb) {
         (("", "nodes"), "", Verb::Create) => true,
         (("", "nodes"), "" | "status", Verb::Update | Verb::Patch) => request.name == node,
@@ -318,7 +257,7 @@ fn node_may(node: &str, verb: Verb, request: &ResourceRequest) -> bool {
 }
 
 /// Where the heartbeats of nodes live.
-const NODE_LEASES: &str = "kube-node-lease";
+pub(super) const NODE_LEASES: &str = "kube-node-lease";
 
 fn refusal(user: &User, info: &RequestInfo) -> ApiError {
     match &info.target {
@@ -380,7 +319,7 @@ mod tests {
             (&node, "PUT", "/apis/coordination.k8s.io/v1/namespaces/a/leases/n1", false),
             (&node, "GET", "/apis/networking.k8s.io/v1/networkpolicies?watch=true", true),
             (&node, "POST", "/apis/networking.k8s.io/v1/namespaces/a/networkpolicies", false),
-            (&node, "GET", "/v2/hello/manifests/1.0", true),
+            (&node, "GET", "/v2/hello/manifests/1.0", false),
             (&node, "PUT", "/v2/hello/manifests/1.0", false),
             (&node, "POST", "/apis/certificates.k8s.io/v1/certificatesigningrequests", true),
             (&node, "PUT", "/apis/certificates.k8s.io/v1/certificatesigningrequests/r/approval", false),
@@ -522,7 +461,7 @@ mod tests {
             ("DELETE", "pods/p2", false),
             ("DELETE", "pods/gone", true),
             ("DELETE", "pods", false),
-            ("GET", "pods/p2", true),
+            ("GET", "pods/p2", false),
             ("PATCH", "pods/p1", false),
         ] {
             assert_eq!(may_in(&state, &node, method, &format!("/api/v1/namespaces/a/{path}")), want, "{method} {path}");

@@ -92,6 +92,13 @@ mod tests {
     }
 
     #[test]
+    fn a_refusal_names_the_verb() {
+        let wanted = User { groups: vec!["dev".to_owned()], ..User::authenticated("joe", []) };
+        let message = impersonate(&User::authenticated("jane", []), wanted, &world()).unwrap_err().message;
+        assert!(message.contains("User \"jane\" cannot impersonate resource \"groups\""), "{message}");
+    }
+
+    #[test]
     fn nobody_is_taken_for_somebody_else_without_leave() {
         let state = world();
         let jane = User::authenticated("jane", []);

@@ -1,26 +1,63 @@
-//! Authorizes a node to read the Secrets (keys and passwords) that Ingresses and Gateways refer to, and no others.
+//! Authorizes the nodes that serve Ingresses and Gateways to read their TLS keys and password files.
 
 use super::authorize::contains;
-use crate::request::ResourceRequest;
-use crate::view::View;
-use dhow_api::Tree;
+use crate::view::{Name, View};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use dhow_api::{Tree, meta};
+use dhow_net_types::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
 use dhow_routes::gateway::Gateways;
 use dhow_routes::{Ingress, IngressClasses, Kind, ObjectName};
+use dhow_state::{Key, Object};
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 const CLASSES: &str = "ingressclasses.networking.k8s.io";
 
-/// Whether an Ingress or a Gateway that nodes serve names the one Secret that is asked for.
-pub(crate) fn names(request: &ResourceRequest, view: &dyn View) -> bool {
-    let name = if request.name.is_empty() { &request.selected } else { &request.name };
-    if request.resource != "secrets" || name.is_empty() || request.namespace.is_empty() {
-        return false;
-    }
-    let quoted = Tree::from(name.as_str()).to_string();
-    ingress_names(request, (name, &quoted), view) || gateway_names(request, (name, &quoted), view)
+/// The prefixes of the password hashes that the proxy understands.
+const HASHES: [&str; 6] = ["$apr1$", "$2a$", "$2b$", "$2y$", "{SHA}", "{PLAIN}"];
+
+/// What a Secret's type and keys make it fit for.
+#[derive(Clone, Copy)]
+struct Fitness {
+    key: bool,
+    passwords: bool,
 }
 
-fn gateway_names(request: &ResourceRequest, (name, quoted): (&str, &str), view: &dyn View) -> bool {
+/// Whether the node serves an Ingress or a Gateway that uses the Secret. One that does not exist yet may be watched.
+pub(super) fn may_read(node: &str, name: Name<'_>, secret: Option<&Object>, view: &dyn View) -> bool {
+    if name.name.is_empty() || name.namespace.is_empty() || !serves(node, view) {
+        return false;
+    }
+    let fit = secret.map_or(Fitness { key: true, passwords: true }, |secret| fitness(&secret.tree()));
+    let quoted = Tree::from(name.name).to_string();
+    ingress_names(name, &quoted, fit, view) || (fit.key && gateway_names(name, &quoted, view))
+}
+
+fn serves(node: &str, view: &dyn View) -> bool {
+    let namespace = view.get(&Key::new("namespaces", "", INGRESS_RESTRICTED_NAMESPACE));
+    namespace.is_none_or(|namespace| namespace.index.label(INGRESS_RESTRICTED_LABEL).is_none())
+        || view
+            .get(&Key::new("nodes", "", node))
+            .is_some_and(|node| is_ingress_node(node.index.label(INGRESS_NODE_LABEL)))
+}
+
+fn fitness(secret: &Tree) -> Fitness {
+    let has = |key: &str| secret["data"].get(key).is_some();
+    let is_hash = |(_, encoded): (&str, &str)| {
+        let value = STANDARD.decode(encoded).unwrap_or_default();
+        HASHES.iter().any(|prefix| value.trim_ascii_start().starts_with(prefix.as_bytes()))
+    };
+    match meta::text(secret, "type") {
+        "kubernetes.io/tls" => Fitness { key: true, passwords: false },
+        "" | "Opaque" => Fitness {
+            key: has("tls.crt") && has("tls.key"),
+            passwords: has("auth") || meta::texts(secret, "data").all(is_hash),
+        },
+        _ => Fitness { key: false, passwords: false },
+    }
+}
+
+fn gateway_names(Name { namespace, name }: Name<'_>, quoted: &str, view: &dyn View) -> bool {
     let mut gateways = Gateways::default();
     let all = view.list(&stored(Kind::Gateway));
     let naming = all.iter().filter(|gateway| contains(gateway.json(), quoted.as_bytes()));
@@ -30,7 +67,7 @@ fn gateway_names(request: &ResourceRequest, (name, quoted): (&str, &str), view: 
     }
     view.list(&stored(Kind::GatewayClass)).iter().for_each(|class| gateways.put_class(&class.tree()));
     view.list(&stored(Kind::ReferenceGrant)).iter().for_each(|grant| gateways.put_grant(&grant.tree()));
-    gateways.use_key(&ObjectName::new(&request.namespace, name))
+    gateways.use_key(&ObjectName::new(namespace, name))
 }
 
 /// The name under which objects of a kind are stored.
@@ -39,15 +76,15 @@ fn stored(kind: Kind) -> String {
     format!("{plural}.{group}")
 }
 
-fn ingress_names(request: &ResourceRequest, (name, quoted): (&str, &str), view: &dyn View) -> bool {
-    let ingresses = view.list_in(INGRESSES, &request.namespace).into_iter();
+fn ingress_names(Name { namespace, name }: Name<'_>, quoted: &str, fit: Fitness, view: &dyn View) -> bool {
+    let ingresses = view.list_in(INGRESSES, namespace).into_iter();
     // The text is searched first: few have the name anywhere. A Secret in an annotation may have its namespace before it.
     let naming = ingresses.filter(|ingress| contains(ingress.json(), &quoted.as_bytes()[1..]));
     let mut naming = naming.map(|ingress| Ingress::read(&ingress.tree())).filter(|ingress| {
         let keys = ingress.certificates.iter().map(|certificate| &certificate.secret);
         let rules = ingress.drafts.iter().map(|draft| &draft.rule.policy);
         let passwords = rules.filter_map(|policy| policy.auth.as_ref()).map(|auth| &auth.secret);
-        keys.chain(passwords).any(|secret| *secret.name == *name)
+        keys.filter(|_| fit.key).chain(passwords.filter(|_| fit.passwords)).any(|secret| *secret.name == *name)
     });
     let Some(first) = naming.next() else { return false };
     let classes: Vec<Tree> = view.list(CLASSES).iter().map(|class| class.tree()).collect();

@@ -29,6 +29,20 @@ fn is_expired(user: &User) -> bool {
     user.expired_node().is_some() || user.expired_member().is_some()
 }
 
+/// [`allows`] for a path, counting only the URLs of rules that start with `root`.
+pub(super) fn allows_below(user: &User, info: &RequestInfo, root: &str, view: &dyn View) -> bool {
+    let narrowed = |rule: &Tree| {
+        let urls = meta::list(rule, "nonResourceURLs").iter().filter_map(Tree::as_str);
+        let urls: Tree = urls.filter(|url| url.starts_with(root)).collect();
+        Tree::from_iter([("verbs", rule["verbs"].clone()), ("nonResourceURLs", urls)])
+    };
+    allows(user, info, view)
+        && view.policy().bindings_in("").any(|binding| {
+            binding.subjects.iter().any(|subject| means(subject, "", user))
+                && binding.rules.iter().any(|rule| covers(&narrowed(rule), info))
+        })
+}
+
 fn policy_allows(policy: &Policy, user: &User, info: &RequestInfo) -> bool {
     let namespace = info.resource().map_or("", ResourceRequest::scope);
     let allows_in = |namespace: &str| rules_in(policy, user, namespace).any(|rule| covers(rule, info));

@@ -294,7 +294,7 @@ mod tests {
         let status = ask(Review::SelfRules, json!({"namespace": "d"}), &user).unwrap();
         let rules = meta::list(&status, "resourceRules");
         let rule = rules.iter().find(|rule| meta::list(rule, "resources").iter().any(|name| name == "pods")).unwrap();
-        assert_eq!((&rule["verbs"], &status["incomplete"]), (&json!(["delete", "get", "list", "watch"]), &json!(true)));
+        assert_eq!((&rule["verbs"], &status["incomplete"]), (&json!(["delete"]), &json!(true)));
         assert!(!meta::text(&status, "evaluationError").is_empty(), "clients show it as the reason");
         let master = User::authenticated("admin", [MASTERS.to_owned()]);
         let status = ask(Review::SelfRules, json!({"namespace": "d"}), &master).unwrap();

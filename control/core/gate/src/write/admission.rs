@@ -4,7 +4,10 @@
 //! `default` fills in the draft, which is then validated by the rules of its kind; `admit` rejects or warns; `claim`
 //! allocates unique values in the object's transaction; `release` frees them.
 
-use super::{Context, Part, approval, classes, limits, node, pod, pod_security, policy, quota, service, storage};
+use super::{
+    Context, Part, approval, classes, images, limits, node, pod, pod_ranges, pod_security, policy, quota, service,
+    storage,
+};
 use crate::access::rbac;
 use crate::policies::{BINDINGS, POLICIES};
 use crate::webhook::CONFIGURATIONS;
@@ -52,6 +55,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["pods"], default: classes::set_priority, ..NOTHING },
     Plugin { resources: &["pods"], default: classes::set_runtime, ..NOTHING },
     Plugin { resources: &["pods"], default: limits::fill, admit: limits::admit_pod, ..NOTHING },
+    Plugin { resources: &["pods"], admit: images::admit, ..NOTHING },
     Plugin { resources: &["persistentvolumeclaims"], admit: limits::admit_claim, ..NOTHING },
     Plugin { resources: WORKLOADS, admit: pod_security::admit_workload, ..NOTHING },
     Plugin { resources: &["namespaces"], admit: pod_security::admit_namespace, ..NOTHING },
@@ -63,7 +67,8 @@ const ADMISSION: &[Plugin] = &[
         ..NOTHING
     },
     Plugin { resources: &["priorityclasses.scheduling.k8s.io"], admit: classes::admit_priority_class, ..NOTHING },
-    Plugin { resources: &["nodes"], default: node::timestamp_taints, ..NOTHING },
+    Plugin { resources: &["nodes"], default: node::timestamp_taints, claim: pod_ranges::claim, ..NOTHING },
+    Plugin { resources: &["nodes"], claim: node::restrict_ingress, ..NOTHING },
     Plugin { resources: &["leases.coordination.k8s.io", "nodes"], admit: node::admit_node_restriction, ..NOTHING },
     Plugin {
         resources: &["persistentvolumeclaims"],

@@ -1,4 +1,5 @@
-//! Admission of Nodes: timestamps taints that evict Pods, and restricts an agent to its own Node.
+//! Admission of Nodes: timestamps taints that evict Pods, restricts an agent to its own Node, and records that
+//! nodes have been selected for Ingresses.
 
 use super::admission::Attributes;
 use crate::access::user::User;
@@ -6,6 +7,8 @@ use dhow_api::Tree;
 use dhow_api::field::quote;
 use dhow_api::meta;
 use dhow_api::status::ApiError;
+use dhow_net_types::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
+use dhow_state::{Expect, Key, Op};
 use dhow_types::Rng;
 
 /// Records when each new evicting taint was added. Tolerations count from that time, and clients do not set it.
@@ -23,6 +26,23 @@ pub(super) fn timestamp_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &
         meta::set(taint, SINCE, since);
     }
     Ok(())
+}
+
+/// Limits Ingresses and Gateways to the selected Nodes, in the transaction that selects one.
+pub(super) fn restrict_ingress(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
+    let is_selected = |node: &Tree| is_ingress_node(meta::label(node, INGRESS_NODE_LABEL));
+    if !is_selected(new) || attributes.old.is_some_and(is_selected) {
+        return Ok(Vec::new());
+    }
+    let namespace = attributes.ctx.view.get(&Key::new("namespaces", "", INGRESS_RESTRICTED_NAMESPACE));
+    let namespace = namespace.ok_or_else(|| ApiError::not_found("namespaces", INGRESS_RESTRICTED_NAMESPACE))?;
+    if namespace.index.label(INGRESS_RESTRICTED_LABEL).is_some() {
+        return Ok(Vec::new());
+    }
+    let mut tree = namespace.tree();
+    meta::set_label(&mut tree, INGRESS_RESTRICTED_LABEL, "selected");
+    let (key, expect) = (namespace.key.clone(), Expect::At(namespace.revision));
+    Ok(vec![Op::Put { key, value: super::encode(&tree)?, expect, expires: None }])
 }
 
 /// Rejects an agent that would create another agent's Node or Lease, or would attract Pods to itself. For updates, the

@@ -65,6 +65,11 @@ impl ServiceRanges {
         [self.first].iter().chain(&self.second).map(Cidr::to_string).collect()
     }
 
+    /// The cluster's Pod ranges, IPv4 first.
+    pub(super) fn pod_ranges(&self) -> Vec<Cidr> {
+        self.pods.into_iter().flatten().collect()
+    }
+
     /// The range of a family; `None` if the cluster has none.
     pub(super) fn of_family(&self, family: &str, view: &dyn View) -> Option<AddressRange> {
         if family == "IPv4" {

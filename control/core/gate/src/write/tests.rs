@@ -17,6 +17,7 @@ mod custom;
 mod deletions;
 mod evictions;
 mod forms;
+mod nodes;
 mod reads;
 mod routes;
 mod services;

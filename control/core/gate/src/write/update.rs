@@ -3,8 +3,8 @@
 use super::admission::{self, Attributes};
 use super::draft::Old;
 use super::{
-    By, Context, Draft, Name, Plan, Reply, approval, consult, create, existing, key_of, put, put_parts, rules,
-    settle_form, settle_namespace, settle_type, track, tree_of,
+    By, Context, Draft, Name, Plan, Reply, approval, consult, create, existing, key_of, pod_status, put, put_parts,
+    rules, settle_form, settle_namespace, settle_type, track, tree_of,
 };
 use crate::access::user::User;
 use crate::dynamic_admission::Operation;
@@ -178,6 +178,7 @@ fn patch_status(ctx: &Context<'_>, kind: &Kind, old: &Arc<Object>, patch: &Patch
     if status == was {
         return Ok(Plan { warnings, ..Plan::answer(Reply::Object(old.clone()), 200) });
     }
+    pod_status::check(ctx, kind, old, &new, &old_tree)?;
     let index = index_with_status(kind, &new, &old.index);
     let first = put_parts((old.key.clone(), Expect::At(old.revision)), old, &[("status", status)], index)?;
     Ok(Plan { warnings, ..Plan::write(first, Reply::Stored, 200).unless_dry(ctx)? })
@@ -310,6 +311,7 @@ pub(super) fn plan(
                 _ => track(ctx, kind, Some(old_tree), &mut new, "status"),
             }
             let warnings = rules::check_status(kind, &new, old_tree)?;
+            pod_status::check(ctx, kind, object, &new, old_tree)?;
             consult::validate(ctx, served, Some(old), &new, part)?;
             if kind.is_custom() {
                 return Ok(Plan { warnings, ..store(ctx, kind, object, old_tree, new, Vec::new())? });

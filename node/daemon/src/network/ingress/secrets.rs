@@ -24,6 +24,8 @@ use crate::shared::Shared;
 /// [`LOOK_EVERY`].
 const WATCHES_MAX: usize = 256;
 const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// How often a Secret is asked for again that the node may not read.
+const REFUSED_RETRY: Duration = Duration::from_secs(5);
 /// News that wait to be taken in; then the watches wait.
 const NEWS_MAX: usize = 64;
 
@@ -195,6 +197,14 @@ impl Fault {
 }
 
 async fn watch(client: Client, name: ObjectName, tell: mpsc::Sender<(ObjectName, Option<Tree>)>) {
+    // Nodes may not read a Secret of the wrong type or keys. It counts as empty, so that its owner gets an event.
+    let one = resource_path("", "v1", "secrets", Some(&name.namespace), Some(&name.name));
+    while client.get(&one).await.is_err_and(|error| error.is(403)) {
+        if tell.send((name.clone(), Some(json!({})))).await.is_err() {
+            return;
+        }
+        sleep(REFUSED_RETRY).await;
+    }
     let selected = dhow_client::escape(&format!("metadata.name={}", name.name));
     let path = format!("/api/v1/namespaces/{}/secrets?fieldSelector={selected}", name.namespace);
     let mut changes = client.watch(&path);
@@ -212,6 +222,7 @@ async fn look(client: Client, name: ObjectName, tell: mpsc::Sender<(ObjectName, 
         let found = match client.get(&path).await {
             Ok(tree) => Some(Some(tree)),
             Err(error) if error.is(404) => Some(None),
+            Err(error) if error.is(403) => Some(Some(json!({}))),
             Err(error) => {
                 tracing::debug!(secret = %name, error = %Chain(&error), "reading a Secret failed");
                 None

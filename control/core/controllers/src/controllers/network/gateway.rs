@@ -110,8 +110,7 @@ fn tell(plan: &mut Plan, mut tree: Tree, status: Tree) {
 
 /// The addresses of the nodes that listen on one of these ports, those of IPv4 first: clients show the first one only.
 fn addresses(cache: &Cache, ports: &[u16]) -> Vec<String> {
-    let nodes = cache.all::<Node>("").filter_map(|node| node.entry());
-    let open = nodes.filter(|node| {
+    let open = super::ingress_nodes::serving(cache).filter(|node| {
         ports.iter().any(|port| node.ingress_ports.get(*port, Proto::Tcp).is_some_and(|real| real != 0))
     });
     let all: BTreeSet<(bool, &str)> =

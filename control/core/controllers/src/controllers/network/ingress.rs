@@ -1,6 +1,6 @@
 //! Ingresses: writes their addresses to the status and reports problems as events. The nodes serve the traffic.
 
-use super::{acme, hosts};
+use super::{acme, hosts, ingress_nodes};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::Write;
@@ -24,7 +24,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     let mut wake_all = || cache.everywhere::<Ingress>().for_each(|ingress| wake(ingress.object.key.clone()));
     if seen.is(resource::INGRESSES) {
         wake(seen.key.clone());
-    } else if seen.is(resource::INGRESS_CLASSES) {
+    } else if seen.is(resource::INGRESS_CLASSES) || ingress_nodes::may_change_restriction(seen) {
         wake_all();
     } else if seen.is(resource::NODES) {
         let (old, new) = seen.views::<Node>();
@@ -105,7 +105,7 @@ fn charge(cache: &Cache, classes: &IngressClasses, ingress: &Ingress) -> Result<
 /// Where the nodes listen, in the form of `status.loadBalancer.ingress`.
 fn addresses(cache: &Cache) -> Vec<Tree> {
     let mut entries: Vec<Tree> = Vec::new();
-    for node in cache.all::<Node>("").filter_map(|node| node.entry()) {
+    for node in ingress_nodes::serving(cache) {
         let open = PORTS.iter().filter_map(|port| node.ingress_ports.get(*port, Proto::Tcp)).filter(|port| *port != 0);
         let open: Vec<Tree> = open.map(|port| json!({"port": port, "protocol": "TCP"})).collect();
         for address in node.addresses().filter(|_| !open.is_empty()) {

@@ -11,10 +11,11 @@ use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Node, resource};
 use dhow_api::{Tree, meta};
+use dhow_net_types::Cidr;
 use dhow_state::Key;
-use ipnet::{Ipv4Net, Ipv6Net};
+use ipnet::Ipv4Net;
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 /// Between two complaints that no range is left.
 const COMPLAIN_MS: u64 = 60_000;
@@ -23,8 +24,8 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "cidrAllocator", wa
 
 fn wakes(_: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     let lacks = seen.new.as_ref().and_then(|side| side.get::<Node>()).is_some_and(|node| node.pod_cidr.is_none());
-    let freed = seen.is(resource::NODES) && seen.new.is_none();
-    if lacks || freed {
+    let came_or_went = seen.is(resource::NODES) && (seen.old.is_none() || seen.new.is_none());
+    if lacks || came_or_went {
         wake(Key::new(resource::NODES, "", ""));
     }
 }
@@ -32,8 +33,13 @@ fn wakes(_: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
 fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     let mut plan = Plan::default();
     let (cluster, second) = both(&ctx.config.cluster_cidr);
-    let taken: BTreeSet<&str> = ctx.cache.all::<Node>("").filter_map(|node| node.pod_cidr.as_deref()).collect();
-    let mut free = ranges(cluster, ctx.config.node_mask).filter(|range| !taken.contains(&**range));
+    let taken = taken_ranges(ctx.cache, &mut plan);
+    let is_free = |range: &String| {
+        let both = [Some(range.clone()), second.and_then(|second| second_range(second, range))];
+        let mut both = both.into_iter().flatten().filter_map(|range| range.parse::<Cidr>().ok());
+        both.all(|range| !taken.contains(&range) && taken.iter().all(|other| !other.overlaps(range)))
+    };
+    let mut free = ranges(cluster, ctx.config.node_mask).filter(is_free);
     for node in ctx.cache.all::<Node>("").filter(|node| node.pod_cidr.is_none() && !node.object.index.deleting) {
         let Some(range) = free.next() else {
             let message = format!("Node {} status is now: CIDRNotAvailable", node.object.key.name);
@@ -57,6 +63,28 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     plan
 }
 
+/// The ranges that Nodes have. Earlier releases admitted overlapping ones; their Nodes get a warning.
+fn taken_ranges(cache: &Cache, plan: &mut Plan) -> BTreeSet<Cidr> {
+    let mut taken: Vec<(Cidr, &Node)> = Vec::new();
+    for node in cache.all::<Node>("").filter(|node| node.pod_cidr.is_some()) {
+        let listed = node.object.part("spec.podCIDRs");
+        let texts = listed.as_array().into_iter().flatten().filter_map(Tree::as_str).chain(node.pod_cidr.as_deref());
+        let own: BTreeSet<Cidr> = texts.filter_map(|text| text.parse().ok()).collect();
+        taken.extend(own.into_iter().map(|range| (range, &**node)));
+    }
+    taken.sort_by_key(|(range, _)| *range);
+    for ((range, other), (next, node)) in taken.iter().zip(taken.iter().skip(1)) {
+        if range.overlaps(*next) {
+            let message = format!(
+                "the Pod range {next} overlaps {range} of node {}: delete the newer Node and restart its agent",
+                other.object.key.name
+            );
+            plan.notes.push(Note::warning(&node.object, "PodRangeOverlaps", message));
+        }
+    }
+    taken.into_iter().map(|(range, _)| range).collect()
+}
+
 /// The range of IPv4, and behind a comma that of IPv6.
 fn both(ranges: &str) -> (&str, Option<&str>) {
     ranges.split_once(',').map_or((ranges.trim(), None), |(first, second)| (first.trim(), Some(second.trim())))
@@ -70,10 +98,7 @@ pub fn is_cluster_cidr(text: &str) -> bool {
 
 /// The part of a range of IPv6 that belongs to a range of IPv4.
 fn second_range(cluster: &str, range: &str) -> Option<String> {
-    let (cluster, range): (Ipv6Net, Ipv4Net) = (cluster.parse().ok()?, range.parse().ok()?);
-    let first = cluster.network().to_bits() | u128::from(range.network().to_bits());
-    let part = Ipv6Net::new(Ipv6Addr::from_bits(first), 96 + range.prefix_len()).ok()?;
-    (8..=96).contains(&cluster.prefix_len()).then(|| part.to_string())
+    Some(cluster.parse::<Cidr>().ok()?.part_ending_in(range.parse().ok()?)?.to_string())
 }
 
 /// The address that a new node has given, if Pods may have the same one.

@@ -1,0 +1,124 @@
+//! Authorizes a node's reads: its own Pods, the objects that they refer to, and what the Pod network is built from.
+
+use super::authorize::{NODE_LEASES, contains};
+use super::user::User;
+use super::{ingress, rbac};
+use crate::request::{ResourceRequest, Verb};
+use crate::view::{Name, View};
+use dhow_api::{Tree, meta};
+use dhow_routes::gateway::GROUP as GATEWAY_API;
+use dhow_state::{Key, Object};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+/// Whether a node may get, list or watch a resource.
+pub(super) fn may_read(node: &str, verb: Verb, request: &ResourceRequest, view: &dyn View) -> bool {
+    let name = if request.name.is_empty() { &request.selected } else { &request.name };
+    let object = Name { namespace: &request.namespace, name };
+    let resource = request.resource.as_str();
+    let stored = || view.get(&Key::new(resource, object.namespace, object.name));
+    match (request.group.as_str(), resource) {
+        ("", "pods") if verb == Verb::Get => stored().is_some_and(|pod| runs(node, &pod)),
+        // A watch by name would go on with the next Pod of that name, wherever it runs.
+        ("", "pods") => !node.is_empty() && request.node == node,
+        ("", "secrets") => may_read_secret(node, object, stored().as_deref(), view),
+        ("", "configmaps" | "persistentvolumeclaims" | "serviceaccounts") => is_named(node, resource, object, view),
+        ("coordination.k8s.io", "leases") => request.namespace == NODE_LEASES && name == node,
+        // Agents find the volumes of their own disk by watching all of them.
+        ("", "services" | "nodes" | "namespaces" | "persistentvolumes")
+        | ("certificates.k8s.io", "certificatesigningrequests")
+        | ("discovery.k8s.io", "endpointslices")
+        | ("networking.k8s.io", "ingresses" | "ingressclasses" | "networkpolicies")
+        | (GATEWAY_API, _) => true,
+        _ => false,
+    }
+}
+
+/// Whether a node's open watch may show this version of a Secret. A watch outlives the Pod or the label that justified
+/// it, and the Secret may have been created or replaced since.
+pub fn may_show_secret(user: &User, secret: &Object, view: &dyn View) -> bool {
+    let Some(node) = user.node() else { return true };
+    let Key { namespace, name, .. } = &secret.key;
+    may_read_secret(node, Name { namespace, name }, Some(secret), view)
+        || rbac::allows(user, &rbac::ask("watch", "", "secrets", (namespace, name)), view)
+}
+
+fn may_read_secret(node: &str, name: Name<'_>, secret: Option<&Object>, view: &dyn View) -> bool {
+    is_named(node, "secrets", name, view) || ingress::may_read(node, name, secret, view)
+}
+
+/// What a node claims about one of its Pods.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WorkloadClaim {
+    node: String,
+    namespace: String,
+    service_account: String,
+    labels: BTreeMap<String, String>,
+}
+
+impl WorkloadClaim {
+    /// Whether a Pod with this namespace, account and labels is bound to the node. Its address is not compared, because
+    /// a Pod can connect before its status is written, and the node writes that status anyway.
+    pub fn is_true(&self, view: &dyn View) -> bool {
+        view.list_in("pods", &self.namespace).iter().any(|pod| {
+            runs(&self.node, pod)
+                && pod.index.field("spec.serviceAccountName").unwrap_or_default() == self.service_account
+                && pod.index.labels.len() == self.labels.len()
+                && pod.index.labels.iter().all(|(key, value)| self.labels.get(key) == Some(value))
+        })
+    }
+}
+
+/// Whether the Pod is bound to the node.
+pub(super) fn runs(node: &str, pod: &Object) -> bool {
+    !node.is_empty() && pod.index.field("spec.nodeName") == Some(node)
+}
+
+/// Whether a Pod that is bound to the node refers to the object.
+fn is_named(node: &str, resource: &str, Name { namespace, name }: Name<'_>, view: &dyn View) -> bool {
+    if name.is_empty() || namespace.is_empty() {
+        return false;
+    }
+    let quoted = Tree::from(name).to_string();
+    view.list_in("pods", namespace).iter().any(|pod| {
+        runs(node, pod)
+            // The text is searched first: most pods do not have the name anywhere and need not be parsed.
+            && (contains(pod.json(), quoted.as_bytes()) || contains(pod.json(), b"\"ephemeral\""))
+            && pod_names(&pod.tree(), resource, name)
+    })
+}
+
+/// Whether a pod's spec refers to an object: in an environment, a volume, as a pull secret or as its account.
+fn pod_names(pod: &Tree, resource: &str, name: &str) -> bool {
+    let is = |tree: &Tree, path: &str| meta::text(tree, path) == name;
+    if resource == "serviceaccounts" {
+        return is(pod, "spec.serviceAccountName");
+    }
+    if resource == "persistentvolumeclaims" {
+        let own = |volume: &Tree| format!("{}-{}", meta::name(pod), meta::text(volume, "name")) == name;
+        return meta::list(pod, "spec.volumes").iter().any(|volume| {
+            is(volume, "persistentVolumeClaim.claimName") || (meta::at(volume, "ephemeral").is_some() && own(volume))
+        });
+    }
+    let (env_from, key_ref, volume, volume_name, projected) = match resource {
+        "secrets" => ("secretRef.name", "valueFrom.secretKeyRef.name", "secret", "secretName", "secret.name"),
+        _ => ("configMapRef.name", "valueFrom.configMapKeyRef.name", "configMap", "name", "configMap.name"),
+    };
+    let in_containers =
+        ["spec.initContainers", "spec.containers", "spec.ephemeralContainers"].into_iter().any(|containers| {
+            meta::list(pod, containers).iter().any(|container| {
+                meta::list(container, "envFrom").iter().any(|source| is(source, env_from))
+                    || meta::list(container, "env").iter().any(|variable| is(variable, key_ref))
+            })
+        });
+    let in_volumes = meta::list(pod, "spec.volumes").iter().any(|one| {
+        is(one, &format!("{volume}.{volume_name}"))
+            || meta::list(one, "projected.sources").iter().any(|source| is(source, projected))
+    });
+    let pulls = resource == "secrets" && meta::list(pod, "spec.imagePullSecrets").iter().any(|one| is(one, "name"));
+    in_containers || in_volumes || pulls
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,84 @@
+//! Authorizes requests to the cluster's registry. A namespace with strict isolation owns the repositories
+//! `NAMESPACE/…`, and a node pulls only from the repositories that its Pods name.
+
+use super::authorize::contains;
+use super::user::User;
+use super::{node, rbac};
+use crate::request::{RequestInfo, Target};
+use crate::view::View;
+use dhow_api::{Tree, meta};
+use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
+use dhow_state::Key;
+
+/// RBAC, except that an owned repository is open only to those who can create Pods in its namespace, and to rules whose
+/// URL names that namespace. A rule for `/v2/*` does not reach it.
+pub(super) fn roles_allow(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
+    let owner = match &info.target {
+        Target::Path(path) => parse(path).and_then(|(repository, _)| owner(&repository, view).map(str::to_owned)),
+        Target::Resource(_) => None,
+    };
+    let Some(namespace) = owner else { return rbac::allows(user, info, view) };
+    rbac::allows(user, &rbac::ask("create", "", "pods", (&namespace, "")), view)
+        || rbac::allows_below(user, info, &format!("/v2/{namespace}/"), view)
+}
+
+/// Whether a node may read a path of the registry. The unit is the repository, because a pull also needs blobs,
+/// manifests and signatures that the Pod does not name.
+pub(super) fn node_may_pull(node: &str, path: &str, view: &dyn View) -> bool {
+    let Some((repository, part)) = parse(path) else { return matches!(path, "/v2" | "/v2/") };
+    let pods = match owner(&repository, view) {
+        Some(namespace) => view.list_in("pods", namespace),
+        None => view.list("pods"),
+    };
+    let quoted = format!("\"{repository}");
+    part == Part::Content
+        && pods.iter().any(|pod| {
+            node::runs(node, pod)
+                && contains(pod.json(), quoted.as_bytes())
+                && images(&pod.only("spec")).any(|image| repository_of(image) == Some(&repository))
+        })
+}
+
+/// The namespace that owns the repository of an image, if there is one.
+pub(crate) fn owner_of_image<'a>(image: &'a str, view: &dyn View) -> Option<&'a str> {
+    owner(repository_of(image)?, view)
+}
+
+/// The images of a Pod's containers and volumes.
+pub(crate) fn images(pod: &Tree) -> impl Iterator<Item = &str> {
+    let lists = ["spec.initContainers", "spec.containers", "spec.ephemeralContainers"];
+    let containers = lists.into_iter().flat_map(|list| meta::list(pod, list)).map(|one| meta::text(one, "image"));
+    containers.chain(meta::list(pod, "spec.volumes").iter().map(|volume| meta::text(volume, "image.reference")))
+}
+
+fn owner<'a>(repository: &'a str, view: &dyn View) -> Option<&'a str> {
+    let (namespace, _) = repository.split_once('/')?;
+    let found = view.get(&Key::new("namespaces", "", namespace))?;
+    (found.index.label(ISOLATION_LABEL) == Some(ISOLATION_STRICT)).then_some(namespace)
+}
+
+/// The repository of an image of the cluster's registry; `None` if the name starts with a host.
+fn repository_of(image: &str) -> Option<&str> {
+    let has_host = image.split_once('/').is_some_and(|(host, _)| host.contains(['.', ':']) || host == "localhost");
+    image.split([':', '@']).next().filter(|_| !has_host)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    /// Manifests, blobs and referrers.
+    Content,
+    /// The list of tags, and uploads.
+    Other,
+}
+
+/// The repository in a path. It must agree with the registry's own parser, also on surplus slashes.
+fn parse(path: &str) -> Option<(String, Part)> {
+    let parts: Vec<&str> = path.strip_prefix("/v2/")?.trim_matches('/').split('/').collect();
+    match &parts[..] {
+        [name @ .., "tags", "list"] | [name @ .., "blobs", "uploads"] | [name @ .., "blobs", "uploads", _] => {
+            Some((name.join("/"), Part::Other))
+        }
+        [name @ .., "manifests" | "blobs" | "referrers", _] => Some((name.join("/"), Part::Content)),
+        _ => None,
+    }
+}

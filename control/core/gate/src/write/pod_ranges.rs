@@ -1,0 +1,73 @@
+//! Admission of a Node's Pod ranges: they lie in the cluster's ranges and overlap no other Node's.
+
+use super::admission::Attributes;
+use super::claims::claim_key;
+use dhow_api::field::Fault;
+use dhow_api::status::ApiError;
+use dhow_api::{Tree, meta};
+use dhow_net_types::{Cidr, NODE_RANGE_PREFIX};
+use dhow_state::{Expect, Op};
+use dhow_types::Rng;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// How long the record of an assignment is kept: much longer than a write takes from its plan to its commit.
+const FENCE_MS: u64 = 3_600_000;
+
+/// The valid Pod ranges in a Node's spec.
+pub(super) fn of_node(spec: &Tree) -> BTreeSet<Cidr> {
+    texts(spec).filter_map(|text| text.parse().ok()).collect()
+}
+
+fn texts(spec: &Tree) -> impl Iterator<Item = &str> {
+    let listed = meta::list(spec, "podCIDRs").iter().filter_map(Tree::as_str);
+    listed.chain(Some(meta::text(spec, "podCIDR")).filter(|text| !text.is_empty()))
+}
+
+/// Checks the ranges that a write adds. An agent may ask for the range that it had before its Node was deleted, so it
+/// may set any free range of the allocator's size.
+pub(super) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
+    let Attributes { ctx, kind, old, .. } = *attributes;
+    let had: BTreeSet<&str> = old.into_iter().flat_map(|old| texts(&old["spec"])).collect();
+    let added: BTreeSet<&str> = texts(&node["spec"]).filter(|text| !had.contains(text)).collect();
+    let (cluster, all) = (ctx.services.pod_ranges(), of_node(&node["spec"]));
+    let mut ops = Vec::new();
+    for text in added {
+        let refuse = |why: &str| {
+            ApiError::invalid(&kind.qualified(), meta::name(node), &[Fault::invalid("spec.podCIDRs", text, why)])
+        };
+        let range: Cidr = text.parse().map_err(|_| refuse("must be a range such as 10.64.0.0/18"))?;
+        if !cluster.iter().any(|whole| whole.covers(range)) {
+            let wholes: Vec<String> = cluster.iter().map(Cidr::to_string).collect();
+            return Err(refuse(&format!("must lie within the cluster's Pod ranges ({})", wholes.join(", "))));
+        }
+        if all.iter().any(|other| *other != range && other.first().is_ipv4() == range.first().is_ipv4()) {
+            return Err(refuse("a node can have only one range of each IP family"));
+        }
+        if ctx.user.is_some_and(|user| user.node().is_some()) && !could_allocate(&cluster, &all) {
+            return Err(refuse("an agent can only ask for a range that the cluster allocates; omit it to get one"));
+        }
+        // Of two concurrent writes of one range, only one finds this record unchanged. It is read before the Nodes.
+        let key = claim_key(&format!("pod-range-{range}"));
+        let expect = ctx.view.get(&key).map_or(Expect::Absent, |fence| Expect::At(fence.revision));
+        let mut others = ctx.view.list("nodes").into_iter().filter(|other| *other.key.name != *meta::name(node));
+        if let Some(other) = others.find(|other| of_node(&other.part("spec")).iter().any(|own| own.overlaps(range))) {
+            let name = &other.key.name;
+            return Err(refuse(&format!("overlaps the range of node {name}; restart the agent to get a free one")));
+        }
+        if ops.iter().all(|op: &Op| *op.key() != key) {
+            let value = json!({"metadata": {"name": &*key.name}}).to_string().into();
+            ops.push(Op::Put { key, value, expect, expires: Some(ctx.now + FENCE_MS) });
+        }
+    }
+    Ok(ops)
+}
+
+/// Whether the allocator could have given a node these ranges.
+fn could_allocate(cluster: &[Cidr], ranges: &BTreeSet<Cidr>) -> bool {
+    let mut ranges = ranges.iter().copied();
+    let Some(first) = ranges.next() else { return false };
+    first.prefix() == NODE_RANGE_PREFIX
+        && first.first().is_ipv4()
+        && ranges.all(|range| cluster.iter().any(|whole| whole.part_ending_in(first) == Some(range)))
+}

@@ -1,0 +1,55 @@
+//! What a node's certificate opens, on a running server.
+
+use crate::rig::{admin, nobody, node, request, start};
+use dhow_client::{Event, PatchType};
+use http::Method;
+use serde_json::json;
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+
+#[tokio::test]
+async fn a_node_acts_only_for_the_pods_that_it_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let (admin, agent) = (admin(&server), node(&server, "n1"));
+    let own = json!({"metadata": {"name": "n1"}, "spec": {"podCIDR": "10.64.0.0/18"}});
+    agent.create("/api/v1/nodes", &own).await.unwrap();
+    admin.create(SECRETS, &json!({"metadata": {"name": "s"}, "stringData": {"a": "1"}})).await.unwrap();
+    let spec =
+        json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i"}], "imagePullSecrets": [{"name": "s"}]});
+    let pod = admin.create(PODS, &json!({"metadata": {"name": "p"}, "spec": spec})).await.unwrap();
+
+    let tell =
+        |ip: &str| json!({"namespace": "default", "name": "p", "uid": pod["metadata"]["uid"], "status": {"podIP": ip}});
+    let told = agent.create("/dhow/v1/statuses", &json!([tell("10.64.64.2"), tell("10.64.0.2")])).await.unwrap();
+    assert!(told[0]["code"] == 422 && told[1].is_null(), "{told}");
+
+    for (node, bound) in [("n1", true), ("n2", false)] {
+        let claim = json!({"node": node, "namespace": "default", "serviceAccount": "default", "labels": {}});
+        assert_eq!(agent.create("/dhow/v1/workloads", &claim).await.unwrap()["bound"], bound, "{node}");
+    }
+
+    // A watch that is open shows no more of a Secret once the Pod is gone.
+    let mut secret = agent.watch(&format!("{SECRETS}?fieldSelector=metadata.name%3Ds"));
+    let change = async |value: &str| {
+        admin.patch(&format!("{SECRETS}/s"), PatchType::Merge, &json!({"stringData": {"a": value}})).await.unwrap()
+    };
+    assert!(matches!(secret.next().await, Event::Restarted(_)));
+    change("2").await;
+    assert!(matches!(secret.next().await, Event::Applied(_)));
+    assert_eq!(request(&admin, Method::DELETE, &format!("{PODS}/p?gracePeriodSeconds=0"), None).await.0, 200);
+    change("3").await;
+    let last = secret.next().await;
+    assert!(matches!(&last, Event::Deleted(gone) if gone.get("data").is_none()), "{last:?}");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_refused_head_request_has_no_body() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let answer = nobody(&server).request(Method::HEAD, "/v2/a/blobs/sha256:0", "*/*", None).await.unwrap();
+    assert_eq!(answer.status, 403);
+    server.stop().await;
+}
