@@ -18,6 +18,8 @@ const ROUND_MS: u64 = 250;
 /// Delay after a failed search. A NAT that maps each peer to a different port can never be traversed, but one that is blocked by
 /// the state of an early packet can be once that state expires.
 const BACKOFF: Backoff = Backoff::from_ms(4_000, 60_000);
+/// A node answers the other's addresses with its own if it has not shared them for this long.
+const RESHARE_MS: u64 = 3_000;
 /// How often the address in use is probed.
 const CHECK_MS: u64 = 3_000;
 /// How long it may be silent. Two probes may get lost.
@@ -55,6 +57,8 @@ pub struct PathFinder {
     candidates: Vec<SocketAddr>,
     state: State,
     backoff: Backoff,
+    /// When this node last shared its addresses.
+    shared: Time,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +72,7 @@ enum State {
 impl PathFinder {
     /// Begins with a search.
     pub fn new(now: Time) -> Self {
-        Self { candidates: Vec::new(), state: State::Relayed { rounds: 0, next: now }, backoff: BACKOFF }
+        Self { candidates: Vec::new(), state: State::Relayed { rounds: 0, next: now }, backoff: BACKOFF, shared: now }
     }
 
     /// Takes an address in; tells whether it is new.
@@ -89,6 +93,7 @@ impl PathFinder {
     /// One round, after the other node was told if the search begins with it.
     fn search(&mut self, now: Time, rounds: u32, out: &mut Vec<PathOut>) {
         if rounds == 0 {
+            self.shared = now;
             out.push(PathOut::Share);
         }
         self.probe_all(out);
@@ -117,7 +122,10 @@ impl Machine for PathFinder {
                     self.add(addr);
                 }
                 match state {
-                    // The other node searches now, so this one does too. Telling it again would go on for ever.
+                    // The other node may have missed this one's addresses. Its searches postpone this node's own, so
+                    // it would never get them otherwise.
+                    State::Relayed { .. } if now.ms_since(self.shared) >= RESHARE_MS => self.search(now, 0, out),
+                    // The other node searches now, so this one does too. Replying each time would never end.
                     State::Relayed { .. } => self.search(now, ROUNDS, out),
                     // It may have moved.
                     State::Direct { .. } => self.probe_all(out),
@@ -254,6 +262,30 @@ mod tests {
                 assert!(finder.next_wake() > Some(now), "{said}: it waits");
             }
         }
+    }
+
+    #[test]
+    fn both_nodes_share_their_addresses_in_every_search_and_no_more_often() {
+        const LATENCY_MS: u64 = 20;
+        let begin = Time::from_secs(1);
+        // The second node always begins later, and is woken by the first before its own time has come.
+        let mut finders = [PathFinder::new(begin), PathFinder::new(begin + 10)];
+        let (mut arrivals, mut shared) = ([None; 2], [0; 2]);
+        for now in (0..60_000).step_by(10).map(|ms| begin + ms) {
+            for (node, finder) in finders.iter_mut().enumerate() {
+                let mut out = Vec::new();
+                if arrivals[node].take_if(|at| *at <= now).is_some() {
+                    finder.handle(now, Candidates(vec![at(1)]), &mut out);
+                }
+                finder.wake(now, &mut out);
+                if out.contains(&Share) {
+                    // The first message of the second node is lost.
+                    arrivals[1 - node] = ((node, shared[node]) != (1, 0)).then_some(now + LATENCY_MS);
+                    shared[node] += 1;
+                }
+            }
+        }
+        assert_eq!(shared, [4, 4]);
     }
 
     #[test]
