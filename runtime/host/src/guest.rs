@@ -159,7 +159,7 @@ pub(crate) struct Services {
     _settings: Charge,
     #[cfg(feature = "otel")]
     pub(crate) spans: dhow_spans::Tracer,
-    #[cfg(any(feature = "messaging", feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis"))]
+    #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
     pub(crate) memory: Arc<MemoryAccount>,
     /// Connection pools and the like.
     #[cfg_attr(not(feature = "services"), allow(dead_code))]
@@ -215,13 +215,7 @@ impl Template {
                 _settings: settings,
                 #[cfg(feature = "otel")]
                 spans,
-                #[cfg(any(
-                    feature = "messaging",
-                    feature = "mqtt",
-                    feature = "mysql",
-                    feature = "postgres",
-                    feature = "redis"
-                ))]
+                #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
                 memory: accounts.memory.clone(),
                 state: State::default(),
             }),

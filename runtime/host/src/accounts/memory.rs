@@ -5,7 +5,7 @@ mod charge;
 use std::iter;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use dhow_runtime_contract::MemoryInUse;
@@ -212,6 +212,8 @@ pub struct MemoryAccount {
     /// What all containers of its pod draw on, if that has a limit as a whole.
     pod: Option<Arc<MemoryTally>>,
     oom_kill: Arc<SetOnce<NodeOutOfMemory>>,
+    /// Host memory for the calls of handlers. Under load, their instances set aside all of `own`.
+    calls: OnceLock<Arc<Self>>,
 }
 
 /// A container's memory request and limit.
@@ -238,6 +240,7 @@ impl MemoryAccount {
             own: MemoryTally::new(terms.limit),
             pod,
             oom_kill: Arc::default(),
+            calls: OnceLock::new(),
         });
         node.open(&account);
         account
@@ -251,6 +254,7 @@ impl MemoryAccount {
             own: MemoryTally::new(self.effective_limit()),
             pod: None,
             oom_kill: self.oom_kill.clone(),
+            calls: OnceLock::new(),
         });
         self.node.open(&account);
         account
@@ -280,6 +284,9 @@ impl MemoryAccount {
         }
         self.request.store(terms.request(), Ordering::Relaxed);
         self.own.limit.store(limit, Ordering::Relaxed);
+        if let Some(calls) = self.calls.get() {
+            calls.own.limit.store(self.effective_limit().unwrap_or(UNLIMITED), Ordering::Relaxed);
+        }
         self.outer().freed.notify_waiters();
         Ok(())
     }

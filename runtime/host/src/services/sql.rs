@@ -21,7 +21,7 @@ use std::time::Duration;
 use wasmtime::component::{Lift, Lower};
 
 use self::wire::{Message, Wire};
-use crate::accounts::memory::{Charge, MemoryMeter};
+use crate::accounts::memory::Charge;
 use crate::guest::{Guest, Services};
 use crate::services::dial::{DialError, Dialer};
 use crate::services::pool::Exhausted;
@@ -184,16 +184,12 @@ impl<B: Backend> Statement<B> {
     }
 }
 
-/// Host memory for a statement or a result. It counts toward the program's [`Account`] until it is dropped.
+/// Host memory for a statement or a result. It counts toward the container's memory until it is dropped.
 pub(crate) struct Held(Charge);
-
-/// A second account with the container's limit. Under load, instances set aside all of the first.
-struct Account(MemoryMeter);
 
 impl Held {
     pub(crate) fn of(guest: &Guest) -> Self {
-        let Services { memory, state, .. } = &*guest.services;
-        Self(state.get_or_init(|| Account(MemoryMeter::new(memory.reserve()))).0.charge())
+        Self(guest.memory.charge())
     }
 
     /// An empty one on the same account.

@@ -13,9 +13,14 @@ pub(crate) struct Charge {
 }
 
 impl MemoryMeter {
-    /// An empty charge on the account of this meter.
+    /// An empty charge on the account of this meter. Handlers under a limit share a second account for their charges.
     pub(crate) fn charge(&self) -> Charge {
-        Charge { account: self.account.clone(), bytes: 0 }
+        let account = if self.lasting || !self.account.is_limited() {
+            &self.account
+        } else {
+            self.account.calls.get_or_init(|| self.account.reserve())
+        };
+        Charge { account: account.clone(), bytes: 0 }
     }
 }
 

@@ -26,6 +26,18 @@ async fn growth_is_counted_over_all_instances_and_given_back() {
 }
 
 #[tokio::test]
+async fn handlers_that_fill_the_limit_can_still_make_host_calls() {
+    let account = account(&Arc::default(), 0, Some(100));
+    let (one, two) = (account.meter(50).await, account.meter(50).await);
+    let (mut first, mut second) = (one.charge(), two.charge());
+    assert!(first.resize(60));
+    assert!(!second.resize(60), "their calls share one limit");
+    account.set_bounds(MemoryBounds { request: None, limit: Some(120) }).unwrap();
+    assert!(second.resize(60), "that limit follows a resize");
+    assert!(!MemoryMeter::new(account.clone()).charge().resize(21), "a command has no second account");
+}
+
+#[tokio::test]
 async fn what_is_set_aside_is_used_first_and_waited_for() {
     let account = account(&Arc::default(), 0, Some(100));
     let mut one = account.meter(60).await;
