@@ -6,6 +6,7 @@
 use wasmparser::{Parser, Payload};
 
 use crate::compile::program::LoadError;
+use crate::compile::type_imports::nests_deeper;
 
 /// Real programs have a few hundred imports at most.
 const IMPORTS_MAX: usize = 10_000;
@@ -15,13 +16,18 @@ const IMPORT_NAMES_BYTES_MAX: usize = 1 << 20;
 const EXPORTS_MAX: usize = 100_000;
 /// One outermost type section of a component. All of WASI takes about 20 KiB.
 const TYPE_SECTION_BYTES_MAX: usize = 1 << 20;
-/// Levels of components and modules inside a component.
+/// Levels of components and modules inside a component, and of types inside a type. Validation recurses into types.
 const DEPTH_MAX: usize = 100;
 
 /// Refuses a program that exceeds a limit. Damaged parts are left to whatever reads them next.
 pub(crate) fn check(wasm: &[u8]) -> Result<(), LoadError> {
     let (mut imports, mut names_bytes, mut exports, mut types_bytes, mut depth) = (0, 0, 0_usize, 0, 0_usize);
     for payload in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
+        if let Payload::ComponentTypeSection(section) = &payload
+            && nests_deeper(wasm.get(section.range()).unwrap_or_default(), DEPTH_MAX).unwrap_or(false)
+        {
+            return Err(LoadError::Compile { detail: format!("it has more than {DEPTH_MAX} levels of nested types") });
+        }
         let mut import = |bytes: usize| {
             imports += 1;
             names_bytes = bytes.saturating_add(names_bytes);
@@ -92,6 +98,12 @@ mod tests {
     fn deeply_nested_types_do_not_overflow_the_stack() {
         // One type: an instance that declares one type, an instance that declares one type, and so on.
         let types = [&[1][..], &[0x42, 1, 1].repeat(200_000), &[0x42, 0]].concat();
-        describe(&component(7, &types)).unwrap();
+        let wasm = component(7, &types);
+        for wasm in [component(4, &wasm), wasm] {
+            for error in [describe(&wasm).unwrap_err(), crate::compile::features::check(&wasm).unwrap_err()] {
+                assert!(error.to_string().contains("100 levels of nested types"), "{error}");
+            }
+        }
+        describe(&component(7, &[&[1][..], &[0x42, 1, 1].repeat(100), &[0x42, 0]].concat())).unwrap();
     }
 }

@@ -85,6 +85,29 @@ fn read_type(reader: &mut BinaryReader<'_>) -> Result<bool, BinaryReaderError> {
     Ok(only_types)
 }
 
+/// Whether a section of component types nests them more than `max` levels deep.
+pub(crate) fn nests_deeper(section: &[u8], max: usize) -> Result<bool, BinaryReaderError> {
+    let mut reader = BinaryReader::new(section, 0);
+    for _ in 0..reader.read_var_u32()? {
+        // The declarations that are left on each level.
+        let mut levels = vec![begin_type(&mut reader)?];
+        while let Some(left) = levels.pop() {
+            let Some(left) = left.checked_sub(1) else { continue };
+            levels.push(left);
+            if levels.len() > max {
+                return Ok(true);
+            }
+            if reader.clone().read_u8()? == TYPE_DECLARATION {
+                reader.read_u8()?;
+                levels.push(begin_type(&mut reader)?);
+            } else {
+                reader.read::<ComponentTypeDeclaration<'_>>()?;
+            }
+        }
+    }
+    Ok(false)
+}
+
 /// Reads a type up to its declarations, and returns their number.
 fn begin_type(reader: &mut BinaryReader<'_>) -> Result<u64, BinaryReaderError> {
     if matches!(reader.clone().read_u8()?, COMPONENT_TYPE | INSTANCE_TYPE) {
