@@ -87,7 +87,13 @@ async fn compare(name: &str, handler: &Path, wasmtime: Option<&str>, seconds: u3
 /// The memory of an instance that has served one request. A container that reuses instances keeps it to be read.
 async fn request_memory(cluster: &Cluster) -> anyhow::Result<u64> {
     let reuse = json!({"dhow.dev/http-reuse": "2"});
-    get(deploy_image(cluster, "kept", ("handler:1", MEMORY_LIMIT), reuse).await?)?;
+    let port = deploy_image(cluster, "kept", ("handler:1", MEMORY_LIMIT), reuse).await?;
+    // The node may learn the Service's endpoints after the rollout has finished.
+    let began = Instant::now();
+    while let Err(error) = get(port) {
+        ensure!(began.elapsed() < super::TIMEOUT, error);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
     let client = cluster.client()?;
     let nodes = client.get("/api/v1/nodes").await?;
     let node = nodes["items"][0]["metadata"]["name"].as_str().context("the cluster has a node")?;
