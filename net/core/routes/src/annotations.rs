@@ -12,7 +12,7 @@ use dhow_net_types::{Cidr, RETRIES_MAX, RetryRule};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use std::net::IpAddr;
 
-const PREFIX: &str = "nginx.ingress.kubernetes.io/";
+pub(crate) const PREFIX: &str = "nginx.ingress.kubernetes.io/";
 /// What ingress-nginx allows scripts of other sites if only `enable-cors` is given.
 const CORS_METHODS: &str = "GET, PUT, POST, DELETE, PATCH, OPTIONS";
 const CORS_HEADERS: &str =

@@ -1,9 +1,9 @@
 //! Ingresses: their rules, certificates and classes.
 
-use crate::annotations::Annotations;
+use crate::annotations::{Annotations, PREFIX};
 use crate::budget::ENTRY_BYTES;
 use crate::guards::Closes;
-use crate::owners::{CHALLENGES, Claimant, Usage, User};
+use crate::owners::{CHALLENGES, Claimant, HOSTS_SINCE, Usage, User};
 use crate::pattern::{PatternError, Patterns};
 use crate::{
     Backend, Canary, Cost, Draft, Host, HostClaim, HostSet, Https, ObjectName, Owners, Path, Policy, PortRef, Problem,
@@ -232,6 +232,11 @@ impl Ingress {
     /// A rule that no service answers for yet.
     fn rule(&self, path: Path, policy: Policy) -> Rule<Upstream> {
         Rule::new(self.name.clone(), path, policy, StatusCode::SERVICE_UNAVAILABLE)
+    }
+
+    /// Whether admission checks or sets an annotation of Ingresses.
+    pub fn is_admitted_annotation(key: &str) -> bool {
+        key.starts_with(PREFIX) || key == OLD_CLASS || key == HOSTS_SINCE
     }
 
     /// Whether two versions of an Ingress have the same effect on other objects.

@@ -8,7 +8,7 @@ use super::View;
 use super::admission::Attributes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_routes::{Cost, HostSet, Kind, Objects, Problem, REPORTED_MAX, Summary};
+use dhow_routes::{Cost, HostSet, Ingress, Kind, Objects, Problem, REPORTED_MAX, Summary};
 use dhow_state::Key;
 use dhow_types::Rng;
 use std::collections::BTreeSet;
@@ -51,6 +51,18 @@ pub(super) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<Stri
         (cost_of_others(view, kind, tree) + summary.cost).check().map_err(|problem| refuse(&problem))?;
     }
     Ok(problems.into_iter().take(REPORTED_MAX).map(|problem| problem.message).collect())
+}
+
+/// Keeps the annotations that admission depends on. An Ingress's status can be written together with its metadata, and
+/// without admission. Gateways and routes are custom resources, whose status writes ignore the metadata.
+pub(super) fn keep_annotations(attributes: &Attributes<'_>, tree: &mut Tree) {
+    let Some(old) = attributes.old.filter(|_| attributes.kind.resource() == RESOURCES[0]) else { return };
+    if let Some(annotations) = meta::at_mut(tree, "metadata.annotations").and_then(Tree::as_object_mut) {
+        annotations.retain(|key, _| !Ingress::is_admitted_annotation(key) || meta::annotation(old, key).is_some());
+    }
+    for (key, value) in meta::annotations(old).filter(|(key, _)| Ingress::is_admitted_annotation(key)) {
+        meta::set_annotation(tree, key, value);
+    }
 }
 
 /// Warns that a policy has no effect.

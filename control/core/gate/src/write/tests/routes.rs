@@ -130,6 +130,24 @@ fn an_older_object_does_not_take_a_host_by_an_update() {
 }
 
 #[test]
+fn the_date_of_a_host_cannot_be_forged() {
+    let mut cluster = cluster();
+    let mut shared = ingress("old", "shop.test/blog", &[]);
+    let later = with(shared.clone(), "metadata.creationTimestamp", json!("2099-01-01T00:00:00Z"));
+    assert!(refusal(cluster.update(INGRESSES, "old", later)).contains("immutable"));
+    meta::set_annotation(&mut shared, dhow_routes::HOSTS_SINCE, "shop.test=2020-01-01T00:00:00Z");
+    cluster.update(INGRESSES, "old", shared).unwrap();
+    let annotations = json!({dhow_routes::HOSTS_SINCE: null, "nginx.ingress.kubernetes.io/canary": "true", "a": "b"});
+    let body = json!({"metadata": {"annotations": annotations}});
+    let kinds = cluster.state.kinds().clone();
+    let (kind, name) = (kinds.by_group_resource(INGRESSES).unwrap(), Name { namespace: "default", name: "old" });
+    let of_status = Patch { ty: PatchType::Merge, body: &body, validation: Validation::Strict, of: Part::Status };
+    let stored = cluster.run(|ctx| patch(ctx, kind, name, of_status)).unwrap();
+    let expected = json!({dhow_routes::HOSTS_SINCE: "shop.test=2026-01-01T12:01:00.001000Z", "a": "b"});
+    assert_eq!(stored["metadata"]["annotations"], expected);
+}
+
+#[test]
 fn a_namespace_has_a_budget_of_patterns_and_stored_objects_stay_updatable() {
     let mut cluster = cluster();
     let patterns = |name: &str, pattern: &str, count: usize| {
