@@ -108,8 +108,13 @@ impl Gateways {
         }
     }
 
+    /// Whether the Gateways of a class are served.
+    pub(crate) fn has_class(&self, class: &str) -> bool {
+        self.classes.contains_key(class)
+    }
+
     fn served(&self, name: &ObjectName) -> Option<&Gateway> {
-        self.gateways.get(name).filter(|gateway| self.classes.contains_key(&gateway.class))
+        self.gateways.get(name).filter(|gateway| self.has_class(&gateway.class))
     }
 
     /// Whether there is no Gateway at all, so that nothing has to be looked at.

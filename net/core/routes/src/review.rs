@@ -67,7 +67,9 @@ impl Objects {
     pub fn date_hosts(&self, kind: Kind, new: &mut Tree, old: Option<&Tree>, now: Time) {
         let summary = Summary::read(kind, new);
         let kept = old.map(|old| (Summary::read(kind, old), Claimant::read(old)));
-        let kept = kept.filter(|(before, _)| before.class == summary.class);
+        // Another class may be served where the old one was not, which makes all hosts new.
+        let was_served = old.is_some_and(|old| self.serves_class(kind, old));
+        let kept = kept.filter(|(before, _)| was_served || before.class == summary.class);
         // The newest foreign claim of each key, and the newest at or below each wildcard.
         let claims = self.claims();
         let (mut at, mut below) = (BTreeMap::new(), BTreeMap::new());
@@ -95,6 +97,13 @@ impl Objects {
             meta::set_annotation(new, HOSTS_SINCE, &entries.join(","));
         } else if let Some(annotations) = meta::at_mut(new, "metadata.annotations").and_then(Tree::as_object_mut) {
             annotations.remove(HOSTS_SINCE);
+        }
+    }
+
+    fn serves_class(&self, kind: Kind, tree: &Tree) -> bool {
+        match kind {
+            Kind::Ingress => IngressClasses::read(self.classes.values()).have(&Ingress::read(tree)),
+            _ => self.gateways.has_class(meta::text(tree, "spec.gatewayClassName")),
         }
     }
 }

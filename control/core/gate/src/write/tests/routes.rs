@@ -130,6 +130,20 @@ fn an_older_object_does_not_take_a_host_by_an_update() {
 }
 
 #[test]
+fn a_change_between_served_classes_keeps_a_host() {
+    let mut cluster = cluster();
+    let class = json!({"metadata": {"name": "nginx"}, "spec": {"controller": dhow_routes::CONTROLLER}});
+    cluster.create("ingressclasses.networking.k8s.io", class).unwrap();
+    cluster
+        .create(INGRESSES, with(ingress("blog", "old.test/blog", &[]), "metadata.namespace", json!("shop")))
+        .unwrap();
+    for (class, is_dated) in [("nginx", false), ("other", false), ("dhow", true)] {
+        let stored = cluster.merge(INGRESSES, "old", json!({"spec": {"ingressClassName": class}})).unwrap();
+        assert_eq!(meta::annotation(&stored, dhow_routes::HOSTS_SINCE).is_some(), is_dated, "{class}");
+    }
+}
+
+#[test]
 fn the_date_of_a_host_cannot_be_forged() {
     let mut cluster = cluster();
     let mut shared = ingress("old", "shop.test/blog", &[]);
