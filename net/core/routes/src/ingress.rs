@@ -95,6 +95,8 @@ pub struct Ingress {
     /// The resources that it needs.
     pub cost: Cost,
     closes: Closes,
+    /// The keys of the hosts that it has paths for, and of the wildcards directly above them.
+    routed: BTreeSet<String>,
     pub(crate) claimant: Claimant,
     /// Its certificates.
     pub certificates: Vec<Certificate>,
@@ -134,6 +136,7 @@ impl Ingress {
             host_claims: claimed.iter().map(claim).collect(),
             cost: Cost { patterns: 0, bytes },
             closes: annotations.closes,
+            routed: BTreeSet::new(),
             claimant,
             problems,
         };
@@ -225,6 +228,8 @@ impl Ingress {
         let draft = Draft { host, one_label: true, created, gateway: None, is_default, rule };
         if !draft.rule.backends.is_empty() && !is_default {
             self.claims.insert(Claim::of(&draft));
+            let key = draft.host.key();
+            self.routed.extend(Host::wider_keys(key).take(1).chain([key]).map(str::to_owned));
         }
         self.drafts.push(draft);
     }
@@ -255,8 +260,7 @@ impl Ingress {
     pub fn conflicts(&self, served: &[&Ingress], owners: &Owners) -> Vec<Problem> {
         let user = User::of(&self.name);
         let certified = self.certificates.iter().flat_map(|certificate| &certificate.hosts);
-        let mut problems: Vec<Problem> =
-            certified.filter_map(|host| owners.check(host, user, Usage::Certificate).err()).collect();
+        let mut problems: Vec<Problem> = certified.filter_map(|host| self.certificate_problem(host, owners)).collect();
         for draft in self.drafts.iter().filter(|draft| !draft.is_default) {
             let usage = if draft.rule.path.text().starts_with(CHALLENGES) { Usage::Challenge } else { Usage::Path };
             problems.extend(owners.check(&draft.host, user, usage).err().or_else(|| self.rival(draft, served, owners)));
@@ -273,6 +277,21 @@ impl Ingress {
         }
         problems.dedup();
         problems
+    }
+
+    /// The conflict of a certificate with the owner of its host. Unless it is a refusal, the certificate is a fallback:
+    /// namespaces that share a host by paths usually each have a copy of its Secret.
+    pub(crate) fn certificate_problem(&self, host: &Host, owners: &Owners) -> Option<Problem> {
+        let user = User::of(&self.name);
+        let refusal = owners.check(host, user, Usage::Certificate).err()?;
+        if !self.routed.contains(host.key()) || owners.check(host, user, Usage::Path).is_err() {
+            return Some(refusal);
+        }
+        let owner = &owners.of(host.key())?.namespace;
+        let message = format!(
+            "host `{host}` belongs to namespace `{owner}`: this Ingress's certificate is used only if the owner has none"
+        );
+        Some(Problem::new(refusal.reason, message))
     }
 
     /// Reports the Ingress that has the host and path of a draft instead.

@@ -225,7 +225,9 @@ impl Objects {
             for certificate in &ingress.certificates {
                 let any = [Host::Any];
                 let hosts = if certificate.hosts.is_empty() { &any[..] } else { &certificate.hosts };
-                for host in hosts.iter().filter(|host| owners.check_certificate(host, namespace).is_ok()) {
+                let is_usable =
+                    |host: &&Host| ingress.certificate_problem(host, owners).is_none_or(|why| !why.is_refusal);
+                for host in hosts.iter().filter(is_usable) {
                     let (since, secret) = (ingress.claimant.since(host), certificate.secret.clone());
                     keys.push(KeyUse { port: HTTPS, host: host.clone(), since, secret, owner: owner(ingress) });
                 }

@@ -1,7 +1,8 @@
 //! The owners of host names: a host belongs to the namespace that has named it for the longest time.
 //!
-//! Only the owner provides certificates for a host and answers its ACME challenges. Other namespaces may add paths,
-//! unless the owner is strictly isolated. A strictly isolated owner of a wildcard also owns the newer hosts below it.
+//! The owner's certificate for a host comes first, and only the owner answers its ACME challenges. Other namespaces may
+//! add paths, unless the owner is strictly isolated. A strictly isolated owner of a wildcard also owns the newer hosts
+//! below it.
 
 use crate::{Host, ObjectName, Problem};
 use dhow_api::{Tree, meta};
@@ -81,7 +82,7 @@ pub struct HostClaim {
 /// The namespace that a host belongs to.
 #[derive(Debug)]
 pub(crate) struct HostOwner {
-    namespace: Arc<str>,
+    pub(crate) namespace: Arc<str>,
     since: Time,
     pub(crate) is_strict: bool,
     one_label: bool,

@@ -90,7 +90,8 @@ impl Listener {
     }
 
     /// The Secrets with a certificate for a server name in lower case, the best first: the owner's before others, then
-    /// that of the closest host, then the oldest.
+    /// that of the closest host, then the oldest. Among the others, a wildcard comes before the host itself: the owner may
+    /// rely on it, and a namespace that adds a path must not replace it.
     pub fn certificates(&self, name: &str) -> Vec<&ObjectName> {
         let name = name.trim_end_matches('.');
         let owner = self.owners.of(name);
@@ -103,7 +104,10 @@ impl Listener {
         let is_strict = owner.is_some_and(|owner| owner.is_strict);
         let mut fitting: Vec<_> = fitting.filter(|one| !(is_strict && is_foreign(one))).collect();
         // `Exact` sorts before `Suffix`, and that before `Any`.
-        fitting.sort_by_key(|one| (is_foreign(one), &one.host));
+        fitting.sort_by_key(|one| {
+            let is_foreign = is_foreign(one);
+            (is_foreign, is_foreign && !matches!(one.host, Host::Suffix(_)), &one.host)
+        });
         fitting.into_iter().map(|one| &one.secret).collect()
     }
 

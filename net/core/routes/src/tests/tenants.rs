@@ -194,7 +194,7 @@ fn a_host_belongs_to_the_namespace_that_named_it_first() {
 }
 
 #[test]
-fn only_the_owner_of_a_host_provides_its_certificate() {
+fn the_certificate_of_the_owner_of_a_host_comes_first() {
     let plain = |namespace| ingress(namespace, "x.y/", &[]);
     let tls = |namespace: &str, hosts: &[&str]| with_tls(ingress(namespace, "other/", &[]), hosts);
     let shared = ingress("shop", "x.y/", &[("dhow.dev/share-hosts-with", "aaa")]);
@@ -207,6 +207,11 @@ fn only_the_owner_of_a_host_provides_its_certificate() {
         (vec![plain("strict"), tls("aaa", &["*.y"]), tls("aaa", &[])], ""),
         (vec![tls("strict", &["*.y"]), tls("aaa", &["x.y"])], "strict"),
         (vec![shared, tls("aaa", &["x.y"])], "aaa"),
+        (vec![tls("shop", &["x.y"]), with_tls(plain("aaa"), &["x.y"])], "shop aaa"),
+        (vec![plain("shop"), with_tls(plain("aaa"), &["x.y"])], "aaa"),
+        (vec![plain("strict"), with_tls(plain("aaa"), &["x.y"])], ""),
+        (vec![tls("infra", &["*.y"]), plain("shop"), with_tls(plain("aaa"), &["x.y"])], "infra aaa"),
+        (vec![tls("aaa", &["*.y"]), with_tls(plain("strict"), &["*.y"])], "strict"),
         (vec![gateway("infra", "HTTPS", "*.y"), route("strict", "infra", "x.y/"), tls("aaa", &["x.y"])], "infra"),
     ] {
         let table = table(&objects);

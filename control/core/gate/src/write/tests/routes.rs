@@ -102,6 +102,8 @@ fn the_writer_hears_of_closed_routes_and_is_refused_what_belongs_to_others() {
         (new("shop.test/", &[]), "ok", "belongs to the older Ingress `shop/web`"),
         (new("shop.test/", &[("canary", "true")]), "403", "a canary must be in the namespace"),
         (new("old.test/", &[("canary", "true")]), "ok", ""),
+        (with(new("shop.test/blog", &[]), "spec.tls", tls.clone()), "ok", "used only if the owner has none"),
+        (with(new("shop.test/", &[("canary", "true")]), "spec.tls", tls.clone()), "403", "provides its certificate"),
         (with(new("a.test/", &[]), "spec.tls", tls), "403", "namespace `shop`, which alone provides its certificate"),
         (gateway("shop.test"), "403", "alone provides its certificate"),
         (new("shop.test/.well-known/acme-challenge/t", &[]), "403", "ACME challenges"),
@@ -123,8 +125,8 @@ fn an_older_object_does_not_take_a_host_by_an_update() {
     assert_eq!(meta::annotation(&shared, dhow_routes::HOSTS_SINCE), since);
     let forged = json!({"metadata": {"annotations": {dhow_routes::HOSTS_SINCE: null}}});
     assert_eq!(meta::annotation(&cluster.merge(INGRESSES, "old", forged).unwrap(), dhow_routes::HOSTS_SINCE), since);
-    let tls = json!({"spec": {"tls": [{"hosts": ["shop.test"], "secretName": "key"}]}});
-    assert!(refusal(cluster.merge(INGRESSES, "old", tls)).contains("belongs to namespace `shop`"));
+    let challenge = ingress("old", "shop.test/.well-known/acme-challenge/t", &[]);
+    assert!(refusal(cluster.update(INGRESSES, "old", challenge)).contains("belongs to namespace `shop`"));
     let own = cluster.update(INGRESSES, "old", ingress("old", "own.test/", &[])).unwrap();
     assert_eq!(meta::annotation(&own, dhow_routes::HOSTS_SINCE), None);
 }
