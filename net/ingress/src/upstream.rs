@@ -225,12 +225,17 @@ impl Peer {
     /// Refuses an address of another namespace. The proxy passes every network policy, so a hand-written EndpointSlice
     /// would otherwise expose any Pod.
     pub(crate) async fn check_namespace(&self, switch: &Switch) -> Result<(), NetError> {
+        // A Service's own endpoints can be in any namespace, and can change at any time.
+        if switch.is_service_address(self.addr) {
+            return Err(NetError::Denied);
+        }
         if self.checked.lock().is_some_and(|at| at.elapsed() < CHECKED_TIME_MAX) {
             return Ok(());
         }
         match switch.namespace_at(self.addr).await {
             Some(namespace) if *namespace != *self.namespace => return Err(NetError::Denied),
             Some(_) => *self.checked.lock() = Some(Instant::now()),
+            // Agents of the first release do not name their Pods.
             None => {}
         }
         Ok(())

@@ -5,15 +5,17 @@ use dhow_mesh::Proto;
 use std::net::SocketAddr;
 
 impl Switch {
-    /// The namespace of the Pod or Service that answers TCP connections from this node to an address. `None` for an
-    /// address outside the cluster, and for a Pod whose node does not tell.
+    /// Whether TCP connections from this node to an address go to the endpoints of a Service.
+    pub fn is_service_address(&self, to: SocketAddr) -> bool {
+        self.front(SocketAddr::new(to.ip().to_canonical(), to.port())).is_some()
+    }
+
+    /// The namespace of the Pod that answers TCP connections from this node to an address. `None` for any other
+    /// address, and for a Pod whose node does not tell.
     pub async fn namespace_at(&self, to: SocketAddr) -> Option<String> {
         let to = SocketAddr::new(to.ip().to_canonical(), to.port());
         if let Some(pod) = self.pod_at(to.ip()) {
             return Some(pod.identity.namespace.clone());
-        }
-        if let Some(backends) = self.front(to) {
-            return Some(backends.service.namespace.to_string());
         }
         let is_node = to.ip() == self.node_ip() || self.tables().is_node(to.ip());
         if is_node && let Some(host_port) = self.open_ports().find(to, Proto::Tcp) {

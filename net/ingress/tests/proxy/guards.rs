@@ -54,11 +54,13 @@ async fn an_ingress_reaches_only_the_namespace_of_its_service() {
     service("a", "front", "10.43.0.7", ("10.64.0.2", 8080));
     service("b", "pod", "None", ("10.64.0.2", 8080));
     service("b", "service", "None", ("10.43.0.7", 80));
-    let mut other = ingress(&[("pod.test", "/", "pod"), ("service.test", "/", "service")]);
+    service("b", "inner", "10.43.0.8", ("10.64.0.2", 8080));
+    service("b", "outer", "None", ("10.43.0.8", 80));
+    let mut other = ingress(&[("pod.test", "/", "pod"), ("service.test", "/", "service"), ("own.test", "/", "outer")]);
     other["metadata"]["namespace"] = json!("b");
     let port = world.serve(&[ingress(&[("shop.test", "/", "shop")]), other]).await;
     // The first request leaves an idle connection to the Pod.
-    for (host, status) in [("shop.test", 200), ("pod.test", 503), ("service.test", 503)] {
+    for (host, status) in [("shop.test", 200), ("pod.test", 503), ("service.test", 503), ("own.test", 503)] {
         let response = world::ask(port, &format!("GET / HTTP/1.1\r\nHost: {host}\r\n")).await;
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{host}: {response}");
     }
