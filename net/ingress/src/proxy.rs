@@ -9,7 +9,7 @@ use crate::upstream::{Peer, Upstream};
 use dhow_mesh::Backends;
 use dhow_routes::{ObjectName, PortRef, Protocol, Table};
 use dhow_spans::Tracer;
-use dhow_switch::{ServiceWatch, Switch};
+use dhow_switch::{ServiceWatch, Switch, VacantPort};
 use dhow_types::IpPair;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -327,19 +327,23 @@ impl Keeper {
             None => vec![port],
         };
         let ips = self.config.ips.first.into();
-        let listener = self.listen(port, &candidates).await?;
+        let (listener, vacant) = self.listen(port, &candidates).await?;
         let real = listener.local_addr()?.port();
         let tls = accept::tls(self.routing.subscribe(), port)?;
         let (leave, (closes, closed)) = (watch::Sender::new(false), mpsc::channel(1));
         let (weak, tasks) = (closes.downgrade(), Vec::new());
         let mut opened = Opened { ips, real, tls, leave, closed, closes: weak, is_told: false, tasks };
         self.serve(port, &mut opened, listener, closes);
+        if let Some(_vacant) = vacant {
+            // An external IP in the second family would be bound again at once.
+            self.open_second(port, &mut opened);
+        }
         Ok(opened)
     }
 
     /// Listens on the first candidate that the host gives. For HTTP and HTTPS, a Service or another listener that has
     /// it must give way.
-    async fn listen(&mut self, port: u16, candidates: &[u16]) -> io::Result<TcpListener> {
+    async fn listen(&mut self, port: u16, candidates: &[u16]) -> io::Result<(TcpListener, Option<VacantPort>)> {
         let mut result = Err(io::Error::other("no port to listen on"));
         for real in candidates {
             let mut vacant = None;
@@ -350,8 +354,7 @@ impl Keeper {
                 }
                 vacant = self.switch.vacate_port(self.config.ips, *real).await;
             }
-            result = accept::listen(self.config.ips.first, *real);
-            drop(vacant);
+            result = accept::listen(self.config.ips.first, *real).map(|listener| (listener, vacant));
             if result.is_ok() {
                 break;
             }
