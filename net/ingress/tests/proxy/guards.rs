@@ -84,6 +84,27 @@ async fn a_load_balancer_gives_way_to_the_first_ingress() {
     assert!(matches!(events.recv().await, Some(NodePortEvent::Failed { .. })));
 }
 
+/// `externalIPs` have the same kind of socket, but cannot be loopback addresses.
+#[tokio::test]
+async fn an_address_of_a_service_gives_way_to_the_first_ingress() {
+    let at = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let world = World::at(at.port(), &["shop"]).await;
+    let spec = json!({"type": "LoadBalancer", "loadBalancerClass": "example.com/other", "clusterIP": "10.43.0.7",
+        "ports": [{"port": at.port()}]});
+    let status = json!({"loadBalancer": {"ingress": [{"ip": "127.0.0.1", "ipMode": "VIP"}]}});
+    let service = json!({"metadata": {"name": "lb", "namespace": "b"}, "spec": spec, "status": status});
+    world.switch.apply(Update::service(&service).unwrap());
+    let (_ports, _events) = NodePorts::start(&world.switch, at.ip());
+    let served = tokio::time::timeout(std::time::Duration::from_secs(60), async {
+        while tokio::net::TcpStream::connect(at).await.is_err() {
+            tokio::task::yield_now().await;
+        }
+        world.serve(&[ingress(&[("", "/", "shop")])]).await
+    });
+    assert_eq!(served.await, Ok(at.port()));
+    assert!(world::ask(at.port(), "GET / HTTP/1.1\r\nHost: a\r\n").await.contains("shop: GET /"));
+}
+
 #[tokio::test]
 async fn a_listener_gives_way_when_its_port_stands_for_80() {
     let number = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
