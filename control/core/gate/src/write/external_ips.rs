@@ -58,21 +58,26 @@ fn conflicts(ctx: &Context<'_>, tree: &Tree, claimed: &BTreeMap<IpAddr, usize>) 
     for other in ctx.view.list("services") {
         // Most Services have no external address, and are not parsed.
         let text = String::from_utf8_lossy(other.json());
-        if *other.key.namespace == *meta::namespace(tree) || !(text.contains("externalIPs") || text.contains("VIP")) {
+        if *other.key.namespace == *meta::namespace(tree) || !(text.contains("externalIPs") || text.contains("ipMode"))
+        {
             continue;
         }
         let namespace = ctx.view.get(&Key::new("namespaces", "", other.key.namespace.clone()));
         let other = other.tree();
-        let why = match ports_of(&other).intersection(&ports).next() {
+        let points = meta::list(&other, "status.loadBalancer.ingress");
+        // Nodes may have opened a load balancer's ports under other numbers.
+        let opened = points.iter().flat_map(|point| meta::list(point, "ports")).map(port_of);
+        let shared = ports_of(&other).into_iter().chain(opened).find(|port| ports.contains(port));
+        let why = match shared {
             Some((number, protocol)) => format!("a Service in another namespace uses its port {number}/{protocol}"),
             None if namespace.is_some_and(|it| it.index.label(ISOLATION_LABEL) == Some(ISOLATION_STRICT)) => {
                 format!("is in use by a namespace with the label {ISOLATION_LABEL}={ISOLATION_STRICT}")
             }
             None => continue,
         };
-        let balanced = meta::list(&other, "status.loadBalancer.ingress").iter();
-        let balanced = balanced.filter(|entry| meta::text(entry, "ipMode") == "VIP");
-        let balanced = balanced.filter_map(|entry| meta::text(entry, "ip").parse().ok());
+        // On a node's address, a load balancer owns only its ports.
+        let balanced = points.iter().filter(|point| shared.is_some() || meta::text(point, "ipMode") == "VIP");
+        let balanced = balanced.filter_map(|point| meta::text(point, "ip").parse().ok());
         let held = external_ips(&other).map(|(_, ip)| ip).chain(balanced);
         conflicts.extend(held.filter(|ip| claimed.contains_key(ip)).map(|ip| (ip, why.clone())));
     }
@@ -85,8 +90,11 @@ fn external_ips(tree: &Tree) -> impl Iterator<Item = (usize, IpAddr)> {
 }
 
 fn ports_of(tree: &Tree) -> BTreeSet<(i64, &str)> {
-    let ports = meta::list(tree, "spec.ports").iter();
-    ports.map(|port| (meta::int(port, "port").unwrap_or(0), meta::text(port, "protocol"))).collect()
+    meta::list(tree, "spec.ports").iter().map(port_of).collect()
+}
+
+fn port_of(port: &Tree) -> (i64, &str) {
+    (meta::int(port, "port").unwrap_or(0), meta::text(port, "protocol"))
 }
 
 fn combinations(tree: &Tree) -> usize {

@@ -241,6 +241,21 @@ fn namespaces_share_an_external_ip_only_on_different_ports() {
 }
 
 #[test]
+fn a_load_balancer_on_the_nodes_keeps_its_ports() {
+    let mut cluster = Cluster::new();
+    let mut stored = cluster.create("services", service("a", json!({"ports": [{"port": 25}]}))).unwrap();
+    let point = json!({"ip": "192.0.2.1", "ipMode": "Proxy", "ports": [{"port": 8025, "protocol": "TCP"}]});
+    stored["status"] = json!({"loadBalancer": {"ingress": [point]}});
+    cluster.store("services", "a", &stored);
+    for (port, is_allowed) in [(25, false), (8025, false), (26, true)] {
+        let spec = json!({"externalIPs": ["192.0.2.1"], "ports": [{"port": port}]});
+        let is_taken =
+            create_in(&mut cluster, ("team", "b"), spec).err().map(|error| error.message.contains("uses its port"));
+        assert_eq!(is_taken, (!is_allowed).then_some(true), "{port}");
+    }
+}
+
+#[test]
 fn the_addresses_of_the_api_and_of_dns_are_reserved() {
     let mut cluster = Cluster::new();
     for (name, ip, is_allowed) in [
