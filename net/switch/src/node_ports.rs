@@ -2,12 +2,14 @@
 
 mod handover;
 mod pod_ports;
+mod service_sockets;
 mod tcp;
 mod udp;
 
 use crate::switch::Switch;
 use dhow_mesh::Proto;
 use dhow_types::IpPair;
+use service_sockets::{Registration, registered};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -253,6 +255,8 @@ impl Keeper {
             {
                 tracing::info!(%at, "opened a Service address");
                 let task = tcp::accept(self.switch.clone(), listener, tcp::OF_SERVICE);
+                let port = NodePort { proto: Proto::Tcp, number: tcp::OF_SERVICE };
+                let task = registered(Some(Registration::new(&self.switch, port, *at)), task);
                 self.fronts.insert(*at, self.tasks.spawn(task));
             }
         }
@@ -293,9 +297,16 @@ impl Keeper {
 
     fn serve_on(&mut self, port: NodePort, addr: SocketAddr) -> io::Result<AbortHandle> {
         let (switch, number) = (self.switch.clone(), port.number);
+        let register = || (addr.port() != number).then(|| Registration::new(&switch, port, addr));
         Ok(match port.proto {
-            Proto::Tcp => self.tasks.spawn(tcp::accept(switch, tcp::listen(addr)?, number)),
-            Proto::Udp => self.tasks.spawn(udp::receive(switch.clone(), udp::open(&switch, addr, number)?, number)),
+            Proto::Tcp => {
+                let task = tcp::accept(switch.clone(), tcp::listen(addr)?, number);
+                self.tasks.spawn(registered(register(), task))
+            }
+            Proto::Udp => {
+                let task = udp::receive(switch.clone(), udp::open(&switch, addr, number)?, number);
+                self.tasks.spawn(registered(register(), task))
+            }
         })
     }
 

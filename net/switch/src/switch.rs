@@ -565,18 +565,19 @@ impl Switch {
         &self.0.open_ports
     }
 
-    /// Returns the Pod behind a host port of this node. Calls to it stay inside the switch, because through a socket of the
+    /// Returns the Pod or Service behind a host socket of this node. Calls to it stay inside the switch, because through the
     /// host the caller would pass for the node. A Pod on the host's network also reaches host ports on its loopback, unless it
     /// listens there itself.
     pub(crate) fn host_port(&self, pod: &Pod, to: SocketAddr, proto: Proto) -> Option<Arc<Backends>> {
         if !to.ip().is_loopback() {
-            return self.0.open_ports.at(to, proto, || self.is_own_address(to.ip()));
+            let of_pod = self.0.open_ports.at(to, proto, || self.is_own_address(to.ip()));
+            return of_pod.or_else(|| self.service_socket(pod, to, proto));
         }
         let is_of_host = pod.is_on_host() && !pod.has_socket(to, proto);
         is_of_host.then(|| self.0.open_ports.find(to, proto)).flatten()
     }
 
-    fn is_own_address(&self, ip: IpAddr) -> bool {
+    pub(crate) fn is_own_address(&self, ip: IpAddr) -> bool {
         ip == self.0.node_ip || self.tables().is_own_address(ip)
     }
 

@@ -2,6 +2,7 @@
 
 use super::{CONNECTIONS_MAX, RETRY, tcp, udp};
 use crate::listener::HostIncoming;
+use crate::node_ports::service_sockets::ServiceSockets;
 use crate::pod::PodNet;
 use crate::policy::{Contact, Verdict};
 use crate::switch::Switch;
@@ -67,13 +68,14 @@ impl HostPorts {
 pub(crate) struct OpenPorts {
     /// Who answers. Pods on the host's network reach them by the loopback.
     of_pods: RwLock<BTreeMap<(Proto, SocketAddr), Arc<Backends>>>,
+    pub(super) of_services: ServiceSockets,
     /// The connections from outside that the node may have through node ports and these.
     pub(super) limit: Shares,
 }
 
 impl Default for OpenPorts {
     fn default() -> Self {
-        Self { of_pods: RwLock::default(), limit: Shares::new(CONNECTIONS_MAX) }
+        Self { of_pods: RwLock::default(), of_services: ServiceSockets::default(), limit: Shares::new(CONNECTIONS_MAX) }
     }
 }
 
@@ -202,6 +204,8 @@ fn hand_over(net: &PodNet, socket: TcpStream, client: SocketAddr, target: u16) {
 mod tests {
     use super::*;
     use crate::NetError;
+    use crate::node_ports::NodePort;
+    use crate::node_ports::service_sockets::Registration;
     use crate::pod::PodIdentity;
     use crate::switch::Config;
     use dhow_mesh::{Update, Workload};
@@ -245,6 +249,42 @@ mod tests {
                 assert_eq!(pod.udp_bind(any).unwrap().try_send_to("?".into(), to), Ok(true));
                 assert_eq!(socket.try_recv().is_some(), is_heard);
             }
+        }
+    }
+
+    /// The sockets are only registered, and egress is closed: no host socket is involved.
+    #[tokio::test]
+    async fn a_pod_that_calls_a_host_socket_of_a_service_is_judged_as_itself() {
+        let mut config = Config::new(NodeName::new("n"), IpAddr::from([192, 0, 2, 1]));
+        config.egress.closed = true;
+        let switch = Switch::new(config);
+        let [server, friend, stranger] =
+            [("a", 2), ("b", 3), ("c", 4)].map(|(name, last)| add_pod(&switch, name, last));
+        let metadata = json!({"name": "web", "namespace": "a", "labels": {"kubernetes.io/service-name": "web"}});
+        let policy = json!({"podSelector": {}, "ingress": [{"from": [{"ipBlock": {"cidr": "10.64.0.3/32"}}]}]});
+        let (ports, endpoints) = (json!([{"port": 80}]), json!([{"addresses": ["10.64.0.2"]}]));
+        let service =
+            json!({"type": "LoadBalancer", "clusterIP": "10.43.0.7", "externalIPs": ["192.0.2.1"], "ports": ports});
+        for update in [
+            Update::policy(&json!({"metadata": metadata, "spec": policy})),
+            Update::service(&json!({"metadata": metadata, "spec": service})),
+            Update::slice(&json!({"metadata": metadata, "ports": ports, "endpoints": endpoints})),
+            Update::namespace(&json!({"metadata": {"name": "b", "labels": {"dhow.dev/isolation": "strict"}}})),
+        ] {
+            switch.apply(update.unwrap());
+        }
+        let listener = server.listen("0.0.0.0:80".parse().unwrap(), 8).unwrap();
+        for (number, at) in [(80, "192.0.2.1:8080"), (80, "0.0.0.0:8080"), (tcp::OF_SERVICE, "192.0.2.1:80")] {
+            let at: SocketAddr = at.parse().unwrap();
+            let to = SocketAddr::new(switch.node_ip(), at.port());
+            let register = || Registration::new(&switch, NodePort { proto: Proto::Tcp, number }, at);
+            let (replaced, current) = (register(), register());
+            drop(replaced);
+            let _call = friend.connect(to).await.unwrap();
+            assert_eq!(listener.accept().await.unwrap().peer_addr().ip(), friend.ip());
+            assert_eq!(stranger.connect(to).await.err(), Some(NetError::Denied));
+            drop(current);
+            assert!(friend.connect(to).await.is_err(), "{at}");
         }
     }
 

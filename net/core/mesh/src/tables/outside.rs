@@ -72,9 +72,8 @@ impl Tables {
         let claims = self.outside.ports.get(&(to, proto)).filter(|_| !self.is_node_port(to, proto));
         let mut claims = claims.into_iter().flatten();
         let claim = claims.find(|((source, _, service), _)| {
-            // On a node's address the Service has a real socket, so the caller would reach it in any case.
             let is_foreign = |caller: &str| *service.namespace != *caller && self.policies.is_isolated(caller);
-            *source == AddressSource::LoadBalancer || is_node || !caller.is_some_and(is_foreign)
+            *source == AddressSource::LoadBalancer || !caller.is_some_and(is_foreign)
         });
         if let Some((_, port)) = claim {
             return Route::Service(self.backends(port).towards(to.ip()).clone());

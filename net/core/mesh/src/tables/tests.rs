@@ -531,6 +531,10 @@ fn stored_services_take_no_address_of_the_cluster_or_the_host() {
     ] {
         assert_eq!(show(tables.route(at(to), Proto::Tcp)), expected, "{to}");
     }
+    let strict = json!({"metadata": {"name": "strict", "labels": {"dhow.dev/isolation": "strict"}}});
+    tables.apply(Update::namespace(&strict).unwrap());
+    // The node may use this port for something else, such as Ingresses.
+    assert_eq!(show(tables.route_from(Some("strict"), at("192.168.7.1:80"), Proto::Tcp)), "External");
     assert_eq!(tables.outside_fronts(), [at("192.168.7.1:53"), at("192.168.7.1:80")]);
     assert_eq!(tables.resolve("take.other", "default"), Answer::Addresses(vec![ip("10.43.0.10")]));
     tables.apply(Update::service_gone("other", "take"));
