@@ -51,7 +51,12 @@ fn one_namespace_neither_blocks_logs_nor_writes_to_terminals() {
             if phase == "Running" { Ok(()) } else { Err(phase) }
         });
     }
-    let open: Vec<_> = (0..510).map(|_| follow("default").unwrap()).collect();
+    // Each open log slows the node a little, so opening all 510 in sequence takes long on a busy machine.
+    let open: Vec<_> = std::thread::scope(|scope| {
+        let follow_some = || (0..17).map(|_| follow("default").unwrap()).collect::<Vec<_>>();
+        let threads: Vec<_> = (0..30).map(|_| scope.spawn(follow_some)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
     assert_eq!(follow("default").err().as_deref(), Some("429 Too Many Requests"));
     follow("other").unwrap();
     let node = cluster.dhow(&["get", "pod", "web", "-o", "jsonpath={.spec.nodeName}"]);
