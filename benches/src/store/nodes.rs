@@ -186,7 +186,7 @@ struct Node {
 impl Node {
     /// Runs until it fails.
     async fn run(self) -> anyhow::Result<()> {
-        self.register().await?;
+        let range = self.register().await?;
         // They end with this task.
         let mut tasks = JoinSet::new();
         for path in ["/api/v1/services", "/apis/discovery.k8s.io/v1/endpointslices", "/api/v1/nodes"] {
@@ -217,8 +217,7 @@ impl Node {
             news: Vec::new(),
             tellings: 0,
             events,
-            subnet: self.number,
-            addresses: 0,
+            last_address: range + 1,
         };
         tasks.spawn(runner.run(pods));
         let keeping = self.clone();
@@ -227,7 +226,8 @@ impl Node {
         tasks.join_next().await.context("there are tasks")??
     }
 
-    async fn register(&self) -> anyhow::Result<()> {
+    /// Creates the Node, and returns the first address of its Pod range once it has one.
+    async fn register(&self) -> anyhow::Result<u32> {
         let labels = json!({
             "kubernetes.io/hostname": self.name, "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64",
             "dhow.dev/runtime": "wasm",
@@ -238,7 +238,13 @@ impl Node {
             "metadata": {"name": self.name, "labels": labels, "annotations": annotations},
         });
         self.client.create("/api/v1/nodes", &node).await?;
-        Ok(())
+        let mut own = self.client.watch(&format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", self.name));
+        loop {
+            let node = own.next().await.into_object().unwrap_or_default();
+            if let Some((first, _)) = node["spec"]["podCIDR"].as_str().and_then(|range| range.split_once('/')) {
+                return Ok(first.parse::<Ipv4Addr>()?.to_bits());
+            }
+        }
     }
 
     /// Keeps lease and status up to date.
@@ -335,8 +341,8 @@ struct Runner {
     /// Requests with statuses that are under way.
     tellings: usize,
     events: mpsc::Sender<PodEvent>,
-    subnet: usize,
-    addresses: usize,
+    /// The address that was last given to a Pod. The control node accepts only those of the node's range.
+    last_address: u32,
 }
 
 impl Runner {
@@ -405,8 +411,8 @@ impl Runner {
                 return None;
             }
             Out::SetUp(pod) => {
-                self.addresses += 1;
-                let ip = Ipv4Addr::new(10, 42, self.subnet as u8, self.addresses as u8);
+                self.last_address += 1;
+                let ip = Ipv4Addr::from_bits(self.last_address);
                 In::SandboxReady {
                     uid: Uid::new(pod.metadata.uid.as_deref().unwrap_or_default()),
                     ips: IpAddr::V4(ip).into(),
