@@ -4,7 +4,7 @@ use super::resources::{Resources, whole};
 use super::taints::blocking_taints;
 use crate::conditions::condition;
 use dhow_api::{Tree, meta};
-use dhow_net_types::{INGRESS_NODE_LABEL, is_ingress_node};
+use dhow_net_types::{Cidr, INGRESS_NODE_LABEL, is_ingress_node};
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 use dhow_state::Object;
 use dhow_types::Time;
@@ -65,6 +65,8 @@ pub(crate) struct Node {
     pub(crate) memory_pressure: bool,
     pub(crate) disk_pressure: bool,
     pub(crate) pod_cidr: Option<String>,
+    /// Its valid Pod ranges of both families.
+    pub(crate) pod_ranges: BTreeSet<Cidr>,
     /// The address by which others reach it: an external one if it has any.
     pub(crate) address: Option<String>,
     /// The one of the other family and the same sort, if it has any.
@@ -129,6 +131,7 @@ impl Node {
             .map(|(name, amount)| (name.clone(), amount.clone()))
             .collect();
         let cidr = meta::text(&tree, "spec.podCIDR");
+        let ranges = meta::list(&tree, "spec.podCIDRs").iter().filter_map(Tree::as_str).chain([cidr]);
         let all = meta::list(&tree, "status.addresses");
         let of = |kind: &str| -> Vec<String> {
             let found = all.iter().filter(|address| meta::text(address, "type") == kind);
@@ -163,6 +166,7 @@ impl Node {
                 .filter_map(|name| name.as_str().map(str::to_owned))
                 .collect(),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
+            pod_ranges: ranges.filter_map(|text| text.parse().ok()).collect(),
         };
         node.blocking_taints = blocking_taints(&node);
         node

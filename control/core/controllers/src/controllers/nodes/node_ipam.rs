@@ -34,12 +34,13 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     let mut plan = Plan::default();
     let (cluster, second) = both(&ctx.config.cluster_cidr);
     let taken = taken_ranges(ctx.cache, &mut plan);
-    let is_free = |range: &String| {
-        let both = [Some(range.clone()), second.and_then(|second| second_range(second, range))];
-        let mut both = both.into_iter().flatten().filter_map(|range| range.parse::<Cidr>().ok());
-        both.all(|range| !taken.contains(&range) && taken.iter().all(|other| !other.overlaps(range)))
+    let is_free = |text: &str| {
+        let Ok(range) = text.parse::<Cidr>() else { return false };
+        !taken.contains(&range) && taken.iter().all(|other| !other.overlaps(range))
     };
-    let mut free = ranges(cluster, ctx.config.node_mask).filter(is_free);
+    let mut free = ranges(cluster, ctx.config.node_mask).filter(|range| {
+        is_free(range) && second.and_then(|second| second_range(second, range)).is_none_or(|range| is_free(&range))
+    });
     for node in ctx.cache.all::<Node>("").filter(|node| node.pod_cidr.is_none() && !node.object.index.deleting) {
         let Some(range) = free.next() else {
             let message = format!("Node {} status is now: CIDRNotAvailable", node.object.key.name);
@@ -66,11 +67,8 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
 /// The ranges that Nodes have. Earlier releases admitted overlapping ones; their Nodes get a warning.
 fn taken_ranges(cache: &Cache, plan: &mut Plan) -> BTreeSet<Cidr> {
     let mut taken: Vec<(Cidr, &Node)> = Vec::new();
-    for node in cache.all::<Node>("").filter(|node| node.pod_cidr.is_some()) {
-        let listed = node.object.part("spec.podCIDRs");
-        let texts = listed.as_array().into_iter().flatten().filter_map(Tree::as_str).chain(node.pod_cidr.as_deref());
-        let own: BTreeSet<Cidr> = texts.filter_map(|text| text.parse().ok()).collect();
-        taken.extend(own.into_iter().map(|range| (range, &**node)));
+    for node in cache.all::<Node>("") {
+        taken.extend(node.pod_ranges.iter().map(|range| (*range, &**node)));
     }
     taken.sort_by_key(|(range, _)| *range);
     for ((range, other), (next, node)) in taken.iter().zip(taken.iter().skip(1)) {
