@@ -83,7 +83,8 @@ pub struct Tables {
     nodes: BTreeMap<NodeName, NodeSpec>,
     /// Ranges by their first address.
     pod_ranges: BTreeMap<IpAddr, (Cidr, NodeName)>,
-    node_addresses: BTreeMap<IpAddr, NodeName>,
+    /// The nodes that report each address. Nodes on one machine, or behind one NAT, share theirs.
+    node_addresses: BTreeMap<IpAddr, BTreeSet<NodeName>>,
     policies: Policies,
 }
 
@@ -296,8 +297,11 @@ impl Tables {
     /// Whether an address stands for a node itself, this one or another.
     pub fn is_node(&self, ip: IpAddr) -> bool {
         let range = self.pod_ranges.range(..=ip).next_back();
-        // A node reports its own addresses. One in another node's Pod range is that Pod's.
-        self.node_addresses.get(&ip).is_some_and(|node| self.node_of(ip).is_none_or(|owner| owner == node))
+        // A node can report any address, but not take that of the DNS server or of another node's Pod.
+        let may_have = |nodes: &BTreeSet<NodeName>| {
+            self.dns_ip() != Some(ip) && self.node_of(ip).is_none_or(|owner| nodes.contains(owner))
+        };
+        self.node_addresses.get(&ip).is_some_and(may_have)
             || range.is_some_and(|(_, (range, _))| gateway_of(range) == Some(ip))
     }
 
@@ -567,7 +571,7 @@ impl Tables {
             self.pod_ranges.entry(range.first()).or_insert_with(|| (*range, node.name.clone()));
         }
         for ip in &node.addresses {
-            self.node_addresses.insert(*ip, node.name.clone());
+            self.node_addresses.entry(*ip).or_default().insert(node.name.clone());
         }
         self.nodes.insert(node.name.clone(), node);
     }
@@ -580,8 +584,11 @@ impl Tables {
             }
         }
         for ip in &node.addresses {
-            if self.node_addresses.get(ip) == Some(name) {
-                self.node_addresses.remove(ip);
+            if let Entry::Occupied(mut nodes) = self.node_addresses.entry(*ip) {
+                nodes.get_mut().remove(name);
+                if nodes.get().is_empty() {
+                    nodes.remove();
+                }
             }
         }
     }

@@ -90,6 +90,20 @@ fn addresses_are_routed() {
     assert_eq!(tables.quic_addr(&NodeName::new("n2")), Some(at("127.0.0.1:4002")));
 }
 
+#[test]
+fn a_node_takes_no_address_from_others_by_reporting_it() {
+    let ips = ["192.168.7.1", "10.64.0.9", "10.43.0.10"];
+    let status = json!({"addresses": ips.map(|ip| json!({"address": ip}))});
+    let other = Update::node(&json!({"metadata": {"name": "other"}, "status": status})).unwrap();
+    let mut tables = tables([node("n1", "10.64.0.0/18", "127.0.0.1:4001"), other]);
+    let are_nodes = |tables: &Tables| ips.map(|ip| tables.is_node(ip.parse().unwrap()));
+    assert_eq!(are_nodes(&tables), [true, false, false]);
+    tables.apply(Update::node_gone("other"));
+    assert_eq!(are_nodes(&tables), [true, false, false]);
+    tables.apply(Update::node_gone("n1"));
+    assert_eq!(are_nodes(&tables), [false; 3]);
+}
+
 /// A pod of a node has one address of each family, and so has a service that asks for it.
 #[test]
 fn each_family_has_its_own_way() {
