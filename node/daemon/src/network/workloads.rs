@@ -20,23 +20,34 @@ const PATH: &str = "/dhow/v1/workloads";
 const CONFIRMED_FOR: Duration = Duration::from_secs(60);
 /// How long a connection waits for the first answer about a workload. Without one, its Pod counts as unknown.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(4);
-/// How long it waits for a confirmation to be renewed.
+/// How long it waits for a confirmation to be renewed, and for any answer during an outage.
 const RENEWAL_MAX: Duration = Duration::from_secs(1);
+/// How long an outage is assumed after a first answer did not come in time. A connection may need several answers, and
+/// must not time out if its policies allow it without them.
+const OUTAGE_FOR: Duration = Duration::from_secs(60);
 /// The number of cached confirmations, about 100 bytes each. Beyond it the oldest is dropped.
 const CONFIRMED_MAX: usize = 16_384;
 
 /// The hash of a claim, whose labels may be large.
 type Key = [u8; 32];
 
+#[derive(Default)]
+struct Confirmations {
+    /// When each claim was last confirmed.
+    confirmed: Mutex<BTreeMap<Key, Instant>>,
+    outage_since: Mutex<Option<Instant>>,
+}
+
 struct Workloads {
     client: Client,
-    confirmed: Mutex<BTreeMap<Key, Instant>>,
+    confirmations: Confirmations,
     asking: Singleflight<Key, Option<bool>>,
 }
 
 /// The verifier for this node's switch.
 pub(crate) fn verifier(client: Client) -> Verifier {
-    let workloads = Arc::new(Workloads { client, confirmed: Mutex::default(), asking: Singleflight::new() });
+    let workloads =
+        Arc::new(Workloads { client, confirmations: Confirmations::default(), asking: Singleflight::new() });
     Box::new(move |node, workload| Box::pin(workloads.clone().verify(node.clone(), workload.clone())))
 }
 
@@ -51,25 +62,9 @@ impl Workloads {
         let claim =
             json!({"node": node.as_str(), "namespace": namespace, "serviceAccount": service_account, "labels": by_key});
         let key: Key = Sha256::digest(claim.to_string()).into();
-        let known = self.confirmed.lock().get(&key).copied();
-        if known.is_some_and(|since| since.elapsed() < CONFIRMED_FOR) {
-            return true;
-        }
-        let patience = if known.is_some() { RENEWAL_MAX } else { FIRST_ANSWER_MAX };
-        let answer = timeout(patience, self.asking.get(&key, || self.ask(&claim))).await.ok().flatten();
-        if answer == Some(false) {
-            tracing::debug!(%node, namespace, service_account, "a node reported a Pod that is not bound to it");
-        }
-        let is_true = answer.unwrap_or(known.is_some());
-        let mut confirmed = self.confirmed.lock();
-        confirmed.remove(&key);
-        if is_true {
-            if confirmed.len() >= CONFIRMED_MAX
-                && let Some(oldest) = confirmed.iter().min_by_key(|(_, since)| **since).map(|(key, _)| *key)
-            {
-                confirmed.remove(&oldest);
-            }
-            confirmed.insert(key, Instant::now());
+        let is_true = self.confirmations.check(key, self.asking.get(&key, || self.ask(&claim))).await;
+        if !is_true {
+            tracing::debug!(%node, namespace, service_account, "no control node confirmed a Pod that a node reported");
         }
         is_true
     }
@@ -82,6 +77,64 @@ impl Workloads {
                 tracing::warn!(err = %Chain(&err), "verifying a Pod of another node failed");
                 None
             }
+        }
+    }
+}
+
+impl Confirmations {
+    /// Whether a claim counts. `answer` is awaited only if there is no recent confirmation.
+    async fn check(&self, key: Key, answer: impl Future<Output = Option<bool>>) -> bool {
+        let known = self.confirmed.lock().get(&key).copied();
+        if known.is_some_and(|since| since.elapsed() < CONFIRMED_FOR) {
+            return true;
+        }
+        let is_brief = known.is_some() || self.outage_since.lock().is_some_and(|since| since.elapsed() < OUTAGE_FOR);
+        let answer = timeout(if is_brief { RENEWAL_MAX } else { FIRST_ANSWER_MAX }, answer).await;
+        match answer {
+            Ok(Some(_)) => *self.outage_since.lock() = None,
+            Err(_) if !is_brief => *self.outage_since.lock() = Some(Instant::now()),
+            _ => {}
+        }
+        let mut confirmed = self.confirmed.lock();
+        // Another caller may have had an answer meanwhile.
+        let was_confirmed = confirmed.remove(&key).is_some();
+        let is_true = answer.ok().flatten().unwrap_or(was_confirmed);
+        if is_true {
+            if confirmed.len() >= CONFIRMED_MAX
+                && let Some(oldest) = confirmed.iter().min_by_key(|(_, since)| **since).map(|(key, _)| *key)
+            {
+                confirmed.remove(&oldest);
+            }
+            confirmed.insert(key, Instant::now());
+        }
+        is_true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_confirmation_outlasts_an_outage_but_not_a_denial() {
+        let confirmations = Confirmations::default();
+        // Seconds that pass, the claim, the answer (`None`: silence), whether the claim counts, and the seconds waited.
+        for (after, claim, answer, want, waited) in [
+            (0, 1, Some(true), true, 0),
+            (0, 1, None, true, 0),
+            (3600, 1, None, true, 1),
+            (0, 1, None, true, 0),
+            (0, 2, None, false, 4),
+            (0, 2, None, false, 1),
+            (60, 2, None, false, 4),
+            (0, 1, Some(false), false, 0),
+            (0, 1, None, false, 4),
+        ] {
+            tokio::time::sleep(Duration::from_secs(after)).await;
+            let began = Instant::now();
+            let answer = async move { if answer.is_some() { answer } else { std::future::pending().await } };
+            let counts = confirmations.check([claim; 32], answer).await;
+            assert_eq!((counts, began.elapsed().as_secs()), (want, waited), "claim {claim} after {after} s");
         }
     }
 }
