@@ -13,8 +13,9 @@ use dhow_state::{Key, Object};
 const INGRESSES: &str = "ingresses.networking.k8s.io";
 const CLASSES: &str = "ingressclasses.networking.k8s.io";
 
-/// The prefixes of the password hashes that the proxy understands.
-const HASHES: [&str; 6] = ["$apr1$", "$2a$", "$2b$", "$2y$", "{SHA}", "{PLAIN}"];
+/// The prefixes of password hashes. Those that the proxy cannot verify count too, so that one does not lock out all users.
+const HASHES: [&str; 11] =
+    ["$apr1$", "$2a$", "$2b$", "$2x$", "$2y$", "{SHA}", "{PLAIN}", "$1$", "$5$", "$6$", "{SSHA}"];
 
 /// What a Secret's type and keys make it fit for.
 #[derive(Clone, Copy)]

@@ -144,7 +144,7 @@ fn only_selected_nodes_read_keys_and_only_from_fitting_secrets() {
         ("key", "kubernetes.io/tls", pair.clone(), true),
         ("users", "kubernetes.io/tls", pair, false),
         ("users", "Opaque", json!({"password": plain}), false),
-        ("users", "Opaque", json!({"ann": STANDARD.encode("$apr1$a$b")}), true),
+        ("users", "Opaque", json!({"ann": STANDARD.encode("$apr1$a$b"), "bob": STANDARD.encode("$6$a$b")}), true),
         ("users", "Opaque", json!({"auth": plain}), true),
     ] {
         put(&mut state, "secrets", &format!("b/{name}"), json!({"type": kind, "data": data}));
