@@ -18,7 +18,7 @@ use crate::access::auth;
 use crate::membership::Membership;
 use crate::membership::agents::invalid_request;
 use crate::membership::member::{self, Cluster, Member};
-use crate::membership::members::{check_removal, client_of, conflict, forget, turn, unavailable};
+use crate::membership::members::{check_removal, client_of, conflict, forget, forget_replaced, turn, unavailable};
 use crate::pki;
 use crate::protocol::response::{self, ApiResponse, Style};
 use base64::Engine;
@@ -173,7 +173,7 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
     }
     if let Some(former) = &former {
         info!(former = former.id, member = member.id, name, "a control node is rejoining as a new member");
-        forget(membership, former).await;
+        forget_replaced(membership, former).await;
     }
     info!(member = member.id, name, %address, "a control node is joining");
     welcome(membership, &member, &certificate).await

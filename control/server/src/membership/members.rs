@@ -338,7 +338,19 @@ pub(crate) async fn remove_orphans(membership: &Membership) -> Result<(), ApiErr
 
 /// Takes a member's record away, with what it had claimed.
 pub(crate) async fn forget(membership: &Membership, member: &Member) {
-    if let Err(error) = membership.store.replica.write(Txn { ops: forgetting(membership, member) }).await {
+    write_forgetting(membership, member, forgetting(membership, member)).await;
+}
+
+/// Forgets a member whose successor has its name. Call it before the successor's administrator key is recorded.
+pub(crate) async fn forget_replaced(membership: &Membership, member: &Member) {
+    let mut ops = forgetting(membership, member);
+    let admin_key = certs::admin_key_of(&membership.store.replica.state(), &member.name).filter(|_| member.witness);
+    ops.extend(admin_key.as_ref().map(keys::revoke_administrator));
+    write_forgetting(membership, member, ops).await;
+}
+
+async fn write_forgetting(membership: &Membership, member: &Member, ops: Vec<Op>) {
+    if let Err(error) = membership.store.replica.write(Txn { ops }).await {
         warn!(member = member.id, %error, "removing the record of a control node failed");
     }
 }

@@ -391,7 +391,7 @@ fn lost(dir: &Path, why: String, rebuild: Rebuild) -> ServerError {
 
 /// What a member that lost its data can still show of itself.
 fn former(dir: &Path) -> Option<FormerIdentity> {
-    let file = MemberFile::load(dir).ok()??;
+    let file = MemberFile::load(dir).ok()?.filter(|file| has_recorded_key(dir, file))?;
     let StoredKeys { ca, given } = pki::load(dir, file.witness).ok()??;
     let made = || {
         let (subject, key_pem) = (pki::member_subject(file.id), pki::server_key(dir).ok()?);
@@ -399,6 +399,14 @@ fn former(dir: &Path) -> Option<FormerIdentity> {
     };
     let identity = given.map_or_else(made, |given| Some(given.identity))?;
     Some(FormerIdentity { ca_pem: ca.cert_pem().to_owned(), identity })
+}
+
+/// Whether the member still has the key that the others know it by.
+fn has_recorded_key(dir: &Path, file: &MemberFile) -> bool {
+    let recorded = file.members.iter().find(|member| member.id == file.id).and_then(|member| member.key_id.as_ref());
+    // A missing file yields a new key, which is not saved.
+    let own = || KeyId::of_private_key(&pki::founding_key(dir).ok()?).ok();
+    recorded.is_none_or(|recorded| own().as_ref() == Some(recorded))
 }
 
 fn place(dir: &Path, why: String) -> ServerError {
@@ -447,6 +455,10 @@ async fn open_again(
         Err(ServerError::Pki(error)) => return Err(gone(format!("its `pki` cannot be read: {}", Chain(&error)))),
         Err(error) => return Err(error),
     };
+    // A single member records its new key by itself. Others would refuse its links for ever.
+    if file.members.len() > 1 && !has_recorded_key(dir, &file) {
+        return Err(gone("its `pki/server.key` is missing or was replaced".to_owned()));
+    }
     if !file.fresh && !has_store(dir) {
         // It would vote again on what it had forgotten.
         return Err(gone("its `store` is missing".to_owned()));

@@ -1,7 +1,7 @@
 //! Identities belong to keys: joining, renewal and revocation.
 
 use crate::rig::{admin, anywhere, dial, request, start, until, with_certificate, with_token};
-use crate::trio::{PATIENCE, Trio, acknowledged, answered, config, join, roles, shows};
+use crate::trio::{PATIENCE, Trio, acknowledged, answered, config, join, roles, shows, start_patiently};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use dhow_client::{Client, ClientError};
 use dhow_pki::token::{JoinToken, NODE_NAME, SINGLE_USE};
 use dhow_pki::{Ca, Identity, San, Subject, Usage};
 use dhow_quic::{Connection, Endpoint, StreamHeader, Tls};
-use dhow_server::{AuthenticationConfig, Config, Server};
+use dhow_server::{AuthenticationConfig, Config, Server, ServerError};
 use dhow_types::Time;
 use futures_util::FutureExt;
 use http::{Method, Request};
@@ -269,6 +269,48 @@ async fn a_removed_witness_is_neither_served_nor_heard() {
     announce_removal(trio.server(1), &own, cluster, 3).await;
     assert!(is_unmoved("after").await, "a removed member is not heard");
     trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_witness_loses_its_kubeconfig_and_a_member_without_its_key_is_lost() {
+    let dirs: Vec<_> = (0..4).map(|_| tempfile::tempdir().unwrap()).collect();
+    let first = Server::start(config(dirs[0].path(), "m1", anywhere())).await.unwrap();
+    let second = join(&first, dirs[1].path(), "m2", false).await.unwrap();
+    let witness = join(&first, dirs[2].path(), "m3", true).await.unwrap();
+    let old_admin = witness.admin_identity().clone();
+    let mut trio = Trio { servers: vec![Some(first), Some(second), Some(witness)], dirs };
+    trio.until(0, "all vote", |list| roles(list).iter().filter(|role| *role != "learner").count() == 3).await;
+    trio.servers[2].take().unwrap().stop().await;
+    acknowledged(trio.server(0), "without-the-witness").await;
+    trio.servers[2] = Some(join(trio.server(0), trio.dirs[3].path(), "m3", true).await.unwrap());
+    acknowledged(trio.server(0), "replaced").await;
+    assert_eq!(status_for(trio.server(0), &old_admin, "/version").await, 401);
+    assert_eq!(status_for(trio.server(0), trio.server(2).admin_identity(), "/version").await, 200);
+
+    let (dir, bind) = (trio.dirs[1].path().to_owned(), trio.server(1).local_addr());
+    trio.servers[1].take().unwrap().stop().await;
+    std::fs::remove_file(dir.join("pki/server.key")).unwrap();
+    let lost = start_patiently(config(&dir, "m2", bind)).await.err().unwrap();
+    let ServerError::Lost { rebuild, .. } = &lost else { panic!("{lost}") };
+    assert!(lost.to_string().contains("server.key") && !rebuild.has_certificate, "{lost}");
+    trio.stop().await;
+}
+
+#[tokio::test]
+async fn no_definition_exposes_the_records_of_the_control_nodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let admin = admin(&server);
+    for plural in ["certificates", "claims", "clusters", "images", "members", "nodekeys", "revokedkeys", "things"] {
+        let version =
+            json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+        let definition = json!({"metadata": {"name": format!("{plural}.dhow.dev")}, "spec": {"group": "dhow.dev",
+            "scope": "Cluster", "names": {"plural": plural, "kind": "Thing"}, "versions": [version]}});
+        let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+        let (code, answer) = request(&admin, Method::POST, path, Some(definition)).await;
+        assert_eq!(code, if plural == "things" { 201 } else { 403 }, "{answer}");
+    }
+    server.stop().await;
 }
 
 #[tokio::test]

@@ -60,6 +60,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: WORKLOADS, admit: pod_security::admit_workload, ..NOTHING },
     Plugin { resources: &["namespaces"], admit: pod_security::admit_namespace, ..NOTHING },
     Plugin { resources: ROLES, admit: grant, ..NOTHING },
+    Plugin { resources: &[DEFINITIONS], admit: refuse_reserved_resource, ..NOTHING },
     Plugin {
         resources: &[crate::access::certificates::REQUESTS],
         default: approval::set_requester,
@@ -122,6 +123,27 @@ const ROLES: &[&str] = &[
     "rolebindings.rbac.authorization.k8s.io",
     "roles.rbac.authorization.k8s.io",
 ];
+
+/// The resources of the control nodes' own records, which include the CA's key.
+const RESERVED_RESOURCES: [&str; 7] = [
+    crate::authorize::MEMBERS,
+    crate::keys::NODE_KEYS,
+    crate::keys::REVOKED_KEYS,
+    super::claims::CLAIMS,
+    "certificates.dhow.dev",
+    "clusters.dhow.dev",
+    "images.dhow.dev",
+];
+
+/// A definition with such a name would serve those records as its objects, and delete them when it is deleted.
+fn refuse_reserved_resource(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+    let name = dhow_api::meta::name(tree);
+    if attributes.is_create() && RESERVED_RESOURCES.contains(&name) {
+        let why = "the name is reserved for the cluster's own records: choose another group";
+        return Err(ApiError::refused(DEFINITIONS, name, why));
+    }
+    Ok(Vec::new())
+}
 
 /// Refuses to give away what the user does not have.
 fn grant(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
