@@ -62,6 +62,9 @@ pub(crate) enum DiskError {
         "the data of PersistentVolume `{0}` is missing on this node; restore its directory, or start empty with `kubectl annotate pv {0} {CREATED_ANNOTATION}-`"
     )]
     Lost(String),
+    /// The directory of a local volume has gone missing since the Pod was set up.
+    #[error("the data of PersistentVolume `{0}` is missing on this node; restore its directory, or delete the Pod")]
+    Vanished(String),
     /// Nothing is there to be mounted.
     #[error("the subPath `{0}` does not exist in the volume, and is not created for a read-only mount")]
     NoSubPath(String),

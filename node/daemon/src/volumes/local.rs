@@ -1,6 +1,7 @@
 //! Creates the directories of local volumes and reports that, so that a directory that goes missing is not replaced by an
 //! empty one.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -18,6 +19,15 @@ pub(super) fn create(dir: &Path) -> Result<(), DiskError> {
     fs::create_dir_all(dir).map_err(DiskError::Io)?;
     open_to_all(dir)?;
     dir.ancestors().skip(1).take(2).try_for_each(dhow_files::sync_directory).map_err(DiskError::Io)
+}
+
+/// The names of the local PersistentVolumes, by their names in the Pod.
+pub(super) fn volumes(plans: &[VolumePlan]) -> BTreeMap<String, String> {
+    let names = |plan: &VolumePlan| match &plan.content {
+        VolumeContent::Local { volume, .. } => Some((plan.name.clone(), volume.clone())),
+        _ => None,
+    };
+    plans.iter().filter_map(names).collect()
 }
 
 /// The names of the local PersistentVolumes whose creation has not been reported.

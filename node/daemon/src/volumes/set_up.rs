@@ -28,6 +28,8 @@ pub(crate) struct PodVolumes {
     pub(crate) places: BTreeMap<String, VolumeDir>,
     /// The images whose files are among them.
     pub(crate) images: Vec<Image>,
+    /// The PersistentVolume of each local volume, by its name in the pod.
+    local: BTreeMap<String, String>,
     /// Whether it has files that were made when a program looked for them.
     late_files: AtomicBool,
     /// What removes the pod's files, once that has begun: then none is replaced any more. Held while they are replaced, and
@@ -37,7 +39,13 @@ pub(crate) struct PodVolumes {
 
 impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
     fn from(places: BTreeMap<String, VolumeDir>) -> Self {
-        Self { places, images: Vec::new(), late_files: AtomicBool::new(false), removal: Mutex::default() }
+        Self {
+            places,
+            images: Vec::new(),
+            local: BTreeMap::new(),
+            late_files: AtomicBool::new(false),
+            removal: Mutex::default(),
+        }
     }
 }
 
@@ -78,7 +86,12 @@ impl PodVolumes {
         let place = self.places.get(name).ok_or_else(|| format!("volume \"{name}\" is not set up"))?;
         // Else half of a part might be gone before the container has it. For others nobody waits: a disk may hang.
         let _unchanged = plan.frozen.then(|| self.lock());
-        mount(place, plan, private).map_err(|err| format!("mounting volume \"{name}\": {}", Chain(&err)))
+        let mounted = match self.local.get(name) {
+            // `mount` would create it, empty.
+            Some(volume) if !place.root.exists() => Err(DiskError::Vanished(volume.clone())),
+            _ => mount(place, plan, private),
+        };
+        mounted.map_err(|err| format!("mounting volume \"{name}\": {}", Chain(&err)))
     }
 
     /// Removes the pod's files when nobody replaces them, and lets nobody do it from now on. Blocks.
@@ -116,7 +129,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         }
     }
     let node = Disk { layout: shared.layout.clone(), host_paths: shared.host_paths.clone() };
-    let (uid, unreported) = (uid.clone(), local::unreported(&plans));
+    let (uid, unreported, local) = (uid.clone(), local::unreported(&plans), local::volumes(&plans));
     let volumes = on_disk(shared, move || {
         let prepare = |VolumePlan { name, content }: VolumePlan| {
             let place = match images.get(&name) {
@@ -126,7 +139,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
             Ok((name, place))
         };
         let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
-        Ok(PodVolumes { images: images.into_values().map(|(image, _)| image).collect(), ..places.into() })
+        Ok(PodVolumes { images: images.into_values().map(|(image, _)| image).collect(), local, ..places.into() })
     })
     .await?;
     for volume in unreported {
@@ -301,6 +314,29 @@ mod tests {
             assert_eq!(fs::metadata(place.path()).unwrap().permissions().mode() & 0o777, 0o777, "{in_memory}");
         }
         layout.free_memory(&uid);
+    }
+
+    #[test]
+    fn a_local_volume_that_vanishes_is_not_created_again_for_a_container() {
+        let dir = tempfile::tempdir().unwrap();
+        let (layout, uid) = (Layout::new(dir.path()), Uid::new("u1"));
+        let disk = Disk { layout: layout.clone(), host_paths: HostPaths::default() };
+        let content = VolumeContent::Local { handle: "pvc-1".to_owned(), volume: "pv".to_owned(), was_created: false };
+        let place = disk.prepare(&uid, "v", &content).unwrap();
+        let local = local::volumes(&[VolumePlan { name: "v".to_owned(), content }]);
+        let volumes = PodVolumes { local, ..BTreeMap::from([("v".to_owned(), place.clone())]).into() };
+        let plan = MountPlan {
+            volume: "v".to_owned(),
+            sub_path: String::new(),
+            guest: "/v".to_owned(),
+            read_only: false,
+            frozen: false,
+        };
+        let private = layout.private(&uid, "c", 0).unwrap();
+        assert!(volumes.mount(&plan, &private).is_ok());
+        fs::remove_dir(&place.root).unwrap();
+        let error = volumes.mount(&plan, &private).err().unwrap();
+        assert!(error.contains("`pv` is missing on this node") && !place.root.exists(), "{error}");
     }
 
     #[test]
