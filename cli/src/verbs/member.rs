@@ -51,9 +51,11 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         }
         Action::Add { name, witness } => add(&session, &name, witness).await?,
         Action::Remove(Member { name }) => {
-            session.client.delete(&format!("{MEMBERS}/{}", escape(&name)), None).await?;
+            let removed = session.client.delete(&format!("{MEMBERS}/{}", escape(&name)), None).await?;
             output::line(format!("member \"{name}\" removed"));
-            output::note("delete its data directory: unless it was a witness, that still holds the CA's key");
+            if removed["revokedKubeconfig"] != true {
+                output::note("delete its data directory: that still gives full access to the cluster");
+            }
         }
         Action::Promote(Member { name }) => {
             session.client.json(Method::POST, &format!("{MEMBERS}/{}/promote", escape(&name)), None).await?;

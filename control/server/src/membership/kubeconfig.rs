@@ -50,7 +50,7 @@ pub(crate) fn start(
 async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, sender: watch::Sender<String>) {
     certs::record(&membership.store, &admin.cert_pem, &membership.member.name).await;
     // A witness cannot write, and one that joined under an earlier release has no record of this key, which its removal
-    // needs. The member that renews the certificate writes the record.
+    // needs. The member that renews the certificate writes the record, once that member is upgraded.
     let mut is_recorded = !membership.member.witness;
     let mut backoff = RECORD_RETRY;
     let mut members = membership.members.subscribe();
@@ -67,10 +67,10 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
         let (None | Some(Ok(Err(_)))) = woken else {
             if !is_recorded || is_due(&admin) {
                 match renewed(&membership, &admin).await {
-                    Ok(fresh) => {
+                    Ok(witness::Renewed { identity: fresh, is_recorded: was_recorded }) => {
                         info!("renewed the administrator's certificate");
                         certs::record(&membership.store, &fresh.cert_pem, &membership.member.name).await;
-                        (admin, is_recorded) = (fresh, true);
+                        (admin, is_recorded) = (fresh, was_recorded);
                     }
                     Err(error) => warn!(
                         error = %Chain(&error), "renewing the administrator's certificate failed; retrying"
@@ -83,9 +83,12 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
     }
 }
 
-async fn renewed(membership: &Membership, admin: &Identity) -> Result<Identity, ServerError> {
+async fn renewed(membership: &Membership, admin: &Identity) -> Result<witness::Renewed, ServerError> {
     match membership.certs.ca.key_pem() {
-        Some(_) => Ok(membership.certs.issue(&pki::admin_subject(), &[], Usage::Client)?),
+        Some(_) => {
+            let identity = membership.certs.issue(&pki::admin_subject(), &[], Usage::Client)?;
+            Ok(witness::Renewed { identity, is_recorded: true })
+        }
         None => witness::renew_admin(membership, admin).await,
     }
 }

@@ -418,6 +418,7 @@ async fn remove(membership: &Membership, name: &str) -> Result<ApiResponse, ApiE
     if is_in(&status.members.voters) || is_in(&status.members.learners) {
         membership.store.replica.change_members(vec![MemberChange::Remove(member.id)]).await.map_err(unavailable)?;
     }
+    let is_revoked = member.witness && certs::admin_key_of(&membership.store.replica.state(), &member.name).is_some();
     let ops = forgetting(membership, &member);
     if !ops.is_empty() {
         // The member keeps its access until this succeeds, so a failure is the caller's to retry.
@@ -425,7 +426,8 @@ async fn remove(membership: &Membership, name: &str) -> Result<ApiResponse, ApiE
     }
     admit::delete_used_tokens(membership, member.id).await;
     info!(member = member.id, name = member.name, "removed a control node");
-    Ok(response::tree(200, &json!({"id": member.id, "name": member.name}), Style::PLAIN))
+    let answer = json!({"id": member.id, "name": member.name, "revokedKubeconfig": is_revoked});
+    Ok(response::tree(200, &answer, Style::PLAIN))
 }
 
 /// Refuses what would leave the cluster without a majority that is there.

@@ -118,5 +118,7 @@ pub(crate) async fn renew(
     };
     info!(user = user.name, "renewed a certificate");
     record(&membership.store, &certificate, &holder).await;
-    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.ca_pem()}), Style::PLAIN))
+    // A witness repeats its request until the response names the key.
+    let answer = json!({"certificate": certificate, "ca": membership.ca_pem(), "key": shown.key});
+    Ok(response::tree(200, &answer, Style::PLAIN))
 }

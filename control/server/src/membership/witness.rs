@@ -22,17 +22,24 @@ use std::time::Duration;
 /// How long another control node may take to answer before the next one is asked.
 const ASK: Duration = Duration::from_secs(5);
 
+/// A renewed certificate.
+pub(crate) struct Renewed {
+    pub(crate) identity: Identity,
+    /// Whether its issuer records keys. Earlier releases do not.
+    pub(crate) is_recorded: bool,
+}
+
 /// This member's own certificate, fresh and kept.
 pub(crate) async fn renew_own(membership: &Membership) -> Result<Identity, ServerError> {
-    let identity = renewed(membership, membership.certs.identity()).await?;
+    let Renewed { identity, .. } = renewed(membership, membership.certs.identity()).await?;
     keep(membership, |given| given.identity = identity.clone())?;
     Ok(identity)
 }
 
 /// The administrator's, fresh and kept. It is asked for by itself: this member's own certificate gives no right to it.
-pub(crate) async fn renew_admin(membership: &Membership, admin: &Identity) -> Result<Identity, ServerError> {
+pub(crate) async fn renew_admin(membership: &Membership, admin: &Identity) -> Result<Renewed, ServerError> {
     let admin = renewed(membership, admin.clone()).await?;
-    keep(membership, |given| given.admin = given.admin.as_ref().map(|_| admin.clone()))?;
+    keep(membership, |given| given.admin = given.admin.as_ref().map(|_| admin.identity.clone()))?;
     Ok(admin)
 }
 
@@ -49,7 +56,7 @@ pub(crate) fn holder_of(request: &Tree) -> &str {
 }
 
 /// Asks one full member after the other for a fresh certificate of the same key.
-async fn renewed(membership: &Membership, identity: Identity) -> Result<Identity, ServerError> {
+async fn renewed(membership: &Membership, identity: Identity) -> Result<Renewed, ServerError> {
     let refused = |why: String| ServerError::Refused(why);
     let csr = dhow_pki::csr_for(&identity.key_pem, "")?;
     let request = Bytes::from(json!({"csr": csr, "holder": membership.member.name}).to_string());
@@ -69,7 +76,8 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Identity
             Ok(Ok(answer)) => {
                 let cert_pem = meta::text(&answer, "certificate").to_owned();
                 dhow_pki::certificate_info_pem(&cert_pem)?;
-                return Ok(Identity { cert_pem, key_pem: identity.key_pem });
+                let is_recorded = answer["key"].is_string();
+                return Ok(Renewed { identity: Identity { cert_pem, key_pem: identity.key_pem }, is_recorded });
             }
             Ok(Err(error)) => last = format!("`{}` rejected the request: {}", member.name, Chain(&error)),
             Err(_) => last = format!("`{}` did not respond", member.name),
