@@ -7,8 +7,6 @@
 use std::marker::PhantomData;
 use std::mem::MaybeUninit;
 
-use unsafe_libyaml as sys;
-
 /// Maximum nesting of `[` and `{`. The parser refuses deeper documents anyway.
 const DEPTH_MAX: usize = 128;
 /// Maximum number of tokens, each of which costs the parser about 100 bytes. A map entry has four or five, so the largest
@@ -30,12 +28,20 @@ pub(super) fn check(body: &[u8]) -> Result<(), String> {
                 return Err(format!("the document has more than {TOKENS_MAX} tokens; make it smaller, or send JSON"));
             }
             // Its prefix is copied for every tag that uses it.
-            sys::YAML_TAG_DIRECTIVE_TOKEN => return Err(format!("line {line}: %TAG directives are not supported")),
-            sys::YAML_FLOW_SEQUENCE_START_TOKEN | sys::YAML_FLOW_MAPPING_START_TOKEN if depth == DEPTH_MAX => {
+            unsafe_libyaml::YAML_TAG_DIRECTIVE_TOKEN => {
+                return Err(format!("line {line}: %TAG directives are not supported"));
+            }
+            unsafe_libyaml::YAML_FLOW_SEQUENCE_START_TOKEN | unsafe_libyaml::YAML_FLOW_MAPPING_START_TOKEN
+                if depth == DEPTH_MAX =>
+            {
                 return Err(format!("line {line}: the document is nested more than {DEPTH_MAX} levels deep"));
             }
-            sys::YAML_FLOW_SEQUENCE_START_TOKEN | sys::YAML_FLOW_MAPPING_START_TOKEN => depth += 1,
-            sys::YAML_FLOW_SEQUENCE_END_TOKEN | sys::YAML_FLOW_MAPPING_END_TOKEN => depth = depth.saturating_sub(1),
+            unsafe_libyaml::YAML_FLOW_SEQUENCE_START_TOKEN | unsafe_libyaml::YAML_FLOW_MAPPING_START_TOKEN => {
+                depth += 1
+            }
+            unsafe_libyaml::YAML_FLOW_SEQUENCE_END_TOKEN | unsafe_libyaml::YAML_FLOW_MAPPING_END_TOKEN => {
+                depth = depth.saturating_sub(1)
+            }
             _ => {}
         }
     }
@@ -45,39 +51,43 @@ pub(super) fn check(body: &[u8]) -> Result<(), String> {
 /// Yields the type and line of each token, up to the end of the text or its first syntax error.
 struct Scanner<'a> {
     /// From `Box::into_raw`. The parser holds a pointer to itself, so it is never moved or borrowed.
-    parser: *mut sys::yaml_parser_t,
+    parser: *mut unsafe_libyaml::yaml_parser_t,
     text: PhantomData<&'a [u8]>,
 }
 
 impl<'a> Scanner<'a> {
     fn new(text: &'a [u8]) -> Self {
-        let parser = Box::into_raw(Box::<sys::yaml_parser_t>::new_uninit()).cast::<sys::yaml_parser_t>();
+        let parser =
+            Box::into_raw(Box::<unsafe_libyaml::yaml_parser_t>::new_uninit()).cast::<unsafe_libyaml::yaml_parser_t>();
         // SAFETY: `parser` is valid for writes and is initialized by the first call. The text outlives the scanner.
         unsafe {
-            assert!(sys::yaml_parser_initialize(parser).ok, "initialization only allocates, which aborts on failure");
-            sys::yaml_parser_set_encoding(parser, sys::YAML_UTF8_ENCODING);
-            sys::yaml_parser_set_input_string(parser, text.as_ptr(), text.len() as u64);
+            assert!(
+                unsafe_libyaml::yaml_parser_initialize(parser).ok,
+                "initialization only allocates, which aborts on failure"
+            );
+            unsafe_libyaml::yaml_parser_set_encoding(parser, unsafe_libyaml::YAML_UTF8_ENCODING);
+            unsafe_libyaml::yaml_parser_set_input_string(parser, text.as_ptr(), text.len() as u64);
         }
         Self { parser, text: PhantomData }
     }
 }
 
 impl Iterator for Scanner<'_> {
-    type Item = (sys::yaml_token_type_t, u64);
+    type Item = (unsafe_libyaml::yaml_token_type_t, u64);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut token = MaybeUninit::<sys::yaml_token_t>::uninit();
+        let mut token = MaybeUninit::<unsafe_libyaml::yaml_token_t>::uninit();
         let token = token.as_mut_ptr();
         // SAFETY: the parser is initialized. A successful scan initializes the token, which is deleted once.
         let found = unsafe {
-            if !sys::yaml_parser_scan(self.parser, token).ok {
+            if !unsafe_libyaml::yaml_parser_scan(self.parser, token).ok {
                 return None;
             }
             let found = ((*token).type_, (*token).start_mark.line + 1);
-            sys::yaml_token_delete(token);
+            unsafe_libyaml::yaml_token_delete(token);
             found
         };
-        (found.0 != sys::YAML_NO_TOKEN).then_some(found)
+        (found.0 != unsafe_libyaml::YAML_NO_TOKEN).then_some(found)
     }
 }
 
@@ -85,8 +95,8 @@ impl Drop for Scanner<'_> {
     fn drop(&mut self) {
         // SAFETY: `new` allocated and initialized the parser, and nothing uses it after this.
         unsafe {
-            sys::yaml_parser_delete(self.parser);
-            drop(Box::from_raw(self.parser.cast::<MaybeUninit<sys::yaml_parser_t>>()));
+            unsafe_libyaml::yaml_parser_delete(self.parser);
+            drop(Box::from_raw(self.parser.cast::<MaybeUninit<unsafe_libyaml::yaml_parser_t>>()));
         }
     }
 }

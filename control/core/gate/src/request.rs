@@ -103,6 +103,7 @@ impl ResourceRequest {
 
 /// What is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 pub enum Target {
     /// An API object or collection.
     Resource(ResourceRequest),

@@ -29,7 +29,7 @@ pub(crate) async fn mark_created(
     let node = user.node().ok_or_else(|| ApiError::forbidden_path(&user.name, "post", VOLUMES_PATH))?;
     let report: Report = serde_json::from_slice(&read_body(body).await?)
         .map_err(|error| ApiError::bad_request(format!("error decoding the volume's report: {error}")))?;
-    let kind: &Kind = &Kinds::built_in().by_kind("v1", "PersistentVolume").expect("the kind is built in");
+    let kind: &Kind = Kinds::built_in().by_kind("v1", "PersistentVolume").expect("the kind is built in");
     let name = Name { namespace: "", name: &report.name };
     let written = admission.write(kind, false, |ctx| {
         let volume = ctx.view.get(&plan::key_of(kind, name)).map(|volume| volume.tree());
