@@ -343,7 +343,7 @@ async fn a_blob_is_served_only_under_a_repository_that_has_it() {
         ("DELETE", &foreign, "", 404),
         ("GET", &format!("/v2/b/x/blobs/{image}"), "", 404),
         ("GET", &format!("/v2/b/x/manifests/{image}"), "", 404),
-        // Whoever has the content can upload it, and delete it again without harm to the others.
+        // A client that has the content can upload it, and delete it again without harm to the others.
         ("POST", &format!("/v2/b/x/blobs/uploads/?digest={layer}"), "private", 201),
         ("GET", &foreign, "", 200),
         ("DELETE", &foreign, "", 202),

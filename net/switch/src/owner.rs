@@ -1,4 +1,4 @@
-//! Finds the namespace behind an endpoint address, which whoever writes an EndpointSlice can choose freely.
+//! Finds the namespace behind an endpoint address, which the author of an EndpointSlice can choose freely.
 
 use crate::switch::Switch;
 use dhow_mesh::Proto;

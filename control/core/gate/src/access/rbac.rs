@@ -182,7 +182,7 @@ pub(crate) fn check_grant(
             // Nobody knows what a role will allow that is not there yet.
             let found = role_key(reference, namespace).and_then(|key| Some((rules_of(&key, view)?, key)));
             let (rules, key) = found.ok_or_else(|| ApiError::not_found(&format!("{plural}.{GROUP}"), role))?;
-            // Whoever has the role may pass it on, however many custom resources have extended it.
+            // A user who has the role may pass it on, however many custom resources have extended it.
             let mut own = ["", namespace].into_iter().flat_map(|namespace| bindings_of(&policy, user, namespace));
             if !is_expired(user) && own.any(|binding| binding.role == key) {
                 return Ok(());
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn an_updated_policy_equals_one_that_is_read_anew() {
+    fn an_updated_policy_equals_one_that_is_read_from_scratch() {
         let (mut state, mut rng) = (world(), dhow_types::Rng::new(1));
         let mut policy = Policy::read(&state);
         for index in 100..600 {
@@ -403,9 +403,9 @@ mod tests {
             };
             state.apply(index, &Txn::one(op)).unwrap();
             policy.update(&state, &[key].into());
-            let anew = Policy::read(&state);
+            let fresh = Policy::read(&state);
             for namespace in ["", "a", "b"] {
-                assert!(policy.bindings_in(namespace).eq(anew.bindings_in(namespace)), "{index} {namespace}");
+                assert!(policy.bindings_in(namespace).eq(fresh.bindings_in(namespace)), "{index} {namespace}");
             }
         }
     }
