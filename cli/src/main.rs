@@ -9,6 +9,7 @@ mod clock;
 #[cfg(feature = "control")]
 mod cluster;
 mod command;
+mod escape;
 #[cfg(feature = "control")]
 mod kube;
 #[cfg(feature = "control")]

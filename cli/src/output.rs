@@ -2,7 +2,7 @@
 //!
 //! Other users write the objects that are shown, so all but [`write_all`] escape control characters.
 
-use dhow_cli_core::escape;
+use crate::escape;
 use dhow_client::{CertificateProblem, ClientError};
 use dhow_files::{Access, NewFile};
 use std::fs::File;

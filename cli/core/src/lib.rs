@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `words`, `selector`, `ports`, `hosts`, `images` | arguments: types and names, labels, ports, hosts, `CONTAINER=IMAGE` |
 //! | `columns`, `sort` | templates, tables and sorting for `get` |
-//! | `escape` | control characters in output |
 //! | `yaml` | YAML as `kubectl` reads and writes it |
 //! | `describe`, `members`, `usage` | output of `describe`, `member`, `status`, `certificate` and `top` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
@@ -16,7 +15,6 @@
 pub mod columns;
 pub mod copy;
 pub mod describe;
-pub mod escape;
 pub mod hosts;
 pub mod images;
 pub mod kubeconfig;

@@ -1,12 +1,12 @@
 //! Makes control characters visible, so that text from the cluster cannot send commands to a terminal.
 
 /// Escapes all control characters except line breaks and tabs.
-pub fn text(text: &str) -> String {
+pub(crate) fn text(text: &str) -> String {
     escape(text, &['\n', '\t'])
 }
 
 /// Escapes all control characters, so that the text stays in its row and column.
-pub fn cell(text: &str) -> String {
+pub(crate) fn cell(text: &str) -> String {
     escape(text, &[])
 }
 
