@@ -11,7 +11,7 @@ use crate::field::Path;
 /// The key under which `serde_json` hands out numbers whose text it keeps.
 const NUMBER_KEY: &str = "$serde_json::private::Number";
 
-/// How much a text may grow while it is read, beyond its own length. JSON never grows; YAML's aliases may
+/// Maximum growth of a text while it is read, beyond its own length. JSON never grows; YAML's aliases may
 /// repeat what they name, and the YAML reader bounds their number but not what they add up to. This is the size of
 /// the largest stored object.
 const GROWTH_MAX: usize = 3 << 19;

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::Subcommand;
 use serde_json::json;
 
-/// What to do with nodes.
+/// The subcommands of `dhow node`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(subcommand)]

@@ -5,7 +5,7 @@ use crate::tracer::VALUE_BYTES_MAX;
 
 /// Maximum size of a span's attributes, events and links. Those that do not fit are dropped and counted in the span.
 const DETAIL_BYTES_MAX: usize = 16 << 10;
-/// What each of them costs besides its text.
+/// The cost of each of them besides its text.
 const ITEM_BYTES: usize = 64;
 /// Attributes that say where a span is from. Only the node sets them.
 const RESERVED: [&str; 4] = ["k8s.", "service.name", "service.instance.", "otel.scope."];
@@ -29,7 +29,7 @@ pub struct ProgramSpan {
     pub end_ns: u64,
     /// Names, and values as JSON text.
     pub attributes: Vec<(String, String)>,
-    /// What happened during it.
+    /// The events during the span.
     pub events: Vec<SpanEvent>,
     /// Related spans.
     pub links: Vec<SpanLink>,
@@ -72,7 +72,7 @@ pub enum SpanStatus {
 /// A point in time within a span.
 #[derive(Clone, Debug)]
 pub struct SpanEvent {
-    /// What happened.
+    /// The name of the event.
     pub name: String,
     /// Nanoseconds since the Unix epoch.
     pub time_ns: u64,

@@ -72,7 +72,7 @@ pub(crate) struct Ended {
     pub(crate) work: Work,
 }
 
-/// What a span covers.
+/// The operation that a span covers.
 pub(crate) enum Work {
     /// A request that Dhow has served.
     Request { context: Context, parent: Option<u64>, begun_ns: u64, ended_ns: u64, name: String, status: u16 },

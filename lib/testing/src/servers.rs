@@ -87,7 +87,7 @@ impl Server {
         self.dir.join("ca/ca.crt")
     }
 
-    /// What the server has printed since it last started.
+    /// The server's output since it last started.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.dir.join("log")).unwrap_or_default()).into_owned()
     }

@@ -85,7 +85,7 @@ enum Party {
 /// Confirms that a node runs a Pod with the namespace, ServiceAccount and labels that it reports.
 pub type Verifier = Box<dyn Fn(&NodeName, &Arc<Workload>) -> BoxFuture<bool> + Send + Sync>;
 
-/// What another node has reported about one of its Pods.
+/// Another node's report about one of its Pods.
 #[derive(Clone)]
 struct Heard {
     /// `None` if the node reported nothing.

@@ -15,11 +15,11 @@ const MODULE_HEADER: &[u8] = b"\0asm\x01\0\0\0";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Part {
-    /// What error messages call it, such as "container `api`".
+    /// Its name in error messages, such as "container `api`".
     pub label: String,
     /// Its imports that other parts provide.
     pub links: Vec<Link>,
-    /// What it may use of the host.
+    /// Its access to the host.
     pub inherits: Inherits,
 }
 
@@ -40,7 +40,7 @@ pub struct Link {
 pub enum Inherits {
     /// Everything.
     All,
-    /// What these keys of a Spin manifest grant, such as `variables` or `allowed_outbound_hosts`.
+    /// The access that these keys of a Spin manifest grant, such as `variables` or `allowed_outbound_hosts`.
     Only(Vec<String>),
 }
 
@@ -51,7 +51,7 @@ pub struct Dependency<'a> {
     pub name: &'a str,
     /// The entry's `export`.
     pub export: Option<&'a str>,
-    /// What it may use of the host.
+    /// Its access to the host.
     pub inherits: Inherits,
     /// Its module or component.
     pub wasm: &'a [u8],

@@ -59,7 +59,7 @@ pub struct ContainerSpec {
     pub http_ports: Vec<u16>,
     /// How the instances of an HTTP container are used.
     pub http: HttpServing,
-    /// What the manifest says about its program, if that is a component of a Spin application.
+    /// The manifest's settings for its program, if that is a component of a Spin application.
     pub spin: Option<Arc<SpinComponent>>,
     /// The node's name.
     pub node: String,

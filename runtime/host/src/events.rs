@@ -38,7 +38,7 @@ pub struct Event {
     pub(crate) body: Bytes,
 }
 
-/// What a handler returned. The outer error is a trap.
+/// The result of a handler. The outer error is a trap.
 type Outcome = wasmtime::Result<Result<(), String>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

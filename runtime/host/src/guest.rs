@@ -75,9 +75,9 @@ pub struct Setup {
     pub stores: Option<PathBuf>,
     /// Who keeps the buckets that it mounts no volume for, if not the container.
     pub buckets: Option<Arc<dyn ClusterBuckets>>,
-    /// What the manifest says about the program, if it is a component of a Spin application.
+    /// The manifest's settings for the program, if it is a component of a Spin application.
     pub spin: Option<Arc<SpinComponent>>,
-    /// Where the host explains a failure to the container's user.
+    /// Receives the host's explanations of failures, for the container's user.
     pub notes: Notes,
     /// Receives the spans that its guests report.
     pub spans: dhow_spans::Tracer,
@@ -121,7 +121,7 @@ pub enum SetupError {
     Component {
         /// The component's name.
         id: String,
-        /// What is wrong.
+        /// The cause.
         problem: HostError,
     },
     /// The variables and allowed hosts of a Spin component exceed the container's memory.
@@ -150,7 +150,7 @@ pub struct Template {
     services: Arc<Services>,
 }
 
-/// What the host services of one container share.
+/// State that the host services of one container share.
 pub(crate) struct Services {
     pub(crate) dialer: Dialer,
     /// The variables of a Spin component.
@@ -378,7 +378,7 @@ pub struct Guest {
     pub(crate) shared: Option<Arc<Shared>>,
     pub(crate) stop: Arc<StopNotice>,
     pub(crate) services: Arc<Services>,
-    /// What host services keep for this instance.
+    /// State that host services keep for this instance.
     pub(crate) state: State,
     /// Created when the guest first uses `wasi:tls`.
     #[cfg(feature = "tls")]

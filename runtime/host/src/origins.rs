@@ -25,7 +25,7 @@ const FEATURES: &[(&str, bool, &[&str])] = &[
     ("variables", cfg!(feature = "variables"), &["fermyon:spin/variables", "fermyon:spin/config", "spin:variables/"]),
 ];
 
-/// What Spin 4.1 links besides WASI itself. Its SDKs for Python and JavaScript import these whether they use them or not.
+/// The interfaces that Spin 4.1 links besides WASI itself. Its SDKs for Python and JavaScript import these whether they use them or not.
 const LINKED_BY_SPIN: &[&str] = &[
     "fermyon:spin/config",
     "fermyon:spin/key-value",
@@ -117,7 +117,7 @@ pub(crate) fn is_linked_by_spin(import: &str) -> bool {
     LINKED_BY_SPIN.iter().any(|name| *name == import || is_compatible(name, import))
 }
 
-/// Where an import that the host lacks comes from, and what to do about it. `None` for an application's own name.
+/// The origin of an import that the host lacks, and an alternative. `None` for an application's own name.
 pub fn origin_of(import: &str) -> Option<String> {
     let matches = |prefixes: &[&str]| prefixes.iter().any(|prefix| import.starts_with(prefix));
     if let Some((feature, ..)) = FEATURES.iter().find(|(_, built, prefixes)| !built && matches(prefixes)) {

@@ -216,7 +216,7 @@ pub struct Defaults {
     pub working_dir: Option<String>,
     /// The public routes of a Spin component. Records from earlier releases have these and no `spin`.
     pub routes: Vec<String>,
-    /// What the manifest says about it, if it is a component of a Spin application.
+    /// The manifest's settings for it, if it is a component of a Spin application.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spin: Option<Arc<SpinComponent>>,
 }

@@ -30,7 +30,7 @@ const MANIFEST_NAME: &str = "spin.toml";
 /// A file up to this size is stored in the lock file instead of in a layer.
 const INLINE_BYTES_MAX: usize = 128;
 
-/// Why a Spin application cannot be packed.
+/// The reason that a Spin application cannot be packed.
 #[derive(Debug, thiserror::Error)]
 #[error("`{}`: {problem}", manifest.display())]
 pub struct SpinAppError {

@@ -16,10 +16,10 @@ pub const SELF_HOST: &str = "self.alt";
 const ENTRIES_MAX: usize = 1000;
 /// The longest entry that can be valid: a scheme, a DNS name and a port range, with room to spare.
 const ENTRY_BYTES_MAX: usize = 512;
-/// What a component of a version 1 manifest may reach if it has no `allowed_outbound_hosts`.
+/// The hosts that a component of a version 1 manifest may reach if it has no `allowed_outbound_hosts`.
 pub const VERSION_1_HOSTS: [&str; 3] = ["redis://*:*", "mysql://*:*", "postgres://*:*"];
 
-/// Why a list cannot be used.
+/// An invalid list.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
     /// An entry is malformed.
@@ -27,7 +27,7 @@ pub enum HostError {
     Invalid {
         /// The entry as it is written, without the values of its variables.
         entry: String,
-        /// What is wrong with it.
+        /// The reason that it is invalid.
         reason: &'static str,
     },
     /// The list exceeds the limit.

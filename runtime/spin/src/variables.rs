@@ -10,7 +10,7 @@ pub const VARIABLE_PREFIX: &str = "SPIN_VARIABLE_";
 /// container with more does not start.
 const VALUES_BYTES_MAX: usize = 1 << 20;
 
-/// Why a template cannot be filled.
+/// The reason that a template cannot be filled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VariableError {
     /// Required variables have no value.

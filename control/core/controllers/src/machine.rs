@@ -35,7 +35,7 @@ const AWAY_MS: u64 = 15_000;
 
 /// When a key whose reconciliation has panicked is tried again, unless a change wakes it.
 const PANIC_RETRY_MS: u64 = 30_000;
-/// What a panic is taken to cost, so that the queue gives the key its longest rest.
+/// The cost assumed for a panic, so that the queue gives the key its longest delay.
 const PANIC_COST_US: u64 = 1_000_000;
 
 /// The requester of a write.

@@ -9,7 +9,7 @@ pub const OBJECT_DEPTH_MAX: usize = 120;
 /// `serde_json` takes an object whose first key starts like this for one of its own types.
 const RESERVED_KEY: &[u8] = b"\"$serde_json::private::";
 
-/// Why an object must not be stored.
+/// The reason that an object must not be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
     /// It is nested more deeply than [`OBJECT_DEPTH_MAX`].

@@ -1,4 +1,4 @@
-//! What a node's certificate opens, on a running server.
+//! Tests the permissions of a node's certificate, on a running server.
 
 use crate::rig::{admin, nobody, node, request, start};
 use dhow_client::{Event, PatchType};

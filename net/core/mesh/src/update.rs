@@ -60,7 +60,7 @@ pub struct OutsideAddress {
     pub created: Arc<str>,
 }
 
-/// Who chose an address, in the order of precedence.
+/// The source of an address, in the order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AddressSource {
     /// A load balancer, in the Service's status.

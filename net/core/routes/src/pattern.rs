@@ -38,7 +38,7 @@ struct Inner {
     compiled: OnceLock<Option<Regex>>,
 }
 
-/// How much of a value a pattern has to match.
+/// The part of a value that a pattern has to match.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Extent {
     /// Its start, ignoring case, as ingress-nginx matches paths.

@@ -35,7 +35,7 @@ pub struct PodComponent<'a> {
     pub wasm: &'a [u8],
 }
 
-/// What a container runs instead of its image's program.
+/// The program that a container runs instead of its image's program.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PodProgram {
     /// Its component together with those that provide its imports.

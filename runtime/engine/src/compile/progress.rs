@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-/// What a program that is not ready yet is waiting for.
+/// The state of a program that is not ready yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompileStage {
     /// Other programs are compiled first.

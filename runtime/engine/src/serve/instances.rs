@@ -122,7 +122,7 @@ pub(crate) struct Instance {
     reserve: Option<OwnedSemaphorePermit>,
 }
 
-/// What a new instance needs.
+/// The resources that a new instance needs.
 struct Room {
     memory: MemoryMeter,
     place: InstanceSlot,
@@ -191,7 +191,7 @@ impl Instances {
         })
     }
 
-    /// What new instances are made of: optimized code as soon as it exists.
+    /// The code for new instances: optimized code as soon as it exists.
     fn pre(&self) -> &ProxyPre {
         match &self.code.current().inner.pre {
             Pre::Http(pre) => pre,

@@ -20,7 +20,7 @@ use crate::trap::{describe, should_dump_core, write_core_dump};
 
 /// How long a handler may run, as for an HTTP request. It is then terminated.
 const HANDLER_MAX: Duration = Duration::from_secs(600);
-/// What is logged of an error that a handler returns.
+/// Maximum logged length of an error that a handler returns.
 const ERROR_BYTES_MAX: usize = 4096;
 
 pub(super) struct Calls {

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use crate::VERB;
 use crate::rig::{Net, Rig, guests, memory_limit, spec, until};
 
-/// What makes a program large.
+/// Padding that makes a program large.
 const PADDING_BYTES: usize = 2 << 20;
 const EMPTY: &str = r#"(module (memory (export "memory") 1) (func (export "_start")))"#;
 

@@ -44,7 +44,7 @@ fn received(container: &Container, start: &str) -> usize {
     output(container).matches(&format!("got {start}")).count()
 }
 
-/// What both back ends must do. The environment of `base` selects one.
+/// Checks the behavior that both back ends share. The environment of `base` selects one.
 async fn check_delivery(net: &Net, base: ContainerSpec) {
     let env = |pairs| with_env(base.clone(), pairs);
     set_workload(net, 3, "worker");

@@ -101,7 +101,7 @@ impl Stores {
 
 #[cfg(feature = "keyvalue")]
 impl Stores {
-    /// Where the store of this name is: in the volume of that name, else in the default store.
+    /// The location of the store of this name: in the volume of that name, else in the default store.
     pub(crate) fn location(&self, name: &str) -> Option<StoreLocation> {
         self.volume(name).or_else(|| self.default())
     }

@@ -27,7 +27,7 @@ pub struct LocalCalls {
 pub struct LocalCall {
     /// The request, with a `Host` header and a [`CallOrigin`] among its extensions.
     pub request: Request<WasiBody>,
-    /// Where the response goes.
+    /// Receives the response.
     pub reply: oneshot::Sender<Response<WasiBody>>,
     /// To be held until the handler has ended.
     pub permit: OwnedSemaphorePermit,

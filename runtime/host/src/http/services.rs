@@ -1,4 +1,4 @@
-//! What host services need of a guest's outgoing HTTP.
+//! Gives host services access to a guest's outgoing HTTP.
 
 use super::{Outgoing, TRACE};
 

@@ -23,7 +23,7 @@ pub(crate) struct Descriptors {
     has_preopens: bool,
 }
 
-/// What a descriptor refers to.
+/// The target of a descriptor.
 pub(super) enum Entry {
     Input { stream: DynInputStream, is_terminal: bool },
     Output { stream: DynOutputStream, is_terminal: bool },

@@ -20,7 +20,7 @@ const BUFFERS_MAX: usize = 1024;
 /// Bytes that one call transfers, so that the result is a positive `ssize_t`. A larger call is a short read or write.
 const CALL_BYTES_MAX: u32 = i32::MAX as u32;
 
-/// Where in a file a transfer starts.
+/// The position in a file at which a transfer starts.
 #[derive(Clone, Copy)]
 pub(super) enum Start {
     /// At the descriptor's position, which advances.

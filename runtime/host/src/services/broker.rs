@@ -1,4 +1,4 @@
-//! What the clients for Redis, MQTT and NATS share: addresses, buffered connections and a memory budget.
+//! Shared parts of the clients for Redis, MQTT and NATS: addresses, buffered connections and a memory budget.
 
 mod link;
 
@@ -22,7 +22,7 @@ pub(crate) use link::define;
 /// Host memory that the broker calls of one program may hold together: their arguments and replies. Spin allows as much
 /// for one reply. A call that needs more fails.
 pub(crate) const BUDGET_BYTES: usize = 128 << 20;
-/// What a call or a queued message costs in addition to its data, so that their number is bounded too.
+/// The cost of a call or a queued message in addition to its data, so that their number is bounded too.
 const CALL_BYTES: usize = 2 << 10;
 /// Longer addresses are refused, because pools keep them.
 const ADDRESS_BYTES_MAX: usize = 16 << 10;

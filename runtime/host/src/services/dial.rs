@@ -18,7 +18,7 @@ use crate::tls::Trust;
 /// The time limit for a connection, and again for its TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why there is no connection.
+/// A failed connection attempt.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
     #[error("`{0}` is not in the component's `allowed_outbound_hosts`")]

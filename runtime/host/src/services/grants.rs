@@ -1,4 +1,4 @@
-//! What a Spin component may use, as its manifest declares it. Other programs may use everything.
+//! The permissions that a Spin component's manifest grants. Other programs may use everything.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

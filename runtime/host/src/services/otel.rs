@@ -30,7 +30,7 @@ const SPANS_PER_SECOND_MAX: u32 = 512;
 /// exported.
 const OPEN_SPANS_MAX: usize = 64;
 
-/// What a container's log says once about telemetry that is lost.
+/// The line that a container's log gets once about telemetry that is lost.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Loss {
     Metrics,

@@ -116,7 +116,7 @@ fn full_body(bytes: Bytes) -> WasiBody {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// Why a body was not read.
+/// The reason that a body was not read.
 enum Unread {
     TooLarge,
     Interrupted,

@@ -1,4 +1,4 @@
-//! What the PostgreSQL and MySQL clients share: sessions on pooled connections, results, limits and linking.
+//! Shared parts of the PostgreSQL and MySQL clients: sessions on pooled connections, results, limits and linking.
 //!
 //! A [`Backend`] speaks the protocol of one database. An [`Interface`] translates between a back end and the types of
 //! one WIT interface.
@@ -137,7 +137,7 @@ pub(crate) trait Interface: 'static {
     type Parameter: Lift + Send + Sync + 'static;
     type Column: Lower + Send + Sync + 'static;
     type Value: Lift + Lower + Unpin + Send + Sync + 'static;
-    /// What `execute` returns.
+    /// The result of `execute`.
     type Executed: Lower + Send + Sync + 'static;
 
     fn encode(parameter: Self::Parameter) -> Result<<Self::Backend as Backend>::Parameter, Error>;
@@ -213,7 +213,7 @@ impl Held {
     }
 }
 
-/// What a call needs from its guest, so that it can go on without access to the store.
+/// The state that a call needs from its guest, so that it can go on without access to the store.
 pub(crate) struct Caller {
     services: Arc<Services>,
     pub(crate) memory: Held,

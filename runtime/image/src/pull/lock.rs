@@ -96,13 +96,13 @@ struct Response {
     body: Option<String>,
 }
 
-/// Where a public route leads.
+/// The target of a public route.
 enum Target<'a> {
     Component(&'a str),
     Response(StaticResponse),
 }
 
-/// What the triggers say about the components.
+/// The components' settings that come from the triggers.
 #[derive(Default)]
 struct Triggered<'a> {
     components: BTreeMap<&'a str, SpinComponent>,

@@ -141,10 +141,10 @@ pub const RENEW_PATH: &str = "/dhow/v1/renew";
 /// Where agents tell how many of their pods are at once.
 pub const STATUSES_PATH: &str = "/dhow/v1/statuses";
 
-/// Where agents report that they have created the directory of a local volume.
+/// The path at which agents report that they have created the directory of a local volume.
 pub const VOLUMES_PATH: &str = "/dhow/v1/volumes";
 
-/// Where agents verify what another node claims about one of its Pods.
+/// The path at which agents verify what another node claims about one of its Pods.
 pub const WORKLOADS_PATH: &str = "/dhow/v1/workloads";
 
 /// Below it agents get programs compiled.

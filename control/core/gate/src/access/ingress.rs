@@ -17,7 +17,7 @@ const CLASSES: &str = "ingressclasses.networking.k8s.io";
 const HASHES: [&str; 11] =
     ["$apr1$", "$2a$", "$2b$", "$2x$", "$2y$", "{SHA}", "{PLAIN}", "$1$", "$5$", "$6$", "{SSHA}"];
 
-/// What a Secret's type and keys make it fit for.
+/// The uses that a Secret's type and keys allow.
 #[derive(Clone, Copy)]
 struct Fitness {
     key: bool,

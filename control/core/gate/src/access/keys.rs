@@ -161,7 +161,7 @@ mod tests {
         state.apply(state.revision().0 + 1, &Txn::one(op)).unwrap();
     }
 
-    /// Which of the keys 0 to 9 are current.
+    /// The current keys among 0 to 9.
     fn current(state: &State, holder: &Holder) -> Vec<usize> {
         let status = |number| Credential { holder: holder.clone(), key: key(number) }.status(state);
         (0..10).filter(|number| status(*number) == KeyStatus::Current).collect()

@@ -47,7 +47,7 @@ fn may_read_secret(node: &str, name: Name<'_>, secret: Option<&Object>, view: &d
     is_named(node, "secrets", name, view) || ingress::may_read(node, name, secret, view)
 }
 
-/// What a node claims about one of its Pods.
+/// A node's claim about one of its Pods.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkloadClaim {

@@ -32,7 +32,7 @@ struct Resource<'a> {
 
 /// The imports that have been declared so far.
 pub(super) struct Imports<'a> {
-    /// What the members expect of each import.
+    /// The members' requirements for each import.
     expected: BTreeMap<String, Vec<(&'a Types, &'a parsed::ComponentInstanceType)>>,
     resources: Vec<Resource<'a>>,
     /// The entry in `resources` for each resource that a member imports from the host.

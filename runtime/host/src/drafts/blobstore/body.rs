@@ -16,7 +16,7 @@ use crate::drafts::stores::Stores;
 
 /// The largest object that can be written. It is on the node's disk twice until it is finished.
 const OBJECT_BYTES_MAX: u64 = 4 << 30;
-/// How much a guest may write before it waits for the disk.
+/// Maximum bytes that a guest may write before it waits for the disk.
 pub(super) const WRITE_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Clone)]

@@ -27,7 +27,7 @@ use crate::guest::Guest;
 pub(super) const INTERFACES: &[&str] =
     &["wasmcloud:blobstore/blobstore@0.1.0", "wasmcloud:blobstore/container@0.1.0", "wasmcloud:blobstore/types@0.1.0"];
 
-/// How much of an object is read ahead of the guest.
+/// Maximum bytes of an object that are read ahead of the guest.
 const READ_BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(ComponentType, Lower)]

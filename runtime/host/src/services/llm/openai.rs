@@ -10,13 +10,13 @@ const URL: &str = "DHOW_LLM_URL";
 pub(super) const KEY: &str = "DHOW_LLM_API_KEY";
 const MODELS: &str = "DHOW_LLM_MODELS";
 
-/// What Spin uses if a program passes no parameters.
+/// Spin's defaults, used if a program passes no parameters.
 const MAX_TOKENS_DEFAULT: u32 = 100;
 const REPEAT_PENALTY_DEFAULT: f32 = 1.1;
-/// How much of an endpoint's error message is passed on.
+/// Maximum length of an endpoint's error message that is passed on.
 const MESSAGE_BYTES_MAX: usize = 1024;
 
-/// Where a container's calls go.
+/// The endpoint for a container's calls.
 pub(super) struct Endpoint {
     /// The URL that the API's paths are relative to, without a trailing slash.
     pub(super) base: String,

@@ -28,7 +28,7 @@ const UNACKNOWLEDGED_MAX: usize = 1024;
 /// Lines that wait to be written: own operations, and acknowledgments of the other end's. One more closes the link.
 const UNWRITTEN_MAX: usize = 2 * UNACKNOWLEDGED_MAX + 16;
 
-/// What the owner of a link handles.
+/// The input that the owner of a link handles.
 pub(super) enum Incoming {
     /// The JSON text of an `INFO` line.
     Info(String),

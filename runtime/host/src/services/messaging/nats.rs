@@ -38,7 +38,7 @@ pub(super) struct Connection {
 
 struct Publishing {
     connection: Connection,
-    /// Why the server refused the subscription to replies, if it did.
+    /// The reason that the server refused the subscription to replies, if it did.
     replies_refused: Option<String>,
 }
 

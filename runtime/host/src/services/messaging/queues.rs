@@ -1,4 +1,4 @@
-//! Where arriving messages wait: a subscriber's queue, and the inboxes of requests.
+//! Buffers for arriving messages: a subscriber's queue, and the inboxes of requests.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// The longest subject or group name. A line with two of them stays below the 4 KiB that NATS accepts by default.
 pub(super) const SUBJECT_BYTES_MAX: usize = 1024;
 
-/// What one container subscribes to.
+/// The subscriptions of one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Subscription {
     /// In a pattern, `*` stands for one token and a final `>` for one or more.

@@ -22,7 +22,7 @@ const EOF_BYTES_MAX: usize = 8;
 const IDENTITY: &str = "SELECT @@hostname, @@port, DATABASE() /*!80000 , CURRENT_ROLE() */ /*M! , CURRENT_ROLE() */";
 /// The length of the row of [`IDENTITY`].
 const IDENTITY_BYTES_MAX: usize = 8192;
-/// What the parser of `mysql_common` allocates for a named placeholder.
+/// The memory that the parser of `mysql_common` allocates for a named placeholder.
 const PLACEHOLDER_BYTES: usize = 72;
 
 pub(crate) struct Connection {

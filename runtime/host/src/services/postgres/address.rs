@@ -26,7 +26,7 @@ pub(crate) struct Address {
 pub(super) struct Server {
     /// The name in its certificate.
     pub(super) name: String,
-    /// What to connect to: the `hostaddr` if there is one, otherwise the name.
+    /// The host to connect to: the `hostaddr` if there is one, otherwise the name.
     pub(super) host: String,
     pub(super) port: u16,
 }

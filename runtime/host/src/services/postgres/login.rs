@@ -23,10 +23,10 @@ use crate::services::dial::{DialError, Dialer};
 use crate::services::sql::Error;
 use crate::services::sql::wire::Duplex;
 
-/// What a server may send during the login. PostgreSQL sends less than 1 KiB.
+/// Maximum bytes that a server may send during the login. PostgreSQL sends less than 1 KiB.
 const LOGIN_BYTES_MAX: u64 = 64 << 10;
 
-/// What is needed to cancel the statements of one connection.
+/// The data needed to cancel the statements of one connection.
 pub(super) struct Canceler {
     dialer: Dialer,
     address: Address,

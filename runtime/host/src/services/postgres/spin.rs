@@ -20,7 +20,7 @@ use crate::services::sql::{Caller, Error, Held, parse_address, rdbms};
 
 /// The size of the PEM text for `set-ca-root`. The bundle of Amazon RDS for all regions has 165 KB.
 const CA_BYTES_MAX: usize = 512 << 10;
-/// What a builder is charged besides its CAs. An address of the maximum length with many hosts needs about this much.
+/// The memory charged for a builder besides its CAs. An address of the maximum length with many hosts needs about this much.
 const BUILDER_BYTES: usize = 256 << 10;
 
 /// The resource `connection-builder`. Its constructor cannot fail, so an error is reported by `build`.

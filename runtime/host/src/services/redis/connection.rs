@@ -16,9 +16,9 @@ use crate::services::pool::{self, Exhausted};
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest status or error line of a reply.
 const LINE_BYTES_MAX: usize = 64 << 10;
-/// What an element of a reply costs in addition to its bytes: its decoded form, and its form for the guest.
+/// The cost of an element of a reply in addition to its bytes: its decoded form, and its form for the guest.
 const ELEMENT_BYTES: usize = 128;
-/// How deeply a reply's arrays may nest. The decoder is recursive, and runs on the guest's stack.
+/// Maximum nesting of a reply's arrays. The decoder is recursive, and runs on the guest's stack.
 const DEPTH_MAX: usize = 16;
 
 const SCHEMES: &[Scheme] = &[
@@ -149,7 +149,7 @@ impl Connection {
     }
 }
 
-/// What belongs to an element of a reply after its first line.
+/// The content of an element of a reply after its first line.
 struct Follows {
     bytes: usize,
     elements: usize,

@@ -18,7 +18,7 @@ use super::session::Running;
 use super::{Backend, Error, Held, Interface, within};
 use crate::guest::Guest;
 
-/// How far a stream is read ahead of the guest. A smaller result frees its connection for the next statement even if
+/// Maximum read-ahead of a stream. A smaller result frees its connection for the next statement even if
 /// the guest has not read it yet.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
@@ -30,7 +30,7 @@ pub(crate) struct Rows<I: Interface> {
     started: Instant,
 }
 
-/// What an async `query` returns: the columns, the rows, and how the statement ended.
+/// The result of an async `query`: the columns, the rows, and how the statement ended.
 pub(crate) type Streamed<I, E> =
     (Vec<<I as Interface>::Column>, StreamReader<Vec<<I as Interface>::Value>>, FutureReader<Result<(), E>>);
 

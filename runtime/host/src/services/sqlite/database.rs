@@ -109,7 +109,7 @@ impl Drop for Raw {
     }
 }
 
-/// What the latest statements did.
+/// The effects of the latest statements.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Effects {
     pub(super) changes: u64,

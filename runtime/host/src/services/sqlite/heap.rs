@@ -10,7 +10,7 @@ use rusqlite::ffi;
 use super::task::{Context, current};
 use crate::accounts::memory::Charge;
 
-/// What one connection may allocate, including sorts and temporary tables. Beyond it, the statement fails.
+/// Maximum memory of one connection, including sorts and temporary tables. Beyond it, the statement fails.
 const HEAP_BYTES_MAX: usize = 256 << 20;
 /// The stack depth beyond which allocations fail. This ends a recursion that SQLite's own limits miss.
 const DEPTH_BYTES_MAX: usize = 2 << 20;

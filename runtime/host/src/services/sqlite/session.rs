@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const TIMEOUT_VARIABLE: &str = "DHOW_SQLITE_TIMEOUT";
 
-/// What the instances of a container share.
+/// State that the instances of a container share.
 struct Databases {
     pool: Arc<Pool<Connection>>,
     stores: Arc<Stores>,

@@ -37,14 +37,14 @@ const STACK_BYTES: usize = 8 << 20;
 
 type Wait = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// What SQLite's callbacks know about the connection that they run for.
+/// The state of a connection that SQLite's callbacks use.
 pub(super) struct Context {
     pub(super) directory: Directory,
     pub(super) heap: Heap,
     pub(super) rules: Rules,
     /// An empty in-memory database with SQLite's original functions.
     pub(super) builtins: RefCell<Option<Raw>>,
-    /// Why a callback failed, which SQLite's error codes cannot express.
+    /// The reason that a callback failed, which SQLite's error codes cannot express.
     reason: Cell<Option<String>>,
     threads: Arc<Threads>,
     /// The current statement runs on `threads`.
@@ -113,7 +113,7 @@ impl Context {
         self.deadline.set(Instant::now() + self.timeout);
     }
 
-    /// How much of the coroutine's stack is in use.
+    /// The bytes of the coroutine's stack that are in use.
     pub(super) fn stack_depth(&self) -> usize {
         let here = 0u8;
         if self.yielder.get().is_null() { 0 } else { self.stack_base.saturating_sub((&raw const here).addr()) }

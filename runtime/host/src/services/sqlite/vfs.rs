@@ -18,7 +18,7 @@ use super::{Error, heap};
 
 pub(super) const NAME: &CStr = c"dhow";
 
-/// What SQLite allocates for an open file.
+/// The structure that SQLite allocates for an open file.
 #[repr(C)]
 struct Slot {
     methods: *const ffi::sqlite3_io_methods,

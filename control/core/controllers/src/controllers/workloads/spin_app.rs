@@ -38,7 +38,7 @@ const MESSAGE_BYTES_MAX: usize = 1024;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "spinapp-controller", wakes, reconcile };
 
-/// Why a spec is not in effect.
+/// The reason that a spec is not in effect.
 struct Refusal {
     reason: &'static str,
     message: String,

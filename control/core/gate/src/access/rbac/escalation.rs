@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 
 /// The budget of one search, in comparisons of short strings: about a tenth of a second. Beyond it the role is refused.
 const STEPS_MAX: usize = 5_000_000;
-/// What one full authorization counts for, besides reading the author's rules. It allows 1,000 of them at most.
+/// The cost of one full authorization, besides reading the author's rules. It allows 1,000 of them at most.
 const AUTHORIZE_STEPS: usize = 5_000;
-/// What finding a field of a rule counts for.
+/// The cost of looking up a field of a rule.
 const FIELD_STEPS: usize = 4;
 /// A comparison counts once more for each so many bytes.
 const STEP_BYTES: usize = 64;
@@ -26,7 +26,7 @@ const FIELDS: [&str; 5] = ["apiGroups", "nonResourceURLs", "resourceNames", "res
 /// The search exceeded its budget.
 pub(super) struct TooLarge;
 
-/// Why a search ends early.
+/// The reason that a search ends early.
 enum Stop {
     Enough,
     TooLarge,
