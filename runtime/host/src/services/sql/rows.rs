@@ -87,6 +87,7 @@ impl<I: Interface> Rows<I> {
         E: From<Error> + Lift + Lower + Send + Sync + 'static,
     {
         let columns = self.columns();
+        // Limited in bytes instead of rows: `pump` waits while `READ_AHEAD_BYTES` are queued.
         let (sender, receiver) = mpsc::unbounded_channel();
         let ((first_sender, first), (end_sender, end)) = (oneshot::channel(), oneshot::channel());
         let mut pump = Box::pin(async move {
