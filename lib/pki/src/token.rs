@@ -4,7 +4,8 @@
 //! secret. The ID and secret are a Kubernetes bootstrap token
 //! (<https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/>), stored in the cluster as a Secret.
 
-use crate::{PkiError, certificate_sha256_hex};
+use crate::ca::first_certificate;
+use crate::{PkiError, certificate_pem, certificate_sha256_hex};
 use std::fmt;
 use std::str::FromStr;
 
@@ -52,6 +53,13 @@ impl JoinToken {
     /// Whether `ca_pem` is the CA that this token was made for.
     pub fn accepts(&self, ca_pem: &str) -> Result<bool, PkiError> {
         Ok(certificate_sha256_hex(ca_pem)? == self.ca_sha256_hex)
+    }
+
+    /// The pinned certificate, if it is the first of an unauthenticated bundle. The hash does not cover the others, so they
+    /// must not be trusted.
+    pub fn pinned(&self, bundle_pem: &str) -> Result<Option<String>, PkiError> {
+        let first = first_certificate(bundle_pem)?;
+        Ok(self.accepts(bundle_pem)?.then(|| certificate_pem(&first)))
     }
 
     /// What the node sends as its bearer token: `<id>.<secret>`.
@@ -117,6 +125,15 @@ mod tests {
         assert_eq!(token.to_string().parse(), Ok(token.clone()));
         assert!(token.accepts(ca.cert_pem()).unwrap());
         assert!(!token.accepts(other.cert_pem()).unwrap());
+    }
+
+    #[test]
+    fn only_the_pinned_certificate_of_a_bundle_is_trusted() {
+        let [ca, other] = ["dhow", "other"].map(|name| Ca::create(name, Time::from_secs(1_780_000_000)).unwrap());
+        let token = JoinToken::random(&certificate_sha256_hex(ca.cert_pem()).unwrap()).unwrap();
+        let pinned = token.pinned(&[ca.cert_pem(), other.cert_pem()].concat()).unwrap();
+        assert_eq!(pinned.as_deref(), Some(ca.cert_pem()));
+        assert_eq!(token.pinned(&[other.cert_pem(), ca.cert_pem()].concat()).unwrap(), None);
     }
 
     #[test]

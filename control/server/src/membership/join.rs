@@ -178,11 +178,9 @@ async fn ask(server: &str, credential: Credential, request: Bytes) -> Result<(Tr
     let (ca_pem, identity, token) = match &credential {
         Credential::Former(former) => (former.ca_pem.clone(), Some(former.identity.clone()), None),
         Credential::Token(token) => {
-            let ca_pem = dhow_client::bootstrap_get(server, "/cacerts").await.map_err(lost)?;
-            let ca_pem = String::from_utf8(ca_pem.to_vec()).map_err(|_| refused(OTHER_CA))?;
-            if !token.accepts(&ca_pem)? {
-                return Err(refused(OTHER_CA));
-            }
+            let bundle = dhow_client::bootstrap_get(server, "/cacerts").await.map_err(lost)?;
+            let bundle = String::from_utf8(bundle.to_vec()).map_err(|_| refused(OTHER_CA))?;
+            let ca_pem = token.pinned(&bundle)?.ok_or_else(|| refused(OTHER_CA))?;
             (ca_pem, None, Some(token.bearer()))
         }
     };

@@ -134,10 +134,8 @@ async fn ask(server: &str, token: &str, name: &str) -> Result<(Identity, String)
     let lost = |source| JoinError::Client { server: server.to_owned(), source };
     let ca = dhow_client::bootstrap_get(server, "/cacerts").await.map_err(lost)?;
     let wrong = || JoinError::WrongCluster { server: server.to_owned() };
-    let ca_pem = String::from_utf8(ca.to_vec()).map_err(|_| wrong())?;
-    if !token.accepts(&ca_pem)? {
-        return Err(wrong());
-    }
+    let bundle = String::from_utf8(ca.to_vec()).map_err(|_| wrong())?;
+    let ca_pem = token.pinned(&bundle)?.ok_or_else(wrong)?;
     let (csr, key_pem) = new_csr(&format!("system:node:{name}"))?;
     let client = Client::new(dhow_client::Config {
         server: server.to_owned(),
