@@ -50,11 +50,11 @@ fn fitness(secret: &Tree) -> Fitness {
     };
     match meta::text(secret, "type") {
         "kubernetes.io/tls" => Fitness { key: true, passwords: false },
-        "" | "Opaque" => Fitness {
+        built_in if built_in.contains("kubernetes.io/") => Fitness { key: false, passwords: false },
+        _ => Fitness {
             key: has("tls.crt") && has("tls.key"),
             passwords: has("auth") || meta::texts(secret, "data").all(is_hash),
         },
-        _ => Fitness { key: false, passwords: false },
     }
 }
 
