@@ -25,7 +25,7 @@ pub(crate) enum Verb {
     Backup(verbs::backup::Args),
     /// Restore a control node's data directory from a backup
     Restore(verbs::restore::Args),
-    /// List the cluster's certificates
+    /// List the cluster's certificates, or rotate its CA or token signing key
     Certificate(verbs::certificate::Args),
     /// Rotate the key that encrypts the control nodes' data at rest
     Encryption(verbs::encryption::Args),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// An agent whose programs the control node compiles.
-fn agent(server: &Member, dir: &Path, name: &str, more: &[&str]) -> Process {
+pub(crate) fn agent(server: &Member, dir: &Path, name: &str, more: &[&str]) -> Process {
     let token = server.dhow(&["token", "create", "--agent"]);
     let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
     command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", name]);
@@ -15,7 +15,7 @@ fn agent(server: &Member, dir: &Path, name: &str, more: &[&str]) -> Process {
 }
 
 /// A Deployment on one node, called as the node is.
-fn deploy(server: &Member, dir: &Path, node: &str, image: &str) {
+pub(crate) fn deploy(server: &Member, dir: &Path, node: &str, image: &str) {
     let text = format!(
         "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: {node}}}\nspec:\n  selector: {{matchLabels: {{app: \
          {node}}}}}\n  template:\n    metadata: {{labels: {{app: {node}}}}}\n    spec:\n      nodeSelector: \

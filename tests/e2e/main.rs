@@ -26,6 +26,7 @@ mod operators;
 mod pods;
 mod policies;
 mod released;
+mod rotation;
 mod sites;
 mod teams;
 mod traces;

@@ -52,14 +52,14 @@ impl Member {
     }
 
     /// Joins the cluster of `other`.
-    fn join(dir: &Path, name: &str, other: &Member, more: &[&str]) -> Self {
+    pub(crate) fn join(dir: &Path, name: &str, other: &Member, more: &[&str]) -> Self {
         let token = other.dhow(&["token", "create"]);
         let mut args = vec!["--join", &other.url, "--token", token.trim()];
         args.extend(more);
         Self::launch(dir, name, &args)
     }
 
-    fn launch(dir: &Path, name: &str, more: &[&str]) -> Self {
+    pub(crate) fn launch(dir: &Path, name: &str, more: &[&str]) -> Self {
         let mut member = Self { name: name.to_owned(), data: dir.join(name), url: String::new(), process: None };
         let (process, url) = Process::start(member.command("127.0.0.1:0").args(["--name", name]).args(more));
         (member.process, member.url) = (Some(process), url);

@@ -5,19 +5,20 @@ pub(crate) mod auth;
 pub(crate) mod fairness;
 pub(crate) mod issuers;
 pub(crate) mod reviews;
+pub(crate) mod token_keys;
 
 use crate::pki::certs::Certs;
 use crate::store::Store;
-use accounts::CachedTokenKey;
 use fairness::Fairness;
 use issuers::Issuers;
 use std::sync::Arc;
+use token_keys::CachedTokenKeys;
 
 /// The state that decides who a caller is and when a request may run.
 pub(crate) struct Access {
     store: Arc<Store>,
     certs: Arc<Certs>,
-    token_key: CachedTokenKey,
+    token_keys: CachedTokenKeys,
     /// OpenID Connect issuers and static tokens.
     pub(crate) issuers: Issuers,
     pub(crate) fairness: Fairness,
@@ -26,6 +27,6 @@ pub(crate) struct Access {
 impl Access {
     pub(crate) fn new(store: Arc<Store>, certs: Arc<Certs>, issuers: Issuers) -> Access {
         let fairness = Fairness::read(&*store.replica.state());
-        Access { store, certs, token_key: CachedTokenKey::default(), issuers, fairness }
+        Access { store, certs, token_keys: CachedTokenKeys::default(), issuers, fairness }
     }
 }

@@ -76,6 +76,8 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
             continue;
         }
+        let mut ca = executor.certs.ca_changes();
+        machine.set_ca_pem(executor.certs.ca_pem());
         let mut run = Run {
             machine,
             waiting: VecDeque::new(),
@@ -85,7 +87,12 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             pulse: Liveness::default(),
             wishes: Vec::new(),
         };
-        if AssertUnwindSafe(run.until_lagged(&executor)).catch_unwind().await.is_err() {
+        let has_panicked = tokio::select! {
+            ended = AssertUnwindSafe(run.until_lagged(&executor)).catch_unwind() => ended.is_err(),
+            // The restart publishes the new bundle in every namespace.
+            Ok(()) = ca.changed() => false,
+        };
+        if has_panicked {
             error!("the controllers panicked; restarting them");
             executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
         }
@@ -397,11 +404,6 @@ async fn record_event(executor: &Executor, tree: Tree) -> Result<CompletedWrite,
 }
 
 /// What the controllers are told.
-pub(crate) fn config(cluster_cidr: &str, ca_pem: &str) -> Result<Config, ApiError> {
-    Ok(Config {
-        cluster_cidr: cluster_cidr.to_owned(),
-        ca_pem: Some(ca_pem.to_owned()),
-        seed: seed()?,
-        ..Config::default()
-    })
+pub(crate) fn config(cluster_cidr: &str) -> Result<Config, ApiError> {
+    Ok(Config { cluster_cidr: cluster_cidr.to_owned(), seed: seed()?, ..Config::default() })
 }

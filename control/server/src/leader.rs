@@ -62,12 +62,14 @@ async fn lead(leader: &Arc<Leader>, prepared: Option<u64>) {
     tokio::select! {
         () = keep_members(leader) => {}
         () = keep_service(leader) => {}
+        () = keep_authentication(leader) => {}
         () = aggregation::reconcile(&leader.aggregation) => {}
     }
 }
 
 async fn keep_members(leader: &Arc<Leader>) {
     let mut members = leader.membership.members.subscribe();
+    let mut ca = leader.membership.certs.ca_changes();
     loop {
         let rest = match look(leader).await {
             Ok(rest) => rest,
@@ -78,7 +80,24 @@ async fn keep_members(leader: &Arc<Leader>) {
         };
         tokio::select! {
             changed = members.changed() => if changed.is_err() { return },
+            // The endpoints name the CA.
+            changed = ca.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(rest) => {}
+        }
+    }
+}
+
+/// Tells aggregated API servers of every change of the CA.
+async fn keep_authentication(leader: &Leader) {
+    let mut ca = leader.membership.certs.ca_changes();
+    // It may have changed since this term's objects were created.
+    if ca.borrow().record.generation > 0 {
+        ca.mark_changed();
+    }
+    while ca.changed().await.is_ok() {
+        while let Err(error) = bootstrap::publish_authentication(leader).await {
+            warn!(error = error.message, "publishing the CA for aggregated API servers failed; retrying");
+            tokio::time::sleep(SERVICE_AGAIN).await;
         }
     }
 }

@@ -20,7 +20,7 @@
 //! | 5 | `api` | | handlers for stored resources |
 //! | 5 | `acme` | `Authority` | certificates for Ingresses |
 //! | 5 | `aggregation` | `Aggregation` | aggregated API servers |
-//! | 5 | `membership` | `Membership` | joining, leaving, links between control nodes, renewal of certificates |
+//! | 5 | `membership` | `Membership` | joining, leaving, links between control nodes, renewal of certificates, rotation of the CA |
 //! | 6 | `images` | `Images`, `Compiled` | the cluster's registry; compiled code for agents without a compiler |
 //! | 6 | `metrics` | `Metrics` | resource usage, measurements for autoscalers, Prometheus |
 //! | 7 | `backup` | `Backups` | backup and restore |
@@ -41,7 +41,7 @@
 //! | controllers, lead | at stop; idle while another member leads | restart from the current state |
 //! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |
 //! | expiry sweep | at stop | the next sweep retries |
-//! | members, removal, strangers, images, backups, certificate, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
+//! | members, removal, strangers, images, backups, certificate, CA, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
 //! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client retries |
 //!
 //! # Invariants

@@ -11,12 +11,13 @@ pub(crate) mod member;
 pub(crate) mod members;
 pub(crate) mod rebuild;
 pub(crate) mod renewal;
+pub(crate) mod rotation;
 pub(crate) mod witness;
 
 use crate::admission::Admission;
 use crate::error::{Rebuild, ServerError};
+use crate::pki::StoreKeys;
 use crate::pki::certs::Certs;
-use crate::pki::{StoreKeys, authority};
 use crate::store::Store;
 use admit::ClusterSettings;
 use dhow_api::Tree;
@@ -74,11 +75,6 @@ impl Membership {
         // Its certificates are as good as before.
         let rebuild = Rebuild { has_certificate: true, ..Rebuild::new(name, *witness, *id, &self.known_members()) };
         ServerError::Lost { dir, why, rebuild }
-    }
-
-    /// The CA certificate that clients and joining nodes are given.
-    pub(crate) fn ca_pem(&self) -> String {
-        authority::published(&self.store, &self.certs)
     }
 
     /// All members, as they are known here.

@@ -27,6 +27,7 @@ pub struct Server {
     pub(crate) app: Arc<App>,
     pub(crate) bound: SocketAddr,
     pub(crate) admin: Identity,
+    pub(crate) ca_pem: String,
     pub(crate) kubeconfig: latest::Receiver<String>,
     pub(crate) set_aside: Option<PathBuf>,
     pub(crate) endpoint: Endpoint,
@@ -82,8 +83,9 @@ impl Server {
         self.set_aside.as_deref()
     }
 
+    /// The CAs that the cluster trusted when this control node started.
     pub fn ca_pem(&self) -> &str {
-        self.app.certs.ca.cert_pem()
+        &self.ca_pem
     }
 
     /// The administrator's certificate and key (group `system:masters`).

@@ -24,6 +24,8 @@ pub struct Ca {
     /// Whoever has none can tell what the authority has signed, and sign nothing.
     key_pem: Option<String>,
     cert_der: CertificateDer<'static>,
+    /// The cross certificates that follow each issued certificate. Empty unless the CA replaced another one.
+    chain_pem: String,
 }
 
 /// Who a certificate speaks for.
@@ -71,7 +73,7 @@ impl Ca {
         let subject = Subject { common_name: common_name.to_owned(), organizations: Vec::new() };
         let key = KeyPair::generate()?;
         let cert = ca_params(&subject, now)?.self_signed(&key)?;
-        Ok(Self { cert_pem: cert.pem(), key_pem: Some(key.serialize_pem()), cert_der: cert.der().clone() })
+        Self::load(&cert.pem(), &key.serialize_pem())
     }
 
     /// Signs a new certificate for the CA's name and key, valid until ten years from `now`. Certificates that the CA has
@@ -87,15 +89,29 @@ impl Ca {
 
     /// Takes an authority from PEM texts, as written by an earlier [`Ca::create`].
     pub fn load(cert_pem: &str, key_pem: &str) -> Result<Self, PkiError> {
-        let cert_der = first_certificate(cert_pem)?;
-        let ca = Self { cert_pem: cert_pem.to_owned(), key_pem: Some(key_pem.to_owned()), cert_der };
+        let ca = Self { key_pem: Some(key_pem.to_owned()), ..Self::without_key(cert_pem)? };
         ca.issuer()?;
         Ok(ca)
     }
 
     /// What is known of an authority by those who do not hold its key.
     pub fn without_key(cert_pem: &str) -> Result<Self, PkiError> {
-        Ok(Self { cert_pem: cert_pem.to_owned(), key_pem: None, cert_der: first_certificate(cert_pem)? })
+        let cert_der = first_certificate(cert_pem)?;
+        Ok(Self { cert_pem: cert_pem.to_owned(), key_pem: None, cert_der, chain_pem: String::new() })
+    }
+
+    /// Signs a cross certificate for the name and key of `successor`. With it, a peer that trusts only this CA accepts
+    /// the successor's certificates.
+    pub fn cross_sign(&self, successor: &Ca, now: Time) -> Result<String, PkiError> {
+        let subject = subject_of(&successor.cert_der)?;
+        let key = KeyPair::from_pem(successor.key_pem.as_deref().ok_or(PkiError::NoKey)?)?;
+        Ok(ca_params(&subject, now)?.signed_by(&key, &self.issuer()?)?.pem())
+    }
+
+    /// Appends these cross certificates to the results of [`Ca::issue`], [`Ca::issue_for`] and [`Ca::sign_csr`].
+    #[must_use]
+    pub fn with_chain(self, chain_pem: String) -> Self {
+        Self { chain_pem, ..self }
     }
 
     pub fn cert_pem(&self) -> &str {
@@ -133,7 +149,7 @@ impl Ca {
         let mut params = params(subject, sans, now, valid_ms)?;
         limit_to(&mut params, usage);
         let cert = params.signed_by(&key, &self.issuer()?)?;
-        Ok(Identity { cert_pem: cert.pem(), key_pem: key_pem.to_owned() })
+        Ok(Identity { cert_pem: cert.pem() + &self.chain_pem, key_pem: key_pem.to_owned() })
     }
 
     /// Signs the public key of a certificate signing request. Only the key is taken from the request; who it speaks
@@ -150,7 +166,7 @@ impl Ca {
         let mut request = CertificateSigningRequestParams::from_pem(csr_pem)?;
         request.params = params(subject, sans, now, valid_ms)?;
         limit_to(&mut request.params, usage);
-        Ok(request.signed_by(&self.issuer()?)?.pem())
+        Ok(request.signed_by(&self.issuer()?)?.pem() + &self.chain_pem)
     }
 
     /// Signs a text that no certificate could be taken for.

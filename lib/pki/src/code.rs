@@ -5,11 +5,7 @@
 
 use std::fmt;
 
-use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
-use x509_parser::prelude::{FromDer, X509Certificate};
-
-use crate::ca::first_certificate;
-use crate::{Ca, PkiError};
+use crate::{Ca, PkiError, bundle};
 
 /// What is said of compiled code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,13 +40,10 @@ impl Ca {
     }
 }
 
-/// Whether the authority with this certificate has vouched for compiled code.
+/// Checks that a CA of the bundle has signed compiled code.
 pub fn verify_code(ca_pem: &str, statement: &CodeStatement<'_>, signature: &str) -> Result<(), PkiError> {
-    let der = first_certificate(ca_pem)?;
-    let (_, certificate) = X509Certificate::from_der(&der).map_err(|error| PkiError::Malformed(error.to_string()))?;
     let signature = from_hex(signature).ok_or(PkiError::Signature)?;
-    let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, &certificate.public_key().subject_public_key.data);
-    key.verify(statement.to_string().as_bytes(), &signature).map_err(|_| PkiError::Signature)
+    bundle::verify(ca_pem, statement.to_string().as_bytes(), &signature)
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

@@ -7,6 +7,7 @@
 //! Invariants: private keys leave this crate only as PEM that the caller requested. Times come from the caller,
 //! randomness from the operating system. No disk or network I/O.
 
+mod bundle;
 mod ca;
 mod code;
 mod foreign;
@@ -18,6 +19,7 @@ mod seal;
 mod tls;
 pub mod token;
 
+pub use bundle::{BUNDLE_ANNOTATION, bundle_id, is_issued_by, is_issued_by_pem};
 pub use ca::{
     Ca, CertificateInfo, Identity, San, Subject, Usage, certificate_info, certificate_info_pem, certificate_sha256_hex,
     csr_for, dns_names_of, new_csr, new_key, subject_of,

@@ -18,6 +18,7 @@ use http::{HeaderMap, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use tokio::sync::watch;
 
 /// The largest code that is taken: programs have at most 256 MiB, and code is some three times as large.
 const CODE_BYTES_MAX: u64 = 1 << 30;
@@ -35,9 +36,9 @@ enum Refusal {
 }
 
 /// Everything compiled by the control nodes of this cluster.
-pub(crate) fn by_control_node(client: Client, ca_pem: String) -> RemoteCompiler {
+pub(crate) fn by_control_node(client: Client, trusted: watch::Receiver<String>) -> RemoteCompiler {
     let fetch = move |wanted| {
-        let (client, ca_pem) = (client.clone(), ca_pem.clone());
+        let (client, ca_pem) = (client.clone(), trusted.borrow().clone());
         async move { fetch(&client, &ca_pem, wanted).await }
     };
     // SAFETY: code gets its file only after the signature was verified that the cluster's CA has made under the program,

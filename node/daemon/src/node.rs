@@ -176,7 +176,8 @@ impl Node {
         let proxy_listener = proxy::listen(config.proxy_address).await?;
         let (control, client) = connect_to_control_plane(&config, &layout)?;
         let late = LateShared::default();
-        let engine = start_engine(&config, (&client, &late), &layout)?;
+        let trusted = watch::Sender::new(config.ca_pem.clone());
+        let engine = start_engine(&config, (&client, &late, trusted.subscribe()), &layout)?;
         let store = Store::open(layout.images()).map_err(NodeError::Images)?;
         let (any_port, tls) = (SocketAddr::new(node_ip, 0), tls(&config.ca_pem, &config.identity));
         let endpoint = match Endpoint::bind(any_port, &tls) {
@@ -258,7 +259,7 @@ impl Node {
             .and_then(|listener| proxy::serve(listener, shared.switch.clone(), &serving, serving.stop_token()));
         let (refused, refusals) = watch::channel(false);
         let (showing, kept) = ((client.clone(), endpoint.clone()), join::kept(&data_dir));
-        let renewal = Renewal::new(showing, config.identity, config.ca_pem, kept, refusals);
+        let renewal = Renewal::new(showing, config.identity, (trusted, shared.control.ca_bundle()), kept, refusals);
         background.spawn("certificate", renewal.run(background.stop_token()));
         let (published, quic) = watch::channel(endpoint.local_addr());
         let server = client.server().to_owned();
@@ -386,10 +387,14 @@ fn connect_to_control_plane(config: &Config, layout: &Layout) -> Result<(Control
     Ok((control, client))
 }
 
-fn start_engine(config: &Config, (client, late): (&Client, &LateShared), layout: &Layout) -> Result<Engine, NodeError> {
+fn start_engine(
+    config: &Config,
+    (client, late, trusted): (&Client, &LateShared, watch::Receiver<String>),
+    layout: &Layout,
+) -> Result<Engine, NodeError> {
     let compiler = match config.compile.clone() {
         Compile::Here(compiler) => compiler,
-        Compile::ControlNode => Compiler::Remote(by_control_node(client.clone(), config.ca_pem.clone())),
+        Compile::ControlNode => Compiler::Remote(by_control_node(client.clone(), trusted)),
     };
     Ok(Engine::new(dhow_engine::Config {
         compiler,

@@ -102,6 +102,11 @@ impl Controllers {
         Self { scheduler: self.scheduler.restart(&self.config), ..Self::new(self.config) }
     }
 
+    /// Sets the CA bundle that is published in namespaces. Call it before the first input.
+    pub fn set_ca_pem(&mut self, ca_pem: String) {
+        self.config.ca_pem = Some(ca_pem);
+    }
+
     /// Returns the number of panics that were confined to one object. Tests check that there are none.
     pub fn panics(&self) -> u64 {
         self.panics

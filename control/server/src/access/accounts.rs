@@ -1,16 +1,10 @@
-//! Service account tokens: the signing key, TokenRequest, TokenReview and OpenID Connect discovery.
-//!
-//! The key is stored in the replicated state, so every member and every backup has it. It is sealed with the CA's key,
-//! because a witness holds the tail of the log and must not be able to impersonate anyone.
+//! Service account tokens: TokenRequest, TokenReview and OpenID Connect discovery.
 
-use crate::access::{Access, auth};
+use crate::access::{Access, auth, token_keys};
 use crate::clock::{now, seed};
 use crate::protocol::body::{RequestBody, read_typed};
 use crate::protocol::request::{Call, header, style};
 use crate::protocol::response::{self, ApiResponse};
-use crate::store::CLUSTERS;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use dhow_api::decode::Decoded;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, discovery, meta};
@@ -19,18 +13,12 @@ use dhow_gate::media::{self, Endpoint};
 use dhow_gate::token::{self, ISSUER};
 use dhow_gate::write::Name;
 use dhow_gate::{Query, RequestInfo, ResourceRequest, User, Verb, options};
-use dhow_pki::{Ca, PkiError, PublicKey, TokenKey};
-use dhow_state::{Expect, Key, Object, Op, Txn};
-use dhow_types::{Chain, Revision};
+use dhow_pki::{PublicKey, TokenKey};
+use dhow_types::Chain;
 use http::Request;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use serde_json::json;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
-use tracing::{info, warn};
-
-/// What the key is sealed for.
-const PURPOSE: &str = "service account tokens";
 
 /// How long verifiers may keep the keys: as upstream says.
 const KEYS_KEPT: &str = "public, max-age=3600";
@@ -38,58 +26,6 @@ const KEYS_KEPT: &str = "public, max-age=3600";
 const TOKEN_REQUEST: &str = "io.k8s.api.authentication.v1.TokenRequest";
 const TOKEN_REVIEW: &str = "io.k8s.api.authentication.v1.TokenReview";
 const SELF_REVIEW: &str = "io.k8s.api.authentication.v1.SelfSubjectReview";
-
-/// The key as it was last read, and the revision of its record.
-#[derive(Default)]
-pub(crate) struct CachedTokenKey(Mutex<Option<(Revision, Arc<TokenKey>)>>);
-
-fn record() -> Key {
-    Key::new(CLUSTERS, "", "service-accounts")
-}
-
-fn open(ca: &Ca, record: &Object) -> Result<TokenKey, PkiError> {
-    let sealed = STANDARD.decode(meta::text(&record.tree(), "spec.sealedKey")).map_err(|_| PkiError::Sealed)?;
-    let pem = String::from_utf8(ca.open(PURPOSE, &sealed)?).map_err(|_| PkiError::Sealed)?;
-    TokenKey::from_pem(&pem)
-}
-
-/// The cluster's key. A cluster has one from its first moment; a member that has just joined may not know it yet.
-pub(crate) fn key(access: &Access) -> Result<Arc<TokenKey>, ApiError> {
-    let record = access.store.replica.state().get(&record()).cloned();
-    let record = record
-        .ok_or_else(|| ApiError::unavailable("the token signing key is not available on this control node yet"))?;
-    let mut known = access.token_key.0.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((revision, key)) = &*known
-        && *revision == record.revision
-    {
-        return Ok(key.clone());
-    }
-    let key = open(&access.certs.ca, &record).map(Arc::new);
-    let key = key.map_err(|error| ApiError::internal(format!("opening the token signing key: {}", Chain(&error))))?;
-    *known = Some((record.revision, key.clone()));
-    Ok(key)
-}
-
-/// Makes the cluster's key if there is none, or none that the CA of this cluster can open.
-pub(crate) async fn ensure_key(access: &Access) -> Result<(), ApiError> {
-    let found = access.store.replica.state().get(&record()).cloned();
-    let expect = match found.as_ref().map(|found| (found.revision, open(&access.certs.ca, found))) {
-        None => Expect::Absent,
-        Some((_, Ok(_))) => return Ok(()),
-        Some((revision, Err(error))) => {
-            warn!(error = %Chain(&error), "the token signing key was sealed by another CA; existing tokens are invalid");
-            Expect::At(revision)
-        }
-    };
-    let failed = |error: PkiError| ApiError::internal(format!("generating the token signing key: {}", Chain(&error)));
-    let pem = dhow_pki::new_key().map_err(failed)?;
-    let sealed = access.certs.ca.seal(PURPOSE, pem.as_bytes()).map_err(failed)?;
-    let value = json!({"metadata": {"name": "service-accounts"}, "spec": {"sealedKey": STANDARD.encode(sealed)}});
-    let put = Op::Put { key: record(), value: value.to_string().into(), expect, expires: None };
-    access.store.write_raw(Txn::one(put)).await?;
-    info!("generated the signing key for service account tokens");
-    Ok(())
-}
 
 /// POST of a service account's `/token`.
 pub(crate) async fn create_token(call: &Call<'_, Access>, body: RequestBody) -> Result<ApiResponse, ApiError> {
@@ -99,7 +35,7 @@ pub(crate) async fn create_token(call: &Call<'_, Access>, body: RequestBody) -> 
     // An agent may have heard of its pod from a member that is ahead of this one.
     call.state.store.barrier().await?;
     let grant = token::plan(&call.state.store.view(), call.user, call.name(), tree, (now(), seed()?))?;
-    let signed = key(call.state)?.sign(&grant.claims);
+    let signed = token_keys::current(call.state)?.signing.sign(&grant.claims);
     let signed = signed.map_err(|error| ApiError::internal(Chain(&error).to_string()))?;
     let mut answer = response::tree(201, &grant.answer(&signed), call.style(accepted));
     response::warn(&mut answer, &warnings);
@@ -114,7 +50,10 @@ pub(crate) fn token_for_secret(access: &Access, secret: &Tree) -> Result<String,
     let request = json!({"spec": {"expirationSeconds": 1_u64 << 32, "boundObjectRef": bound}});
     let controller = User::system("kube-controller-manager");
     let grant = token::plan(&access.store.view(), &controller, account, request, (now(), seed()?))?;
-    key(access)?.sign(&grant.claims).map_err(|error| ApiError::internal(Chain(&error).to_string()))
+    token_keys::current(access)?
+        .signing
+        .sign(&grant.claims)
+        .map_err(|error| ApiError::internal(Chain(&error).to_string()))
 }
 
 /// Answers a request of the group `authentication.k8s.io`: who the caller is, or whom a token speaks for.
@@ -175,10 +114,12 @@ async fn token_status(access: &Access, review: &Tree) -> Result<Tree, ApiError> 
 
 /// GET `/openid/v1/jwks`: the public keys that tokens are checked with.
 pub(crate) fn jwks(access: &Access) -> Result<ApiResponse, ApiError> {
-    let key = key(access)?;
-    let PublicKey { id, x, y } = key.public();
-    let key = json!({"use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": "ES256", "x": x, "y": y});
-    Ok(document("application/jwk-set+json", &json!({"keys": [key]})))
+    let describe = |key: &TokenKey| {
+        let PublicKey { id, x, y } = key.public();
+        json!({"use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": "ES256", "x": x, "y": y})
+    };
+    let keys: Vec<Tree> = token_keys::current(access)?.verifying().map(describe).collect();
+    Ok(document("application/jwk-set+json", &json!({"keys": keys})))
 }
 
 /// GET `/.well-known/openid-configuration`: who issues tokens, and where the keys are.

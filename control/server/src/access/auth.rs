@@ -1,7 +1,8 @@
 //! Authenticates requests by client certificate or bearer token.
 
-use crate::access::{Access, accounts};
+use crate::access::{Access, token_keys};
 use crate::clock::now;
+use crate::pki::certs::ActiveCa;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::status::ApiError;
@@ -29,6 +30,9 @@ pub(crate) struct ClientCertificate {
     pub(crate) dns_names: Vec<String>,
     /// Present if the certificate can be revoked.
     pub(crate) credential: Option<Credential>,
+    pub(crate) der: Vec<u8>,
+    /// Whether its CA was replaced. Such a certificate counts as expired.
+    pub(crate) is_retired: bool,
 }
 
 impl ClientCertificate {
@@ -87,7 +91,7 @@ pub(crate) fn authenticate(
     headers: &HeaderMap,
 ) -> Result<User, ApiError> {
     match (certificate, token(headers)) {
-        (Some(shown), _) if now() <= shown.not_after => Ok(shown.user.clone()),
+        (Some(shown), _) if now() <= shown.not_after && !shown.is_retired => Ok(shown.user.clone()),
         (_, Some(token)) => {
             let found = bearer(access, token, &[ISSUER.to_owned()]);
             found.map(|holder| holder.user).map_err(|fault| {
@@ -107,8 +111,9 @@ pub(crate) fn bearer(access: &Access, token: &str, audiences: &[String]) -> Resu
     if let Some(user) = bootstrap_user(token, &view, now) {
         return for_this_server(Some(user), audiences);
     }
-    let key = accounts::key(access).map_err(|_| BearerError::Unknown)?;
-    match key.verify::<Tree>(token) {
+    let keys = token_keys::current(access).map_err(|_| BearerError::Unknown)?;
+    let claims = keys.verifying().find_map(|key| key.verify::<Tree>(token));
+    match claims {
         Some(claims) => Ok(token::holder(&claims, audiences, &view, now)?),
         None => for_this_server(access.issuers.user(token), audiences),
     }
@@ -129,15 +134,19 @@ pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
     words.next().filter(|token| !token.is_empty())
 }
 
-/// Reads a certificate that the TLS layer has verified, except for its age. One without a common name is no credential.
-pub(crate) fn certificate_user(der: &[u8]) -> Result<Option<ClientCertificate>, PkiError> {
+/// Reads a certificate that the TLS layer has verified, except for its age and that of its CA. One without a common name
+/// is no credential.
+pub(crate) fn certificate_user(der: &[u8], ca: &ActiveCa) -> Result<Option<ClientCertificate>, PkiError> {
     let CertificateInfo { subject, not_after, .. } = dhow_pki::certificate_info(der)?;
     if subject.common_name.is_empty() {
         return Ok(None);
     }
     let (user, key) = (User::authenticated(subject.common_name, subject.organizations), KeyId::of_certificate(der)?);
     let credential = Credential::of(&user, key.clone());
-    Ok(Some(ClientCertificate { user, not_after, key, dns_names: dhow_pki::dns_names_of(der)?, credential }))
+    let is_retired = ca.has_retired(der);
+    // The names in a certificate from a retired CA prove nothing.
+    let dns_names = if is_retired { Vec::new() } else { dhow_pki::dns_names_of(der)? };
+    Ok(Some(ClientCertificate { user, not_after, key, dns_names, credential, der: der.to_vec(), is_retired }))
 }
 
 /// The ID of the join token that `user` has authenticated with.

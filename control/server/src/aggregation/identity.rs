@@ -44,11 +44,11 @@ pub(crate) async fn ensure(aggregation: &Aggregation) -> Result<(), ApiError> {
     let found: Option<Arc<Object>> = aggregation.store.replica.state().get(&record()).cloned();
     let expect = match &found {
         None => Expect::Absent,
-        Some(found) if open(&aggregation.certs.ca, &found.tree()).is_ok() => return Ok(()),
+        Some(found) if open(&aggregation.certs.founding_ca, &found.tree()).is_ok() => return Ok(()),
         Some(found) => Expect::At(found.revision),
     };
     let ca = Ca::create("dhow-front-proxy-ca", now()).map_err(|error| failed(&error))?;
-    let sealed = aggregation.certs.ca.seal(PURPOSE, ca.key_pem().unwrap_or_default().as_bytes());
+    let sealed = aggregation.certs.founding_ca.seal(PURPOSE, ca.key_pem().unwrap_or_default().as_bytes());
     let sealed = sealed.map_err(|error| failed(&error))?;
     let spec = json!({"ca": ca.cert_pem(), "sealedKey": STANDARD.encode(sealed)});
     let value = json!({"metadata": {"name": "front-proxy"}, "spec": spec});
@@ -74,7 +74,7 @@ pub(super) fn of(aggregation: &Aggregation) -> Result<Arc<Identity>, ApiError> {
     let record =
         record.ok_or_else(|| ApiError::unavailable("the front proxy CA is not available on this control node yet"))?;
     let subject = Subject { common_name: CLIENT.to_owned(), organizations: Vec::new() };
-    let issued = open(&aggregation.certs.ca, &record.tree())
+    let issued = open(&aggregation.certs.founding_ca, &record.tree())
         .and_then(|ca| ca.issue(&subject, &[], Usage::Client, now(), VALID_MS));
     let identity = Arc::new(issued.map_err(|error| failed(&error))?);
     *known = Some(identity.clone());

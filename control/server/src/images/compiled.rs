@@ -328,7 +328,8 @@ async fn send(compiled: &Compiled, wanted: &Wanted, found: Found) -> Result<ApiR
     let statement = CodeStatement { program: &wanted.program, settings: &wanted.settings, kind: &kind, code: &digest };
     let signature = compiled
         .certs
-        .ca
+        .ca()
+        .signer
         .sign_code(&statement)
         .map_err(|error| ApiError::internal(format!("signing compiled code: {}", dhow_types::Chain(&error))))?;
     let file = tokio::fs::File::open(&path).await.map_err(failed)?;

@@ -2,7 +2,7 @@
 //! ServiceCIDR, a StorageClass, an IngressClass, the Gateway API's kinds and SpinApp, the system PriorityClasses and
 //! the default roles.
 
-use crate::access::accounts;
+use crate::access::token_keys;
 use crate::aggregation;
 use crate::clock::now;
 use crate::leader::{Leader, gateway_api};
@@ -37,7 +37,7 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
     let namespace = |name| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
     let namespaces = try_join_all(NAMESPACES.map(|name| create_missing(leader, namespace(name))));
     try_join!(
-        accounts::ensure_key(&leader.access),
+        token_keys::ensure(&leader.access),
         aggregation::ensure_identity(&leader.aggregation),
         encryption::ensure(&leader.membership),
         namespaces
@@ -83,7 +83,7 @@ async fn publish_service_range(leader: &Leader) -> Result<(), ApiError> {
 }
 
 /// The ConfigMap by which aggregated servers know users and this server, and the leave to read it.
-async fn publish_authentication(leader: &Leader) -> Result<(), ApiError> {
+pub(super) async fn publish_authentication(leader: &Leader) -> Result<(), ApiError> {
     const NAME: &str = "extension-apiserver-authentication";
     const READER: &str = "extension-apiserver-authentication-reader";
     const RBAC: &str = "rbac.authorization.k8s.io";
@@ -93,7 +93,7 @@ async fn publish_authentication(leader: &Leader) -> Result<(), ApiError> {
         "kind": "ConfigMap",
         "metadata": metadata(NAME),
         "data": {
-            "client-ca-file": leader.membership.ca_pem(),
+            "client-ca-file": leader.membership.certs.ca_pem(),
             "requestheader-allowed-names": json!([aggregation::CLIENT]).to_string(),
             "requestheader-client-ca-file": aggregation::front_proxy_ca(&leader.aggregation),
             "requestheader-extra-headers-prefix": r#"["X-Remote-Extra-"]"#,
@@ -160,7 +160,12 @@ pub(crate) async fn publish(leader: &Leader, members: &[(Member, bool)]) -> Resu
         return Ok(());
     }
     put(leader, api_endpoints(members)).await?;
-    let slices = api_slices(members);
+    let mut slices = api_slices(members);
+    let ca = leader.membership.certs.ca();
+    if let Some(first) = slices.first_mut().filter(|_| ca.record.generation > 0) {
+        // Agents watch this slice, and renew their certificates when they trust another bundle.
+        meta::set_annotation(first, dhow_pki::BUNDLE_ANNOTATION, &dhow_pki::bundle_id(&ca.record.trusted_pem()));
+    }
     for slice in &slices {
         put(leader, slice.clone()).await?;
     }

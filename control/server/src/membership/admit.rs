@@ -186,11 +186,13 @@ async fn welcome(membership: &Membership, member: &Member, certificate: &str) ->
         (Cluster::of(&state), member::all(&state))
     };
     let (cluster, _) = cluster.ok_or_else(|| ApiError::internal("the cluster record is missing"))?;
+    let ca = membership.certs.ca();
     let mut answer = json!({
         "id": member.id,
         "cluster": cluster.id,
         "certificate": certificate,
-        "ca": membership.ca_pem(),
+        "ca": ca.record.trusted_pem(),
+        "caRecord": ca.record.without_key(),
         "members": members,
     });
     if member.witness {
@@ -199,8 +201,12 @@ async fn welcome(membership: &Membership, member: &Member, certificate: &str) ->
         let admin = admin.map_err(|error| ApiError::internal(dhow_types::Chain(&error).to_string()))?;
         pki::certs::record(&membership.store, &admin.cert_pem, &member.name).await;
         answer["admin"] = json!({"certificate": admin.cert_pem, "key": admin.key_pem});
+    } else if ca.record.is_rotated() {
+        // Not `caKey`: an earlier release would sign with it, instead of refusing the response.
+        answer["foundingCa"] = json!({"certificate": cluster.ca_cert, "key": cluster.ca_key});
+        answer["caRecord"] = json!(ca.record);
     } else {
-        answer["caKey"] = json!(membership.certs.ca.key_pem());
+        answer["caKey"] = json!(membership.certs.founding_ca.key_pem());
     }
     Ok(response::tree(200, &answer, Style::PLAIN))
 }

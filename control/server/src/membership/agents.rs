@@ -50,7 +50,7 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     membership.store.write_raw(Txn { ops }).await.map_err(used)?;
     tracing::info!(node = name, %key, "signed a node's certificate");
     certs::record(&membership.store, &certificate, name).await;
-    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.ca_pem()}), Style::PLAIN))
+    Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca_pem()}), Style::PLAIN))
 }
 
 /// Refuses a token that is for another name. Returns the deletion of a single-use token.

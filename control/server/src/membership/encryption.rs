@@ -67,12 +67,12 @@ pub(crate) fn forget(state: &State) -> Vec<Op> {
 /// On the leader: shares the key of this member if none is shared, or none that the CA of this cluster can open.
 pub(crate) async fn ensure(membership: &Membership) -> Result<(), ApiError> {
     let found = membership.store.replica.state().get(&record()).cloned();
-    let expect = match found.map(|found| (found.revision, open(&membership.certs.ca, &found))) {
+    let expect = match found.map(|found| (found.revision, open(&membership.certs.founding_ca, &found))) {
         None => Expect::Absent,
         Some((_, Ok(_))) => return Ok(()),
         Some((revision, Err(_))) => Expect::At(revision),
     };
-    let txn = share(&membership.certs.ca, &membership.store_keys.encryption.key(), expect);
+    let txn = share(&membership.certs.founding_ca, &membership.store_keys.encryption.key(), expect);
     let txn = txn.map_err(|error| ApiError::internal(Chain(&error).to_string()))?;
     membership.store.write_raw(txn).await.map(drop)
 }
@@ -105,7 +105,7 @@ async fn follow_once(membership: &Membership) -> Result<(), ServerError> {
     let shared = membership.store.replica.state().get(&record()).cloned();
     // The leader shares one in a moment.
     let Some(shared) = shared else { return Ok(()) };
-    let (keys, key) = (&membership.store_keys, open(&membership.certs.ca, &shared)?);
+    let (keys, key) = (&membership.store_keys, open(&membership.certs.founding_ca, &shared)?);
     if keys.encryption.key() != key {
         keys.change(key.clone())?;
     }
@@ -127,7 +127,7 @@ async fn follow_once(membership: &Membership) -> Result<(), ServerError> {
 /// POST `/dhow/v1/encryption`: begins to use a new key.
 pub(crate) async fn rotate(membership: &Membership) -> Result<ApiResponse, ApiError> {
     let key = pki::random_data_key().map_err(|error| ApiError::internal(error.to_string()))?;
-    let shared = share(&membership.certs.ca, &key, Expect::Any);
+    let shared = share(&membership.certs.founding_ca, &key, Expect::Any);
     membership.store.write_raw(shared.map_err(|error| ApiError::internal(Chain(&error).to_string()))?).await?;
     info!(key = %key.id(), "rotating the store's encryption key");
     status(membership).await

@@ -82,6 +82,11 @@ async fn ask_members(membership: &Membership) {
         if let Ok(members) = serde_json::from_value(answer["members"].clone()) {
             membership.links.add_removed(serde_json::from_value(answer["removed"].clone()).unwrap_or_default());
             take_members(membership, members);
+            if let Ok(record) = serde_json::from_value(answer["ca"].clone())
+                && let Err(error) = crate::membership::rotation::adopt(membership, record)
+            {
+                warn!(error = %Chain(&error), "switching to the cluster's new CA failed; retrying");
+            }
             // Elapsed or changed: either way it is time to ask again.
             let _changed = tokio::time::timeout(WITNESS_ASKS_EVERY, until_members_differ(membership)).await;
             return;

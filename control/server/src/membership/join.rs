@@ -8,6 +8,7 @@ use crate::error::ServerError;
 use crate::membership::admit::ClusterSettings;
 use crate::membership::member::{ClusterId, Member, MemberFile};
 use crate::membership::rebuild;
+use crate::pki::authority::CaRecord;
 use crate::pki::{self, IssuedCertificates, StoredKeys};
 use bytes::Bytes;
 use dhow_client::{Client, ClientError, Method};
@@ -44,15 +45,19 @@ struct JoinResponse {
     cluster: String,
     certificate: String,
     ca: String,
-    /// A witness gets none.
+    /// The key of a CA that was never rotated. A witness gets none.
     ca_key: Option<String>,
-    admin: Option<Admin>,
+    /// Replaces `ca_key` after a rotation.
+    founding_ca: Option<KeyPair>,
+    /// Earlier releases send none.
+    ca_record: Option<CaRecord>,
+    /// The administrator's certificate, which a witness cannot issue.
+    admin: Option<KeyPair>,
     members: Vec<Member>,
 }
 
-/// What a witness cannot make by itself.
 #[derive(Deserialize)]
-struct Admin {
+struct KeyPair {
     certificate: String,
     key: String,
 }
@@ -135,24 +140,26 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     if !is_trusted {
         return Err(refused(OTHER_CA));
     }
-    let ca = match (&answer.ca_key, witness) {
-        (Some(key), _) => Ca::load(&answer.ca, key)?,
-        (None, true) => Ca::without_key(&answer.ca)?,
-        (None, false) => return Err(malformed(&"the CA's key is missing")),
+    let ca = match (&answer.founding_ca, &answer.ca_key) {
+        (Some(founding), _) => Ca::load(&founding.certificate, &founding.key)?,
+        (None, Some(key)) => Ca::load(&answer.ca, key)?,
+        (None, None) if witness => Ca::without_key(&answer.ca)?,
+        (None, None) => return Err(malformed(&"the CA's key is missing")),
     };
+    let record = answer.ca_record.unwrap_or_else(|| CaRecord::of(&ca));
     let cluster: ClusterId = answer.cluster.parse().map_err(|error: String| malformed(&error))?;
     let me = answer.members.iter().find(|member| member.id == answer.id).cloned();
     let me = me.ok_or_else(|| malformed(&"this member is not listed"))?;
     let identity = Identity { cert_pem: answer.certificate, key_pem: key_pem.clone() };
     let given = match (witness, answer.admin) {
         (false, _) => None,
-        (true, Some(Admin { certificate, key })) => {
+        (true, Some(KeyPair { certificate, key })) => {
             Some(IssuedCertificates { identity, admin: Some(Identity { cert_pem: certificate, key_pem: key }) })
         }
         (true, None) => return Err(malformed(&"the administrator's certificate is missing")),
     };
     let set_aside = rebuild::set_aside(dir)?;
-    let kept = StoredKeys { ca, given };
+    let kept = StoredKeys { ca, record, given };
     pki::save(dir, &key_pem, &kept)?;
     let file = MemberFile::new(cluster, &me, answer.members);
     file.save(dir)?;

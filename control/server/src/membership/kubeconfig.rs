@@ -20,7 +20,7 @@ use tracing::{info, warn};
 /// How often the administrator's certificate is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(3600);
 
-/// Delays before a witness's attempts to have its administrator key recorded.
+/// Delays before a witness's attempts to have its administrator key recorded, or signed by a new CA.
 const RECORD_RETRY: Backoff = Backoff::from_ms(500, 600_000);
 
 /// `https://ip:port`, as clients on this host reach it.
@@ -54,6 +54,7 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
     let mut is_recorded = !membership.member.witness;
     let mut backoff = RECORD_RETRY;
     let mut members = membership.members.subscribe();
+    let mut ca = membership.certs.ca_changes();
     loop {
         let text = render(&membership, &url, &admin, &membership.known_members());
         sender.send_if_modified(|known| {
@@ -61,11 +62,18 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
             *known = text;
             changed
         });
+        let is_settled = is_recorded && membership.certs.ca().has_issued(&admin);
         let look =
-            if is_recorded { LOOK_EVERY } else { backoff.next_delay() }.min(membership.certs.renewal_interval_max());
-        let woken = membership.store.stop.or(tokio::time::timeout(look, members.changed())).await;
+            if is_settled { LOOK_EVERY } else { backoff.next_delay() }.min(membership.certs.renewal_interval_max());
+        let changed = async {
+            tokio::select! {
+                changed = members.changed() => changed,
+                changed = ca.changed() => changed,
+            }
+        };
+        let woken = membership.store.stop.or(tokio::time::timeout(look, changed)).await;
         let (None | Some(Ok(Err(_)))) = woken else {
-            if !is_recorded || is_due(&admin) {
+            if !is_recorded || is_due(&admin) || !membership.certs.ca().has_issued(&admin) {
                 match renewed(&membership, &admin).await {
                     Ok(witness::Renewed { identity: fresh, is_recorded: was_recorded }) => {
                         info!("renewed the administrator's certificate");
@@ -84,7 +92,7 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
 }
 
 async fn renewed(membership: &Membership, admin: &Identity) -> Result<witness::Renewed, ServerError> {
-    match membership.certs.ca.key_pem() {
+    match membership.certs.founding_ca.key_pem() {
         Some(_) => {
             let identity = membership.certs.issue(&pki::admin_subject(), &[], Usage::Client)?;
             Ok(witness::Renewed { identity, is_recorded: true })
@@ -100,7 +108,7 @@ fn is_due(identity: &Identity) -> bool {
 fn render(membership: &Membership, url: &str, admin: &Identity, members: &[Member]) -> String {
     let others: Vec<&Member> =
         members.iter().filter(|member| member.id != membership.member.id && !member.witness).collect();
-    let ca = STANDARD.encode(membership.ca_pem());
+    let ca = STANDARD.encode(membership.certs.ca_pem());
     let mut servers: Vec<(String, String)> =
         others.iter().map(|member| (format!("dhow-{}", member.name), member.url())).collect();
     let own = (format!("dhow-{}", membership.member.name), url.to_owned());

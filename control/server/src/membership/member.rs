@@ -21,8 +21,12 @@ pub(crate) const FOUNDER: u64 = 1;
 /// The resource under which members are kept. No kind has it: they are read and changed under `/dhow/v1/members`.
 pub(crate) const MEMBERS: &str = dhow_gate::authorize::MEMBERS;
 
-/// The form of the file that this version writes, and the newest that it reads.
+/// The format of the file while the cluster has its founding CA.
 const VERSION: u32 = 1;
+
+/// The format after a rotation of the CA, and the newest that this release reads. The fields are the same; the number
+/// stops earlier releases, which would trust the founding CA again.
+const ROTATED_VERSION: u32 = 2;
 
 const FILE: &str = "member.json";
 
@@ -241,10 +245,19 @@ impl MemberFile {
         let tree: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;
         // A newer version may have other fields: its number is looked at before anything else.
         let found = tree["version"].as_u64().unwrap_or(0);
-        if found > u64::from(VERSION) {
-            return Err(ServerError::Newer { path, found, known: VERSION });
+        if found > u64::from(ROTATED_VERSION) {
+            return Err(ServerError::Newer { path, found, known: ROTATED_VERSION });
         }
         serde_json::from_value(tree).map(Some).map_err(damaged)
+    }
+
+    /// Saves the file in the format that marks a rotated CA, unless it has that already.
+    pub(crate) fn mark_rotated(&mut self, dir: &Path) -> Result<(), ServerError> {
+        if self.version < ROTATED_VERSION {
+            MemberFile { version: ROTATED_VERSION, ..self.clone() }.save(dir)?;
+            self.version = ROTATED_VERSION;
+        }
+        Ok(())
     }
 
     pub(crate) fn save(&self, dir: &Path) -> Result<(), ServerError> {
@@ -291,8 +304,8 @@ mod tests {
         assert_eq!((&kept, kept.cluster(dir.path()).unwrap()), (&file, cluster));
         for (text, want) in [
             (
-                r#"{"version": 2, "members": "in another form"}"#,
-                "has format 2, but this version reads format 1: run a newer dhow",
+                r#"{"version": 3, "members": "in another form"}"#,
+                "has format 3, but this version reads format 2: run a newer dhow",
             ),
             ("{", "is damaged: EOF while parsing"),
             (r#"{"version": 1}"#, "is damaged: missing field `cluster`"),

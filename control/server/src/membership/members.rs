@@ -61,7 +61,8 @@ pub(crate) async fn handle(
         return Ok(response::tree(200, &about_self(membership).await, Style::PLAIN));
     }
     if method == Method::GET && path == "/dhow/v1/members/records" {
-        let records = json!({"members": membership.known_members(), "removed": membership.links.removed()});
+        let ca = membership.certs.ca().record.without_key();
+        let records = json!({"members": membership.known_members(), "removed": membership.links.removed(), "ca": ca});
         return Ok(response::tree(200, &records, Style::PLAIN));
     }
     if membership.member.witness && method != Method::GET {
@@ -135,7 +136,7 @@ pub(crate) fn client_of(membership: &Membership, member: &Member) -> Result<Clie
     Client::new(dhow_client::Config {
         server: member.url(),
         others: Vec::new(),
-        ca_pem: Some(membership.certs.ca.cert_pem().to_owned()),
+        ca_pem: Some(membership.certs.ca_pem()),
         identity: Some(membership.certs.identity()),
         token: None,
         namespace: "default".to_owned(),
@@ -171,6 +172,10 @@ async fn about_self(membership: &Membership) -> Tree {
         "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
         "lastBackup": (membership.last_backup)(),
     });
+    let ca = membership.certs.ca();
+    if ca.has_issued(&membership.certs.identity()) {
+        about["caGeneration"] = ca.record.generation.into();
+    }
     if let Ok(status) = membership.store.replica.status().await {
         about["databaseBytes"] = status.database_bytes.into();
         about["logBytes"] = status.log_bytes.into();
@@ -230,7 +235,7 @@ async fn list(membership: &Membership, status: &Status, whole: bool) -> Tree {
     })
 }
 
-async fn ask(membership: &Membership, member: &Member) -> Tree {
+pub(crate) async fn ask(membership: &Membership, member: &Member) -> Tree {
     if member.id == membership.member.id {
         return about_self(membership).await;
     }
@@ -277,7 +282,7 @@ pub(crate) enum TokenFor<'a> {
 
 /// Makes a join token and keeps it as Kubernetes keeps bootstrap tokens.
 pub(crate) async fn create_token(membership: &Membership, what: TokenFor<'_>) -> Result<JoinToken, ApiError> {
-    let token = dhow_pki::certificate_sha256_hex(&membership.ca_pem()).and_then(|hash| JoinToken::random(&hash));
+    let token = dhow_pki::certificate_sha256_hex(&membership.certs.ca_pem()).and_then(|hash| JoinToken::random(&hash));
     let token = token.map_err(|error| ApiError::internal(error.to_string()))?;
     let mut data = json!({
         "token-id": token.id,

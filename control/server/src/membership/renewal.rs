@@ -3,9 +3,9 @@
 use crate::access::auth::ClientCertificate;
 use crate::clock::{now, seed};
 use crate::error::ServerError;
-use crate::membership::{Membership, agents, witness};
+use crate::membership::{Membership, agents, rotation, witness};
+use crate::pki;
 use crate::pki::certs::record;
-use crate::pki::{self, authority};
 use crate::protocol::body::{RequestBody, read_body};
 use crate::protocol::response::{self, ApiResponse, Style};
 
@@ -32,17 +32,16 @@ pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
     record(&membership.store, &membership.certs.identity().cert_pem, &membership.member.name).await;
     // A witness that was off for long begins with a certificate that is over.
     let (mut least, mut chance) = (Duration::ZERO, seed().unwrap_or_default());
+    let mut ca = membership.certs.ca_changes();
     loop {
-        let rest = membership
-            .certs
-            .renewal_delay(chance)
-            .max(std::mem::replace(&mut least, REST.min(membership.certs.renewal_interval_max())));
+        let due =
+            if membership.certs.is_from_current_ca() { membership.certs.renewal_delay(chance) } else { Duration::ZERO };
+        let rest = due.max(std::mem::replace(&mut least, REST.min(membership.certs.renewal_interval_max())));
         let look = rest.min(LOOK_EVERY);
-        if membership.store.stop.or(tokio::time::sleep(look)).await.is_none() {
-            return;
-        }
-        authority::renew_if_due(&membership.store, &membership.certs, now()).await;
-        if look < rest && !membership.certs.lacks_names() {
+        let Some(woken) = membership.store.stop.or(tokio::time::timeout(look, ca.changed())).await else { return };
+        rotation::renew_if_due(&membership, now()).await;
+        let is_due = woken.is_err() && look == rest;
+        if !is_due && !membership.certs.lacks_names() && membership.certs.is_from_current_ca() {
             continue;
         }
         match renew_own(&membership).await {
@@ -60,7 +59,7 @@ pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
 
 async fn renew_own(membership: &Membership) -> Result<(), ServerError> {
     let names = membership.certs.names.now();
-    let identity = match membership.certs.ca.key_pem() {
+    let identity = match membership.certs.founding_ca.key_pem() {
         Some(_) => membership.certs.make(&names)?,
         None => witness::renew_own(membership).await?,
     };
@@ -86,9 +85,11 @@ pub(crate) async fn renew(
     if SigningRequest::parse(csr.as_bytes()).map_err(bad)?.key != shown.key {
         return Err(refused("a certificate can only be renewed for its own key".to_owned()));
     }
+    membership.store.barrier().await?;
+    // The caller may have learned of a rotation from a member that is ahead of this one.
+    rotation::adopt_stored(membership)?;
     let (certificate, holder) = match (user.node().or(user.expired_node()), user.member().or(user.expired_member())) {
         (Some(node), _) => {
-            membership.store.barrier().await?;
             if membership.store.view().get(&Key::new("nodes", "", node)).is_none() {
                 return Err(refused(format!("node `{node}` is not registered: restart its agent")));
             }
@@ -119,6 +120,6 @@ pub(crate) async fn renew(
     info!(user = user.name, "renewed a certificate");
     record(&membership.store, &certificate, &holder).await;
     // A witness repeats its request until the response names the key.
-    let answer = json!({"certificate": certificate, "ca": membership.ca_pem(), "key": shown.key});
+    let answer = json!({"certificate": certificate, "ca": membership.certs.ca_pem(), "key": shown.key});
     Ok(response::tree(200, &answer, Style::PLAIN))
 }

@@ -65,7 +65,7 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Renewed,
         let config = dhow_client::Config {
             server: member.url(),
             others: Vec::new(),
-            ca_pem: Some(membership.certs.ca.cert_pem().to_owned()),
+            ca_pem: Some(membership.certs.ca_pem()),
             identity: Some(identity.clone()),
             token: None,
             namespace: "default".to_owned(),

@@ -83,11 +83,11 @@ fn path(kinds: &Kinds, question: &Question) -> Result<(&'static str, String), St
 
 async fn get(metrics: &Metrics, path: &str) -> Result<Tree, String> {
     let subject = Subject { common_name: ASKER.to_owned(), organizations: Vec::new() };
-    let identity = metrics.certs.ca.issue(&subject, &[], Usage::Client, now(), CERTIFICATE_MS);
+    let identity = metrics.certs.ca().signer.issue(&subject, &[], Usage::Client, now(), CERTIFICATE_MS);
     let config = dhow_client::Config {
         server: metrics.url.clone(),
         others: Vec::new(),
-        ca_pem: Some(metrics.certs.ca.cert_pem().to_owned()),
+        ca_pem: Some(metrics.certs.ca_pem()),
         identity: Some(identity.map_err(|error| Chain(&error).to_string())?),
         token: None,
         namespace: "default".to_owned(),

@@ -7,7 +7,8 @@
 
 use crate::clock::now;
 use crate::error::ServerError;
-use crate::pki::{self, MemberNames, authority};
+use crate::pki::authority::CaRecord;
+use crate::pki::{self, MemberNames};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::Store;
 use base64::Engine;
@@ -19,7 +20,10 @@ use dhow_pki::{Ca, CertificateInfo, Identity, KeyId, KeyUse, PkiError, San, Serv
 use dhow_quic::{Endpoint, Tls};
 use dhow_state::{Expect, Key, Op, State, Txn};
 use serde_json::json;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
+use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 
 /// The resource of the records. No kind has it.
@@ -28,9 +32,36 @@ const CERTIFICATES: &str = "certificates.dhow.dev";
 /// Not all members renew at the same moment: each does it up to a tenth of the time earlier.
 const JITTER_PARTS: u64 = 10;
 
+/// A [`CaRecord`] that this member has put into use.
+pub(crate) struct ActiveCa {
+    pub(crate) record: CaRecord,
+    /// Issues certificates, unless this member is a witness.
+    pub(crate) signer: Ca,
+    /// The API server's side of TLS.
+    pub(crate) acceptor: TlsAcceptor,
+}
+
+impl ActiveCa {
+    fn new(record: CaRecord, founding: &Ca, shown: &ServerCert) -> Result<Arc<ActiveCa>, PkiError> {
+        let tls = dhow_pki::api_server_config(shown, &record.renewable_pem(), &["h2", "http/1.1"])?;
+        Ok(Arc::new(ActiveCa { signer: record.open(founding)?, record, acceptor: Arc::new(tls).into() }))
+    }
+
+    /// Whether a certificate that passed the handshake is from a CA that is no longer trusted.
+    pub(crate) fn has_retired(&self, cert_der: &[u8]) -> bool {
+        self.record.is_rotated() && !dhow_pki::is_issued_by(cert_der, &self.record.trusted_pem())
+    }
+
+    pub(crate) fn has_issued(&self, identity: &Identity) -> bool {
+        dhow_pki::is_issued_by_pem(&identity.cert_pem, &self.record.ca_cert)
+    }
+}
+
 /// What issues certificates, and what this member shows.
 pub(crate) struct Certs {
-    pub(crate) ca: Ca,
+    /// Seals the keys in the state. See [`crate::pki::authority`].
+    pub(crate) founding_ca: Ca,
+    active: watch::Sender<Arc<ActiveCa>>,
     key_pem: String,
     subject: Subject,
     pub(crate) names: MemberNames,
@@ -55,22 +86,59 @@ impl CertificateRequest {
     }
 }
 
-pub(crate) fn quic_tls(ca: &Ca, identity: &Identity) -> Tls {
-    Tls { ca_pem: ca.cert_pem().to_owned(), cert_pem: identity.cert_pem.clone(), key_pem: identity.key_pem.clone() }
+pub(crate) fn quic_tls(ca: &CaRecord, identity: &Identity) -> Tls {
+    Tls { ca_pem: ca.trusted_pem(), cert_pem: identity.cert_pem.clone(), key_pem: identity.key_pem.clone() }
 }
 
 impl Certs {
     pub(crate) fn new(
-        ca: Ca,
+        (founding_ca, record): (Ca, CaRecord),
         own: CertificateRequest,
         identity: Identity,
         endpoint: Endpoint,
-    ) -> Result<(Certs, ServerCert), PkiError> {
+    ) -> Result<Certs, PkiError> {
         let shown = ServerCert::new(&identity)?;
         let CertificateRequest { key_pem, subject, names, valid_ms } = own;
         let current = std::sync::RwLock::new((identity, names.now()));
-        let certs = Certs { ca, key_pem, subject, names, valid_ms, shown: shown.clone(), endpoint, current };
-        Ok((certs, shown))
+        let active = watch::Sender::new(ActiveCa::new(record, &founding_ca, &shown)?);
+        Ok(Certs { founding_ca, active, key_pem, subject, names, valid_ms, shown, endpoint, current })
+    }
+
+    pub(crate) fn ca(&self) -> Arc<ActiveCa> {
+        self.active.borrow().clone()
+    }
+
+    /// Reports every renewal and rotation of the CA after this call.
+    pub(crate) fn ca_changes(&self) -> watch::Receiver<Arc<ActiveCa>> {
+        self.active.subscribe()
+    }
+
+    /// The bundle that clients and nodes are given to trust.
+    pub(crate) fn ca_pem(&self) -> String {
+        self.ca().record.trusted_pem()
+    }
+
+    /// Saves a record and puts it into use, if it is newer than the one in use.
+    pub(crate) fn adopt(
+        &self,
+        record: CaRecord,
+        save: impl FnOnce(&CaRecord) -> Result<(), ServerError>,
+    ) -> Result<(), ServerError> {
+        // The lock orders this with other calls and with `install`.
+        let current = self.current.write().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if record.generation <= self.ca().record.generation {
+            return Ok(());
+        }
+        let active = ActiveCa::new(record, &self.founding_ca, &self.shown)?;
+        save(&active.record)?;
+        self.renew_endpoint(&active.record, &current.0)?;
+        info!(generation = active.record.generation, "the cluster's CA has changed");
+        self.active.send_replace(active);
+        Ok(())
+    }
+
+    fn renew_endpoint(&self, ca: &CaRecord, identity: &Identity) -> Result<(), ServerError> {
+        self.endpoint.renew(&quic_tls(ca, identity)).map_err(|error| ServerError::Refused(error.to_string()))
     }
 
     /// What this member shows, for its own calls to others.
@@ -82,47 +150,52 @@ impl Certs {
     /// witness cannot say what stands in its certificate.
     pub(crate) fn lacks_names(&self) -> bool {
         let current = self.current.read().unwrap_or_else(std::sync::PoisonError::into_inner);
-        self.ca.key_pem().is_some() && self.names.now().iter().any(|name| !current.1.contains(name))
+        self.founding_ca.key_pem().is_some() && self.names.now().iter().any(|name| !current.1.contains(name))
     }
 
     /// A certificate with a new key.
     pub(crate) fn issue(&self, subject: &Subject, names: &[San], usage: Usage) -> Result<Identity, PkiError> {
-        self.ca.issue(subject, names, usage, now(), self.valid_ms)
+        self.ca().signer.issue(subject, names, usage, now(), self.valid_ms)
     }
 
     /// A node's certificate for a key that only the node knows.
     pub(crate) fn sign_node(&self, name: &str, names: &[San], csr_pem: &str) -> Result<String, PkiError> {
-        self.ca.sign_csr(csr_pem, &pki::node_subject(name), names, Usage::Both, now(), self.valid_ms)
+        self.ca().signer.sign_csr(csr_pem, &pki::node_subject(name), names, Usage::Both, now(), self.valid_ms)
     }
 
     /// The identity of a node that runs in this process.
     pub(crate) fn issue_node(&self, name: &str, key_pem: &str) -> Result<Identity, PkiError> {
         let (subject, names) = (pki::node_subject(name), [San::Dns(name.to_owned())]);
-        self.ca.issue_for(key_pem, &subject, &names, Usage::Both, now(), self.valid_ms)
+        self.ca().signer.issue_for(key_pem, &subject, &names, Usage::Both, now(), self.valid_ms)
     }
 
     /// An administrator's certificate for a key that only they know.
     pub(crate) fn sign_admin(&self, csr_pem: &str) -> Result<String, PkiError> {
-        self.ca.sign_csr(csr_pem, &pki::admin_subject(), &[], Usage::Client, now(), self.valid_ms)
+        self.ca().signer.sign_csr(csr_pem, &pki::admin_subject(), &[], Usage::Client, now(), self.valid_ms)
     }
 
     /// A control node's certificate for a key that only it knows.
     pub(crate) fn sign_member(&self, id: u64, names: &[San], csr_pem: &str) -> Result<String, PkiError> {
-        self.ca.sign_csr(csr_pem, &pki::member_subject(id), names, Usage::Both, now(), self.valid_ms)
+        self.ca().signer.sign_csr(csr_pem, &pki::member_subject(id), names, Usage::Both, now(), self.valid_ms)
     }
 
     /// Makes this member's certificate anew.
     pub(crate) fn make(&self, names: &[San]) -> Result<Identity, PkiError> {
-        self.ca.issue_for(&self.key_pem, &self.subject, names, Usage::Both, now(), self.valid_ms)
+        self.ca().signer.issue_for(&self.key_pem, &self.subject, names, Usage::Both, now(), self.valid_ms)
     }
 
     /// Shows a certificate of this member from now on.
     pub(crate) fn install(&self, identity: Identity, names: Vec<San>) -> Result<(), ServerError> {
+        let mut current = self.current.write().unwrap_or_else(std::sync::PoisonError::into_inner);
         self.shown.replace(&identity)?;
-        let renewed = self.endpoint.renew(&quic_tls(&self.ca, &identity));
-        renewed.map_err(|error| ServerError::Refused(error.to_string()))?;
-        *self.current.write().unwrap_or_else(std::sync::PoisonError::into_inner) = (identity, names);
+        self.renew_endpoint(&self.ca().record, &identity)?;
+        *current = (identity, names);
         Ok(())
+    }
+
+    /// Whether this member's certificate is from the current CA.
+    pub(crate) fn is_from_current_ca(&self) -> bool {
+        self.ca().has_issued(&self.identity())
     }
 
     /// The longest time between two looks at certificates: a third of the life of those that are made here. Only a
@@ -199,8 +272,9 @@ pub(crate) async fn sign_request(store: &Store, certs: &Certs, mut tree: Tree) -
     let made = certificates::read(&tree).and_then(|request| {
         let uses = certificates::uses(&tree, &request)?;
         let (from, to) = certificates::validity(&tree, now(), certs.valid_ms);
-        let ca = dhow_pki::certificate_info_pem(&authority::published(store, certs));
-        let signed = certs.ca.sign_request(&request, &uses, (from, ca.map_or(to, |ca| to.min(ca.not_after))));
+        let ca = certs.ca();
+        let to = dhow_pki::certificate_info_pem(&ca.record.ca_cert).map_or(to, |ca| to.min(ca.not_after));
+        let signed = ca.signer.sign_request(&request, &uses, (from, to));
         let cert_pem = signed.map_err(|error| dhow_types::Chain(&error).to_string())?;
         Ok((cert_pem, request, uses.contains(&KeyUse::CLIENT_AUTH)))
     });
@@ -227,9 +301,12 @@ pub(crate) async fn sign_request(store: &Store, certs: &Certs, mut tree: Tree) -
 
 /// GET `/dhow/v1/certificates`: the CA, then all that were written down and are not over.
 pub(crate) fn list(store: &Store, certs: &Certs) -> Result<ApiResponse, ApiError> {
-    let ca = dhow_pki::certificate_info_pem(&authority::published(store, certs))
-        .map_err(|error| ApiError::internal(error.to_string()))?;
-    let mut certificates = vec![describe(&ca, "all control nodes")];
+    let read = |pem: &str| dhow_pki::certificate_info_pem(pem).map_err(|error| ApiError::internal(error.to_string()));
+    let ca = certs.ca();
+    let mut certificates = vec![describe(&read(&ca.record.ca_cert)?, "all control nodes")];
+    if let Some(previous) = ca.record.overlapping() {
+        certificates.push(describe(&read(previous)?, "trusted until the rotation is finished"));
+    }
     let state = store.replica.state();
     certificates.extend(state.list(CERTIFICATES, None).filter_map(|record| record.tree().get("spec").cloned()));
     drop(state);

@@ -52,6 +52,16 @@ impl Holders {
         Box::pin(self.check_with_leader(credential)).await
     }
 
+    /// Refuses a credential whose key is not recorded. Anyone may have the key of a retired CA, so its signature cannot
+    /// introduce one.
+    pub(crate) async fn check_recorded(&self, credential: &Credential) -> Result<(), ApiError> {
+        if self.is_witness {
+            return Err(ApiError::unauthorized());
+        }
+        self.store.barrier().await?;
+        if credential.status(&self.store.view()) == KeyStatus::Current { Ok(()) } else { Err(credential.refusal()) }
+    }
+
     async fn check_with_leader(&self, credential: &Credential) -> Result<(), ApiError> {
         for _ in 0..ATTEMPTS_MAX {
             // The holder may have joined through a member that is ahead of this one.

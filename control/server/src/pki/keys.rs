@@ -1,14 +1,17 @@
 //! Reads and writes the cluster's CA and this member's keys in the data directory.
 
 use crate::error::ServerError;
+use crate::pki::authority::CaRecord;
 use dhow_files::Access;
-use dhow_pki::{Ca, Identity};
+use dhow_pki::{Ca, Identity, PkiError};
 use std::path::{Path, PathBuf};
 
 /// Where a data directory keeps the CA and this member's key.
 const DIR: &str = "pki";
 const CA_CERT: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
+/// A copy of the CA's record. A control node needs it to reach the others, before it has their state.
+const CA_RECORD: &str = "ca.json";
 const SERVER_KEY: &str = "server.key";
 const SERVER_CERT: &str = "server.crt";
 const ADMIN_KEY: &str = "admin.key";
@@ -16,7 +19,9 @@ const ADMIN_CERT: &str = "admin.crt";
 
 /// What a data directory has of the cluster's keys.
 pub(crate) struct StoredKeys {
+    /// The founding CA.
     pub(crate) ca: Ca,
+    pub(crate) record: CaRecord,
     /// What a witness was given, which holds no key to make it with.
     pub(crate) given: Option<IssuedCertificates>,
 }
@@ -47,7 +52,7 @@ pub(crate) fn load(data_dir: &Path, witness: bool) -> Result<Option<StoredKeys>,
         dhow_pki::csr_for(&read(&key)?, "")?;
     }
     if !witness {
-        return Ok(load_ca(data_dir)?.map(|ca| StoredKeys { ca, given: None }));
+        return load_ca(data_dir)?.map(|ca| with_record(&dir, ca, None)).transpose();
     }
     let [ca, cert, admin_cert, admin_key] = [CA_CERT, SERVER_CERT, ADMIN_CERT, ADMIN_KEY].map(|name| dir.join(name));
     if ![&ca, &cert, &key].iter().all(|path| path.exists()) {
@@ -61,7 +66,22 @@ pub(crate) fn load(data_dir: &Path, witness: bool) -> Result<Option<StoredKeys>,
     let identity = read_pair(&cert, &key)?;
     let has_admin = admin_cert.exists() && admin_key.exists();
     let admin = has_admin.then(|| read_pair(&admin_cert, &admin_key)).transpose()?;
-    Ok(Some(StoredKeys { ca: Ca::without_key(&read(&ca)?)?, given: Some(IssuedCertificates { identity, admin }) }))
+    with_record(&dir, Ca::without_key(&read(&ca)?)?, Some(IssuedCertificates { identity, admin })).map(Some)
+}
+
+fn with_record(dir: &Path, ca: Ca, given: Option<IssuedCertificates>) -> Result<StoredKeys, ServerError> {
+    let path = dir.join(CA_RECORD);
+    let record = if path.exists() {
+        serde_json::from_str(&read(&path)?).map_err(|error| PkiError::Malformed(format!("`{CA_RECORD}`: {error}")))?
+    } else {
+        CaRecord::of(&ca)
+    };
+    record.open(&ca)?;
+    Ok(StoredKeys { ca, record, given })
+}
+
+pub(crate) fn save_ca_record(data_dir: &Path, record: &CaRecord) -> Result<(), ServerError> {
+    write(&data_dir.join(DIR).join(CA_RECORD), &serde_json::json!(record).to_string(), Access::Private)
 }
 
 /// Keeps what a new member must have. Until all of it is there, the data directory is no member's.
@@ -71,7 +91,9 @@ pub(crate) fn save(data_dir: &Path, key_pem: &str, kept: &StoredKeys) -> Result<
     if let Some(given) = &kept.given {
         save_issued(data_dir, given)?;
     }
-    let mut files = vec![(SERVER_KEY, key_pem.as_bytes(), Access::Private)];
+    let record = serde_json::json!(kept.record).to_string();
+    let mut files =
+        vec![(SERVER_KEY, key_pem.as_bytes(), Access::Private), (CA_RECORD, record.as_bytes(), Access::Private)];
     files.extend(kept.ca.key_pem().map(|key_pem| (CA_KEY, key_pem.as_bytes(), Access::Private)));
     files.push((CA_CERT, kept.ca.cert_pem().as_bytes(), Access::Public));
     dhow_files::write_all(&dir, &files).map_err(|source| ServerError::Io { path: dir, source })

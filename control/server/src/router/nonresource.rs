@@ -1,12 +1,12 @@
 //! Serves non-resource URLs: discovery, health, version, OpenAPI, the CA, joining, and the registry.
 
-use crate::access::accounts;
 use crate::access::auth::ClientCertificate;
+use crate::access::{accounts, token_keys};
 use crate::aggregation::{self, Aggregation};
 use crate::api::{statuses, volumes, workloads, write};
 use crate::backup;
 use crate::images::{self, compiled};
-use crate::membership::{agents, encryption, members, renewal};
+use crate::membership::{agents, encryption, members, renewal, rotation};
 use crate::metrics::prometheus;
 use crate::pki::certs;
 use crate::protocol::body::RequestBody;
@@ -46,6 +46,9 @@ pub(crate) async fn handle(
     if path == RENEW_PATH && request.method() == Method::POST {
         return renewal::renew(&app.membership, user, certificate, request.into_body()).await;
     }
+    if let Some(step) = path.strip_prefix("/dhow/v1/rotation/") {
+        return rotate(app, certificate, request.method(), step).await;
+    }
     if let Some(rest) = path.strip_prefix("/dhow/v1/") {
         return own(app, user, rest, request).await;
     }
@@ -56,7 +59,7 @@ pub(crate) async fn handle(
     match path.trim_end_matches('/') {
         "" => root(query, headers),
         "/version" => show(&version(), query, headers),
-        "/cacerts" => Ok(response::new(200, "application/x-pem-file", response::full(app.membership.ca_pem()))),
+        "/cacerts" => Ok(response::new(200, "application/x-pem-file", response::full(app.membership.certs.ca_pem()))),
         "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
         "/metrics" => prometheus::page(&app.membership, &app.streams.nodes, &app.spans),
         JWKS_PATH => accounts::jwks(&app.access),
@@ -119,6 +122,26 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         }
         _ => Err(ApiError::no_such_path()),
     }
+}
+
+/// Begins or finishes the rotation of a key.
+async fn rotate(
+    app: &App,
+    certificate: Option<&ClientCertificate>,
+    method: &Method,
+    step: &str,
+) -> Result<ApiResponse, ApiError> {
+    if method != Method::POST {
+        return Err(ApiError::method_not_allowed_here());
+    }
+    match step {
+        "ca/begin" => rotation::begin(&app.membership).await?,
+        "ca/finish" => rotation::finish(&app.membership, certificate).await?,
+        "token-key/begin" => token_keys::begin_rotation(&app.access).await?,
+        "token-key/finish" => token_keys::finish_rotation(&app.access).await?,
+        _ => return Err(ApiError::no_such_path()),
+    }
+    Ok(response::tree(200, &json!({"kind": "Status", "apiVersion": "v1", "status": "Success"}), Style::PLAIN))
 }
 
 fn probe_of(path: &str) -> Option<(&str, &str)> {

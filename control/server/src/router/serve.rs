@@ -1,11 +1,12 @@
 //! Accepts connections, performs the TLS handshake, and passes each request to the router.
 
-use crate::access::auth;
+use crate::access::auth::{self, ClientCertificate};
 use crate::audit::Peer;
+use crate::pki::certs::ActiveCa;
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
 use dhow_api::status::ApiError;
-use dhow_gate::keys::{Credential, Holder};
+use dhow_gate::keys::Holder;
 use dhow_tasks::{Stop, Tasks};
 use dhow_write_batching::{Gather, InlineExecutor};
 use http::{Method, Request, Version};
@@ -18,9 +19,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio_rustls::TlsAcceptor;
 use tracing::{debug, warn};
 
 /// A handshake that takes longer is somebody who only holds a socket.
@@ -45,16 +45,16 @@ const ACCEPT_REST: Duration = Duration::from_millis(50);
 const CONNECTIONS_MAX: usize = 10_000;
 
 /// Takes connections until told to stop. Each is one task.
-pub(crate) async fn accept(listener: TcpListener, tls: TlsAcceptor, app: Arc<App>, tasks: Tasks, stop: Stop) {
+pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, stop: Stop) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let Some(Ok(place)) = stop.or(places.clone().acquire_owned()).await else { return };
         let Some(accepted) = stop.or(listener.accept()).await else { return };
         match accepted {
             Ok((socket, peer)) => {
-                let (tls, app, stop) = (tls.clone(), app.clone(), stop.clone());
+                let (app, stop) = (app.clone(), stop.clone());
                 tasks.spawn("connection", async move {
-                    connection((socket, peer.ip()), tls, app, stop).await;
+                    connection((socket, peer.ip()), app, stop).await;
                     drop(place);
                 });
             }
@@ -66,11 +66,12 @@ pub(crate) async fn accept(listener: TcpListener, tls: TlsAcceptor, app: Arc<App
     }
 }
 
-async fn connection((socket, peer): (TcpStream, IpAddr), tls: TlsAcceptor, app: Arc<App>, stop: Stop) {
+async fn connection((socket, peer): (TcpStream, IpAddr), app: Arc<App>, stop: Stop) {
     if let Err(error) = socket.set_nodelay(true) {
         debug!(%error, "setting TCP_NODELAY failed");
     }
-    let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await {
+    let handshake = app.certs.ca().acceptor.accept(socket);
+    let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return debug!(%error, "TLS handshake failed"),
         Err(_) => return debug!("TLS handshake timed out"),
@@ -78,11 +79,12 @@ async fn connection((socket, peer): (TcpStream, IpAddr), tls: TlsAcceptor, app: 
     let (_, session) = stream.get_ref();
     let is_h2 = session.alpn_protocol() == Some(b"h2");
     let certificate = session.peer_certificates().and_then(|chain| chain.first());
-    let certificate = match certificate.map(|cert| auth::certificate_user(cert)).transpose() {
+    let ca_changes = app.certs.ca_changes();
+    let certificate = match certificate.map(|cert| auth::certificate_user(cert, &app.certs.ca())).transpose() {
         Ok(certificate) => certificate.flatten().map(Arc::new),
         Err(error) => return warn!(%peer, %error, "rejected a client certificate"),
     };
-    let closing = closing(&app, certificate.as_ref().and_then(|shown| shown.credential.clone()), stop);
+    let closing = closing(&app, certificate.clone(), ca_changes, stop);
     let service = service_fn(move |mut request: Request<Incoming>| {
         if app.audit.is_some() {
             request.extensions_mut().insert(Peer(peer));
@@ -151,18 +153,42 @@ async fn aside(handled: impl Future<Output = ApiResponse> + Send + 'static) -> A
 }
 
 /// Waits until a connection must close, and returns how long its requests may continue.
-fn closing(app: &App, credential: Option<Credential>, stop: Stop) -> impl Future<Output = Duration> + Send + use<> {
-    let revoked = credential.map(|credential| {
+fn closing(
+    app: &App,
+    certificate: Option<Arc<ClientCertificate>>,
+    ca_changes: watch::Receiver<Arc<ActiveCa>>,
+    stop: Stop,
+) -> impl Future<Output = Duration> + Send + use<> {
+    let revoked = certificate.as_ref().and_then(|shown| shown.credential.clone()).map(|credential| {
         // The request that removes a control node may have come over one of that node's connections.
         let limit = if matches!(credential.holder, Holder::Node(_)) { Duration::ZERO } else { DRAIN };
         (app.holders.revocation(credential), limit)
     });
     async move {
-        let Some((revoked, limit)) = revoked else {
-            stop.stopped().await;
-            return DRAIN;
+        let revoked = async {
+            let (revoked, limit) = revoked?;
+            revoked.await;
+            Some(limit)
         };
-        stop.or(revoked).await.map_or(DRAIN, |()| limit)
+        tokio::select! {
+            () = stop.stopped() => DRAIN,
+            Some(limit) = revoked => limit,
+            Some(()) = retirement(certificate, ca_changes) => Duration::ZERO,
+        }
+    }
+}
+
+/// Waits until the CA of a certificate is no longer trusted. Returns `None` if that cannot happen.
+async fn retirement(
+    certificate: Option<Arc<ClientCertificate>>,
+    mut ca_changes: watch::Receiver<Arc<ActiveCa>>,
+) -> Option<()> {
+    let certificate = certificate.filter(|shown| !shown.is_retired)?;
+    loop {
+        ca_changes.changed().await.ok()?;
+        if ca_changes.borrow_and_update().has_retired(&certificate.der) {
+            return Some(());
+        }
     }
 }
 

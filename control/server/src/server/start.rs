@@ -20,11 +20,12 @@ use crate::membership::admit::ClusterSettings;
 use crate::membership::join::{self, FormerIdentity, Join, Joined};
 use crate::membership::links::Links;
 use crate::membership::member::{self, Cluster, ClusterId, FOUNDER, Member, MemberFile};
-use crate::membership::{Membership, encryption, follow, kubeconfig, renewal};
+use crate::membership::{Membership, encryption, follow, kubeconfig, renewal, rotation};
 use crate::metrics::Metrics;
+use crate::pki::authority::{self, CaRecord};
 use crate::pki::certs::{CertificateRequest, Certs, quic_tls};
 use crate::pki::holders::Holders;
-use crate::pki::{self, IssuedCertificates, StoreKeys, StoredKeys, authority as ca_renewal};
+use crate::pki::{self, IssuedCertificates, StoreKeys, StoredKeys};
 use crate::router::{App, serve};
 use crate::server::Server;
 use crate::store::{self, Store, cache, expiry};
@@ -49,7 +50,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 
 /// Where the API listens unless something else is said.
@@ -105,8 +105,11 @@ async fn serve(
 ) -> Result<Server, ServerError> {
     let valid_ms = u64::try_from(config.certificate_life.as_millis()).unwrap_or(pki::VALID_MS);
     let (tasks, background) = (Tasks::new("api"), Tasks::new("controllers"));
-    let Opened { replica, links, store_keys, kept: StoredKeys { ca, given }, file, member, is_founding, set_aside } =
-        opened;
+    let Opened { replica, links, store_keys, kept, file, member, is_founding, set_aside } = opened;
+    let StoredKeys { ca: founding_ca, record, given } = kept;
+    // The file is behind the state after a crash, and ahead of it after joining.
+    let record =
+        CaRecord::stored(&replica.state()).0.filter(|stored| stored.generation > record.generation).unwrap_or(record);
     let settings = cluster_settings(&config);
     let store = Arc::new(Store::new(replica, services, &tasks, &background));
     let audit = config.audit.as_ref().map(|audit| Audit::open(audit, store.clone())).transpose()?.map(Arc::new);
@@ -132,12 +135,15 @@ async fn serve(
     let member = Member { names: tls_sans, host: pki::host_name(), key_id, ..member };
     let (identity, admin) = match given {
         Some(IssuedCertificates { identity, admin }) => (identity.clone(), admin.unwrap_or(identity)),
-        None => (own.issue(&ca)?, ca.issue(&pki::admin_subject(), &[], Usage::Client, now(), valid_ms)?),
+        None => {
+            let ca = record.open(&founding_ca)?;
+            (own.issue(&ca)?, ca.issue(&pki::admin_subject(), &[], Usage::Client, now(), valid_ms)?)
+        }
     };
     let opening = {
         // The packets of nodes pass there too, and are opened elsewhere.
         let _entered = links.thread().enter();
-        Endpoint::on(udp, &quic_tls(&ca, &identity), links.runtime_selector())
+        Endpoint::on(udp, &quic_tls(&record, &identity), links.runtime_selector())
     };
     let endpoint = opening.map_err(|source| ServerError::Quic { address: bound, source })?;
     links.set_endpoint(endpoint.clone());
@@ -145,13 +151,11 @@ async fn serve(
     links.set_replica(store.replica.clone());
     let registry_dir = data_dir.join("registry");
     let registry = Registry::open(&registry_dir).map_err(|source| ServerError::Io { path: registry_dir, source })?;
-    let (certs, shown) = Certs::new(ca, own, identity, endpoint.clone())?;
-    let certs = Arc::new(certs);
+    let certs = Arc::new(Certs::new((founding_ca, record), own, identity, endpoint.clone())?);
     let compiled_dir = data_dir.join("compiled");
     let compiled = Compiled::open(compiled_dir.clone(), compile, certs.clone())
         .map_err(|source| ServerError::Io { path: compiled_dir, source })?;
 
-    let tls = dhow_pki::api_server_config(&shown, certs.ca.cert_pem(), &["h2", "http/1.1"])?;
     let holders = Arc::new(Holders::new(store.clone(), member.witness));
     let access = Arc::new(Access::new(store.clone(), certs.clone(), issuers));
     let streams = Arc::new(Streams { store: store.clone(), nodes: Nodes::default(), tasks: link_tasks.clone() });
@@ -202,8 +206,9 @@ async fn serve(
     link_tasks.spawn("node connections", accepting);
     let leader = Arc::new(leader_of(&app));
     let prepared = settle(&leader, &app.images, is_founding).await?;
-    ca_renewal::renew_if_due(&app.store, &app.certs, now()).await;
-    let controllers = controllers::config(&cluster_cidr, &app.membership.ca_pem())?;
+    rotation::adopt_stored(&app.membership)?;
+    rotation::renew_if_due(&app.membership, now()).await;
+    let controllers = controllers::config(&cluster_cidr)?;
     let controllers = dhow_controllers::Config { load_balancer_pool, acme_directory, packs: packs_pods, ..controllers };
     let kubeconfig = kubeconfig::start(&app.membership, &background, &admin, bound);
     spawn_background(&app, &background, endpoint.strangers());
@@ -211,15 +216,21 @@ async fn serve(
         background.spawn("lead", leader::run(leader, prepared));
         background.spawn("controllers", controllers::run(Arc::new(executor_of(&app, authority)), controllers));
     }
-    let acceptor = TlsAcceptor::from(Arc::new(tls));
-    tasks.spawn("accept", serve::accept(listener, acceptor, app.clone(), tasks.clone(), tasks.stop_token()));
+    tasks.spawn("accept", serve::accept(listener, app.clone(), tasks.clone(), tasks.stop_token()));
     info!(address = %bound, member = app.membership.member.id, name = app.membership.member.name, "serving the API");
-    Ok(Server { app, bound, admin, kubeconfig, set_aside, endpoint, tasks, background, links: link_tasks.clone() })
+    let (ca_pem, links) = (app.certs.ca_pem(), link_tasks.clone());
+    Ok(Server { app, bound, admin, ca_pem, kubeconfig, set_aside, endpoint, tasks, background, links })
 }
 
 /// Says once that members or agents of another cluster call here, and what to do about it.
-async fn warn_of_foreign_peers(mut strangers: watch::Receiver<u64>, stop: Stop) {
-    if let Some(Ok(_)) = stop.or(strangers.wait_for(|count| *count > 0)).await {
+async fn warn_of_foreign_peers(mut strangers: watch::Receiver<u64>, certs: Arc<Certs>, stop: Stop) {
+    let Some(Ok(_)) = stop.or(strangers.wait_for(|count| *count > 0)).await else { return };
+    if certs.ca().record.is_rotated() {
+        warn!(
+            "a peer with a certificate from another CA is trying to connect: an agent that missed the rotation of the \
+             CA renews its certificate by itself; any other peer must rejoin"
+        );
+    } else {
         warn!(
             "a member or agent of another cluster is trying to connect: to join that cluster, remove the \
              data directory and start with `--join`; if this cluster replaces that one, its agents must \
@@ -252,7 +263,8 @@ fn executor_of(app: &App, authority: Option<Authority>) -> Executor {
 
 fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u64>) {
     background.spawn("members", follow::follow_members(app.membership.clone()));
-    background.spawn("strangers", warn_of_foreign_peers(strangers, app.store.background_stop.clone()));
+    background
+        .spawn("strangers", warn_of_foreign_peers(strangers, app.certs.clone(), app.store.background_stop.clone()));
     background.spawn("removal", follow::log_removal(app.membership.clone()));
     background.spawn("certificate", renewal::renew_periodically(app.membership.clone()));
     if app.membership.member.witness {
@@ -260,6 +272,7 @@ fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u6
     }
     background.spawn("priority levels", fairness::follow(app.access.clone()));
     background.spawn("encryption", encryption::follow(app.membership.clone()));
+    background.spawn("CA", rotation::follow(app.membership.clone()));
 
     background.spawn("webhooks", cache::follow::<Webhooks>(app.store.clone()));
     background.spawn("admission policies", cache::follow::<Policies>(app.store.clone()));
@@ -392,13 +405,13 @@ fn lost(dir: &Path, why: String, rebuild: Rebuild) -> ServerError {
 /// What a member that lost its data can still show of itself.
 fn former(dir: &Path) -> Option<FormerIdentity> {
     let file = MemberFile::load(dir).ok()?.filter(|file| has_recorded_key(dir, file))?;
-    let StoredKeys { ca, given } = pki::load(dir, file.witness).ok()??;
+    let StoredKeys { ca, record, given } = pki::load(dir, file.witness).ok()??;
     let made = || {
         let (subject, key_pem) = (pki::member_subject(file.id), pki::server_key(dir).ok()?);
-        ca.issue_for(&key_pem, &subject, &[], Usage::Client, now(), FORMER_VALID_MS).ok()
+        record.open(&ca).ok()?.issue_for(&key_pem, &subject, &[], Usage::Client, now(), FORMER_VALID_MS).ok()
     };
     let identity = given.map_or_else(made, |given| Some(given.identity))?;
-    Some(FormerIdentity { ca_pem: ca.cert_pem().to_owned(), identity })
+    Some(FormerIdentity { ca_pem: record.trusted_pem(), identity })
 }
 
 /// Whether the member still has the key that the others know it by.
@@ -464,8 +477,7 @@ async fn open_again(
         return Err(gone("its `store` is missing".to_owned()));
     }
     if let Some(Join { token, .. }) = join {
-        let ca_pem = kept.ca.cert_pem();
-        let other = token.trim().parse::<JoinToken>().is_ok_and(|token| !token.accepts(ca_pem).unwrap_or(true));
+        let other = token.trim().parse::<JoinToken>().is_ok_and(|token| !kept.record.matches(&token).unwrap_or(true));
         if other {
             let why = "belongs to a different cluster than the token: specify another directory, or start without \
              `--join`";
@@ -542,7 +554,7 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         return Err(place(dir, "cannot be initialized: a witness can only join a cluster, not create one".to_owned()));
     }
     let name = config.name.clone().unwrap_or_else(|| own_name(address));
-    ca_renewal::check_founding_time(now()).map_err(|why| place(dir, format!("cannot be initialized: {why}")))?;
+    authority::check_founding_time(now()).map_err(|why| place(dir, format!("cannot be initialized: {why}")))?;
     let key_pem = pki::founding_key(dir)?;
     let key_id = Some(KeyId::of_private_key(&key_pem)?);
     let (names, host) = (config.tls_sans.clone(), pki::host_name());
@@ -555,7 +567,8 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         (None, Some(kept)) => kept,
         (None, None) => Ca::create("dhow-ca", now())?,
     };
-    let kept = StoredKeys { ca, given: None };
+    let record = CaRecord::stored(&replica.state()).0.unwrap_or_else(|| CaRecord::of(&ca));
+    let kept = StoredKeys { ca, record, given: None };
     pki::save(dir, &key_pem, &kept)?;
     let cluster = Cluster {
         id: id.to_string(),

@@ -25,33 +25,33 @@ use tokio::time::timeout;
 const NODES: &str = "/api/v1/nodes";
 const RENEW: &str = "/dhow/v1/renew";
 
-fn now() -> Time {
+pub(crate) fn now() -> Time {
     Time::from_secs(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().try_into().unwrap())
 }
 
 /// A client with a new token for agents, whose Secret has these additional entries.
-async fn joiner(server: &Server, entries: Value) -> Client {
+pub(crate) async fn joiner(server: &Server, entries: Value) -> Client {
     let token: JoinToken = server.create_join_token().await.unwrap().parse().unwrap();
     let path = format!("/api/v1/namespaces/kube-system/secrets/bootstrap-token-{}", token.id);
     assert_eq!(request(&admin(server), Method::PATCH, &path, Some(json!({"stringData": entries}))).await.0, 200);
     with_token(server, &token.bearer())
 }
 
-async fn join_as(joiner: &Client, name: &str) -> Result<Identity, ClientError> {
+pub(crate) async fn join_as(joiner: &Client, name: &str) -> Result<Identity, ClientError> {
     let (csr, key_pem) = dhow_pki::new_csr(name).unwrap();
     let answer = joiner.create("/dhow/v1/join", &json!({"name": name, "csr": csr})).await?;
     Ok(Identity { cert_pem: answer["certificate"].as_str().unwrap().to_owned(), key_pem })
 }
 
-async fn register(server: &Server, identity: &Identity, name: &str) -> Result<Value, ClientError> {
+pub(crate) async fn register(server: &Server, identity: &Identity, name: &str) -> Result<Value, ClientError> {
     with_certificate(server, identity.clone()).create(NODES, &json!({"metadata": {"name": name}})).await
 }
 
-async fn renew(client: &Client, key_pem: &str) -> (u16, Value) {
+pub(crate) async fn renew(client: &Client, key_pem: &str) -> (u16, Value) {
     request(client, Method::POST, RENEW, Some(json!({"csr": dhow_pki::csr_for(key_pem, "x").unwrap()}))).await
 }
 
-async fn status_for(server: &Server, identity: &Identity, path: &str) -> u16 {
+pub(crate) async fn status_for(server: &Server, identity: &Identity, path: &str) -> u16 {
     request(&with_certificate(server, identity.clone()), Method::GET, path, None).await.0
 }
 
@@ -63,7 +63,7 @@ async fn link(server: &Server, identity: &Identity) -> (Endpoint, Connection) {
 }
 
 /// A watch on a connection of its own, which nothing reopens.
-async fn watch(server: &Server, identity: &Identity) -> Incoming {
+pub(crate) async fn watch(server: &Server, identity: &Identity) -> Incoming {
     let stream = TokioIo::new(dial(server, Some(identity), "h2").await);
     let (mut sender, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
     tokio::spawn(connection);

@@ -18,6 +18,7 @@ mod nodes;
 mod readable;
 mod replication;
 mod rig;
+mod rotation;
 mod streams;
 mod trio;
 mod webhooks;

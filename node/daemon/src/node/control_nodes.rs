@@ -83,6 +83,8 @@ pub(crate) struct ControlNodes {
     known: watch::Sender<Known>,
     /// How many links are up.
     links: watch::Sender<usize>,
+    /// The ID of the CA bundle that they announce.
+    ca_bundle: watch::Sender<Option<String>>,
 }
 
 impl ControlNodes {
@@ -90,7 +92,7 @@ impl ControlNodes {
     pub(crate) fn new(joined: JoinedServer, file: &Path) -> Self {
         let remembered = remembered(file);
         let known = watch::Sender::new(Known { joined, remembered, slices: BTreeMap::new() });
-        Self { known, links: watch::Sender::new(0) }
+        Self { known, links: watch::Sender::new(0), ca_bundle: watch::Sender::new(None) }
     }
 
     /// Their addresses for an API client, as URLs, the first one to be tried first.
@@ -103,9 +105,18 @@ impl ControlNodes {
         self.links.subscribe()
     }
 
+    /// The ID of the CA bundle that they announce. `None` until the CA is first renewed or rotated.
+    pub(crate) fn ca_bundle(&self) -> watch::Receiver<Option<String>> {
+        self.ca_bundle.subscribe()
+    }
+
     /// An EndpointSlice is there or has changed.
     pub(crate) fn slice(&self, slice: &Tree) {
         if let Some((name, addresses)) = of_slice(slice) {
+            if name == SERVICE.1 {
+                let id = slice["metadata"]["annotations"][dhow_pki::BUNDLE_ANNOTATION].as_str().map(str::to_owned);
+                self.ca_bundle.send_if_modified(|known| std::mem::replace(known, id) != *known);
+            }
             self.known.send_if_modified(|known| {
                 let before = known.slices.insert(name, addresses.clone());
                 before.as_ref() != Some(&addresses)

@@ -1,5 +1,5 @@
-//! Renews the node's certificate after two thirds of its lifetime. Everything that presents the certificate then
-//! switches to the new one, without affecting Pods.
+//! Renews the node's certificate after two thirds of its lifetime, and when the cluster's CA changes. Everything that
+//! presents the certificate then switches to the new one, without affecting Pods.
 //!
 //! An expired certificate is still accepted for the renewal request, so a node that was off for months recovers by
 //! itself. The key does not change and the certificate is written atomically, so the two always match.
@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dhow_client::{Client, ClientError};
 use dhow_files::Access;
-use dhow_pki::{CertificateInfo, Identity, PkiError, certificate_info_pem, csr_for};
+use dhow_pki::{CertificateInfo, Identity, PkiError, bundle_id, certificate_info_pem, csr_for};
 use dhow_quic::{Endpoint, QuicError};
 use dhow_tasks::Stop;
 use dhow_types::{Backoff, Chain, Time};
@@ -86,7 +86,10 @@ pub(crate) struct Renewal {
     client: Client,
     endpoint: Endpoint,
     identity: Identity,
-    ca_pem: String,
+    /// The CA bundle that this node trusts.
+    trusted: watch::Sender<String>,
+    /// The ID of the one that it should trust. This only triggers a renewal, whose response has the bundle.
+    announced: watch::Receiver<Option<String>>,
     /// The directory of an identity that is kept; `None` where each start makes another one.
     kept: Option<PathBuf>,
     /// Whether the API refuses to know this node.
@@ -98,16 +101,17 @@ impl Renewal {
     pub(crate) fn new(
         (client, endpoint): (Client, Endpoint),
         identity: Identity,
-        ca_pem: String,
+        (trusted, announced): (watch::Sender<String>, watch::Receiver<Option<String>>),
         kept: Option<PathBuf>,
         refused: watch::Receiver<bool>,
     ) -> Self {
-        Self { client, endpoint, identity, ca_pem, kept, refused }
+        Self { client, endpoint, identity, trusted, announced, kept, refused }
     }
 
     /// Renews whenever it is due, until told to stop.
     pub(crate) async fn run(mut self, stop: Stop) {
-        let mut plan = Plan::default();
+        // Renewals for another bundle have their own delays: the rest after a renewal must not postpone them.
+        let (mut plan, mut bundle_plan) = (Plan::default(), Plan::default());
         loop {
             let facts = match certificate_info_pem(&self.identity.cert_pem) {
                 Ok(facts) => facts,
@@ -117,7 +121,9 @@ impl Renewal {
                 }
             };
             let refused = *self.refused.borrow_and_update();
-            match plan.wait_ms(clock::now(), &facts, refused) {
+            let is_outdated = self.is_outdated();
+            let bundle_wait_ms = if is_outdated { bundle_plan.wait_ms(clock::now(), &facts, true) } else { u64::MAX };
+            match plan.wait_ms(clock::now(), &facts, refused).min(bundle_wait_ms) {
                 0 => {
                     let Some(result) = stop.or(self.renew(&facts)).await else { return };
                     match result {
@@ -127,11 +133,18 @@ impl Renewal {
                             plan.failed(clock::now());
                         }
                     }
+                    if self.is_outdated() {
+                        bundle_plan.failed(clock::now());
+                    } else {
+                        bundle_plan = Plan::default();
+                    }
                 }
                 wait_ms => {
                     let changed = async {
-                        if self.refused.changed().await.is_err() {
-                            std::future::pending::<()>().await;
+                        tokio::select! {
+                            Ok(()) = self.refused.changed() => {}
+                            Ok(()) = self.announced.changed() => {}
+                            else => std::future::pending::<()>().await,
                         }
                     };
                     let pause = tokio::time::timeout(Duration::from_millis(wait_ms), changed);
@@ -142,6 +155,10 @@ impl Renewal {
                 }
             }
         }
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.announced.borrow().as_ref().is_some_and(|id| *id != bundle_id(&self.trusted.borrow()))
     }
 
     async fn renew(&mut self, facts: &CertificateInfo) -> Result<CertificateInfo, RenewError> {
@@ -159,7 +176,7 @@ impl Renewal {
         self.client.set_identity(&ca, &identity)?;
         tracing::info!(until = %fresh.not_after, "renewed this node's certificate");
         self.identity = identity;
-        self.ca_pem = ca;
+        self.trusted.send_replace(ca);
         if let Some(dir) = &self.kept {
             self.keep(dir);
         }
@@ -168,10 +185,12 @@ impl Renewal {
 
     /// A certificate that cannot be kept is renewed again after the next start.
     fn keep(&self, dir: &Path) {
-        for (file, text) in [("ca.crt", &self.ca_pem), ("node.crt", &self.identity.cert_pem)] {
+        let ca_pem = self.trusted.borrow().clone();
+        // The certificate is first: with an outdated bundle, the node renews again after a restart.
+        for (file, text) in [("node.crt", &self.identity.cert_pem), ("ca.crt", &ca_pem)] {
             let path = dir.join(file);
             if let Err(err) = dhow_files::write(&path, text.as_bytes(), Access::Private) {
-                tracing::warn!(path = %path.display(), %err, "saving the renewed certificate failed");
+                return tracing::warn!(path = %path.display(), %err, "saving the renewed certificate failed");
             }
         }
     }

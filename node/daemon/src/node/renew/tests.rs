@@ -150,7 +150,8 @@ async fn a_certificate_that_is_over_is_renewed_and_shown_everywhere_at_once() {
         client,
         endpoint: endpoint.clone(),
         identity: old.clone(),
-        ca_pem: cluster.ca.cert_pem().to_owned(),
+        trusted: watch::Sender::new(cluster.ca.cert_pem().to_owned()),
+        announced: watch::channel(None).1,
         kept: Some(dir.path().to_owned()),
         refused,
     };
