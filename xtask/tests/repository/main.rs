@@ -2,3 +2,4 @@
 
 mod layers;
 mod schema;
+mod threat_model;
