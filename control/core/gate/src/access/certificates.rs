@@ -2,7 +2,7 @@
 
 use super::authorize::authorize;
 use super::rbac::ask;
-use super::user::{MASTERS, NODE_USER_PREFIX, NODES, RESERVED_PREFIX, User};
+use super::user::{CONTROL_BOOTSTRAPPERS, MASTERS, NODE_USER_PREFIX, NODES, RESERVED_PREFIX, User};
 use crate::request::{RequestInfo, Target};
 use crate::view::View;
 use base64::Engine;
@@ -41,7 +41,9 @@ pub(crate) fn reserved(tree: &Tree, request: &SigningRequest) -> Option<String> 
     if subject.common_name.starts_with(RESERVED_PREFIX) {
         return Some(format!("use of {CLIENT} signer with the name {} is not allowed", subject.common_name));
     }
-    let is_reserved = |group: &&String| *group == MASTERS || group.starts_with(RESERVED_PREFIX);
+    let is_reserved = |group: &&String| {
+        [MASTERS, CONTROL_BOOTSTRAPPERS].contains(&group.as_str()) || group.starts_with(RESERVED_PREFIX)
+    };
     let group = subject.organizations.iter().find(is_reserved)?;
     Some(format!("use of {CLIENT} signer with {group} group is not allowed"))
 }
@@ -236,7 +238,9 @@ mod tests {
                 (found, want) => panic!("{signer} {usages:?}: {found:?}, not {want:?}"),
             }
         }
-        for (group, is_reserved) in [(MASTERS, true), ("dhow:control-nodes", true), ("dev", false)] {
+        for (group, is_reserved) in
+            [(MASTERS, true), ("dhow:control-nodes", true), (CONTROL_BOOTSTRAPPERS, true), ("dev", false)]
+        {
             let found = reserved(&json!({"spec": {"signerName": CLIENT}}), &request("jane", &["x", group], &[]));
             assert_eq!(found.is_some(), is_reserved, "{group}");
         }
