@@ -298,7 +298,9 @@ mod tests {
         let limit = &switch.open_ports().limit;
         let take_all = |namespace| std::iter::from_fn(|| limit.take(namespace)).collect::<Vec<_>>();
         let (_others, used) = (take_all("b"), || limit.held("a"));
+        let deadline = dhow_testing::Deadline::new("the connection's start and end");
         let _call = loop {
+            deadline.check();
             match TcpStream::connect(at).await {
                 Ok(call) => break call,
                 Err(_) => tokio::task::yield_now().await,
@@ -311,6 +313,7 @@ mod tests {
         assert_eq!(refused.await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
         drop((stream, rest));
         while used() > 0 {
+            deadline.check();
             tokio::task::yield_now().await;
         }
     }
