@@ -354,6 +354,12 @@ mod tests {
             ("POST", "/apis/rbac.authorization.k8s.io/v1/namespaces/a/roles", &["admin"]),
             ("GET", "/api/v1/namespaces/b/pods", &[]),
             ("GET", "/api/v1/nodes", &[]),
+            ("PATCH", "/api/v1/namespaces/a", &[]),
+            ("POST", "/apis/discovery.k8s.io/v1/namespaces/a/endpointslices", &[]),
+            ("POST", "/api/v1/namespaces/a/endpoints", &[]),
+            ("DELETE", "/api/v1/namespaces/a/resourcequotas/q", &[]),
+            ("GET", "/dhow/v1/backup", &[]),
+            ("POST", "/dhow/v1/rotation/ca/begin", &[]),
         ] {
             let info = RequestInfo::parse(method, path, &Query::parse(""));
             let may = |name: &&str| authorize(&User::authenticated(*name, []), &info, &state).is_ok();
