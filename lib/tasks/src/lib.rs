@@ -8,7 +8,7 @@
 
 mod shares;
 
-pub use shares::{Share, Shares, is_within_share};
+pub use shares::{Share, Shares};
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,16 +1,8 @@
-//! A pool of places that several namespaces share, none of which can use it up.
-//!
-//! A namespace gets another place only while it holds fewer than three times as many as are free. Alone it can take
-//! three quarters of the pool, the next one three quarters of the rest, and so on. Unlike fixed shares, this needs no
-//! knowledge of how many namespaces there are.
+//! A pool of places that namespaces share by the rule of [`is_within_share`].
 
+use dhow_types::is_within_share;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-/// Whether a namespace that holds `held` places may take one of the `free` ones.
-pub fn is_within_share(held: usize, free: usize) -> bool {
-    held < free.saturating_mul(3)
-}
 
 /// The pool. Cheap to clone.
 #[derive(Clone, Debug)]

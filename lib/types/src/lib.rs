@@ -10,6 +10,7 @@ mod duration;
 mod ip_pair;
 mod machine;
 mod rng;
+mod share;
 mod time;
 
 pub use backoff::Backoff;
@@ -18,6 +19,7 @@ pub use duration::{duration_ms, duration_ns};
 pub use ip_pair::IpPair;
 pub use machine::Machine;
 pub use rng::Rng;
+pub use share::is_within_share;
 pub use time::{Time, TimeError};
 
 use serde::{Deserialize, Serialize};

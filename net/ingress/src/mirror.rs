@@ -4,6 +4,7 @@ use crate::body::RequestBody;
 use crate::client::Client;
 use crate::upstream::{AttemptTimeouts, Upstream};
 use bytes::Bytes;
+use dhow_tasks::Shares;
 use http::Request;
 use hyper::body::Body;
 use parking_lot::Mutex;
@@ -13,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Copies that are under way at a time. Beyond, requests are not copied.
+/// Maximum copies in progress. A namespace that has used up its share gets no further ones.
 const COPIES_MAX: usize = 256;
 /// Parts of a body that a copy may be behind. Then it is given up: the request itself waits for no copy.
 const BEHIND_MAX: usize = 64;
@@ -23,8 +24,16 @@ const RESPONSE_MAX: Duration = Duration::from_secs(10);
 const MILLION: u64 = 1_000_000;
 
 /// The copies of all clients. They end with the proxy.
-#[derive(Default)]
-pub(crate) struct Copies(Mutex<JoinSet<()>>);
+pub(crate) struct Copies {
+    tasks: Mutex<JoinSet<()>>,
+    places: Shares,
+}
+
+impl Default for Copies {
+    fn default() -> Self {
+        Self { tasks: Mutex::default(), places: Shares::new(COPIES_MAX) }
+    }
+}
 
 /// A part of a body, or its end.
 pub(crate) type BodyChunk = Option<Bytes>;
@@ -37,11 +46,12 @@ pub(crate) fn send_copies<'a>(
     times: AttemptTimeouts,
 ) {
     for (share, upstream) in mirrors {
-        let mut tasks = client.copies.0.lock();
-        while tasks.try_join_next().is_some() {}
-        if tasks.len() >= COPIES_MAX || (u64::from(client.draw()) * MILLION) >> 32 >= u64::from(share) {
+        if (u64::from(client.draw()) * MILLION) >> 32 >= u64::from(share) {
             continue;
         }
+        let Some(place) = client.copies.places.take(&upstream.backends.service.namespace) else { continue };
+        let mut tasks = client.copies.tasks.lock();
+        while tasks.try_join_next().is_some() {}
         let body = if request.body().is_end_stream() {
             RequestBody::empty()
         } else {
@@ -55,6 +65,7 @@ pub(crate) fn send_copies<'a>(
         copy.headers_mut().clone_from(request.headers());
         let (switch, address, upstream) = (client.switch.clone(), client.addr.ip(), upstream.clone());
         tasks.spawn(async move {
+            let _place = place;
             let Some(chosen) = upstream.choose(&switch, address, None, &[]) else { return };
             let Ok(mut response) = chosen.send(&switch, copy, times).await else { return };
             let mut body = std::pin::Pin::new(response.body_mut());
@@ -109,9 +120,12 @@ mod tests {
         let times = AttemptTimeouts { connect: minute, head: minute, silence: None, end: None };
         let mut request = Request::new(RequestBody::empty());
         request.headers_mut().insert(http::header::HOST, http::HeaderValue::from_static("a"));
-        send_copies(&client, &mut request, [(MILLION as u32, &upstream)].into_iter(), times);
-        assert!(client.copies.0.lock().try_join_next().is_none(), "it is under way");
-        sleep(minute).await;
-        assert!(client.copies.0.lock().try_join_next().is_some());
+        send_copies(&client, &mut request, std::iter::repeat_n((MILLION as u32, &upstream), COPIES_MAX), times);
+        let held = || client.copies.places.held(&upstream.backends.service.namespace);
+        assert_eq!(held(), 192, "a quarter is left for other namespaces");
+        assert!(client.copies.tasks.lock().try_join_next().is_none(), "it is under way");
+        sleep(3 * minute).await;
+        assert_eq!(held(), 0);
+        assert!(client.copies.tasks.lock().try_join_next().is_some());
     }
 }

@@ -41,7 +41,7 @@ impl Held {
     pub(crate) fn place(&self, service: &ServiceId) -> Result<HeldConnection, NetError> {
         let is_counted = self.waiting.send_if_modified(|waiting| {
             let own = waiting.iter().filter(|(id, _)| id.namespace == service.namespace).map(|(_, count)| count).sum();
-            let has_room = dhow_tasks::is_within_share(own, HELD_MAX - waiting.values().sum::<usize>());
+            let has_room = dhow_types::is_within_share(own, HELD_MAX - waiting.values().sum::<usize>());
             if has_room {
                 *waiting.entry(service.clone()).or_default() += 1;
             }

@@ -2,9 +2,10 @@
 //! is kept until it has been idle for a timeout.
 
 use crate::backends::{LoadGuard, Pick};
-use dhow_types::Time;
+use dhow_types::{Time, is_within_share};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 /// How long a flow is kept after its last datagram: as Linux' connection tracking does, shorter while nobody has
 /// answered, since then it may be a mistake or a flood.
@@ -43,13 +44,15 @@ pub struct Mask {
 #[derive(Debug)]
 struct Entry {
     flow: Flow,
+    namespace: Arc<str>,
     last: Time,
     answered: bool,
     _load: LoadGuard,
 }
 
 /// The flows through a node's ports. Bounded: when it is full, a new client takes the place of the one that has waited
-/// longest without an answer; if all are answered, it is turned away.
+/// longest without an answer; if all are answered, it is turned away. Flows beyond a namespace's share count as
+/// unanswered, so one namespace cannot turn away the clients of others.
 #[derive(Debug)]
 pub struct Flows {
     max: usize,
@@ -58,6 +61,9 @@ pub struct Flows {
     answers: BTreeMap<(SocketAddr, SocketAddr), Caller>,
     /// The unanswered ones first; among equals, the longest silent one first.
     ages: BTreeSet<(bool, Time, Caller)>,
+    /// The number of answered flows of each namespace that has any, and of all.
+    held: BTreeMap<Arc<str>, usize>,
+    held_total: usize,
     next_mask: u16,
 }
 
@@ -65,7 +71,7 @@ impl Flows {
     /// None yet, and never more than `max`.
     pub fn new(max: usize) -> Self {
         let (callers, answers, ages) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
-        Self { max, callers, answers, ages, next_mask: *MASKS.start() }
+        Self { max, callers, answers, ages, held: BTreeMap::new(), held_total: 0, next_mask: *MASKS.start() }
     }
 
     /// Whether there is none.
@@ -85,14 +91,19 @@ impl Flows {
         let caller = *self.answers.get(&(endpoint, to))?;
         let entry = self.callers.get_mut(&caller)?;
         self.ages.remove(&(entry.answered, entry.last, caller));
-        entry.answered = true;
+        let held = |namespace| self.held.get(namespace).copied().unwrap_or(0);
+        if !entry.answered && is_within_share(held(&entry.namespace), self.max - self.held_total) {
+            entry.answered = true;
+            *self.held.entry(Arc::clone(&entry.namespace)).or_default() += 1;
+            self.held_total += 1;
+        }
         touch(&mut self.ages, entry, caller, now);
         Some(caller)
     }
 
     /// A flow from a client to the endpoint that was chosen for it, in place of the one that it had. `None`: there is
     /// no room.
-    pub fn open(&mut self, now: Time, caller: Caller, pick: &Pick, mask: Mask) -> Option<Flow> {
+    pub fn open(&mut self, now: Time, caller: Caller, (namespace, pick): (&str, &Pick), mask: Mask) -> Option<Flow> {
         self.close(caller);
         if self.callers.len() >= self.max {
             let (_, _, oldest) = *self.ages.first().filter(|(answered, ..)| !answered)?;
@@ -104,15 +115,25 @@ impl Flows {
         let flow = Flow { endpoint, seen_as };
         self.answers.insert((endpoint, seen_as), caller);
         self.ages.insert((false, now, caller));
-        self.callers.insert(caller, Entry { flow, last: now, answered: false, _load: pick.load.begin() });
+        self.callers.insert(
+            caller,
+            Entry { flow, namespace: namespace.into(), last: now, answered: false, _load: pick.load.begin() },
+        );
         Some(flow)
     }
 
     /// Forgets the flow of a client.
     pub fn close(&mut self, caller: Caller) {
-        if let Some(Entry { flow, last, answered, _load }) = self.callers.remove(&caller) {
+        if let Some(Entry { flow, namespace, last, answered, _load }) = self.callers.remove(&caller) {
             self.answers.remove(&(flow.endpoint, flow.seen_as));
             self.ages.remove(&(answered, last, caller));
+            if answered {
+                self.held_total -= 1;
+                match self.held.get_mut(&namespace) {
+                    Some(held) if *held > 1 => *held -= 1,
+                    _ => drop(self.held.remove(&namespace)),
+                }
+            }
         }
     }
 
@@ -191,7 +212,7 @@ mod tests {
     fn an_answer_finds_its_client_and_clients_are_told_apart() {
         let (mut flows, load) = (Flows::new(8), Load::default());
         let seen: Vec<_> = [(caller(1), true), (caller(2), false), (caller(3), false)]
-            .map(|(caller, own)| flows.open(at(0), caller, &pick(&load), mask(own)).unwrap().seen_as)
+            .map(|(caller, own)| flows.open(at(0), caller, ("a", &pick(&load)), mask(own)).unwrap().seen_as)
             .into();
         assert_eq!(seen, [caller(1).addr, addr("10.64.0.1:32768"), addr("10.64.0.1:32769")]);
         for (number, seen) in seen.into_iter().enumerate() {
@@ -201,7 +222,7 @@ mod tests {
         assert_eq!(load.open(), 3);
         // The same client through another node port is another flow, and must not be taken for the first.
         let other = Caller { port: 30_054, ..caller(1) };
-        let flow = flows.open(at(1), other, &pick(&load), mask(true)).unwrap();
+        let flow = flows.open(at(1), other, ("a", &pick(&load)), mask(true)).unwrap();
         assert_ne!(flow.seen_as, caller(1).addr);
         flows.close_port(30_053);
         assert_eq!((flows.asked(at(2), caller(1)), flows.asked(at(2), other)), (None, Some(flow)));
@@ -211,7 +232,7 @@ mod tests {
     #[test]
     fn silent_flows_end_and_answered_ones_may_be_silent_for_longer() {
         let (mut flows, load) = (Flows::new(8), Load::default());
-        let mut open = |caller| flows.open(at(0), caller, &pick(&load), mask(true)).unwrap();
+        let mut open = |caller| flows.open(at(0), caller, ("a", &pick(&load)), mask(true)).unwrap();
         for number in 1..=3 {
             open(caller(number));
         }
@@ -226,23 +247,40 @@ mod tests {
         {
             assert_eq!(alive(now), expected, "after {now} s");
         }
-        assert!(flows.is_empty() && flows.answers.is_empty() && flows.ages.is_empty());
+        assert!(flows.is_empty() && flows.answers.is_empty() && flows.ages.is_empty() && flows.held.is_empty());
         assert_eq!(load.open(), 0);
+    }
+
+    #[test]
+    fn one_namespace_cannot_turn_away_the_clients_of_another() {
+        let (mut flows, load) = (Flows::new(8), Load::default());
+        let mut talk = |namespace, number| {
+            flows.open(at(0), caller(number), (namespace, &pick(&load)), mask(true))?;
+            flows.answered(at(0), addr(ENDPOINT), caller(number).addr)
+        };
+        for number in 1..=20 {
+            assert_eq!(talk("a", number), Some(caller(number)));
+        }
+        assert_eq!(talk("b", 21), Some(caller(21)));
+        for number in 22..=40 {
+            talk("a", number);
+        }
+        assert!(flows.asked(at(1), caller(21)).is_some(), "the other namespace keeps its flow");
     }
 
     #[test]
     fn a_full_table_lets_the_unanswered_go_and_keeps_the_answered() {
         let (mut flows, load) = (Flows::new(2), Load::default());
         for (number, now) in [(1, 0), (2, 1)] {
-            flows.open(at(now), caller(number), &pick(&load), mask(true)).unwrap();
+            flows.open(at(now), caller(number), ("a", &pick(&load)), mask(true)).unwrap();
         }
-        assert!(flows.open(at(2), caller(3), &pick(&load), mask(true)).is_some());
+        assert!(flows.open(at(2), caller(3), ("a", &pick(&load)), mask(true)).is_some());
         assert_eq!(flows.asked(at(2), caller(1)), None, "the oldest made room");
         for number in [2, 3] {
             flows.answered(at(3), addr(ENDPOINT), caller(number).addr);
         }
-        assert_eq!(flows.open(at(4), caller(4), &pick(&load), mask(true)), None);
-        assert!(flows.open(at(5), caller(2), &pick(&load), mask(true)).is_some(), "who has a place keeps it");
+        assert_eq!(flows.open(at(4), caller(4), ("a", &pick(&load)), mask(true)), None);
+        assert!(flows.open(at(5), caller(2), ("a", &pick(&load)), mask(true)).is_some(), "who has a place keeps it");
         assert_eq!(load.open(), 2);
     }
 }

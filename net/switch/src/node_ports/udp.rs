@@ -236,7 +236,12 @@ fn flow(switch: &Switch, backends: &Backends, caller: Caller) -> Option<(Flow, T
         };
         let address = switch.gateway(pick.addr.ip())?;
         let own = matches!(target, Target::Pod(_)) && is_shown(switch, caller.addr.ip(), pick.addr.ip());
-        let opened = gate.with(|flows, now| flows.open(now, caller, &pick, Mask { address, own }));
+        let namespace = match &target {
+            // A host port has no Service.
+            Target::Pod(pod) if backends.service.namespace.is_empty() => pod.identity.namespace.as_str(),
+            _ => &backends.service.namespace,
+        };
+        let opened = gate.with(|flows, now| flows.open(now, caller, (namespace, &pick), Mask { address, own }));
         if opened.is_none() {
             tracing::debug!(port = caller.port, "rejected a client: too many UDP flows through node ports");
         }

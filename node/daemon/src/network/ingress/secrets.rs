@@ -10,7 +10,7 @@ use dhow_api::Tree;
 use dhow_client::{Client, resource_path};
 use dhow_ingress::{Key, Passwords};
 use dhow_routes::{Built, ObjectName, Owner};
-use dhow_types::{Chain, Time};
+use dhow_types::{Chain, Time, is_within_share};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
@@ -89,7 +89,8 @@ impl Secrets {
                 }
                 continue;
             }
-            let is_watched = self.known.values().filter(|known| known.is_watched).count() < WATCHES_MAX;
+            let watched = self.known.iter().filter(|(_, known)| known.is_watched).map(|(name, _)| name);
+            let is_watched = has_room(watched, name);
             let (client, tell) = (self.shared.client.clone(), self.tell.clone());
             let task = match is_watched {
                 true => self.watches.spawn(watch(client, name.clone(), tell)),
@@ -126,6 +127,12 @@ impl Secrets {
             all().filter_map(|(name, known)| Some((name.clone(), known.passwords.clone()?))).collect(),
         )
     }
+}
+
+/// Whether the namespace of a Secret may have another watch besides those of `watched`.
+fn has_room<'a>(watched: impl Iterator<Item = &'a ObjectName> + Clone, secret: &ObjectName) -> bool {
+    let held = watched.clone().filter(|name| name.namespace == secret.namespace).count();
+    is_within_share(held, WATCHES_MAX.saturating_sub(watched.count()))
 }
 
 /// What is wrong with a Secret, for the owner of the object that asks for it.
@@ -234,5 +241,18 @@ async fn look(client: Client, name: ObjectName, tell: mpsc::Sender<(ObjectName, 
             return;
         }
         sleep(LOOK_EVERY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_namespace_leaves_watches_for_the_others() {
+        let watched: Vec<_> = (0..192).map(|number| ObjectName::new("a", &number.to_string())).collect();
+        assert!(has_room(watched[1..].iter(), &ObjectName::new("a", "more")));
+        assert!(!has_room(watched.iter(), &ObjectName::new("a", "more")));
+        assert!(has_room(watched.iter(), &ObjectName::new("b", "first")));
     }
 }
