@@ -92,7 +92,7 @@ impl Member {
     }
 
     /// Starts it again, waits until it ends by itself, and gives what it said; it must not pass for a success.
-    fn fail(&self) -> String {
+    pub(crate) fn fail(&self) -> String {
         let log = self.data.with_extension("log");
         let mut command = self.command(self.bind());
         let spawned = command.stdout(Stdio::null()).stderr(std::fs::File::create(&log).unwrap()).spawn();
@@ -104,7 +104,7 @@ impl Member {
     }
 
     /// Runs the one command that an error names.
-    fn rebuild(&mut self, said: &str) {
+    pub(crate) fn rebuild(&mut self, said: &str) {
         let command = said.split_once("with `dhow ").and_then(|(_, rest)| rest.split_once('`'));
         let (command, _) = command.unwrap_or_else(|| panic!("it names no command: {said}"));
         let (process, url) = Process::start(Command::new(env!("CARGO_BIN_EXE_dhow")).args(command.split(' ')));

@@ -18,6 +18,13 @@ fn until_trusts(dir: &Path, node: &str, bundle: &str) {
     });
 }
 
+fn until_all_vote(server: &Member) {
+    eventually(|| {
+        let list = server.try_dhow(&["member", "list"])?;
+        if list.contains("learner") { Err(list) } else { Ok(()) }
+    });
+}
+
 fn bundle(server: &Member) -> String {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     text(&runtime.block_on(dhow_client::bootstrap_get(&server.url, "/cacerts")).unwrap())
@@ -30,10 +37,7 @@ fn the_ca_is_rotated_while_members_and_agents_are_offline() {
     let mut a = Member::first(dir);
     let mut b = Member::join(dir, "b", &a, &[]);
     let mut witness = Member::join(dir, "w", &a, &["--witness"]);
-    eventually(|| {
-        let list = a.try_dhow(&["member", "list"])?;
-        if list.contains("learner") { Err(list) } else { Ok(()) }
-    });
+    until_all_vote(&a);
     let _online = agent(&a, dir, "online", &[]);
     drop(agent(&a, dir, "offline", &[]));
     a.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
@@ -45,12 +49,18 @@ fn the_ca_is_rotated_while_members_and_agents_are_offline() {
     a.dhow(&["certificate", "rotate-ca"]);
     until_trusts(dir, "online", &bundle(&a));
     a.dhow(&with_copy);
+    let record = a.data.join("server/pki/ca.json");
+    let overlapping = read(&record);
     eventually(|| match a.try_dhow(&FINISH).unwrap_err() {
         refusal if refusal.contains("have not switched to the new CA: b") => Ok(()),
         refusal => Err(refusal),
     });
 
-    b.restart();
+    // It is repaired with the certificate that it had before the rotation.
+    std::fs::remove_dir_all(b.data.join("server/store")).unwrap();
+    let complaint = b.fail();
+    b.rebuild(&complaint);
+    until_all_vote(&a);
     // A running witness would take up to a minute.
     witness.kill();
     witness.restart();
@@ -72,7 +82,11 @@ fn the_ca_is_rotated_while_members_and_agents_are_offline() {
     let manifest = dir.join("namespace.yaml");
     std::fs::write(&manifest, "{apiVersion: v1, kind: Namespace, metadata: {name: without-a}}").unwrap();
     eventually(|| b.try_dhow(&["apply", "-f", manifest.to_str().unwrap()]));
+    // As after a crash between the write to the state and that to the file.
+    let saved = read(&record);
+    std::fs::write(&record, overlapping).unwrap();
     a.restart();
+    assert_eq!(read(&record), saved);
     let joined = Member::join(dir, "c", &b, &[]);
     eventually(|| joined.try_dhow(&["get", "namespace", "without-a"]));
     assert!(read(&joined.data.join("server/member.json")).contains(r#""version": 2"#));

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use dhow_client::{Client, ClientError, Method};
 use dhow_gate::authorize::MEMBER_JOIN_PATH;
 use dhow_pki::token::JoinToken;
-use dhow_pki::{Ca, Identity, KeyId};
+use dhow_pki::{Ca, Identity};
 use dhow_types::Chain;
 use serde::Deserialize;
 use serde_json::{Value as Tree, json};
@@ -129,13 +129,10 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     let (answer, credential) = ask(server, credential, request).await?;
     let malformed = |error: &dyn std::fmt::Display| refused(&format!("invalid response: {error}"));
     let answer: JoinResponse = serde_json::from_value(answer).map_err(|error| malformed(&error))?;
-    // What the server calls the CA must be what is trusted already.
     let is_trusted = match &credential {
         Credential::Token(token) => token.accepts(&answer.ca)?,
-        // The CA's certificate may have been renewed since.
-        Credential::Former(former) => {
-            KeyId::of_certificate_pem(&former.ca_pem)? == KeyId::of_certificate_pem(&answer.ca)?
-        }
+        // TLS has verified the server, whose CA may have been renewed or rotated since.
+        Credential::Former(_) => true,
     };
     if !is_trusted {
         return Err(refused(OTHER_CA));

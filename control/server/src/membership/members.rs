@@ -5,9 +5,9 @@
 
 use crate::access::auth;
 use crate::clock::now;
-use crate::membership::Membership;
 use crate::membership::admit::{self, BOUND_WITNESS, JoinRequest};
 use crate::membership::member::{self, Member};
+use crate::membership::{Membership, witness};
 use crate::pki::certs;
 use crate::protocol::body::{RequestBody, read_body};
 use crate::protocol::response::{self, ApiResponse, Style};
@@ -173,7 +173,7 @@ async fn about_self(membership: &Membership) -> Tree {
         "lastBackup": (membership.last_backup)(),
     });
     let ca = membership.certs.ca();
-    if ca.has_issued(&membership.certs.identity()) {
+    if ca.has_issued(&membership.certs.identity()) && !witness::has_outdated_admin(membership) {
         about["caGeneration"] = ca.record.generation.into();
     }
     if let Ok(status) = membership.store.replica.status().await {

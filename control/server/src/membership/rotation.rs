@@ -109,8 +109,8 @@ pub(crate) async fn finish(membership: &Membership, shown: Option<&ClientCertifi
         return Err(conflict("no rotation is in progress: begin one with `dhow certificate rotate-ca`".to_owned()));
     }
     if shown.is_some_and(|shown| !dhow_pki::is_issued_by(&shown.der, &record.ca_cert)) {
-        let why = "your certificate is from the previous CA and would stop working: use the current kubeconfig of a \
-                   control node";
+        let why = "your certificate is from the previous CA and would stop working: try again with the current \
+                   kubeconfig of a control node";
         return Err(conflict(why.to_owned()));
     }
     let all = member::all(&membership.store.replica.state());

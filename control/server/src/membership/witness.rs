@@ -3,9 +3,9 @@
 //!
 //! A witness runs at a site that is less trusted or has few resources. It holds the tail of the log, but neither the
 //! objects nor the CA's key, and its own certificate grants access only to the list of members. Like every control
-//! node, it still has an administrator's kubeconfig. To avoid that, delete the kubeconfig and `pki/admin.*`, and use
-//! another node's.
+//! node, it still has an administrator's kubeconfig, and it gets a new one when it rejoins.
 
+use crate::clock::now;
 use crate::error::ServerError;
 use crate::membership::Membership;
 use crate::pki::{self, IssuedCertificates};
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, Method};
 use dhow_gate::authorize::RENEW_PATH;
-use dhow_pki::Identity;
+use dhow_pki::{Identity, certificate_info_pem};
 use dhow_types::Chain;
 use serde_json::json;
 use std::sync::PoisonError;
@@ -41,6 +41,19 @@ pub(crate) async fn renew_admin(membership: &Membership, admin: &Identity) -> Re
     let admin = renewed(membership, admin.clone()).await?;
     keep(membership, |given| given.admin = given.admin.as_ref().map(|_| admin.identity.clone()))?;
     Ok(admin)
+}
+
+/// Whether this member is a witness that has yet to renew its administrator's certificate during a rotation of the CA.
+pub(crate) fn has_outdated_admin(membership: &Membership) -> bool {
+    let ca = membership.certs.ca();
+    if !membership.member.witness || ca.record.overlapping().is_none() {
+        return false;
+    }
+    let dir = membership.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
+    let admin = pki::load(&dir, true).ok().flatten().and_then(|kept| kept.given?.admin);
+    // An expired one cannot be renewed.
+    let is_valid = |admin: &Identity| certificate_info_pem(&admin.cert_pem).is_ok_and(|info| !info.is_expired(now()));
+    admin.is_some_and(|admin| is_valid(&admin) && !ca.has_issued(&admin))
 }
 
 fn keep(membership: &Membership, change: impl FnOnce(&mut IssuedCertificates)) -> Result<(), ServerError> {
@@ -75,7 +88,7 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Renewed,
         match tokio::time::timeout(ASK, asked).await {
             Ok(Ok(answer)) => {
                 let cert_pem = meta::text(&answer, "certificate").to_owned();
-                dhow_pki::certificate_info_pem(&cert_pem)?;
+                certificate_info_pem(&cert_pem)?;
                 let is_recorded = answer["key"].is_string();
                 return Ok(Renewed { identity: Identity { cert_pem, key_pem: identity.key_pem }, is_recorded });
             }

@@ -107,9 +107,7 @@ async fn serve(
     let (tasks, background) = (Tasks::new("api"), Tasks::new("controllers"));
     let Opened { replica, links, store_keys, kept, file, member, is_founding, set_aside } = opened;
     let StoredKeys { ca: founding_ca, record, given } = kept;
-    // The file is behind the state after a crash, and ahead of it after joining.
-    let record =
-        CaRecord::stored(&replica.state()).0.filter(|stored| stored.generation > record.generation).unwrap_or(record);
+    let record = newest_ca_record(&config.data_dir, record, &replica)?;
     let settings = cluster_settings(&config);
     let store = Arc::new(Store::new(replica, services, &tasks, &background));
     let audit = config.audit.as_ref().map(|audit| Audit::open(audit, store.clone())).transpose()?.map(Arc::new);
@@ -220,6 +218,15 @@ async fn serve(
     info!(address = %bound, member = app.membership.member.id, name = app.membership.member.name, "serving the API");
     let (ca_pem, links) = (app.certs.ca_pem(), link_tasks.clone());
     Ok(Server { app, bound, admin, ca_pem, kubeconfig, set_aside, endpoint, tasks, background, links })
+}
+
+/// The newer of the CA's record in the data directory and that in the state. The file is behind after a crash, and ahead
+/// after joining.
+fn newest_ca_record(dir: &Path, kept: CaRecord, replica: &Replica) -> Result<CaRecord, ServerError> {
+    let (stored, _) = CaRecord::stored(&replica.state());
+    let Some(stored) = stored.filter(|stored| stored.generation > kept.generation) else { return Ok(kept) };
+    pki::save_ca_record(dir, &stored)?;
+    Ok(stored)
 }
 
 /// Says once that members or agents of another cluster call here, and what to do about it.

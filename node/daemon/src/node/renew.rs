@@ -75,6 +75,14 @@ impl Plan {
         *self = Self { failures: self.failures + 1, rest_until: Some(now + pause_ms) };
     }
 
+    /// Shortens the rest after a renewal. A certificate that was accepted and is now refused points to a rotation of the
+    /// CA, not to a wrong clock.
+    fn newly_refused(&mut self, now: Time) {
+        if self.failures == 0 {
+            self.rest_until = self.rest_until.map(|rest| rest.min(now + RETRY.delay_ms(0)));
+        }
+    }
+
     fn renewed(&mut self, now: Time, fresh: &CertificateInfo) {
         let rest_ms = RENEWED_REST_MS.min(fresh.life_ms() / 3);
         *self = Self { failures: 0, rest_until: Some(now + rest_ms) };
@@ -112,6 +120,7 @@ impl Renewal {
     pub(crate) async fn run(mut self, stop: Stop) {
         // Renewals for another bundle have their own delays: the rest after a renewal must not postpone them.
         let (mut plan, mut bundle_plan) = (Plan::default(), Plan::default());
+        let mut was_refused = false;
         loop {
             let facts = match certificate_info_pem(&self.identity.cert_pem) {
                 Ok(facts) => facts,
@@ -121,6 +130,9 @@ impl Renewal {
                 }
             };
             let refused = *self.refused.borrow_and_update();
+            if !std::mem::replace(&mut was_refused, refused) && refused {
+                plan.newly_refused(clock::now());
+            }
             let is_outdated = self.is_outdated();
             let bundle_wait_ms = if is_outdated { bundle_plan.wait_ms(clock::now(), &facts, true) } else { u64::MAX };
             match plan.wait_ms(clock::now(), &facts, refused).min(bundle_wait_ms) {

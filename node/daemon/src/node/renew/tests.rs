@@ -45,6 +45,17 @@ fn a_certificate_is_renewed_after_two_thirds_of_its_life_and_long_after_its_end(
 }
 
 #[test]
+fn a_new_refusal_ends_the_rest_after_a_renewal_but_not_the_delay_after_failures() {
+    let (mut plan, now) = (Plan::default(), day(100));
+    plan.renewed(now, &facts());
+    plan.newly_refused(now);
+    assert_eq!(plan.wait_ms(now, &facts(), true), 5_000);
+    (0..3).for_each(|_| plan.failed(now));
+    plan.newly_refused(now);
+    assert_eq!(plan.wait_ms(now, &facts(), true), 20_000);
+}
+
+#[test]
 fn attempts_grow_apart_and_a_wrong_clock_does_not_make_a_loop() {
     let (mut plan, mut now) = (Plan::default(), day(160));
     let mut waits = Vec::new();
