@@ -144,7 +144,7 @@ async fn by_tcp(server: SocketAddr, question: &Message<Bytes>) -> io::Result<Mes
 }
 
 /// The addresses in an answer, and how long they hold; for a name without any, how long that holds.
-fn read(message: &Message<Bytes>, family: Family) -> io::Result<(Vec<IpAddr>, Duration)> {
+pub(crate) fn read(message: &Message<Bytes>, family: Family) -> io::Result<(Vec<IpAddr>, Duration)> {
     let header = message.header();
     if !matches!(header.rcode(), Rcode::NOERROR | Rcode::NXDOMAIN) {
         return Err(io::Error::other(format!("server returned {}", header.rcode())));

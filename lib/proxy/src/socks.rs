@@ -3,8 +3,7 @@
 use crate::{Refusal, Target};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 pub(crate) const VERSION: u8 = 5;
 /// "No authentication".
@@ -13,7 +12,7 @@ const CONNECT: u8 = 1;
 const COMMAND_UNKNOWN: u8 = 7;
 
 /// Reads what follows the first byte: where the client wants to go.
-pub(crate) async fn greet(socket: &mut TcpStream) -> io::Result<Target> {
+pub(crate) async fn greet(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<Target> {
     let mut methods = vec![0; usize::from(socket.read_u8().await?)];
     socket.read_exact(&mut methods).await?;
     if !methods.contains(&OPEN) {
