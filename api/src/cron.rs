@@ -123,21 +123,23 @@ impl Fields {
             if now.year() > last_year {
                 return None;
             }
-            let begin = |day: jiff::civil::Date| {
-                let begin = day.at(0, 0, 0, 0).to_zoned(zone.0.clone()).ok()?;
-                Some(begin.timestamp().as_second().div_euclid(60))
-            };
-            if !has(self.months, now.month()) {
-                minute = begin(now.date().last_of_month().tomorrow().ok()?)?;
+            let rest_of_hour = 60 - i64::from(now.minute());
+            let rest_of_day = rest_of_hour + 60 * (23 - i64::from(now.hour()));
+            let step = if !has(self.months, now.month()) {
+                rest_of_day + 24 * 60 * i64::from(now.days_in_month() - now.day())
             } else if !self.has_day(&now) {
-                minute = begin(now.date().tomorrow().ok()?)?;
+                rest_of_day
             } else if !has(self.hours, now.hour()) {
-                minute += 60 - i64::from(now.minute());
+                rest_of_hour
             } else if !has(self.minutes, now.minute()) {
-                minute += 1;
+                1
             } else {
                 return Some(Time::from_secs(minute * 60));
-            }
+            };
+            // The step holds only until the zone's offset changes, which may be at any second.
+            let change = zone.0.following(now.timestamp()).next();
+            let until_change = change.map_or(step, |at| (at.timestamp().as_second() + 59).div_euclid(60) - minute);
+            minute += until_change.clamp(1, step);
         }
     }
 
@@ -229,6 +231,10 @@ mod tests {
             // This hour is skipped, and that one comes twice.
             ("30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z", "2026-03-30T00:30:00Z"),
             ("30 2 * * *", "Europe/Berlin", "2026-10-25T00:30:00Z", "2026-10-25T01:30:00Z"),
+            // An offset with seconds, a change from 00:01 back to the day before, and one from 02:45 to 03:45.
+            ("0 0 1 1 *", "Africa/Monrovia", "1971-06-01T00:00:00Z", "1972-01-01T00:45:00Z"),
+            ("0 0 * * sun", "America/St_Johns", "2010-11-07T03:00:00Z", "2010-11-07T03:30:00Z"),
+            ("50 3 * * *", "Pacific/Chatham", "2026-09-26T12:00:00Z", "2026-09-26T14:05:00Z"),
         ] {
             let after = Time::parse(after).unwrap();
             let next = Schedule::parse(schedule).unwrap().next(after, &Zone::named(zone).unwrap());
