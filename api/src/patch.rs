@@ -91,7 +91,7 @@ fn apply(tree: &mut Tree, op: &Map<String, Tree>, carried: &mut usize) -> Option
 /// Takes the size of a value from what may be carried, unless it is too much or would stand too deep.
 fn carry(value: &Tree, depth: usize, carried: &mut usize) -> Option<()> {
     // A value without text takes its place in memory too.
-    *carried += VALUE_BYTES + value.as_str().map_or(0, str::len);
+    *carried += VALUE_BYTES + value.as_str().or_else(|| Some(value.as_number()?.as_str())).map_or(0, str::len);
     if *carried > CARRIED_BYTES_MAX || depth > DEPTH_MAX {
         return None;
     }
@@ -250,7 +250,9 @@ mod tests {
         let wide = json!({"a": {"text": "x".repeat(100_000)}});
         let ever_wider: Vec<_> =
             (0..100).map(|n| json!({"op": "copy", "from": "/a/text", "path": format!("/a/{n}")})).collect();
-        for (old, ops) in [(&old, &ever_bigger), (&old, &ever_deeper), (&wide, &Tree::from(ever_wider))] {
+        let ever_wider = Tree::from(ever_wider);
+        let digits = json!({"a": {"text": "9".repeat(100_000).parse::<Tree>().unwrap()}});
+        for (old, ops) in [(&old, &ever_bigger), (&old, &ever_deeper), (&wide, &ever_wider), (&digits, &ever_wider)] {
             assert_eq!(json(old, ops).unwrap_err(), ApiError::rejected());
         }
         assert_eq!(
