@@ -54,7 +54,7 @@ pub(crate) async fn serve(switch: Switch, mut stream: Stream) {
 /// The answer to a message; `None` if it is no question.
 pub(crate) async fn answer(switch: &Switch, question: Bytes, carrier: Carrier) -> Option<Bytes> {
     let message = Message::from_octets(question.clone()).ok().filter(|message| !message.header().qr())?;
-    let Ok(asked) = message.sole_question() else { return refuse(&message, Rcode::FORMERR) };
+    let Ok(asked) = message.sole_question() else { return Some(format_error(&message)) };
     if message.header().opcode() != Opcode::QUERY {
         return refuse(&message, Rcode::NOTIMP);
     }
@@ -133,6 +133,19 @@ fn refuse(question: &Message<Bytes>, rcode: Rcode) -> Option<Bytes> {
     let mut answer = MessageBuilder::new_bytes().start_answer(question, rcode).ok()?;
     answer.header_mut().set_ra(true);
     Some(answer.finish().freeze())
+}
+
+/// Builds a FORMERR response. It repeats no questions: with their names decompressed, they can be 40 times as long.
+fn format_error(query: &Message<Bytes>) -> Bytes {
+    let mut answer = MessageBuilder::new_bytes();
+    let header = answer.header_mut();
+    header.set_id(query.header().id());
+    header.set_opcode(query.header().opcode());
+    header.set_rd(query.header().rd());
+    header.set_qr(true);
+    header.set_ra(true);
+    header.set_rcode(Rcode::FORMERR);
+    answer.finish().freeze()
 }
 
 fn encode(question: &Message<Bytes>, found: &Found, domain: &str, carrier: Carrier) -> Result<Bytes, PushError> {
