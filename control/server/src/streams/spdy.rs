@@ -463,9 +463,11 @@ impl<D> Session<D> {
 
     async fn data(&mut self, id: u32, bytes: Bytes, fin: bool) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
+        // Nothing drains the queue until the error stream is opened, and waiting here would keep that frame unread.
+        let is_unpaired = || self.halves.values().any(|halves| matches!(halves.data, Some((data, ..)) if data == id));
         if let Some(pieces) = &stream.pieces
             && !bytes.is_empty()
-            && pieces.send(bytes).await.is_err()
+            && ((pieces.capacity() == 0 && is_unpaired()) || pieces.send(bytes).await.is_err())
         {
             // The pod takes no more.
             stream.pieces = None;
