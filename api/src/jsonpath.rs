@@ -12,6 +12,12 @@ use serde_json::Value as Tree;
 use std::borrow::Cow;
 use std::fmt;
 
+/// Maximum number of values that [`Template::first`] visits, which takes milliseconds. Each union can double the results,
+/// so a path of 200 bytes could otherwise fill the memory. Beyond the limit, the evaluation fails.
+const VISITS_MAX: usize = 100_000;
+/// Each time a template is this many bytes longer, a visit counts once more: it may copy or hash a part of the template.
+const TEMPLATE_BYTES_PER_VISIT: usize = 256;
+
 /// Why a template cannot be read, or cannot be followed through an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
@@ -132,9 +138,9 @@ impl Template {
     }
 
     /// The results for one object: a list for each text and path of the template, in order.
-    fn results<'a>(&self, object: &'a Tree) -> Result<Vec<eval::Values<'a>>, TemplateError> {
+    fn results<'a>(&self, object: &'a Tree, visits_max: usize) -> Result<Vec<eval::Values<'a>>, TemplateError> {
         let mut found = Vec::new();
-        eval::segments(&self.segments, object, &mut found)
+        eval::segments(&self.segments, object, &mut found, &eval::Budget::new(visits_max))
             .map_err(|why| TemplateError::Unfit { template: self.text.clone(), why })?;
         Ok(found)
     }
@@ -143,7 +149,7 @@ impl Template {
     pub fn text(&self, object: &Tree) -> Result<String, TemplateError> {
         let texts =
             |values: eval::Values<'_>| values.iter().map(|value| goform::print(value)).collect::<Vec<_>>().join(" ");
-        Ok(self.results(object)?.into_iter().map(texts).collect())
+        Ok(self.results(object, usize::MAX)?.into_iter().map(texts).collect())
     }
 
     /// The results as JSON lists, one for each text and path of the template.
@@ -152,7 +158,7 @@ impl Template {
             let list = values.into_iter().map(Cow::into_owned).collect();
             goform::json_pretty(&Tree::Array(list)) + "\n"
         };
-        Ok(self.results(object)?.into_iter().map(list).collect())
+        Ok(self.results(object, usize::MAX)?.into_iter().map(list).collect())
     }
 
     /// That it leads nowhere.
@@ -162,7 +168,13 @@ impl Template {
 
     /// All results of a path, without their places in the text.
     pub fn values(&self, object: &Tree) -> Result<Vec<Tree>, TemplateError> {
-        Ok(self.results(object)?.into_iter().flatten().map(Cow::into_owned).collect())
+        Ok(self.results(object, usize::MAX)?.into_iter().flatten().map(Cow::into_owned).collect())
+    }
+
+    /// Returns the first result. Unlike the other methods it has a cost limit, so a server can use it for a client's path.
+    pub fn first(&self, object: &Tree) -> Result<Option<Tree>, TemplateError> {
+        let visits_max = VISITS_MAX / (1 + self.text.len() / TEMPLATE_BYTES_PER_VISIT);
+        Ok(self.results(object, visits_max)?.into_iter().flatten().next().map(Cow::into_owned))
     }
 }
 

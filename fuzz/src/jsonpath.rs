@@ -24,20 +24,19 @@ static OBJECT: LazyLock<Tree> = LazyLock::new(|| {
     })
 });
 
-/// Checks that the results are bounded, and that the three output formats agree on success.
+/// Checks that the results are bounded, and that the output formats agree.
 pub fn run(input: &[u8]) -> Outcome {
     let Ok(text) = str::from_utf8(input) else { return Outcome::Rejected };
     let parsed = if text.contains('{') { Template::parse(text) } else { Template::parse_relaxed(text) };
     let Ok(template) = parsed else { return Outcome::Rejected };
-    let count = template.values(&OBJECT).map(|values| values.len());
-    assert!(!matches!(count, Ok(count) if count > RESULTS_MAX), "{count:?} results");
-    assert_eq!(template.text(&OBJECT).err(), count.clone().err());
-    match template.json(&OBJECT) {
-        Ok(json) => {
-            let lists = serde_json::Deserializer::from_str(&json).into_iter::<Vec<Tree>>();
-            assert_eq!(Ok(lists.map(|list| list.expect("the output is JSON").len()).sum()), count);
-        }
-        Err(error) => assert_eq!(Err(error), count),
-    }
+    // The other methods serve the CLI and have no cost limit, so they get only templates that keep to this one.
+    let Ok(first) = template.first(&OBJECT) else { return Outcome::Rejected };
+    let values = template.values(&OBJECT).expect("a limit only adds errors");
+    assert!(values.len() <= RESULTS_MAX, "{} results", values.len());
+    assert_eq!(values.first(), first.as_ref());
+    assert!(template.text(&OBJECT).is_ok(), "the results cannot be printed");
+    let json = template.json(&OBJECT).expect("the results can be printed");
+    let lists = serde_json::Deserializer::from_str(&json).into_iter::<Vec<Tree>>();
+    assert_eq!(lists.map(|list| list.expect("the output is JSON").len()).sum::<usize>(), values.len());
     Outcome::Parsed
 }

@@ -3,24 +3,54 @@
 use super::{Fault, Operator, Segment, Slice, Step, fault};
 use serde_json::Value as Tree;
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::cmp::Ordering;
 
 /// What a path has come to: parts of the object, and literals.
 pub(super) type Values<'a> = Vec<Cow<'a, Tree>>;
 
-/// Adds the results of each segment for one object.
-pub(super) fn segments<'a>(segments: &[Segment], object: &'a Tree, found: &mut Vec<Values<'a>>) -> Result<(), Fault> {
-    within(segments, Cow::Borrowed(object), found)
+/// Bytes of compared text that count as one visited value.
+const TEXT_BYTES_PER_VISIT: usize = 64;
+
+/// The number of values that an evaluation may still visit.
+pub(super) struct Budget(Cell<usize>);
+
+impl Budget {
+    pub(super) fn new(visits: usize) -> Self {
+        Self(Cell::new(visits))
+    }
+
+    /// Fails if the budget is exhausted, and from then on.
+    fn spend(&self, visits: usize) -> Result<(), Fault> {
+        self.0.set(self.0.get().saturating_sub(visits));
+        if self.0.get() == 0 { Err(fault!("it visits too many values")) } else { Ok(()) }
+    }
 }
 
-fn within<'a>(segments: &[Segment], object: Cow<'a, Tree>, found: &mut Vec<Values<'a>>) -> Result<(), Fault> {
+/// Adds the results of each segment for one object.
+pub(super) fn segments<'a>(
+    segments: &[Segment],
+    object: &'a Tree,
+    found: &mut Vec<Values<'a>>,
+    budget: &Budget,
+) -> Result<(), Fault> {
+    within(segments, Cow::Borrowed(object), found, budget)
+}
+
+fn within<'a>(
+    segments: &[Segment],
+    object: Cow<'a, Tree>,
+    found: &mut Vec<Values<'a>>,
+    budget: &Budget,
+) -> Result<(), Fault> {
+    budget.spend(1 + segments.len())?;
     for segment in segments {
         match segment {
             Segment::Text(text) => found.push(vec![Cow::Owned(Tree::from(text.as_str()))]),
-            Segment::Path(steps) => found.push(follow(steps, vec![object.clone()])?),
+            Segment::Path(steps) => found.push(follow(steps, vec![object.clone()], budget)?),
             Segment::Range { over, body } => {
-                for value in follow(over, vec![object.clone()])? {
-                    within(body, value, found)?;
+                for value in follow(over, vec![object.clone()], budget)? {
+                    within(body, value, found, budget)?;
                 }
             }
         }
@@ -28,33 +58,40 @@ fn within<'a>(segments: &[Segment], object: Cow<'a, Tree>, found: &mut Vec<Value
     Ok(())
 }
 
-fn follow<'a>(steps: &[Step], from: Values<'a>) -> Result<Values<'a>, Fault> {
-    steps.iter().try_fold(from, |values, step| take(step, values))
+fn follow<'a>(steps: &[Step], from: Values<'a>, budget: &Budget) -> Result<Values<'a>, Fault> {
+    steps.iter().try_fold(from, |values, step| take(step, values, budget))
 }
 
-fn take<'a>(step: &Step, values: Values<'a>) -> Result<Values<'a>, Fault> {
+fn take<'a>(step: &Step, values: Values<'a>, budget: &Budget) -> Result<Values<'a>, Fault> {
+    budget.spend(1 + values.len())?;
     Ok(match step {
         Step::Text(text) => vec![Cow::Owned(Tree::from(text.as_str()))],
         Step::Constant(constant) => values.iter().map(|_| Cow::Owned(constant.clone())).collect(),
         Step::Field(name) => values.into_iter().filter_map(|value| field(value, name)).collect(),
-        Step::Wildcard => values.into_iter().flat_map(children).collect(),
+        Step::Wildcard => {
+            let mut found = Vec::new();
+            for value in values {
+                found.extend(children(value, budget)?);
+            }
+            found
+        }
         Step::Recursive => {
             let mut found = Vec::new();
-            values.into_iter().for_each(|value| descend(value, &mut found));
+            values.into_iter().try_for_each(|value| descend(value, &mut found, budget))?;
             found
         }
         Step::Slice(slice) => {
             let mut found = Vec::new();
             for value in values.into_iter().filter(|value| !value.is_null()) {
-                found.extend(cut(*slice, list(value)?)?);
+                found.extend(cut(*slice, list(value, budget)?)?);
             }
             found
         }
         Step::Filter { left, compared } => {
             let mut found = Vec::new();
             for value in values {
-                for entry in list(value)? {
-                    if passes(entry.clone(), left, compared.as_ref())? {
+                for entry in list(value, budget)? {
+                    if passes(entry.clone(), left, compared.as_ref(), budget)? {
                         found.push(entry);
                     }
                 }
@@ -64,7 +101,7 @@ fn take<'a>(step: &Step, values: Values<'a>) -> Result<Values<'a>, Fault> {
         Step::Union(paths) => {
             let mut found = Vec::new();
             for path in paths {
-                found.extend(follow(path, values.clone())?);
+                found.extend(follow(path, values.clone(), budget)?);
             }
             found
         }
@@ -80,26 +117,37 @@ fn field<'a>(value: Cow<'a, Tree>, name: &str) -> Option<Cow<'a, Tree>> {
 }
 
 /// The values of a map or list, and the bytes of a text.
-fn children(value: Cow<'_, Tree>) -> Values<'_> {
-    match value {
+fn children<'a>(value: Cow<'a, Tree>, budget: &Budget) -> Result<Values<'a>, Fault> {
+    budget.spend(child_count(&value))?;
+    Ok(match value {
         Cow::Borrowed(Tree::Object(map)) => map.values().map(Cow::Borrowed).collect(),
         Cow::Borrowed(Tree::Array(list)) => list.iter().map(Cow::Borrowed).collect(),
         value => value.as_str().unwrap_or_default().bytes().map(|byte| Cow::Owned(Tree::from(byte))).collect(),
+    })
+}
+
+fn child_count(value: &Tree) -> usize {
+    match value {
+        Tree::Object(map) => map.len(),
+        Tree::Array(list) => list.len(),
+        other => other.as_str().map_or(0, str::len),
     }
 }
 
 /// A value that is not empty, and all such values below it.
-fn descend<'a>(value: Cow<'a, Tree>, found: &mut Values<'a>) {
-    let below = children(value.clone());
-    if !below.is_empty() {
-        found.push(value);
-        below.into_iter().for_each(|value| descend(value, found));
+fn descend<'a>(value: Cow<'a, Tree>, found: &mut Values<'a>, budget: &Budget) -> Result<(), Fault> {
+    if child_count(&value) == 0 {
+        return Ok(());
     }
+    // The bytes of a text are never results, so they are not visited.
+    let below = if value.is_string() { Vec::new() } else { children(value.clone(), budget)? };
+    found.push(value);
+    below.into_iter().try_for_each(|value| descend(value, found, budget))
 }
 
-fn list(value: Cow<'_, Tree>) -> Result<Values<'_>, Fault> {
+fn list<'a>(value: Cow<'a, Tree>, budget: &Budget) -> Result<Values<'a>, Fault> {
     match value {
-        Cow::Borrowed(Tree::Array(list)) => Ok(list.iter().map(Cow::Borrowed).collect()),
+        Cow::Borrowed(Tree::Array(_)) => children(value, budget),
         other => Err(fault!("{} is not a list", kind(&other))),
     }
 }
@@ -142,21 +190,30 @@ fn cut<'a>(slice: Slice, list: Values<'a>) -> Result<Values<'a>, Fault> {
     Ok(list.into_iter().take(end).skip(start).step_by(step).collect())
 }
 
-fn passes(entry: Cow<'_, Tree>, left: &[Step], compared: Option<&(Operator, Vec<Step>)>) -> Result<bool, Fault> {
-    let here = || vec![entry.clone()];
+fn passes(
+    entry: Cow<'_, Tree>,
+    left: &[Step],
+    compared: Option<&(Operator, Vec<Step>)>,
+    budget: &Budget,
+) -> Result<bool, Fault> {
+    let results = |path: &[Step]| follow(path, vec![entry.clone()], budget);
     let Some((operator, right)) = compared else {
         // A path that cannot be followed counts as one that leads somewhere, as with `kubectl`.
-        return Ok(follow(left, here()).map_or(true, |found| !found.is_empty()));
+        let exists = results(left).map_or(true, |found| !found.is_empty());
+        // That does not apply to an exhausted budget.
+        return budget.spend(1).map(|()| exists);
     };
-    let one = |mut found: Values<'_>| {
+    let one = |path: &[Step]| {
+        let mut found = results(path)?;
         if found.len() > 1 {
             return Err(fault!("a filter compares one value at a time, not {}", found.len()));
         }
-        Ok(found.pop().map(Cow::into_owned))
+        Ok(found.pop())
     };
-    let (Some(left), Some(right)) = (one(follow(left, here())?)?, one(follow(right, here())?)?) else {
+    let (Some(left), Some(right)) = (one(left)?, one(right)?) else {
         return Ok(false);
     };
+    budget.spend(left.as_str().map_or(0, str::len) / TEXT_BYTES_PER_VISIT)?;
     let order = compare(&left, &right)?;
     let holds = match operator {
         Operator::Equal => order == Some(Ordering::Equal),

@@ -58,3 +58,17 @@ fn a_relaxed_path_needs_no_braces() {
         assert!(Template::parse_relaxed(path).is_err(), "{path}");
     }
 }
+
+#[test]
+fn the_first_result_has_a_cost_limit() {
+    let nested = (0..60).fold(Tree::from(1), |inner, _| Tree::Array(vec![inner]));
+    let object = serde_json::json!({"a": nested, "b": [2, 3], "text": "x".repeat(1 << 20)});
+    let first = |path: &str| Template::parse_relaxed(path).unwrap().first(&object);
+    for (path, expected) in [("b[*]", Some(2)), ("...b[1]", Some(3)), ("c", None)] {
+        assert_eq!(first(path), Ok(expected.map(Tree::from)), "{path}");
+    }
+    let (unions, descents) = ("[0,0]".repeat(50), "...*".repeat(20));
+    for path in [format!("a{unions}"), format!("a{descents}"), format!("a[?(@{unions})]"), "text.*".to_owned()] {
+        assert!(first(&path).unwrap_err().to_string().ends_with("it visits too many values"), "{path}");
+    }
+}

@@ -290,7 +290,7 @@ impl Custom {
 
     pub(super) fn cells(&self, tree: &Tree, now: Time) -> Vec<Tree> {
         let cell = |column: &CustomColumn| {
-            let found = column.value.as_ref()?.values(tree).ok()?.into_iter().next()?;
+            let found = column.value.as_ref()?.first(tree).ok()??;
             column.cell(found, now)
         };
         let own = self.version_of().columns.iter().map(|column| cell(column).unwrap_or(Tree::Null));
