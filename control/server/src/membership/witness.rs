@@ -57,10 +57,11 @@ pub(crate) fn has_outdated_admin(membership: &Membership) -> bool {
 }
 
 fn keep(membership: &Membership, change: impl FnOnce(&mut IssuedCertificates)) -> Result<(), ServerError> {
-    let dir = membership.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
-    let Some(mut given) = pki::load(&dir, true)?.and_then(|kept| kept.given) else { return Ok(()) };
+    // Both certificates are written back, so the lock is held throughout: the other one may be renewed at the same time.
+    let (dir, _) = &*membership.file.lock().unwrap_or_else(PoisonError::into_inner);
+    let Some(mut given) = pki::load(dir, true)?.and_then(|kept| kept.given) else { return Ok(()) };
     change(&mut given);
-    pki::save_issued(&dir, &given)
+    pki::save_issued(dir, &given)
 }
 
 /// Who keeps an administrator's certificate, by the request for it.
