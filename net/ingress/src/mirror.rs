@@ -120,12 +120,14 @@ mod tests {
         let times = AttemptTimeouts { connect: minute, head: minute, silence: None, end: None };
         let mut request = Request::new(RequestBody::empty());
         request.headers_mut().insert(http::header::HOST, http::HeaderValue::from_static("a"));
-        send_copies(&client, &mut request, std::iter::repeat_n((MILLION as u32, &upstream), COPIES_MAX), times);
         let held = || client.copies.places.held(&upstream.backends.service.namespace);
-        assert_eq!(held(), 192, "a quarter is left for other namespaces");
+        send_copies(&client, &mut request, [(MILLION as u32, &upstream)].into_iter(), times);
         assert!(client.copies.tasks.lock().try_join_next().is_none(), "it is under way");
-        sleep(3 * minute).await;
-        assert_eq!(held(), 0);
+        sleep(minute).await;
         assert!(client.copies.tasks.lock().try_join_next().is_some());
+        assert_eq!(held(), 0);
+
+        send_copies(&client, &mut request, std::iter::repeat_n((MILLION as u32, &upstream), COPIES_MAX), times);
+        assert_eq!(held(), 192, "a quarter is left for other namespaces");
     }
 }
