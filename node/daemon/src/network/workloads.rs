@@ -20,9 +20,9 @@ const PATH: &str = "/dhow/v1/workloads";
 const CONFIRMED_FOR: Duration = Duration::from_secs(60);
 /// How long a connection waits for the first answer about a workload. Without one, its Pod counts as unknown.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(4);
-/// How long it waits for a confirmation to be renewed, and for any answer during an outage.
+/// The timeout for renewing a confirmation, and for any response during an outage.
 const RENEWAL_MAX: Duration = Duration::from_secs(1);
-/// How long an outage is assumed after a first answer did not come in time. A connection may need several answers, and
+/// The assumed length of an outage after a first response timed out. A connection may need several responses, and
 /// must not time out if its policies allow it without them.
 const OUTAGE_FOR: Duration = Duration::from_secs(60);
 /// The number of cached confirmations, about 100 bytes each. Beyond it the oldest is dropped.
