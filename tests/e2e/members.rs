@@ -361,14 +361,15 @@ fn a_member_that_cannot_be_trusted_names_the_command_that_rebuilds_it() {
 
     // Its disk shows an earlier time, of which nothing in itself is wrong: it ends as soon as it hears of the others.
     members[2].stop();
-    let old = dir.path().join("old");
-    copy(&store, &old);
+    // The key file goes back with the store, because a member that has just joined may still be changing its key.
+    let (server, old) = (members[2].data.join("server"), dir.path().join("old"));
+    copy(&server, &old);
     members[2].restart();
     writes_go_on(&members[2], &names[1]);
     all_there(&members[2], &names[..2]);
     members[2].stop();
-    std::fs::remove_dir_all(&store).unwrap();
-    copy(&old, &store);
+    std::fs::remove_dir_all(&server).unwrap();
+    copy(&old, &server);
     let said = members[2].fail();
     assert!(said.contains("had acknowledged its log up to entry"), "{said}");
     assert!(members[2].fail().contains("had acknowledged its log up to entry"), "and it does not try again");
