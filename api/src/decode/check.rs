@@ -86,9 +86,12 @@ impl Walk {
             (_, Tree::Null) => Ok(()),
             (FieldType::String, Tree::String(_))
             | (FieldType::Bool, Tree::Bool(_))
-            | (FieldType::Double, Tree::Number(_))
             | (FieldType::ObjectOr(_, Alternative::Truth), Tree::Bool(_))
             | (FieldType::Raw | FieldType::Json | FieldType::FieldsV1, _) => Ok(()),
+            (FieldType::Double, Tree::Number(number)) => match number.as_f64() {
+                Some(_) => Ok(()),
+                None => Err(at.wrong(&format!("number {number}"), ty)),
+            },
             (FieldType::Int32, Tree::Number(number)) => match whole(number) {
                 Some(whole) if i32::try_from(whole).is_ok() => Ok(()),
                 _ => Err(at.wrong(&format!("number {number}"), ty)),
