@@ -3,8 +3,10 @@
 //! [`schema`] generates the table of Kubernetes types that drives the `api` crate. It is in a library so that an
 //! ordinary test can compare the committed table with a fresh one. [`docs`] and [`dist`] get the reference, manual
 //! pages and completions from the built binary. [`conformance`] runs the Kubernetes conformance tests.
+//! [`chaos`] runs a cluster under random faults.
 
 mod cargo;
+pub mod chaos;
 mod cluster;
 pub mod conformance;
 pub mod demo;

@@ -1,0 +1,85 @@
+//! Connects the machines to one bridge, and injects faults into them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::fault::{CLIENT_IP, Fault, FaultKind, Host, Route};
+use super::machine::{Machine, Paths};
+use super::namespace::Namespace;
+
+pub(super) struct Testbed {
+    machines: BTreeMap<Host, Machine>,
+    /// Holds the bridge and the clients.
+    pub(super) hub: Arc<Namespace>,
+}
+
+impl Testbed {
+    /// Creates the network and the disks, and starts no `dhow` process.
+    pub(super) fn create(paths: &Paths) -> anyhow::Result<Self> {
+        let hub = Namespace::create()?;
+        hub.run("ip link add eth0 type bridge")?;
+        configure_network(&hub, CLIENT_IP)?;
+        let mut machines = BTreeMap::new();
+        for host in Host::all() {
+            let machine = Machine::create(host, paths)?;
+            hub.run(&format!("ip link add name to-{host} type veth peer name eth0 netns {}", machine.namespace.pid()))?;
+            hub.run(&format!("ip link set dev to-{host} master eth0 up"))?;
+            configure_network(&machine.namespace, &host.ip())?;
+            machines.insert(host, machine);
+        }
+        Ok(Self { machines, hub: Arc::new(hub) })
+    }
+
+    pub(super) fn machine(&mut self, host: Host) -> &mut Machine {
+        self.machines.get_mut(&host).expect("every host has a machine")
+    }
+
+    /// Fails if a process has exited without being killed by the run.
+    pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
+        self.machines.values_mut().try_for_each(Machine::check_alive)
+    }
+
+    pub(super) fn inject(&mut self, fault: Fault) -> anyhow::Result<()> {
+        let machine = self.machine(fault.host);
+        match fault.kind {
+            FaultKind::Kill => machine.kill(),
+            FaultKind::Stop => machine.signal("STOP"),
+            FaultKind::FullDisk => machine.fill_disk(),
+            FaultKind::ClockJump { hours } => machine.set_clock(hours),
+            FaultKind::Partition(..) => fault.blocked_routes().iter().try_for_each(|route| self.block(route)),
+        }
+    }
+
+    /// Ends a fault; ending one partition ends all of them.
+    pub(super) fn heal(&mut self, fault: Fault) -> anyhow::Result<()> {
+        let machine = self.machine(fault.host);
+        match fault.kind {
+            FaultKind::Kill => machine.restart(),
+            FaultKind::Stop => machine.signal("CONT"),
+            FaultKind::FullDisk => machine.free_disk(),
+            FaultKind::ClockJump { .. } => machine.set_clock(0),
+            FaultKind::Partition(..) => {
+                let namespaces = self.machines.values().map(|machine| &machine.namespace);
+                namespaces.chain([&*self.hub]).try_for_each(|namespace| namespace.run("nft flush chain ip chaos input"))
+            }
+        }
+    }
+
+    /// Drops packets at the receiver, because a rule at the sender would make its `send` calls fail.
+    fn block(&self, Route { from, to }: &Route) -> anyhow::Result<()> {
+        let receiver = self.machines.iter().find(|(host, _)| host.ip() == *to);
+        let namespace = receiver.map_or(&*self.hub, |(_, machine)| &machine.namespace);
+        namespace.run(&format!("nft add rule ip chaos input ip saddr {from} ip daddr {to} drop"))
+    }
+}
+
+fn configure_network(namespace: &Namespace, ip: &str) -> anyhow::Result<()> {
+    let lines = [
+        "ip link set lo up",
+        &format!("ip address add {ip}/24 dev eth0"),
+        "ip link set eth0 up",
+        "nft add table ip chaos",
+        "nft add chain ip chaos input { type filter hook input priority filter ; }",
+    ];
+    lines.into_iter().try_for_each(|line| namespace.run(line))
+}
