@@ -6,6 +6,7 @@
 
 mod backoff;
 mod chain;
+pub mod clocks;
 mod duration;
 mod ip_pair;
 mod machine;

@@ -36,6 +36,12 @@ impl Time {
         self.0
     }
 
+    /// The time `ms` later, or earlier if that is negative.
+    #[must_use]
+    pub const fn shifted(self, ms: i64) -> Self {
+        Self(self.0.saturating_add(ms))
+    }
+
     /// How many milliseconds `self` is after `earlier`; zero if it is not after it.
     pub const fn ms_since(self, earlier: Time) -> u64 {
         if self.0 > earlier.0 { self.0.wrapping_sub(earlier.0) as u64 } else { 0 }
