@@ -229,6 +229,10 @@ impl CertificateInfo {
     pub fn is_expired(&self, now: Time) -> bool {
         self.not_after < now
     }
+
+    pub fn is_valid_at(&self, now: Time) -> bool {
+        (self.not_before..=self.not_after).contains(&now)
+    }
 }
 
 /// What the first certificate in a PEM text says. Says nothing about whether it can be trusted.

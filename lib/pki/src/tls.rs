@@ -8,8 +8,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, RootCertStore,
-    ServerConfig, SignatureScheme,
+    ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig, SignatureScheme,
 };
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -62,9 +61,9 @@ pub fn server_config(
     Ok(config)
 }
 
-/// Settings for the API server: its certificate can be exchanged, and a client certificate that was good but is over
-/// is let through. Whoever uses them looks at [`CertificateInfo::is_expired`](crate::CertificateInfo::is_expired) at every request: a node
-/// that was off for months may ask for a fresh certificate, and nothing else.
+/// Settings for the API server: its certificate can be exchanged, and a client certificate that is expired or not yet
+/// valid passes the handshake. The caller must check its validity at every request: a node that was off for months, or
+/// whose certificate was signed on a wrong clock, may ask for a new one and nothing else.
 pub fn api_server_config(cert: &ServerCert, client_ca_pem: &str, alpn: &[&str]) -> Result<ServerConfig, PkiError> {
     let verifier = TolerantOfAge { strict: client_verifier(client_ca_pem)? };
     let mut config = ServerConfig::builder_with_provider(provider())
@@ -82,7 +81,7 @@ fn client_verifier(ca_pem: &str) -> Result<Arc<dyn ClientCertVerifier>, PkiError
         .map_err(|err| PkiError::Malformed(err.to_string()))
 }
 
-/// Verifies a client certificate that is over as of its last moment.
+/// Verifies a client certificate that is not valid now as of the nearest time at which it is.
 #[derive(Debug)]
 struct TolerantOfAge {
     strict: Arc<dyn ClientCertVerifier>,
@@ -111,18 +110,14 @@ impl ClientCertVerifier for TolerantOfAge {
             Ok(verified) => return Ok(verified),
             Err(refusal) => refusal,
         };
-        let is_over = matches!(
-            refusal,
-            rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })
-        );
-        let last =
-            certificate_info(end_entity).ok().and_then(|facts| u64::try_from(facts.not_after.as_ms() / 1000).ok());
-        match last {
-            Some(last) if is_over && last < now.as_secs() => {
-                let then = UnixTime::since_unix_epoch(Duration::from_secs(last));
+        let Ok(info) = certificate_info(end_entity) else { return Err(refusal) };
+        let [first, last] = [info.not_before, info.not_after].map(|at| u64::try_from(at.as_ms() / 1000).unwrap_or(0));
+        match now.as_secs().max(first).min(last) {
+            nearest if nearest == now.as_secs() => Err(refusal),
+            nearest => {
+                let then = UnixTime::since_unix_epoch(Duration::from_secs(nearest));
                 self.strict.verify_client_cert(end_entity, intermediates, then)
             }
-            _ => Err(refusal),
         }
     }
 
@@ -295,6 +290,11 @@ mod tests {
         assert!(verify(&ca, Usage::Server, 300).is_err(), "not for clients");
         assert!(verify(&other, Usage::Both, 1).is_err());
         assert!(verify(&other, Usage::Both, 300).is_err());
+        for (ca, is_accepted) in [(&ca, true), (&other, false)] {
+            let future = ca.issue(&subject, &[], Usage::Both, now + 400 * day_s * 1000, 1000).unwrap();
+            let der = crate::ca::first_certificate(&future.cert_pem).unwrap();
+            assert_eq!(verifier.verify_client_cert(&der, &[], at(1)).is_ok(), is_accepted);
+        }
     }
 
     #[test]
