@@ -24,6 +24,18 @@ pub enum Transport {
     Tls(Arc<ClientConfig>),
 }
 
+impl Transport {
+    /// TLS that trusts the system's CAs. Blocks.
+    pub fn with_system_roots() -> Self {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add_parsable_certificates(crate::system_roots());
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = builder.expect("the provider supports the default protocol versions");
+        Self::Tls(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
+    }
+}
+
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}

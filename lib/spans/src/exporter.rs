@@ -8,7 +8,6 @@ use dhow_http::Transport;
 use dhow_types::{Backoff, Chain};
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
-use rustls::{ClientConfig, RootCertStore};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -61,7 +60,7 @@ impl Exporter {
         let (queue, ended) = mpsc::channel(QUEUE_MAX);
         let tracer = Tracer::new(queue, settings.ratio);
         let (stop, stopped) = oneshot::channel();
-        let transport = if settings.endpoint.is_secure { Transport::Tls(Arc::new(tls())) } else { Transport::Plain };
+        let transport = if settings.endpoint.is_secure { Transport::with_system_roots() } else { Transport::Plain };
         let sender = Sender { settings, transport, counts: tracer.inner(), has_failed: false };
         (tracer, Self { stop: Some(stop), task: tokio::spawn(sender.run(ended, stopped)) })
     }
@@ -168,14 +167,4 @@ async fn post(settings: &Settings, transport: &Transport, body: Bytes) -> Result
     });
     let status = status.await?;
     if status.is_success() { Ok(()) } else { Err(ExportError::Refused(status)) }
-}
-
-/// Trusts the system's CAs as of the exporter's start.
-fn tls() -> ClientConfig {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(dhow_http::system_roots());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.expect("the provider supports the default protocol versions");
-    builder.with_root_certificates(roots).with_no_client_auth()
 }
