@@ -6,6 +6,7 @@ use crate::target::{Server, Target, TargetSnapshot, Tls};
 use crate::{ClientError, Config};
 use bytes::Bytes;
 use dhow_pki::Identity;
+use dhow_types::Time;
 use http::uri::Scheme;
 use http::{Method, Request, Uri, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
@@ -13,10 +14,11 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use serde::Deserialize;
 use std::sync::{Arc, PoisonError, RwLock};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
+use tokio::task::AbortHandle;
 
 /// The largest answer that [`Client::request`] collects: a list of 10,000 large pods fits many times over.
-pub(crate) const ANSWER_BYTES_MAX: usize = 512 * 1024 * 1024;
+const ANSWER_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// The answer body of [`Client::stream`], read by the caller.
 pub type Body = Incoming;
@@ -25,13 +27,17 @@ pub type Body = Incoming;
 /// called. Clones share the connection.
 #[derive(Clone)]
 pub struct Client {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
     bearer: Option<Arc<Bearer>>,
 }
 
-struct Inner {
+pub(crate) struct Inner {
     config: Config,
     target: RwLock<Target>,
+    /// Signals that the client has left its server, so that watches follow.
+    pub(crate) moved: watch::Sender<()>,
+    /// The highest generation of the cluster that a server has reported.
+    pub(crate) generation: watch::Sender<u64>,
     connection: Mutex<Option<Connection>>,
     /// The connection that all [`Bearer`]s share.
     bearers: Mutex<Option<Connection>>,
@@ -45,11 +51,13 @@ struct Bearer {
 
 /// An open connection.
 #[derive(Clone)]
-struct Connection {
-    sender: http2::SendRequest<Full<Bytes>>,
-    server: Arc<Server>,
+pub(crate) struct Connection {
+    pub(crate) sender: http2::SendRequest<Full<Bytes>>,
+    /// Aborting it fails all requests on the connection.
+    pub(crate) task: AbortHandle,
+    pub(crate) server: Arc<Server>,
     /// The [`Target::version`] that it was made for.
-    version: u64,
+    pub(crate) version: u64,
 }
 
 /// A whole answer.
@@ -63,6 +71,18 @@ pub struct Response {
     pub body: Bytes,
 }
 
+impl Response {
+    /// The server's clock when it responded, to the second.
+    pub fn date(&self) -> Option<Time> {
+        date_of(&self.headers)
+    }
+}
+
+pub(crate) fn date_of(headers: &http::HeaderMap) -> Option<Time> {
+    let date = httpdate::parse_http_date(headers.get(header::DATE)?.to_str().ok()?).ok()?;
+    Some(Time::from_secs(i64::try_from(date.duration_since(std::time::UNIX_EPOCH).ok()?.as_secs()).ok()?))
+}
+
 impl Client {
     /// A client for `config`. Connects at the first request.
     pub fn new(config: Config) -> Result<Self, ClientError> {
@@ -71,7 +91,8 @@ impl Client {
         let tls = Tls::new(config.ca_pem.as_deref(), config.identity.as_ref())?;
         let target = RwLock::new(Target::new(servers, tls));
         let (connection, bearers) = (Mutex::new(None), Mutex::new(None));
-        Ok(Self { inner: Arc::new(Inner { config, target, connection, bearers }), bearer: None })
+        let (moved, generation) = Default::default();
+        Ok(Self { inner: Arc::new(Inner { config, target, moved, generation, connection, bearers }), bearer: None })
     }
 
     /// A client of the same servers for the holder of this token, with the holder's rights alone: a server believes a
@@ -84,7 +105,9 @@ impl Client {
     /// them.
     pub fn set_servers(&self, urls: &[String]) -> Result<(), ClientError> {
         let servers = urls.iter().map(|url| Server::parse(url)).collect::<Result<Vec<_>, _>>()?;
-        self.target_mut().set_servers(servers);
+        if self.target_mut().set_servers(servers) {
+            self.inner.moved.send_replace(());
+        }
         Ok(())
     }
 
@@ -95,7 +118,7 @@ impl Client {
         Ok(())
     }
 
-    fn target_mut(&self) -> std::sync::RwLockWriteGuard<'_, Target> {
+    pub(crate) fn target_mut(&self) -> std::sync::RwLockWriteGuard<'_, Target> {
         self.inner.target.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -135,7 +158,7 @@ impl Client {
         self.send(connection, method, path, accept, body).await
     }
 
-    async fn send(
+    pub(crate) async fn send(
         &self,
         Connection { mut sender, server, .. }: Connection,
         method: Method,
@@ -166,9 +189,11 @@ impl Client {
         if self.bearer.is_none()
             && answer.as_ref().map_or(true, |answer| answer.status() == http::StatusCode::SERVICE_UNAVAILABLE)
         {
-            self.target_mut().fail_over(&server);
+            self.leave(&server);
         }
-        answer.map_err(|source| http_error(&server, source))
+        let answer = answer.map_err(|source| http_error(&server, source))?;
+        self.check_generation(&server, answer.headers())?;
+        Ok(answer)
     }
 
     /// Sends a request and collects the answer; any status code is an answer.
@@ -179,15 +204,17 @@ impl Client {
         accept: &str,
         body: Option<(&str, Bytes)>,
     ) -> Result<Response, ClientError> {
-        self.collect(self.stream(method, path, accept, body).await?).await
+        let connection = self.connection().await?;
+        let server = connection.server.clone();
+        self.collect(&server, self.send(connection, method, path, accept, body).await?).await
     }
 
-    async fn collect(&self, answer: http::Response<Body>) -> Result<Response, ClientError> {
+    async fn collect(&self, server: &Server, answer: http::Response<Body>) -> Result<Response, ClientError> {
         let (head, body) = answer.into_parts();
         let bytes_max = self.bearer.as_ref().map_or(ANSWER_BYTES_MAX, |bearer| bearer.answer_bytes_max);
         let body = Limited::new(body, bytes_max).collect().await.map_err(|err| match err.is::<LengthLimitError>() {
             true => ClientError::TooLong { bytes_max },
-            false => ClientError::Body { server: self.server().to_owned(), what: err.to_string() },
+            false => ClientError::Body { server: server.url.clone(), what: err.to_string() },
         })?;
         Ok(Response { status: head.status, headers: head.headers, body: body.to_bytes() })
     }
@@ -204,14 +231,17 @@ impl Client {
                 (_, Some(answer)) => return accepted(answer?),
                 (Err(err), None) => return Err(err),
             };
-            asked.push(connection.server.clone());
+            let server = connection.server.clone();
+            asked.push(server.clone());
             let answer = match self.send(connection, Method::GET, path, accept, None).await {
-                Ok(answer) => self.collect(answer).await,
+                Ok(answer) => self.collect(&server, answer).await,
                 Err(err) => Err(err),
             };
             let lost = match &answer {
                 Ok(answer) => answer.status == http::StatusCode::SERVICE_UNAVAILABLE,
-                Err(err) => matches!(err, ClientError::Http { .. } | ClientError::Body { .. }),
+                Err(err) => {
+                    matches!(err, ClientError::Http { .. } | ClientError::Body { .. } | ClientError::Superseded { .. })
+                }
             };
             if !lost {
                 return accepted(answer?);
@@ -229,7 +259,7 @@ impl Client {
     }
 
     /// The open connection, or a new one to the first server that answers.
-    async fn connection(&self) -> Result<Connection, ClientError> {
+    pub(crate) async fn connection(&self) -> Result<Connection, ClientError> {
         let (slot, windows) = match &self.bearer {
             None => (&self.inner.connection, Windows::OF_ONE),
             Some(_) => (&self.inner.bearers, Windows::OF_MANY),
@@ -245,9 +275,9 @@ impl Client {
         for server in &choice.servers {
             // In a box of its own, so that the many requests that find an open connection stay small.
             match Box::pin(connect(server, choice.tls.clone(), (timeout, windows))).await {
-                Ok(sender) => {
+                Ok((sender, task)) => {
                     self.target_mut().answered(server);
-                    let open = Connection { sender, server: server.clone(), version: choice.version };
+                    let open = Connection { sender, task, server: server.clone(), version: choice.version };
                     *slot = Some(open.clone());
                     return Ok(open);
                 }

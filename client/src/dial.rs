@@ -1,10 +1,11 @@
 //! Opens connections to API servers: TCP, TLS and the HTTP/2 handshake.
 
 use crate::ClientError;
-use crate::conn::ANSWER_BYTES_MAX;
+use crate::conn::date_of;
 use crate::error::{http_error, refusal};
 use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
+use dhow_types::Time;
 use dhow_write_batching::{Gather, InlineExecutor};
 use http::{Request, Uri, header};
 use http_body_util::Full;
@@ -16,6 +17,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::task::AbortHandle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -24,6 +26,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The same where there are other servers to go to.
 const CONNECT_TIMEOUT_OF_SEVERAL: Duration = Duration::from_secs(3);
+
+/// The largest response from a server that is not verified. A CA bundle has a few kilobytes.
+const UNVERIFIED_BYTES_MAX: usize = 1 << 20;
 
 /// Ping an idle connection this often, so that a dead peer is noticed under a long watch.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
@@ -51,7 +56,7 @@ pub(crate) async fn connect(
     server: &Arc<Server>,
     tls: Arc<ClientConfig>,
     (timeout, windows): (Duration, Windows),
-) -> Result<http2::SendRequest<Full<Bytes>>, ClientError> {
+) -> Result<(http2::SendRequest<Full<Bytes>>, AbortHandle), ClientError> {
     let lost = |source| ClientError::Connect { server: server.url.clone(), source };
     let tls = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
     let io = Gather::new(tls);
@@ -66,12 +71,12 @@ pub(crate) async fn connect(
     let (sender, connection) = handshake.await.map_err(|source| http_error(server, source))?;
     // The connection's task ends by itself when the last sender, kept by the client and by requests, is gone.
     let server = server.url.clone();
-    tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         if let Err(err) = io.driving(crew.driving(connection)).await {
             tracing::debug!(%server, %err, "the connection to the API server ended");
         }
     });
-    Ok(sender)
+    Ok((sender, task.abort_handle()))
 }
 
 pub(crate) async fn dial(
@@ -93,6 +98,19 @@ pub(crate) async fn dial(
 
 /// Fetches `path` from a server whose CA is not known yet; the caller must check what it gets. Sends no secret.
 pub async fn bootstrap_get(server: &str, path: &str) -> Result<Bytes, ClientError> {
+    let response = unverified_get(server, path).await?;
+    match response.status().as_u16() {
+        200 => Ok(response.into_body()),
+        status => Err(refusal(status, response.body())),
+    }
+}
+
+/// Reads a server's clock without verifying its certificate, which fails when the two clocks are far apart.
+pub async fn unverified_time(server: &str) -> Option<Time> {
+    date_of(unverified_get(server, "/livez").await.ok()?.headers())
+}
+
+async fn unverified_get(server: &str, path: &str) -> Result<http::Response<Bytes>, ClientError> {
     let bad = || ClientError::Address(server.to_owned());
     let uri: Uri = server.parse().map_err(|_| bad())?;
     let (Some("https"), Some(host), Some(authority)) = (uri.scheme_str(), uri.host(), uri.authority()) else {
@@ -104,12 +122,8 @@ pub async fn bootstrap_get(server: &str, path: &str) -> Result<Bytes, ClientErro
         .await
         .map_err(|source| ClientError::Connect { server: server.to_owned(), source })?;
     let request = Request::get(path).header(header::HOST, authority.as_str()).body(Full::new(Bytes::new()))?;
-    let response = dhow_http::exchange(stream, request, ANSWER_BYTES_MAX).await.map_err(|error| match error {
+    dhow_http::exchange(stream, request, UNVERIFIED_BYTES_MAX).await.map_err(|error| match error {
         dhow_http::Error::Http(source) => ClientError::Http { server: server.to_owned(), source },
         error => ClientError::Body { server: server.to_owned(), what: error.to_string() },
-    })?;
-    match response.status().as_u16() {
-        200 => Ok(response.into_body()),
-        status => Err(refusal(status, response.body())),
-    }
+    })
 }

@@ -71,6 +71,12 @@ pub enum ClientError {
         /// What the parser said.
         source: serde_json::Error,
     },
+    /// The server belongs to a cluster that a restored one has replaced.
+    #[error("`{server}` belongs to the cluster from before a restore: stop it and delete its data directory")]
+    Superseded {
+        /// The server.
+        server: String,
+    },
     /// The server refused.
     #[error("{}", .0.message)]
     Api(Box<Status>),

@@ -6,7 +6,7 @@
 //! [`Client::for_bearer`] sends requests with another user's token.
 //!
 //! Invariants: knows no kinds; JSON trees go in and come out. Uses one connection at a time and reconnects when it
-//! breaks, to another server if there is one. Never retries a write.
+//! breaks, to another server if there is one; its watches follow. Never retries a write.
 
 #![warn(missing_docs)]
 
@@ -14,6 +14,7 @@ mod config;
 mod conn;
 mod dial;
 mod error;
+mod failover;
 mod forward;
 mod path;
 mod session;
@@ -25,8 +26,9 @@ mod websocket;
 
 pub use config::{Config, ConfigError, SERVERS_EXTENSION};
 pub use conn::{Body, Client, Response};
-pub use dial::bootstrap_get;
+pub use dial::{bootstrap_get, unverified_time};
 pub use error::{CertificateProblem, ClientError, Status, refusal};
+pub use failover::GENERATION_HEADER;
 pub use http::Method;
 pub use path::{escape, resource_path};
 pub use session::{SessionEvent, SessionInput, SessionOutput};

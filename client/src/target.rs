@@ -94,28 +94,34 @@ impl Target {
         }
     }
 
-    /// This one is not able to serve: the next one is called from now on, if there is one.
-    pub(crate) fn fail_over(&mut self, server: &Server) {
-        if self.servers.len() > 1 && *self.servers[self.at] == *server {
-            self.at = (self.at + 1) % self.servers.len();
-            self.version += 1;
-        }
+    /// This one is not able to serve: the next one is called from now on, if there is one. Returns whether that is a change.
+    pub(crate) fn fail_over(&mut self, server: &Server) -> bool {
+        let next = self.servers[(self.at + 1) % self.servers.len()].clone();
+        *self.servers[self.at] == *server && self.switch_to(&next)
+    }
+
+    /// Calls this server from now on. Returns whether that is a change.
+    pub(crate) fn switch_to(&mut self, server: &Server) -> bool {
+        let Some(at) = self.servers.iter().position(|known| **known == *server).filter(|at| *at != self.at) else {
+            return false;
+        };
+        self.at = at;
+        self.version += 1;
+        true
     }
 
     /// These are the servers now; the one that is called stays, if it is among them. An empty list changes nothing.
-    pub(crate) fn set_servers(&mut self, servers: Vec<Server>) {
+    /// Returns whether another server is called now.
+    pub(crate) fn set_servers(&mut self, servers: Vec<Server>) -> bool {
         if servers.is_empty() {
-            return;
+            return false;
         }
         let now = self.servers[self.at].clone();
         self.servers = servers.into_iter().map(Arc::new).collect();
-        match self.servers.iter().position(|server| *server == now) {
-            Some(at) => self.at = at,
-            None => {
-                self.at = 0;
-                self.version += 1;
-            }
-        }
+        let at = self.servers.iter().position(|server| *server == now);
+        self.at = at.unwrap_or(0);
+        self.version += u64::from(at.is_none());
+        at.is_none()
     }
 
     /// From now on it is known by these settings.

@@ -11,6 +11,7 @@ use serde_json::Value as Tree;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::VecDeque;
+use tokio::sync::watch;
 
 /// The delays after consecutive failures.
 const RETRY: Backoff = Backoff::from_ms(100, 10_000);
@@ -46,6 +47,8 @@ pub struct Watcher<T = Tree> {
     revision_of: fn(&T) -> Option<&str>,
     revision: Option<String>,
     stream: Option<WatchLines>,
+    /// Signals that the client has left the server of `stream`.
+    moved: watch::Receiver<()>,
     ready: VecDeque<Event<T>>,
     backoff: Backoff,
 }
@@ -53,6 +56,7 @@ pub struct Watcher<T = Tree> {
 impl<T: DeserializeOwned> Watcher<T> {
     pub(crate) fn new(client: Client, path: &str, revision_of: fn(&T) -> Option<&str>) -> Self {
         Self {
+            moved: client.inner.moved.subscribe(),
             client,
             path: path.to_owned(),
             revision_of,
@@ -87,10 +91,16 @@ impl<T: DeserializeOwned> Watcher<T> {
         };
         let Some(lines) = &mut self.stream else {
             let watch = format!("watch=true&allowWatchBookmarks=true&resourceVersion={revision}");
+            self.moved.mark_unchanged();
             self.stream = Some(self.client.watch_lines(&with_query(&self.path, &watch)).await?);
             return Ok(());
         };
-        match lines.next().await? {
+        let line = tokio::select! {
+            biased;
+            line = lines.next() => line?,
+            _ = self.moved.changed() => None,
+        };
+        match line {
             None => self.stream = None, // the server ends watches now and then: go on from where we are
             Some(line) => self.take(&line)?,
         }

@@ -21,13 +21,15 @@ pub struct WatchLines {
 impl Client {
     /// Opens a watch, whose path and query say what it tells. Unlike [`Client::watch`] it ends with its connection.
     pub async fn watch_lines(&self, path: &str) -> Result<WatchLines, ClientError> {
-        let response = self.stream(Method::GET, path, "application/json", None).await?;
+        let connection = self.connection().await?;
+        let server = connection.server.url.clone();
+        let response = self.send(connection, Method::GET, path, "application/json", None).await?;
         let status = response.status().as_u16();
         if status != 200 {
             let body = response.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
             return Err(refusal(status, &body));
         }
-        Ok(WatchLines { server: self.server().to_owned(), body: response.into_body(), buffer: BytesMut::new() })
+        Ok(WatchLines { server, body: response.into_body(), buffer: BytesMut::new() })
     }
 }
 
