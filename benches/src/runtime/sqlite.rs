@@ -93,7 +93,7 @@ impl<'a> Guest<'a> {
             env: Default::default(),
             mounts: Vec::new(),
             foreign_files: false,
-            in_memory: Vec::new(),
+            size_limits: Vec::new(),
             scratch: Vec::new(),
             api_access: None,
             working_dir: None,

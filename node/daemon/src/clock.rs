@@ -1,8 +1,9 @@
 //! The one place where this crate reads the clock.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use dhow_types::Time;
+use dhow_types::clocks::Steps;
 
 /// The wall-clock time. A clock that stands before 1970 counts as 1970.
 pub(crate) fn now() -> Time {
@@ -10,36 +11,24 @@ pub(crate) fn now() -> Time {
     Time::from_ms(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// The wall clock, adjusted so that it never goes backward, as the agent requires. When the system clock is set back,
-/// this one continues from its last reading.
-#[derive(Debug, Default)]
-pub(crate) struct MonotonicClock {
+/// The wall clock as the Pod state machine needs it: it goes backward only in steps, which are reported.
+#[derive(Debug)]
+pub(crate) struct PodClock {
+    began: Instant,
+    steps: Steps,
     last: Time,
-    ahead_ms: u64,
 }
 
-impl MonotonicClock {
-    /// The time now.
-    pub(crate) fn now(&mut self) -> Time {
-        self.read(now())
+impl PodClock {
+    pub(crate) fn new() -> Self {
+        Self { began: Instant::now(), steps: Steps::default(), last: Time::default() }
     }
 
-    fn read(&mut self, wall: Time) -> Time {
-        let time = wall + self.ahead_ms;
-        self.ahead_ms += self.last.ms_since(time);
-        self.last = self.last.max(time);
-        self.last
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_clock_that_is_set_back_goes_on() {
-        let mut clock = MonotonicClock::default();
-        let read: Vec<_> = [1000, 1005, 400, 410, 2000].map(|ms| clock.read(Time::from_ms(ms)).as_ms()).into();
-        assert_eq!(read, [1000, 1005, 1005, 1015, 2605]);
+    /// The time, and the step of the clock since the last reading.
+    pub(crate) fn read(&mut self) -> (Time, Option<i64>) {
+        let wall = now();
+        let step_ms = self.steps.observe(wall, u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX));
+        self.last = if step_ms.is_some() { wall } else { self.last.max(wall) };
+        (self.last, step_ms)
     }
 }

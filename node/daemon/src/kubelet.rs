@@ -5,6 +5,7 @@
 //! | `GET /healthz` | `ok` |
 //! | `GET /stats/summary` | resource usage of the node and its Pods |
 //! | `GET /metrics`, `/metrics/resource`, `/metrics/cadvisor` | the same for Prometheus |
+//! | `GET /checkServer` | `ok`; the agent then checks its API server, because a control node has been lost |
 //! | `GET /containerLogs/<ns>/<pod>/<container>?…` | the log, chunked |
 //! | `GET /coreDump/<ns>/<pod>/<container>` | the latest core dump |
 //! | `GET /portForward/<ns>/<pod>/<port>` with `Upgrade: dhow-portforward` | 101, then the bytes of one connection |
@@ -14,6 +15,7 @@
 //! Only control nodes are authorized; otherwise any node of the cluster could read every Pod's logs. The first three
 //! rows are also served without authentication on the metrics address, if one is configured.
 
+pub(crate) mod counters;
 pub(crate) mod logs;
 mod metrics;
 mod sessions;
@@ -163,6 +165,10 @@ async fn answer(
                 let there = "/metrics, /metrics/cadvisor, /metrics/resource, /stats/summary and /healthz";
                 Err(Refusal(StatusCode::NOT_FOUND, format!("only GET requests for {there} are served here\n")))
             }
+            (Scope::All(_), &Method::GET, ["checkServer"]) => {
+                shared.control.request_check();
+                Ok(Response::new(full("ok")))
+            }
             (Scope::All(pools), &Method::GET, [what, namespace, pod, part]) => {
                 answer_for_pod((&shared, &tasks, pools), what, (namespace, pod, part), request).await
             }
@@ -235,15 +241,17 @@ fn metrics_page(shared: &Shared, which: &[&str], request: &Request<Incoming>) ->
         [] => {
             let (edges, calls, paths) = (shared.switch.edges(), shared.switch.calls(), shared.paths.borrow().clone());
             let network = metrics::Network { edges, calls, paths, spans: shared.spans.counts() };
-            metrics::agent(&shared.node, &reading, data_dir, &network)
+            metrics::agent(&shared.node, &reading, data_dir, &network, &shared.counters)
         }
+        ["probes"] => shared.counters.probes(),
+        ["slis"] => counters::health_checks(),
         ["resource"] => metrics::resource(&reading),
         ["cadvisor"] => metrics::containers(&reading, data_dir),
         _ => return Err(Refusal(StatusCode::NOT_FOUND, format!("no such metrics: {}", which.join("/")))),
     };
     let page = page.map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, err.to_string()))?;
     let accept = request.headers().get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    let (kind, text) = metrics::in_accepted_format(page, &accept.collect::<Vec<_>>().join(","));
+    let (kind, text) = dhow_metrics::in_accepted_format(page, &accept.collect::<Vec<_>>().join(","));
     Ok(typed(kind, &text))
 }
 

@@ -8,10 +8,12 @@
 //! last-known                                      the last known cluster state
 //! address                                         this node's address at the last start
 //! servers                                         the addresses of the control nodes, one per line
+//! generation                                      the cluster's generation, once it has been restored
 //! pods/<uid>/volumes/<volume>/                    volumes that are removed with their Pod
 //! volumes/<handle>/                               volumes that outlive Pods
 //! pods/<uid>/containers/<container>/<n>/          private files of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.log  output of attempt n
+//! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.exit how attempt n ended
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.core core dump of attempt n, if it trapped and the Pod enables dumps
 //! ```
 //!
@@ -131,6 +133,11 @@ impl ContainerLogs {
         self.dir.join(format!("{}{attempt}.core", self.of))
     }
 
+    /// The record of how an attempt ended.
+    pub(crate) fn exit(&self, attempt: u32) -> PathBuf {
+        self.dir.join(format!("{}{attempt}.exit", self.of))
+    }
+
     /// All that are there, each with the end of its name.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (String, DirEntry)> {
         let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
@@ -197,6 +204,11 @@ impl Layout {
         self.root.join("servers")
     }
 
+    /// The highest generation of the cluster that this node has seen.
+    pub(crate) fn generation(&self) -> PathBuf {
+        self.root.join("generation")
+    }
+
     /// What the control plane said last.
     pub(crate) fn last_known(&self) -> PathBuf {
         self.root.join("last-known")
@@ -217,9 +229,14 @@ impl Layout {
         Some(self.root.join("pods").join(component(uid.as_str())?).join("volumes").join(component(volume)?))
     }
 
+    /// The directory of the volumes that outlive Pods.
+    pub(crate) fn local_volumes(&self) -> PathBuf {
+        self.root.join("volumes")
+    }
+
     /// A volume that outlives pods; `None` if a name could leave the directory.
     pub(crate) fn local_volume(&self, handle: &str) -> Option<PathBuf> {
-        Some(self.root.join("volumes").join(component(handle)?))
+        Some(self.local_volumes().join(component(handle)?))
     }
 
     /// A volume of a pod that is kept in memory, behind the directory of all that this agent keeps there; `None` if the
@@ -274,16 +291,28 @@ impl Layout {
         Some(ContainerLogs { dir: self.root.join(format!("logs/{beginning}")), of })
     }
 
-    /// Removes everything of a pod.
-    pub(crate) fn remove_pod(&self, namespace: &str, name: &str, uid: &Uid) {
+    /// Removes a Pod's own volumes and files, but not its logs.
+    fn remove_files(&self, uid: &Uid) {
         self.free_memory(uid);
         if let Some(entry) = component(uid.as_str()) {
             let path = self.root.join("pods").join(entry);
             remove(dhow_files::remove_dir_all(&path), &path);
         }
+    }
+
+    /// Removes everything of a pod.
+    pub(crate) fn remove_pod(&self, namespace: &str, name: &str, uid: &Uid) {
+        self.remove_files(uid);
         if let Some(logs) = self.pod_logs(namespace, name, uid.as_str()) {
             logs.remove(|_| true);
         }
+    }
+
+    /// The records of how containers ended, of all Pods.
+    pub(crate) fn exits(&self) -> impl Iterator<Item = PathBuf> {
+        let entries = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        let files = entries(self.root.join("logs")).flat_map(entries);
+        files.filter(|path| path.extension().is_some_and(|extension| extension == "exit"))
     }
 
     /// What pods left that are not in `known`.
@@ -323,8 +352,7 @@ impl Removal {
         let PodRef { namespace, name, uid } = &self.pod;
         match self.keep {
             Keep::Nothing => self.layout.remove_pod(namespace, name, uid),
-            // Memory is not kept for a pod that has ended.
-            Keep::Files => self.layout.free_memory(uid),
+            Keep::Logs => self.layout.remove_files(uid),
         }
     }
 }

@@ -32,7 +32,7 @@
 //! `shared` is the state that all of them use.
 //!
 //! Invariants: this crate makes no decisions about Pods. Every task belongs to a group that [`Node::stop`] ends, and
-//! every queue is bounded. Stopping leaves the API objects unchanged. A name from the API never escapes the data
+//! every queue is bounded. Stopping deletes no Pod. A name from the API never escapes the data
 //! directory (`layout`), and a link in a volume never escapes the volume (`volumes`). Deliberately absent: Wasm
 //! (`dhow-engine`), packet formats (`dhow-switch`), QUIC (`dhow-quic`).
 
@@ -60,4 +60,4 @@ pub use dhow_agent::eviction::Thresholds;
 pub use dhow_engine::{Code, HostInterface, Value};
 pub use dhow_image::Registries;
 pub use node::join::{JoinError, JoinedIdentity, join};
-pub use node::{Node, NodeError};
+pub use node::{Node, NodeError, SHUTDOWN_GRACE};

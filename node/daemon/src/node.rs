@@ -12,6 +12,7 @@ pub(crate) mod paths;
 pub(crate) mod register;
 mod renew;
 mod scale_from_zero;
+mod server_choice;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -56,7 +57,7 @@ use crate::node::renew::Renewal;
 use crate::objects::ObjectReader;
 use crate::pods::image_access::ImageAccess;
 use crate::pods::images::Images;
-use crate::pods::runner::keep_running;
+use crate::pods::runner::{Drain, keep_running};
 use crate::pods::sandbox::Sandboxes;
 use crate::shared::{DISK_WORK_MAX, LateShared, Shared};
 use crate::volumes::api_access::AccessFiles;
@@ -65,6 +66,12 @@ use crate::volumes::reclaim::reclaim_volumes;
 use crate::volumes::refresh::{Refresh, refresh_volumes};
 use crate::volumes::tokens::Tokens;
 
+/// The longest time that [`Node::stop`] gives a container to exit: the default grace period of a Pod.
+pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(30);
+/// Added to the grace period: a container gets two seconds even if its hook has used up all of it.
+const KILL_WAIT: Duration = Duration::from_secs(3);
+/// How long a stopping node waits for its last statuses to be written. No control node may be reachable.
+const STATUS_WAIT: Duration = Duration::from_secs(2);
 /// How long the tasks of one group may take to end.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
 /// How long peers are told that the connection closes; those that are gone themselves never answer.
@@ -224,6 +231,9 @@ impl Node {
             sandboxes: Sandboxes::default(),
             standing,
             meters: UsageMeters::default(),
+            counters: Arc::default(),
+            shutdown: watch::Sender::default(),
+            drain: watch::Sender::new(Drain::Done),
             pressure,
             thresholds: config.eviction,
             spans: config.spans.clone(),
@@ -252,21 +262,27 @@ impl Node {
         let link_parts = LinkParts { endpoint: endpoint.clone(), fabric: fabric.clone(), switch };
         serving.spawn("control links", control.clone().keep_links(link_parts, serving.stop_token()));
         let links = control.links();
-        let published = control.publish(client.clone(), shared.layout.servers(), background.stop_token());
+        let published = control.clone().publish(client.clone(), shared.layout.servers(), background.stop_token());
         background.spawn("control nodes", published);
+        let choice = server_choice::run(client.clone(), control.clone(), name.clone(), background.stop_token());
+        background.spawn("server choice", choice);
+        let saving =
+            server_choice::save_generation(client.clone(), shared.layout.generation(), background.stop_token());
+        background.spawn("generation", saving);
         let metrics = serve(&shared, &serving, kubelet_queue, metrics_listener);
         let proxy = proxy_listener
             .and_then(|listener| proxy::serve(listener, shared.switch.clone(), &serving, serving.stop_token()));
         let (refused, refusals) = watch::channel(false);
         let (showing, kept) = ((client.clone(), endpoint.clone()), join::kept(&data_dir));
         let renewal = Renewal::new(showing, config.identity, (trusted, shared.control.ca_bundle()), kept, refusals);
-        background.spawn("certificate", renewal.run(background.stop_token()));
+        background.spawn("certificate", renewal.run(shared.counters.clone(), background.stop_token()));
         let (published, quic) = watch::channel(endpoint.local_addr());
         let server = client.server().to_owned();
         background.spawn("address", follow_address(endpoint.clone(), server, published, background.stop_token()));
         let (says_ready, ready) = watch::channel(false);
         let registration = Registration {
             images: shared.images.store().clone(),
+            counters: shared.counters.clone(),
             labels: config.labels,
             standing: stands,
             pressure: presses,
@@ -335,8 +351,26 @@ impl Node {
         self.shared.switch.allow_loopback_ports(ports);
     }
 
-    /// Stops in order and leaves the pods' objects as they are: they resume at the next start.
+    /// Stops the node, and gives containers up to [`SHUTDOWN_GRACE`] to exit. Its Pods resume at the next start.
     pub async fn stop(self) {
+        self.stop_containers(SHUTDOWN_GRACE).await;
+        self.stop_now().await;
+    }
+
+    /// Stops all containers as at a Pod's deletion, with `preStop` hooks and the Pod's grace period, but within `grace`.
+    /// The node starts no containers afterwards.
+    pub async fn stop_containers(&self, grace: Duration) {
+        self.shared.shutdown.send_replace(Some(grace));
+        let mut drain = self.shared.drain.subscribe();
+        for (stage, limit) in [(Drain::ContainersEnded, grace.saturating_add(KILL_WAIT)), (Drain::Done, STATUS_WAIT)] {
+            if tokio::time::timeout(limit, drain.wait_for(|reached| *reached >= stage)).await.is_err() {
+                tracing::info!(?stage, "stopping without waiting any longer");
+            }
+        }
+    }
+
+    /// Stops the node, and kills the containers that still run.
+    pub async fn stop_now(self) {
         let Node { shared, pods, serving, background, endpoint, fabric, node_ports, ingress, lock, .. } = self;
         let began = tokio::time::Instant::now();
         let done = |what| tracing::debug!(what, elapsed = ?began.elapsed(), "stopped");
@@ -384,6 +418,7 @@ fn connect_to_control_plane(config: &Config, layout: &Layout) -> Result<(Control
     let client = Client::new(config.client.clone())?;
     // Before any of them has been reached: the one that the node joined through may be gone.
     client.set_servers(&control.urls())?;
+    client.require_generation(server_choice::saved_generation(&layout.generation()));
     Ok((control, client))
 }
 
@@ -495,7 +530,7 @@ async fn run(
     pods.spawn("deleted volumes", reclaim_volumes(shared.clone(), stop.clone()));
     background.spawn("last known", last_known::keep(shared.clone(), background.stop_token()));
     let is_offline = shared.last_known.is_offline();
-    pods.spawn("runner", keep_running(shared, (cidr.clone(), ipam), stop));
+    pods.spawn("runner", keep_running(shared, ipam, stop));
     let stop = background.stop_token();
     background.spawn("heartbeat", async move {
         if is_offline && stop.or(registration.register(Some(&cidr))).await.is_none() {

@@ -20,6 +20,7 @@ mod prepare;
 mod probes;
 pub(crate) mod runner;
 pub(crate) mod sandbox;
+mod saved_exits;
 mod set_up;
 mod start;
 mod termination_message;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use dhow_agent::env::{PodLocation, ServiceLink};
 use dhow_agent::eviction::{Pressure, Thresholds};
@@ -16,6 +17,7 @@ use dhow_types::{IpPair, NodeName};
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, watch};
 
+use crate::kubelet::counters::Counters;
 use crate::kubelet::usage::UsageMeters;
 use crate::last_known::LastKnown;
 use crate::layout::Layout;
@@ -26,6 +28,7 @@ use crate::node::paths::Paths;
 use crate::node::register::StoredNodeState;
 use crate::objects::ObjectReader;
 use crate::pods::images::Images;
+use crate::pods::runner::Drain;
 use crate::pods::sandbox::Sandboxes;
 use crate::volumes::host_path::HostPaths;
 use crate::volumes::refresh::Refresh;
@@ -63,6 +66,10 @@ pub(crate) struct Shared {
     pub(crate) pod_cidrs: watch::Sender<Option<String>>,
     pub(crate) events: Recorder,
     pub(crate) meters: UsageMeters,
+    pub(crate) counters: Arc<Counters>,
+    /// The longest grace period for containers, once the agent is stopping.
+    pub(crate) shutdown: watch::Sender<Option<Duration>>,
+    pub(crate) drain: watch::Sender<Drain>,
     /// What the node is short of.
     pub(crate) pressure: watch::Sender<Pressure>,
     /// When pods have to leave for the node's sake.

@@ -41,9 +41,9 @@ pub struct ContainerSpec {
     /// Whether some of these directories are not the node's own but the machine's (`hostPath`, `local`), where files may
     /// be pipes or lie on a disk that hangs.
     pub foreign_files: bool,
-    /// Directories of the host among them that are kept in memory, and how many bytes each may hold, of all containers that
+    /// Directories of the host among them whose size is limited, and how many bytes each may hold, of all containers that
     /// see it.
-    pub in_memory: Vec<(PathBuf, u64)>,
+    pub size_limits: Vec<(PathBuf, u64)>,
     /// Directories of the container's own that the guest sees.
     pub scratch: Vec<Scratch>,
     /// The absolute path at which the guest finds what it needs to call the API server, if it may. The node makes these files

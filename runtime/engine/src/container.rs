@@ -338,7 +338,7 @@ pub(crate) fn start(
             let handle = aside.as_ref().ok().and_then(Option::as_ref).map(|aside| aside.handle().clone());
             let pod = engine.pods().open(&spec.pod_uid, spec.pod_limits);
             let memory = pod.as_ref().map(|pod| pod.memory.clone());
-            let files = FileAccount::new(engine.quotas(), &spec.in_memory);
+            let files = FileAccount::new(engine.quotas(), &spec.size_limits);
             let accounts = Accounts::new(engine.memory(), memory_terms(&spec.bounds), memory, files);
             (Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, handle), accounts)
         }

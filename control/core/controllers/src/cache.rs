@@ -502,6 +502,11 @@ impl Cache {
         self.pods_by_node.get(node).into_iter().flatten().filter_map(|key| self.get(key))
     }
 
+    /// The number of Pods bound to a node, including those that have ended.
+    pub(crate) fn pod_count_on(&self, node: &str) -> usize {
+        self.pods_by_node.get(node).map_or(0, |pods| pods.len())
+    }
+
     /// The pods that have ended beyond so many, the oldest first.
     pub(crate) fn finished_pods_beyond(&self, max: usize) -> impl Iterator<Item = &Arc<Pod>> {
         let surplus = self.finished_pods.len().saturating_sub(max);

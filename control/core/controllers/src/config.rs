@@ -3,10 +3,10 @@
 /// Settings of the controllers, fixed for their lifetime.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The range that nodes' pod ranges are cut from, and behind a comma that of IPv6, if there is one.
+    /// The ranges that nodes' Pod ranges are cut from, as [`dhow_net_types::PodRanges`] reads them.
     pub cluster_cidr: String,
-    /// The prefix length of one node's pod range.
-    pub node_mask: u8,
+    /// The prefix length of a node's first Pod range. By default it depends on how many addresses are left.
+    pub node_mask: Option<u8>,
     /// Seeds the scheduler's choice among equal nodes and the names of events: another one at each start.
     pub seed: u64,
     /// The cluster's CA in PEM: published as the ConfigMap `kube-root-ca.crt` of each namespace.
@@ -28,7 +28,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             cluster_cidr: "10.64.0.0/10,fd64:686f:7700:1::/96".into(),
-            node_mask: dhow_net_types::NODE_RANGE_PREFIX,
+            node_mask: None,
             seed: 1,
             ca_pem: None,
             node_grace_s: 50,

@@ -14,7 +14,6 @@ mod workloads;
 
 pub use network::acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
 pub use network::address_pool::is_pool;
-pub use nodes::node_ipam::is_cluster_cidr;
 pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
 pub(crate) use scaling::node_groups::NodeGroupMemory;
 pub use workloads::spin_app::spin_app_definition;

@@ -29,8 +29,7 @@ mod views;
 
 pub use config::Config;
 pub use controllers::{
-    CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address, is_cluster_cidr, is_pool,
-    spin_app_definition,
+    CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address, is_pool, spin_app_definition,
 };
 pub use io::{Disruption, In, Out, Propagation, Series, Write, WriteFault, WriteId};
 pub use machine::Controllers;

@@ -270,8 +270,8 @@ impl Update {
         Update::SliceGone(namespace.into(), name.into())
     }
 
-    /// From the tree of a Node: `spec.podCIDRs` (or `podCIDR`), `status.addresses`, and the annotation
-    /// `dhow.dev/quic-address`.
+    /// From the tree of a Node: `spec.podCIDRs` (or `podCIDR`), `status.addresses`, and the annotations
+    /// `dhow.dev/quic-address` and `dhow.dev/extra-pod-cidrs`.
     pub fn node(tree: &Value) -> Result<Update, MeshError> {
         let object = Object::new("node", tree);
         let spec = tree.get("spec").unwrap_or(&Value::Null);
@@ -279,6 +279,8 @@ impl Update {
         for range in texts(spec, "podCIDRs").chain([text(spec, "podCIDR")]).filter(|range| !range.is_empty()) {
             pod_cidrs.push(range.parse().map_err(|_| object.fault("spec.podCIDR"))?);
         }
+        let extra = tree.pointer("/metadata/annotations").map(|all| text(all, dhow_net_types::EXTRA_POD_RANGES));
+        pod_cidrs.extend(dhow_net_types::extra_ranges(extra).filter_map(|range| range.parse::<Cidr>().ok()));
         pod_cidrs.sort();
         pod_cidrs.dedup();
         let published = tree.pointer("/metadata/annotations").map_or("", |all| text(all, QUIC_ADDRESS));

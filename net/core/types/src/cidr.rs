@@ -5,9 +5,6 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::str::FromStr;
 
-/// The prefix length of the IPv4 range that is allocated to a node's Pods.
-pub const NODE_RANGE_PREFIX: u8 = 18;
-
 /// A range of addresses that share their first bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cidr(IpNet);
@@ -46,6 +43,16 @@ impl Cidr {
     /// Whether the ranges have an address in common.
     pub fn overlaps(&self, other: Cidr) -> bool {
         self.covers(other) || other.covers(*self)
+    }
+
+    /// The ranges of `prefix` bits that make up this one, in order; none if it is smaller than that.
+    pub fn parts(&self, prefix: u8) -> impl Iterator<Item = Cidr> + use<> {
+        self.0.subnets(prefix).into_iter().flatten().map(Cidr)
+    }
+
+    /// The number of addresses, or `u64::MAX` if there are more.
+    pub fn size(&self) -> u64 {
+        1u64.checked_shl((self.0.max_prefix_len() - self.prefix()).into()).unwrap_or(u64::MAX)
     }
 
     /// The part of this IPv6 range whose addresses end in those of an IPv4 range. `None` if it has no room for them.

@@ -7,14 +7,16 @@ mod cidr;
 mod external;
 mod ingress_nodes;
 mod isolation;
+mod pod_ranges;
 mod rules;
 mod service;
 mod traffic;
 
-pub use cidr::{Cidr, CidrError, NODE_RANGE_PREFIX};
+pub use cidr::{Cidr, CidrError};
 pub use external::{EXTERNAL_PORTS_MAX, METADATA_ADDRESSES, external_ip_fault};
 pub use ingress_nodes::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
 pub use isolation::{ISOLATION_LABEL, ISOLATION_STRICT};
+pub use pod_ranges::{EXTRA_POD_RANGES, NODE_PREFIXES, POD_RANGES_MAX, PodRanges, extra_ranges};
 pub use rules::{BACKOFF_MS, EjectionRule, RETRIES_MAX, RetryRule};
 pub use service::{LOAD_BALANCER_CLASS, Proto, ServiceId};
 pub use traffic::TrafficPolicy;

@@ -51,12 +51,20 @@ pub struct Agent {
     pods: BTreeMap<Uid, PodRun>,
     wakes: BTreeSet<(Time, Uid)>,
     totals: Totals,
+    /// The longest grace period, once the agent is stopping.
+    shutdown_grace_ms: Option<u64>,
 }
 
 impl Agent {
     /// An agent without pods.
     pub fn new(config: Config) -> Self {
-        Self { config, pods: BTreeMap::new(), wakes: BTreeSet::new(), totals: Totals::default() }
+        Self {
+            config,
+            pods: BTreeMap::new(),
+            wakes: BTreeSet::new(),
+            totals: Totals::default(),
+            shutdown_grace_ms: None,
+        }
     }
 
     /// The pods that it knows.
@@ -74,6 +82,35 @@ impl Agent {
         self.pods.is_empty()
     }
 
+    /// Stops all containers with their hooks, each within its Pod's grace period or `grace_ms`, and starts no more.
+    pub fn shut_down(&mut self, now: Time, grace_ms: u64, out: &mut Vec<Out>) {
+        self.shutdown_grace_ms = Some(grace_ms);
+        for uid in self.pods.keys().cloned().collect::<Vec<_>>() {
+            if let Some(pod) = self.pods.get_mut(&uid) {
+                self.totals.subtract(pod);
+                pod.shut_down(now, grace_ms);
+                self.totals.add(pod);
+            }
+            self.step(now, &uid, None, out);
+        }
+    }
+
+    /// Whether a container is running or being started.
+    pub fn is_busy(&self) -> bool {
+        self.pods.values().any(PodRun::busy)
+    }
+
+    /// Whether a status has yet to be written.
+    pub fn has_unwritten_status(&self) -> bool {
+        self.totals.waiting > 0
+    }
+
+    /// Follows a step of the wall clock from `before`, so that no timer fires early or late.
+    pub fn shift(&mut self, before: Time, step_ms: i64) {
+        self.pods.values_mut().for_each(|pod| pod.shift(before, step_ms));
+        self.wakes = self.pods.iter().filter_map(|(uid, pod)| Some((pod.wake()?, uid.clone()))).collect();
+    }
+
     fn step(&mut self, now: Time, uid: &Uid, input: Option<In>, out: &mut Vec<Out>) {
         let Some(pod) = self.pods.get_mut(uid) else { return };
         if let Some(at) = pod.wake() {
@@ -83,7 +120,7 @@ impl Agent {
         if let Some(input) = input {
             pod.handle(now, input, out);
         }
-        if pod.asks(now) {
+        if pod.asks(now) && self.shutdown_grace_ms.is_none() {
             // Others may have waited for the same room, and come before it.
             self.totals.add(pod);
             return self.resize(now, out);
@@ -123,6 +160,7 @@ impl Machine for Agent {
             && !self.pods.contains_key(&uid)
         {
             let mut pod = PodRun::adopt(now, uid.clone(), pod.clone());
+            pod.shutdown_grace_ms = self.shutdown_grace_ms;
             let others = OtherPods { requests: self.totals.requests, pods: self.pods.values() };
             pod.admit(now, &self.config, others, out);
             self.totals.add(&pod);

@@ -4,7 +4,8 @@
 //! memory for an in-memory `emptyDir`, or `ephemeral-storage` of the Pod or a container. If there are none and the node
 //! is low on memory or disk, one Pod is evicted per round, so that the next round sees how much was freed. Pods that
 //! exceed their requests go first, then the order is by priority, then by the size of the excess. Critical Pods are
-//! never evicted. Under disk pressure, the node removes unused data before it evicts a Pod.
+//! never evicted. Under disk pressure, the node removes unused data before it evicts a Pod, and evicts only Pods whose
+//! files are needed to end the shortage.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,6 +22,15 @@ const CRITICAL_PRIORITY: i32 = 2_000_000_000;
 /// How long a node says that it is short of something after it was seen to be, so that the answer does not flap.
 const TRANSITION_MS: u64 = 5 * 60 * 1000;
 
+/// The kubelet's signals for a Pod's own limits.
+const EMPTY_DIR_LIMIT: &str = "emptydirfs.limit";
+const POD_LIMIT: &str = "ephemeralpodfs.limit";
+const CONTAINER_LIMIT: &str = "ephemeralcontainerfs.limit";
+
+/// All values of [`Eviction::signal`].
+pub const SIGNALS: [&str; 6] =
+    [Signal::Memory.name(), Signal::Disk.name(), Signal::Inodes.name(), EMPTY_DIR_LIMIT, POD_LIMIT, CONTAINER_LIMIT];
+
 /// What a node can be short of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Signal {
@@ -33,14 +43,17 @@ pub enum Signal {
 }
 
 impl Signal {
-    /// The name of a threshold.
-    fn parse(text: &str) -> Option<Self> {
-        match text {
-            "memory.available" => Some(Self::Memory),
-            "nodefs.available" => Some(Self::Disk),
-            "nodefs.inodesFree" => Some(Self::Inodes),
-            _ => None,
+    /// The name of its threshold.
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "memory.available",
+            Self::Disk => "nodefs.available",
+            Self::Inodes => "nodefs.inodesFree",
         }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        [Self::Memory, Self::Disk, Self::Inodes].into_iter().find(|signal| signal.name() == text)
     }
 
     /// An amount as a kubelet writes it.
@@ -189,6 +202,8 @@ pub struct Eviction {
     pub uid: Uid,
     /// Why, for its status.
     pub message: String,
+    /// Why, for metrics.
+    pub signal: &'static str,
     /// It has to leave for the node's sake, not for a limit of its own.
     pub disrupted: bool,
 }
@@ -251,9 +266,9 @@ impl Evictor {
         if evictions.is_empty() {
             // Memory first: a node without disk still runs, one without memory does not.
             let found = short.iter().find_map(|(signal, threshold, available)| {
-                let victim = victim(*signal, &seen.pods)?;
+                let victim = victim(*signal, &seen.pods, threshold - available)?;
                 let message = shortage(*signal, victim, *threshold, *available);
-                Some(Eviction { uid: victim.uid(), message, disrupted: true })
+                Some(Eviction { uid: victim.uid(), message, signal: signal.name(), disrupted: true })
             });
             evictions.extend(found);
         }
@@ -372,16 +387,17 @@ fn request(pod: &Pod, container: &Container, resource: &str) -> u64 {
 /// Whether a pod is over a limit of its own; the first that a kubelet would name.
 fn over_limit(seen: &PodUse) -> Option<Eviction> {
     let pod = &*seen.pod;
-    let message = over_size_limit(seen).or_else(|| over_pod_limit(seen)).or_else(|| {
+    let of_volume = over_size_limit(seen).map(|message| (EMPTY_DIR_LIMIT, message));
+    let (signal, message) = of_volume.or_else(|| Some((POD_LIMIT, over_pod_limit(seen)?))).or_else(|| {
         let over = |container: &Container| {
             let used = seen.containers.get(&container.name)?.disk.bytes;
             let (bytes, text) = limit(container, "ephemeral-storage")?;
             let name = &container.name;
             (used > bytes).then(|| format!("Container {name} exceeded its local ephemeral storage limit \"{text}\". "))
         };
-        containers(pod).find_map(over)
+        Some((CONTAINER_LIMIT, containers(pod).find_map(over)?))
     })?;
-    Some(Eviction { uid: seen.uid(), message, disrupted: false })
+    Some(Eviction { uid: seen.uid(), message, signal, disrupted: false })
 }
 
 fn over_size_limit(seen: &PodUse) -> Option<String> {
@@ -398,17 +414,34 @@ fn over_pod_limit(seen: &PodUse) -> Option<String> {
     Some(format!("Pod ephemeral local storage usage exceeds the total limit of containers {text}. "))
 }
 
-/// The pod that leaves first.
-fn victim(signal: Signal, pods: &[PodUse]) -> Option<&PodUse> {
+/// The pod that leaves first, when the node is `lacking` that much.
+fn victim(signal: Signal, pods: &[PodUse], lacking: u64) -> Option<&PodUse> {
     let may_leave = |seen: &&PodUse| seen.priority() < CRITICAL_PRIORITY && seen.used(signal) > 0;
-    pods.iter().filter(may_leave).min_by_key(|seen| {
+    let mut ranked: Vec<&PodUse> = pods.iter().filter(may_leave).collect();
+    ranked.sort_by_cached_key(|seen| {
         let requested: u64 = match spec::pod_request(&seen.pod, signal.resource()) {
             Some(whole) => u64::try_from(whole.value()).unwrap_or(0),
             None => containers(&seen.pod).map(|c| request(&seen.pod, c, signal.resource())).sum(),
         };
         let beyond = i128::from(seen.used(signal)) - i128::from(requested);
         (beyond <= 0, seen.priority(), -beyond, seen.uid())
-    })
+    });
+    if signal == Signal::Memory {
+        return ranked.first().copied();
+    }
+    // Claims and other programs share the disk, so evicting every Pod may not be enough.
+    let mut freed = 0;
+    let last = ranked.iter().position(|seen| {
+        freed += seen.used(signal);
+        freed >= lacking
+    })?;
+    let mut spare = freed - lacking;
+    let needed = ranked[..=last].iter().rev().filter(|seen| {
+        let rest = spare.checked_sub(seen.used(signal));
+        spare = rest.unwrap_or(spare);
+        rest.is_none()
+    });
+    needed.copied().collect::<Vec<_>>().pop()
 }
 
 fn shortage(signal: Signal, seen: &PodUse, threshold: u64, available: u64) -> String {
@@ -424,6 +457,11 @@ fn shortage(signal: Signal, seen: &PodUse, threshold: u64, available: u64) -> St
             message.push_str(&format!(
                 "Container {name} was using {used}, request is {requested}, has larger consumption of {resource}. "
             ));
+        }
+    }
+    for (name, _) in empty_dirs(&seen.pod).filter(|(_, dir)| dir.in_memory == (signal == Signal::Memory)) {
+        if let Some(used) = seen.volumes.get(name).map(|files| files.of(signal)).filter(|used| *used > 0) {
+            message.push_str(&format!("EmptyDir volume \"{name}\" was using {}. ", signal.quantity(used)));
         }
     }
     message

@@ -1,7 +1,8 @@
-//! Allocates Pod addresses round-robin from the node's range, so that a freed address is not reused immediately.
+//! Allocates Pod addresses round-robin from the node's ranges, so that a freed address is not reused immediately.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::Range;
 
 use dhow_types::{IpPair, Uid};
 use ipnet::{Ipv4Net, Ipv6Net};
@@ -9,9 +10,8 @@ use ipnet::{Ipv4Net, Ipv6Net};
 /// The pod addresses of one node.
 #[derive(Clone, Debug)]
 pub struct Ipam {
-    first: u32,
-    /// One past the last usable address.
-    end: u32,
+    /// The usable addresses of each IPv4 range, in ascending order.
+    ranges: Vec<Range<u32>>,
     next: u32,
     /// What makes an address of IPv6 of one of IPv4, if the node has a range of both.
     second: Option<u128>,
@@ -30,27 +30,41 @@ pub struct InvalidRange(pub String);
 pub struct RangeExhausted;
 
 impl Ipam {
-    /// From `node.spec.podCIDRs`, joined by commas: a range of IPv4, and maybe one of IPv6 of at least its size. The first two
-    /// addresses (network and gateway) and the last stay free.
+    /// From the node's ranges, joined by commas: an IPv4 range, maybe an IPv6 range of at least its size, then the extra
+    /// ranges. The first two addresses of each (network and gateway) and the last stay free.
     pub fn new(cidrs: &str) -> Result<Self, InvalidRange> {
         let bad = || InvalidRange(cidrs.to_owned());
-        let (cidr, second) = cidrs.split_once(',').map_or((cidrs, None), |(first, second)| (first, Some(second)));
-        let range: Ipv4Net = cidr.parse().map_err(|_| bad())?;
-        let second = second.and_then(|second| second.parse::<Ipv6Net>().ok());
-        let second = second.filter(|second| 128 - second.prefix_len() >= 32 - range.prefix_len());
-        let second = second.and_then(|second| second.network().to_bits().checked_sub(range.network().to_bits().into()));
-        if !(1..=29).contains(&range.prefix_len()) {
-            return Err(bad());
-        }
-        let (first, end) = (u32::from(range.network()) + 2, u32::from(range.broadcast()));
-        Ok(Self { first, end, next: first, second, taken: BTreeMap::new(), by_pod: BTreeMap::new() })
+        let mut texts = cidrs.split(',');
+        let first: Ipv4Net = texts.next().and_then(|text| text.parse().ok()).ok_or_else(bad)?;
+        let second = texts.clone().next().and_then(|second| second.parse::<Ipv6Net>().ok());
+        let second = second.filter(|second| 128 - second.prefix_len() >= 32 - first.prefix_len());
+        let second = second.and_then(|second| second.network().to_bits().checked_sub(first.network().to_bits().into()));
+        let usable = |range: Ipv4Net| {
+            (1..=29).contains(&range.prefix_len()).then(|| u32::from(range.network()) + 2..u32::from(range.broadcast()))
+        };
+        let mut ranges = vec![usable(first).ok_or_else(bad)?];
+        let next = ranges[0].start;
+        ranges.extend(texts.filter_map(|text| usable(text.parse().ok()?)));
+        ranges.sort_by_key(|range| range.start);
+        Ok(Self { ranges, next, second, taken: BTreeMap::new(), by_pod: BTreeMap::new() })
     }
 
-    /// Keeps the address that a pod already has, if it lies in the range and is free.
+    /// Whether `other` has all of these ranges, so that Pods can keep their addresses.
+    pub fn is_within(&self, other: &Ipam) -> bool {
+        self.ranges.iter().all(|range| other.ranges.contains(range))
+    }
+
+    /// Allocates from the ranges of `wider` from now on.
+    pub fn widen(&mut self, wider: &Ipam) {
+        self.ranges.clone_from(&wider.ranges);
+    }
+
+    /// Keeps the address that a pod already has, if it lies in a range and is free.
     pub fn reserve(&mut self, uid: &Uid, ip: IpAddr) -> bool {
         let IpAddr::V4(ip) = ip else { return false };
         let ip = u32::from(ip);
-        if !(self.first..self.end).contains(&ip) || self.taken.get(&ip).is_some_and(|owner| owner != uid) {
+        if !self.ranges.iter().any(|range| range.contains(&ip)) || self.taken.get(&ip).is_some_and(|owner| owner != uid)
+        {
             return false;
         }
         self.free(uid);
@@ -64,11 +78,10 @@ impl Ipam {
         if let Some(ip) = self.by_pod.get(uid) {
             return Ok(self.pair(*ip));
         }
-        let ip = (self.next..self.end)
-            .chain(self.first..self.next)
-            .find(|ip| !self.taken.contains_key(ip))
-            .ok_or(RangeExhausted)?;
-        self.next = if ip + 1 < self.end { ip + 1 } else { self.first };
+        let later = self.ranges.iter().flat_map(|range| range.start.max(self.next)..range.end);
+        let earlier = self.ranges.iter().flat_map(|range| range.start..range.end.min(self.next));
+        let ip = later.chain(earlier).find(|ip| !self.taken.contains_key(ip)).ok_or(RangeExhausted)?;
+        self.next = ip + 1;
         self.taken.insert(ip, uid.clone());
         self.by_pod.insert(uid.clone(), ip);
         Ok(self.pair(ip))
@@ -126,6 +139,18 @@ mod tests {
         ] {
             assert_eq!(Ipam::new(ranges).unwrap().assign(&uid(1)).unwrap().to_string(), expected, "{ranges}");
         }
+    }
+
+    #[test]
+    fn an_extra_range_adds_addresses_of_both_families() {
+        let mut ipam = Ipam::new("10.64.1.0/29,fd00::a40:100/125").unwrap();
+        assert!((0..5).all(|n| ipam.assign(&uid(n)).is_ok()));
+        assert_eq!(ipam.assign(&uid(5)), Err(RangeExhausted));
+        let wider = Ipam::new("10.64.1.0/29,fd00::a40:100/125,10.64.0.0/29").unwrap();
+        assert!(ipam.is_within(&wider) && !wider.is_within(&ipam));
+        ipam.widen(&wider);
+        assert_eq!(ipam.assign(&uid(5)).unwrap().to_string(), "10.64.0.2,fd00::a40:2");
+        assert_eq!(ipam.assign(&uid(0)).unwrap().to_string(), "10.64.1.2,fd00::a40:102");
     }
 
     #[test]

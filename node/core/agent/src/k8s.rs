@@ -520,6 +520,7 @@ objects! {
     /// A volume of a CSI driver.
     struct CSIPersistentVolumeSource {
         required { driver: String, volume_handle: String }
+        optional { volume_attributes: BTreeMap<String, String> }
     }
 
     /// A directory on one node.

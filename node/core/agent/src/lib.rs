@@ -9,7 +9,8 @@
 //! ephemeral containers be handled like the others. [`env`], [`volumes`], [`files`] and [`spec`] compute a container's
 //! configuration. [`ipam`] allocates Pod addresses, and [`images`] selects the images to remove when the disk is full.
 //! [`eviction`] selects the Pods to evict when resources run low, [`volume_health`] reports volumes that exceed their
-//! capacity, and [`rate`] computes usage rates.
+//! capacity, and [`rate`] computes usage rates. [`exits`] keeps how containers ended across a restart of the agent, and
+//! [`renewal`] schedules the renewal of the node's certificate.
 //!
 //! Invariants: no clock, randomness, I/O or tasks. Every decision follows from the inputs so far. A container that the
 //! agent considers running was reported as started and not yet as exited. A Pod is deleted from the API only after all
@@ -22,6 +23,7 @@ mod container;
 pub mod env;
 pub mod ephemeral;
 pub mod eviction;
+pub mod exits;
 pub mod files;
 pub mod images;
 pub mod ipam;
@@ -30,6 +32,7 @@ mod message;
 mod pod;
 pub mod probe;
 pub mod rate;
+pub mod renewal;
 pub mod spec;
 mod status;
 pub mod volume_health;

@@ -243,9 +243,9 @@ pub enum In {
 /// What stays on the node when a sandbox is torn down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// Volumes and logs: the pod ended but still exists.
-    Files,
-    /// Nothing: the pod is being removed.
+    /// Its logs: the Pod has ended but still exists.
+    Logs,
+    /// Nothing: the Pod was evicted or is being removed.
     Nothing,
 }
 

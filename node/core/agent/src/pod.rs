@@ -33,6 +33,8 @@ mod ignored;
 mod images;
 pub(crate) mod resize;
 mod restart_all;
+mod shift;
+mod shutdown;
 
 use resize::{PendingResize, PodRequests};
 
@@ -52,6 +54,9 @@ const GONE_GRACE_MS: u64 = 1_000;
 const CODE_TOLD_TO_END: i32 = 143;
 /// The grace period of a pod that states none.
 const GRACE_DEFAULT_S: i64 = 30;
+
+/// The reason of an evicted Pod.
+const EVICTED: &str = "Evicted";
 
 /// Where a pod's address and volumes are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +119,10 @@ pub(crate) struct PodRun {
     archived: bool,
     pub(crate) failure: Option<Failure>,
     pub(crate) start_time: Time,
+    /// `start_time`, adjusted for steps of the clock.
+    active_since: Time,
+    /// The longest grace period, once the agent is stopping.
+    pub(crate) shutdown_grace_ms: Option<u64>,
     pub(crate) conditions: Conditions,
     report: StatusReport,
     /// Someone else changed conditions that are this agent's to write.
@@ -147,6 +156,8 @@ impl PodRun {
             archived,
             failure: None,
             start_time,
+            active_since: start_time,
+            shutdown_grace_ms: None,
             conditions: Conditions::of(status),
             report: StatusReport::new(),
             overruled: false,
@@ -305,6 +316,7 @@ impl PodRun {
         self.check_deadline(now, out);
         match self.ending() {
             Some(ending) => self.wind_down(ending, now, out),
+            None if self.shutdown_grace_ms.is_some() => self.halt_all(self.grace_ms(Ending::Over), now, out),
             None => {
                 self.grant(now, config, others, out);
                 self.run(now, out);
@@ -333,7 +345,7 @@ impl PodRun {
         if self.over() || self.gone {
             return;
         }
-        let deadline = self.start_time + u64::try_from(seconds).unwrap_or(0).saturating_mul(1000);
+        let deadline = self.active_since + u64::try_from(seconds).unwrap_or(0).saturating_mul(1000);
         if self.due(Some(deadline), now) {
             let message = "Pod was active on the node longer than the specified deadline";
             let (message_of, grace_ms) = (Cow::Borrowed(message), None);
@@ -351,7 +363,7 @@ impl PodRun {
         }
         self.event(now, None, EventKind::Warning, "Evicted", message.clone(), out);
         let message = Cow::Owned(message);
-        self.failure = Some(Failure { reason: "Evicted", message, grace_ms: Some(grace_ms), disrupted });
+        self.failure = Some(Failure { reason: EVICTED, message, grace_ms: Some(grace_ms), disrupted });
         self.report.touch(now);
     }
 
@@ -457,9 +469,10 @@ impl PodRun {
             return;
         }
         match ending {
+            Ending::Over if self.was_evicted() => self.tear_down(Keep::Nothing, out),
             Ending::Over => {
                 if self.sandbox == Sandbox::Ready {
-                    self.tear_down(Keep::Files, out);
+                    self.tear_down(Keep::Logs, out);
                 }
             }
             Ending::Gone => self.tear_down(Keep::Nothing, out),
@@ -470,7 +483,16 @@ impl PodRun {
         }
     }
 
+    fn was_evicted(&self) -> bool {
+        let stored = || self.pod.status.as_ref().filter(|_| self.archived)?.reason.as_deref();
+        self.failure.as_ref().map(|failure| failure.reason).or_else(stored) == Some(EVICTED)
+    }
+
     fn grace_ms(&self, ending: Ending) -> u64 {
+        self.own_grace_ms(ending).min(self.shutdown_grace_ms.unwrap_or(u64::MAX))
+    }
+
+    fn own_grace_ms(&self, ending: Ending) -> u64 {
         let seconds = match ending {
             Ending::Gone => return GONE_GRACE_MS,
             Ending::Deleted => self.pod.metadata.deletion_grace_period_seconds,
@@ -696,7 +718,12 @@ impl PodRun {
         self.containers[at].probes.clear();
         self.finish_resize(at, now, out);
         let code = end.exit_code;
-        if self.ending().is_none() && !self.restarts_all_containers(at, code, now, out) && self.restarts(at, code) {
+        if self.resumes_after_shutdown(at, code) {
+            self.wait_for_next_agent(at, end);
+        } else if self.ending().is_none()
+            && !self.restarts_all_containers(at, code, now, out)
+            && self.restarts(at, code)
+        {
             self.start_again(at, end, now, out);
             if self.containers[at].renewed {
                 // It mostly runs again before anybody needs to know that it doesn't.

@@ -69,6 +69,10 @@ impl ProbeRun {
         list.into_iter().filter_map(run).collect()
     }
 
+    pub(crate) fn timers(&mut self) -> [&mut Time; 2] {
+        [&mut self.next, &mut self.counts_from]
+    }
+
     /// How long one question may take.
     pub(crate) fn timeout_ms(&self) -> u64 {
         seconds(self.probe.timeout_seconds, 1).max(1) * 1000

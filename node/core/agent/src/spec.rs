@@ -105,7 +105,7 @@ pub fn container_spec(
         args: arguments(container, &env),
         mounts,
         foreign_files: false,
-        in_memory: Vec::new(),
+        size_limits: Vec::new(),
         scratch,
         api_access: api_access::path(pod, container).map(str::to_owned),
         working_dir: container.working_dir.clone().filter(|dir| !dir.is_empty()),

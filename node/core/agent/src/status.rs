@@ -62,6 +62,10 @@ impl StatusReport {
         self.due_later = Some(self.due_later.map_or(at, |due| due.min(at)));
     }
 
+    pub(crate) fn timers(&mut self) -> impl Iterator<Item = &mut Time> {
+        [&mut self.due, &mut self.due_later, &mut self.retry].into_iter().flatten()
+    }
+
     /// Moves a pending write forward to `at`.
     pub(crate) fn expedite(&mut self, at: Time) {
         if self.due.is_some() || self.due_later.is_some() {
@@ -289,7 +293,7 @@ impl PodRun {
         };
         let ready = match &containers {
             Some(unmet) => Some(ConditionReason { reason: unmet.reason, message: unmet.message.clone() }),
-            None => self.closed_gate(),
+            None => self.shutdown_reason().or_else(|| self.closed_gate()),
         };
         // They appear when there is trouble for the first time. What has ended has none.
         let troubles = [health::THROTTLED, health::FAILING].map(|name| {

@@ -1,5 +1,5 @@
-//! Reports claimed volumes whose usage exceeds their capacity. The capacity is not enforced and no Pod is evicted for
-//! it, but disk space was allocated by these sizes, so the Pod's owner should know.
+//! Reports claimed volumes whose usage exceeds their capacity. By default the capacity is not enforced and no Pod is
+//! evicted for it, but disk space was allocated by these sizes, so the Pod's owner should know.
 
 use std::collections::BTreeSet;
 

@@ -45,6 +45,8 @@ pub enum VolumeContent {
         volume: String,
         /// Whether a node has reported the directory's creation. If it is missing then, its data is lost.
         was_created: bool,
+        /// The size beyond which writes fail, if it is enforced.
+        size_limit: Option<u64>,
     },
     /// These files; replaced together when one of them changes. Read-only.
     Files {

@@ -4,10 +4,11 @@
 //! | path | families |
 //! |---|---|
 //! | `/metrics` | the agent's own: Pods, containers, claimed volumes, its process |
+//! | `/metrics/probes`, `/metrics/slis` | probe results and the health check; see `counters` |
 //! | `/metrics/resource` | CPU and memory of the node, Pods and containers |
 //! | `/metrics/cadvisor` | per container: CPU, throttling, memory, disk, file I/O, network, HTTP requests; with `id="/"`, the whole machine |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
@@ -15,105 +16,20 @@ use dhow_agent::k8s::Container;
 use dhow_agent::spec;
 use dhow_api::quantity::Quantity;
 use dhow_mesh::{CallsReading, ServiceId};
+use dhow_metrics::{Family, Histogram, Labels, Page, plain};
 use dhow_quic::Path as LinkPath;
 use dhow_runtime_contract::Usage;
 use dhow_switch::EdgeReading;
 use dhow_types::NodeName;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, text};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Registry;
 
+use crate::kubelet::counters::Counters;
 use crate::kubelet::usage::{ContainerReading, NodeReading, PodReading, Reading};
 use crate::node::disk_use::FileTotals;
 use crate::node::host::{self, FileSystem};
 use crate::node::paths::Paths;
 
-/// The media types of the two formats.
-const OPENMETRICS: &str = "application/openmetrics-text";
-const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-
-type Labels = Vec<(&'static str, String)>;
-
 /// Labels of a container that `/metrics/cadvisor` has alone: by an image, dashboards tell containers from sums.
 const CADVISOR_LABELS: [&str; 3] = ["id", "image", "name"];
-
-/// Metrics of one name.
-#[derive(Debug)]
-struct Family {
-    name: &'static str,
-    help: &'static str,
-    kind: MetricType,
-    values: Vec<(Labels, f64)>,
-    /// Those of a histogram.
-    histograms: Vec<(Labels, Histogram)>,
-}
-
-#[derive(Debug)]
-struct Histogram {
-    sum: f64,
-    count: u64,
-    /// Upper bounds, each with what is between it and the one before.
-    buckets: Vec<(f64, u64)>,
-}
-
-/// What is shown in one answer.
-#[derive(Debug, Default)]
-struct Page(Vec<Family>);
-
-impl Page {
-    fn counter(&mut self, name: &'static str, help: &'static str, values: Vec<(Labels, f64)>) {
-        self.0.push(Family { name, help, kind: MetricType::Counter, values, histograms: Vec::new() });
-    }
-
-    fn gauge(&mut self, name: &'static str, help: &'static str, values: Vec<(Labels, f64)>) {
-        self.0.push(Family { name, help, kind: MetricType::Gauge, values, histograms: Vec::new() });
-    }
-
-    fn histogram(&mut self, name: &'static str, help: &'static str, histograms: Vec<(Labels, Histogram)>) {
-        self.0.push(Family { name, help, kind: MetricType::Histogram, values: Vec::new(), histograms });
-    }
-
-    fn text(self) -> Result<String, fmt::Error> {
-        let mut registry = Registry::default();
-        registry.register_collector(Box::new(self));
-        let mut page = String::new();
-        text::encode(&mut page, &registry)?;
-        Ok(page)
-    }
-}
-
-impl Collector for Page {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        for Family { name, help, kind, values, histograms } in &self.0 {
-            let mut family = encoder.encode_descriptor(name, help, None, *kind)?;
-            for (labels, value) in values {
-                if labels.is_empty() {
-                    encode(&mut family, *kind, *value)?;
-                } else {
-                    encode(&mut family.encode_family(labels)?, *kind, *value)?;
-                }
-            }
-            for (labels, Histogram { sum, count, buckets }) in histograms {
-                let mut family = family.encode_family(labels)?;
-                family.encode_histogram::<[(&str, &str); 0]>(*sum, *count, buckets, None)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-fn encode(encoder: &mut MetricEncoder<'_>, kind: MetricType, value: f64) -> Result<(), fmt::Error> {
-    match kind {
-        MetricType::Counter => encoder.encode_counter::<[(&str, &str); 0], f64, f64>(&value, None),
-        _ => encoder.encode_gauge(&value),
-    }
-}
-
-fn plain(value: Option<f64>) -> Vec<(Labels, f64)> {
-    value.map(|value| (Labels::new(), value)).into_iter().collect()
-}
 
 fn seconds(ns: u64) -> f64 {
     ns as f64 / 1e9
@@ -153,34 +69,6 @@ fn of_containers(
     reading.pods.iter().flat_map(of_pod).collect()
 }
 
-/// Writes an OpenMetrics page in the format that a client accepts, and gives its media type.
-pub(crate) fn in_accepted_format(page: String, accept: &str) -> (&'static str, String) {
-    let refused = |offer: &str| offer.split(';').any(|part| matches!(part.trim(), "q=0" | "q=0.0"));
-    let offers = |offer: &str| offer.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(OPENMETRICS);
-    if accept.split(',').any(|offer| offers(offer) && !refused(offer)) {
-        return (OPENMETRICS_TYPE, page);
-    }
-    (PLAIN_TYPE, plain_text(&page))
-}
-
-/// In the older format, the description of a counter names it as its values do, with `_total`.
-fn plain_text(page: &str) -> String {
-    let described = |line: &str| line.strip_prefix("# TYPE ")?.strip_suffix(" counter").map(str::to_owned);
-    let counters: BTreeSet<String> = page.lines().filter_map(described).collect();
-    let mut text = String::with_capacity(page.len() + page.len() / 8);
-    for line in page.lines().filter(|line| *line != "# EOF" && !line.starts_with("# UNIT ")) {
-        let mut words = line.splitn(4, ' ');
-        match (words.next(), words.next(), words.next(), words.next()) {
-            (Some("#"), Some(word), Some(name), Some(rest)) if counters.contains(name) => {
-                text.push_str(&format!("# {word} {name}_total {rest}"));
-            }
-            _ => text.push_str(line),
-        }
-        text.push('\n');
-    }
-    text
-}
-
 /// `/metrics/resource`
 pub(crate) fn resource(reading: &Reading) -> Result<String, fmt::Error> {
     let mut page = Page::default();
@@ -208,7 +96,7 @@ pub(crate) fn resource(reading: &Reading) -> Result<String, fmt::Error> {
         "1 if there was an error while getting container metrics, 0 otherwise",
         plain(Some(0.0)),
     );
-    for (labels, _) in page.0.iter_mut().flat_map(|family| &mut family.values) {
+    for (labels, _) in page.families.iter_mut().flat_map(|family| &mut family.values) {
         labels.retain(|(name, _)| !CADVISOR_LABELS.contains(name));
     }
     page.text()
@@ -288,7 +176,7 @@ pub(crate) fn containers(reading: &Reading, data_dir: &Path) -> Result<String, f
     page.gauge("machine_cpu_cores", "Number of logical CPU cores", plain(cores.map(|cores| cores.get() as f64)));
     whole_machine(&mut page, &reading.node);
     let device = host::device(data_dir).unwrap_or_default();
-    for family in page.0.iter_mut().filter(|family| family.name.starts_with("container_fs_")) {
+    for family in page.families.iter_mut().filter(|family| family.name.starts_with("container_fs_")) {
         family.values.iter_mut().for_each(|(labels, _)| labels.insert(0, ("device", device.clone())));
     }
     page.text()
@@ -297,7 +185,7 @@ pub(crate) fn containers(reading: &Reading, data_dir: &Path) -> Result<String, f
 /// The whole machine is a control group too, `/`: by it, dashboards tell how much of a node is in use.
 fn whole_machine(page: &mut Page, node: &NodeReading) {
     let disk = node.file_system.map(|found| found.bytes);
-    for Family { name, values, .. } in &mut page.0 {
+    for Family { name, values, .. } in &mut page.families {
         let value = match *name {
             "container_cpu_usage_seconds" => node.cpu_ns.map(seconds),
             "container_memory_usage_bytes" | "container_memory_working_set_bytes" => {
@@ -451,9 +339,9 @@ pub(crate) fn agent(
     reading: &Reading,
     data_dir: &Path,
     network: &Network,
+    counters: &Counters,
 ) -> Result<String, fmt::Error> {
     let mut page = Page::default();
-    let process = host::process();
     let name = vec![("node", node.as_str().to_owned())];
     page.gauge("kubelet_node_name", "The node's name. The count is always 1.", vec![(name, 1.0)]);
     page.gauge(
@@ -465,13 +353,8 @@ pub(crate) fn agent(
     let state = vec![("container_state", "running".to_owned())];
     page.gauge("kubelet_running_containers", "Number of containers currently running", vec![(state, running as f64)]);
     claims(&mut page, reading);
-    page.counter("process_cpu_seconds", "Total user and system CPU time spent in seconds", plain(Some(process.cpu_s)));
-    page.gauge(
-        "process_resident_memory_bytes",
-        "Resident memory size in bytes",
-        plain(Some(process.resident_bytes as f64)),
-    );
-    page.gauge("process_open_fds", "Number of open file descriptors", plain(Some(process.open_files as f64)));
+    dhow_metrics::process::add_to(&mut page);
+    counters.add_to(&mut page, reading.at);
     let disk = host::file_system(data_dir).map(|found| found.bytes);
     page.gauge(
         "dhow_node_data_available_bytes",
@@ -517,6 +400,7 @@ fn claims(page: &mut Page, reading: &Reading) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use dhow_metrics::in_accepted_format;
     use std::sync::Arc;
 
     use crate::node::disk_use::{ClaimUse, ContainerDisk, DiskUse};
@@ -587,7 +471,7 @@ mod tests {
         let pages = [
             resource(&reading).unwrap(),
             containers(&reading, data_dir).unwrap(),
-            agent(&node, &reading, data_dir, &network).unwrap(),
+            agent(&node, &reading, data_dir, &network, &Counters::default()).unwrap(),
         ];
         let device = format!("{{device=\"{}\",", host::device(data_dir).unwrap_or_default());
         let of_edge = |family: &str, more: &str, value: &str| {
@@ -648,10 +532,13 @@ mod tests {
     fn the_format_is_the_one_that_the_client_accepts() {
         let page = resource(&reading()).unwrap();
         let prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.1";
-        assert_eq!(in_accepted_format(page.clone(), prometheus), (OPENMETRICS_TYPE, page.clone()));
+        assert_eq!(
+            in_accepted_format(page.clone(), prometheus),
+            ("application/openmetrics-text; version=1.0.0; charset=utf-8", page.clone())
+        );
         for accept in ["", "*/*", "text/plain", "application/openmetrics-text;q=0, text/plain"] {
             let (kind, text) = in_accepted_format(page.clone(), accept);
-            assert_eq!(kind, PLAIN_TYPE, "{accept}");
+            assert_eq!(kind, "text/plain; version=0.0.4; charset=utf-8", "{accept}");
             for line in ["# TYPE node_cpu_usage_seconds_total counter", "node_cpu_usage_seconds_total 2.0"] {
                 assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
             }

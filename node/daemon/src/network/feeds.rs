@@ -214,7 +214,7 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
         }
         Kind::Node if name == shared.node.as_str() => {
             shared.ingress_selection.send_if_modified(|selection| selection.handle_node(&tree));
-            shared.pod_cidrs.send_replace(pod_cidrs(&tree));
+            shared.pod_cidrs.send_if_modified(|known| std::mem::replace(known, pod_cidrs(&tree)) != *known);
             stand(shared, StoredNodeState::of(&tree));
         }
         Kind::Namespace => {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_api::Tree;
@@ -16,8 +17,9 @@ use dhow_files::Access;
 use dhow_quic::{Connection, Endpoint, Fabric};
 use dhow_switch::Switch;
 use dhow_tasks::Stop;
-use dhow_types::{Backoff, Chain};
-use tokio::sync::watch;
+use dhow_types::{Backoff, Chain, NodeName};
+use sha2::{Digest, Sha256};
+use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), RETRY_MAX);
@@ -65,6 +67,14 @@ impl Known {
         std::iter::once(first.clone()).chain(members.filter(|url| url != first)).collect()
     }
 
+    /// The URL of the member that this node should use, so that nodes spread evenly and few move when members change.
+    /// `None` if the node joined through a load balancer or a NAT, behind which the members may be unreachable.
+    fn preferred(&self, node: &NodeName, resolved: &BTreeSet<SocketAddr>) -> Option<String> {
+        let members = self.members();
+        let best = members.iter().max_by_key(|member| Sha256::digest(format!("{node} {member}")))?;
+        (members.len() > 1 && !members.is_disjoint(resolved)).then(|| format!("https://{best}"))
+    }
+
     /// Whom to keep a link to. Where the node joined is one of the members under another name, unless none of them can
     /// be reached by the addresses that they give.
     fn links(&self, resolved: &BTreeSet<SocketAddr>) -> BTreeSet<String> {
@@ -85,6 +95,8 @@ pub(crate) struct ControlNodes {
     links: watch::Sender<usize>,
     /// The ID of the CA bundle that they announce.
     ca_bundle: watch::Sender<Option<String>>,
+    /// Signals that the API server in use may have failed.
+    suspicion: Arc<Notify>,
 }
 
 impl ControlNodes {
@@ -92,12 +104,31 @@ impl ControlNodes {
     pub(crate) fn new(joined: JoinedServer, file: &Path) -> Self {
         let remembered = remembered(file);
         let known = watch::Sender::new(Known { joined, remembered, slices: BTreeMap::new() });
-        Self { known, links: watch::Sender::new(0), ca_bundle: watch::Sender::new(None) }
+        Self { known, links: watch::Sender::new(0), ca_bundle: watch::Sender::new(None), suspicion: Arc::default() }
     }
 
     /// Their addresses for an API client, as URLs, the first one to be tried first.
     pub(crate) fn urls(&self) -> Vec<String> {
         self.known.borrow().urls()
+    }
+
+    /// The URL of the control node that this node should use, if it has a choice.
+    pub(crate) async fn preferred(&self, node: &NodeName) -> Option<String> {
+        let known = self.known.borrow().clone();
+        if known.members().len() < 2 {
+            return None;
+        }
+        known.preferred(node, &resolve(&known.joined.quic).await)
+    }
+
+    /// Has the API server in use checked.
+    pub(crate) fn request_check(&self) {
+        self.suspicion.notify_one();
+    }
+
+    /// Waits for [`ControlNodes::request_check`].
+    pub(crate) async fn check_requested(&self) {
+        self.suspicion.notified().await;
     }
 
     /// How many of them have a link to this node.
@@ -349,6 +380,19 @@ mod tests {
         nodes.slice_gone("default", "b");
         nodes.slice_gone("other", "b");
         assert_eq!(nodes.urls()[1..], ["https://192.0.2.2:6443"]);
+    }
+
+    #[test]
+    fn nodes_spread_over_the_members_unless_they_joined_through_another_address() {
+        let mut known = Known { joined: joined(), ..Known::default() };
+        known.slices.insert("a".to_owned(), set(&["192.0.2.1:6443", "192.0.2.2:6443", "192.0.2.3:6443"]));
+        let mut counts: BTreeMap<Option<String>, usize> = BTreeMap::new();
+        for number in 0..300 {
+            let node = NodeName::new(format!("n{number}"));
+            *counts.entry(known.preferred(&node, &set(&["192.0.2.1:6443"]))).or_default() += 1;
+            assert_eq!(known.preferred(&node, &set(&["203.0.113.1:6443"])), None);
+        }
+        assert!(counts.len() == 3 && counts.values().all(|count| *count > 70), "{counts:?}");
     }
 
     #[test]

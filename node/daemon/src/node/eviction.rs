@@ -10,6 +10,7 @@ use dhow_agent::eviction::{Availability, ClaimUse, ContainerUse, Evictor, FileUs
 use dhow_agent::k8s::{Container, Pod, Volume};
 use dhow_agent::volume_health::VolumeHealth;
 use dhow_agent::volumes::{claim_name, in_memory};
+use dhow_metrics::process::resident_bytes;
 use dhow_tasks::Stop;
 use dhow_types::Uid;
 use tokio::sync::mpsc;
@@ -36,7 +37,7 @@ const GRACE_MS: u64 = 1_000;
 pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc::Sender<In>, stop: Stop) {
     let mut round = 1_u32;
     let (mut pressed, mut volume_health) = (Pressure::default(), VolumeHealth::default());
-    let own = host::resident_bytes();
+    let own = resident_bytes();
     bound_guests(&shared, own, host::memory());
     while stop.or(tokio::time::sleep(EVERY)).await.is_some() {
         let all = pressed.disk || round.is_multiple_of(WALK_ALL_ROUNDS);
@@ -55,6 +56,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc
         }
         for eviction in decision.evictions {
             tracing::info!(uid = %eviction.uid, message = eviction.message, "evicting a Pod");
+            shared.counters.count_eviction(eviction.signal);
             let (uid, message, disrupted) = (eviction.uid, eviction.message, eviction.disrupted);
             let sent = answers.send(In::Evict { uid, message, grace_ms: GRACE_MS, disrupted });
             if !matches!(stop.or(sent).await, Some(Ok(()))) {
@@ -70,7 +72,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc
 fn bound_guests(shared: &Shared, own: u64, memory: Option<Availability>) {
     let Some(Availability { available, .. }) = memory else { return };
     let guests = shared.engine.memory();
-    let theirs = host::resident_bytes().saturating_sub(own).min(guests.held());
+    let theirs = resident_bytes().saturating_sub(own).min(guests.held());
     guests.set_max((available + theirs).saturating_sub(RESERVED_MEMORY));
 }
 

@@ -92,28 +92,6 @@ pub(crate) fn boot_time_s() -> Option<i64> {
     stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()
 }
 
-/// This process.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Process {
-    pub(crate) cpu_s: f64,
-    pub(crate) resident_bytes: u64,
-    pub(crate) open_files: u64,
-}
-
-/// Memory that this process has really got.
-pub(crate) fn resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").ok();
-    status.and_then(|text| kib_line(&text, "VmRSS:")).unwrap_or(0)
-}
-
-/// What this process uses.
-pub(crate) fn process() -> Process {
-    let open_files = std::fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64);
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    let cpu_s = time.tv_sec as f64 + time.tv_nsec as f64 / 1e9;
-    Process { cpu_s, resident_bytes: resident_bytes(), open_files }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -161,7 +139,5 @@ mod tests {
         let found = file_system(Path::new("/")).unwrap();
         assert!(found.bytes.capacity >= found.bytes.available);
         assert_eq!(file_system(Path::new("/does/not/exist")), None);
-        let process = process();
-        assert!(process.resident_bytes > 0 && process.open_files > 0 && process.cpu_s > 0.0);
     }
 }

@@ -3,21 +3,25 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::EventKind;
 use dhow_agent::eviction::Pressure;
 use dhow_api::Tree;
-use dhow_client::{Client, ClientError, Event, PatchType, resource_path};
+use dhow_client::{Client, ClientError, Event, Method, PatchType, refusal, resource_path};
 use dhow_image::Store;
+use dhow_net_types::{EXTRA_POD_RANGES, extra_ranges};
 use dhow_pki::KeyId;
 use dhow_tasks::Stop;
+use dhow_types::clocks::{self, SKEW_REPORTED_MS};
 use dhow_types::{Backoff, Chain, NodeName, Time};
 use serde_json::json;
 use tokio::sync::watch;
 
 use crate::clock::now;
 use crate::config::both_addresses;
+use crate::kubelet::counters::Counters;
 use crate::node::events::record_node_event;
 use crate::node::gc::node_images;
 use crate::node::host;
@@ -34,6 +38,8 @@ const UNLINKED_MAX: Duration = Duration::from_secs(20);
 /// Between two writes because the stored status is another, so that a watch that lags, or someone who disagrees, does
 /// not cost more.
 const AMEND_MIN: Duration = Duration::from_secs(1);
+/// A heartbeat that takes longer has the API server checked. A lease write may wait 3 s for another write's sync.
+const HEARTBEAT_SLOW: Duration = Duration::from_secs(5);
 const REGISTER_RETRY: Backoff = Backoff::from_ms(100, 5_000);
 const HEARTBEAT_RETRY: Backoff = Backoff::from_ms(200, 5_000);
 /// More pods than this were never measured on one node.
@@ -142,6 +148,7 @@ pub(crate) struct Registration {
     pub(crate) quic: watch::Receiver<SocketAddr>,
     pub(crate) capacity: Capacity,
     pub(crate) images: Store,
+    pub(crate) counters: Arc<Counters>,
     pub(crate) standing: watch::Receiver<StoredNodeState>,
     /// What the node is short of.
     pub(crate) pressure: watch::Receiver<Pressure>,
@@ -216,7 +223,10 @@ impl Registration {
     /// its pods have addresses from it, unless another node has that range by now.
     async fn put_object(&self, cidrs: Option<&str>) -> Result<(), ClientError> {
         let meta = self.metadata();
-        let ranges: Vec<&str> = cidrs.into_iter().flat_map(|cidrs| cidrs.split(',')).collect();
+        let all = cidrs.into_iter().flat_map(|cidrs| cidrs.split(',')).enumerate();
+        // Extra ranges are the allocator's to give.
+        let ranges: Vec<&str> =
+            all.filter(|(at, range)| *at == 0 || range.contains(':')).map(|(_, range)| range).collect();
         let spec = ranges.first().map_or(json!({}), |first| json!({"podCIDR": first, "podCIDRs": ranges}));
         let object = json!({"apiVersion": "v1", "kind": "Node", "metadata": meta, "spec": spec});
         match self.client.create(&resource_path("", "v1", "nodes", None, None), &object).await {
@@ -235,7 +245,7 @@ impl Registration {
         let Some(mut reach) = stop.or(Reach::begin(self.links.clone())).await else { return };
         let mut since = Since::all(now());
         let mut status_at: Option<tokio::time::Instant> = None;
-        let mut images = None;
+        let (mut images, mut offset_ms) = (None, 0);
         let mut backoff = HEARTBEAT_RETRY;
         let mut published = *self.quic.borrow();
         loop {
@@ -244,6 +254,7 @@ impl Registration {
             }
             let address = *self.quic.borrow();
             let turned = since.turn(*self.pressure.borrow_and_update(), reach.holds(), now());
+            let turned = since.turn_clock(offset_ms, now()) || turned;
             let standing = *self.standing.borrow_and_update();
             let disputed = standing != since.standing();
             if disputed && !turned && status_at.is_some() {
@@ -265,9 +276,11 @@ impl Registration {
                 }
                 self.renew_lease().await
             };
-            let wait = match stop.or(work).await {
+            let wait = match stop.or(self.checking_server(work)).await {
                 None => return,
-                Some(Ok(())) => {
+                Some(Ok(server_time)) => {
+                    offset_ms = server_time.map_or(0, |time| now().as_ms() - time.as_ms());
+                    self.counters.set_clock_offset(offset_ms);
                     self.note(Ok(()));
                     published = address;
                     if status_at.is_none() || disputed {
@@ -292,6 +305,19 @@ impl Registration {
             if stop.or(news).await.is_none() {
                 return;
             }
+        }
+    }
+
+    /// Runs `work`, and leaves an API server that has stopped responding to it.
+    async fn checking_server<T>(&self, work: impl Future<Output = T>) -> T {
+        let check = async {
+            tokio::time::sleep(HEARTBEAT_SLOW).await;
+            self.client.check_server().await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            done = work => done,
+            never = check => never,
         }
     }
 
@@ -342,7 +368,7 @@ impl Registration {
             })
         };
         let quic = *self.quic.borrow();
-        let ready = ready_words(since.reachable, quic);
+        let (ready, clock) = (ready_words(since.reachable, quic), clock_words(since.skew_ms));
         let addresses =
             both_addresses(quic.ip()).iter().map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
         // The list merges by type, of which two addresses may have one.
@@ -362,6 +388,7 @@ impl Registration {
                     since.ready,
                     ("KubeletHasSufficientPID", "dhow agent has sufficient PID available"),
                 ),
+                condition("ClockSkew", since.skew_ms.is_some(), since.clock, (clock.0, &clock.1)),
                 condition("Ready", since.reachable, since.ready, (ready.0, &ready.1)),
             ],
             "addresses": addresses,
@@ -373,7 +400,7 @@ impl Registration {
                 "kernelVersion": read("/proc/sys/kernel/osrelease"),
                 "osImage": "Dhow",
                 "containerRuntimeVersion": format!("wasmtime://{}", dhow_engine::RUNTIME_VERSION),
-                "kubeletVersion": "v1.36.0+dhow",
+                "kubeletVersion": dhow_metrics::process::VERSION,
                 "kubeProxyVersion": "",
                 "operatingSystem": OS,
                 "architecture": arch(std::env::consts::ARCH),
@@ -381,13 +408,18 @@ impl Registration {
         })
     }
 
-    async fn renew_lease(&self) -> Result<(), ClientError> {
+    /// Renews the Lease, and returns the server's time.
+    async fn renew_lease(&self) -> Result<Option<Time>, ClientError> {
         let path = |name| resource_path("coordination.k8s.io", "v1", "leases", Some("kube-node-lease"), name);
         let renewed = now().to_rfc3339_micro();
         let patch = json!({"spec": {"renewTime": renewed}});
-        match self.client.patch(&path(Some(self.node.as_str())), PatchType::Merge, &patch).await {
-            Err(err) if err.is(404) => {}
-            result => return result.map(drop),
+        let body = Some(("application/merge-patch+json", patch.to_string().into()));
+        let response =
+            self.client.request(Method::PATCH, &path(Some(self.node.as_str())), "application/json", body).await?;
+        match response.status.as_u16() {
+            200 => return Ok(response.date()),
+            404 => {}
+            status => return Err(refusal(status, &response.body)),
         }
         let lease = json!({
             "apiVersion": "coordination.k8s.io/v1",
@@ -395,7 +427,7 @@ impl Registration {
             "metadata": {"name": self.node.as_str(), "namespace": "kube-node-lease"},
             "spec": {"holderIdentity": self.node.as_str(), "leaseDurationSeconds": LEASE_S, "renewTime": renewed},
         });
-        self.client.create(&path(None), &lease).await.map(drop)
+        self.client.create(&path(None), &lease).await.map(|_| None)
     }
 }
 
@@ -405,6 +437,9 @@ struct Since {
     ready: Time,
     memory: Time,
     disk: Time,
+    clock: Time,
+    /// How far this node's clock was ahead of the control node's when the difference appeared.
+    skew_ms: Option<i64>,
     pressure: Pressure,
     /// Whether the control plane can reach the node.
     reachable: bool,
@@ -412,7 +447,15 @@ struct Since {
 
 impl Since {
     fn all(at: Time) -> Self {
-        Self { ready: at, memory: at, disk: at, pressure: Pressure::default(), reachable: true }
+        Self {
+            ready: at,
+            memory: at,
+            disk: at,
+            clock: at,
+            skew_ms: None,
+            pressure: Pressure::default(),
+            reachable: true,
+        }
     }
 
     /// The same conditions, all of them since now.
@@ -423,6 +466,19 @@ impl Since {
     /// How the API server knows a node with these conditions.
     fn standing(&self) -> StoredNodeState {
         if self.reachable { StoredNodeState::Ready } else { StoredNodeState::NotReady }
+    }
+
+    /// Takes in the offset of the node's clock. Returns whether the condition has changed.
+    fn turn_clock(&mut self, offset_ms: i64, at: Time) -> bool {
+        let skew_ms = Some(offset_ms).filter(|offset| offset.unsigned_abs() > SKEW_REPORTED_MS);
+        let is_same = match (self.skew_ms, skew_ms) {
+            (Some(old), Some(new)) => old.abs_diff(new) <= SKEW_REPORTED_MS,
+            (old, new) => old == new,
+        };
+        if !is_same {
+            (self.skew_ms, self.clock) = (skew_ms, at);
+        }
+        !is_same
     }
 
     /// Takes in how the node is now. Returns whether it was otherwise before.
@@ -477,6 +533,13 @@ fn ready_words(reachable: bool, quic: SocketAddr) -> (&'static str, String) {
     ("KubeletNotReady", why)
 }
 
+fn clock_words(skew_ms: Option<i64>) -> (&'static str, String) {
+    match skew_ms.map(clocks::describe) {
+        Some(offset) => ("ClockDiffers", format!("the node's clock is {offset} the control node's: check NTP on both")),
+        None => ("ClockInSync", "the node's clock agrees with the control node's".to_owned()),
+    }
+}
+
 fn memory_words(pressed: bool) -> (&'static str, &'static str) {
     match pressed {
         true => ("KubeletHasInsufficientMemory", "dhow agent has insufficient memory available"),
@@ -516,11 +579,12 @@ async fn linger(
     let _elapsed = tokio::time::timeout(wait - least, doubted).await;
 }
 
-/// The ranges of a node's pods, joined by commas.
+/// The ranges of a node's Pods, joined by commas: those in its spec, then its extra IPv4 ranges.
 pub(crate) fn pod_cidrs(node: &Tree) -> Option<String> {
     let first = node.pointer("/spec/podCIDR")?.as_str()?;
     let all = node.pointer("/spec/podCIDRs").and_then(Tree::as_array).into_iter().flatten().filter_map(Tree::as_str);
-    let others = all.filter(|range| *range != first);
+    let extra = extra_ranges(node["metadata"]["annotations"][EXTRA_POD_RANGES].as_str());
+    let others = all.filter(|range| *range != first).chain(extra.filter(|range| !range.contains(':')));
     (!first.is_empty()).then(|| [first].into_iter().chain(others).collect::<Vec<_>>().join(","))
 }
 

@@ -5,33 +5,27 @@
 //! itself. The key does not change and the certificate is written atomically, so the two always match.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dhow_agent::renewal::{Lifetime, RenewalPlan};
 use dhow_client::{Client, ClientError};
 use dhow_files::Access;
 use dhow_pki::{CertificateInfo, Identity, PkiError, bundle_id, certificate_info_pem, csr_for};
 use dhow_quic::{Endpoint, QuicError};
 use dhow_tasks::Stop;
-use dhow_types::{Backoff, Chain, Time};
+use dhow_types::{Chain, Time};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::watch;
 
 use crate::clock;
+use crate::kubelet::counters::Counters;
 use crate::node::tls;
 
 const PATH: &str = "/dhow/v1/renew";
-/// How often the clock is looked at: it may be set, and it does not stand still while the machine sleeps.
-const LOOK_EVERY_MS: u64 = 3_600_000;
-/// The pauses after failures: there is a third of a certificate's life for attempts, and everybody's come together after
-/// an outage.
-const RETRY: Backoff = Backoff::from_ms(5_000, 3_600_000);
-/// Between two renewals, however old the new certificate seems: our clock may be wrong. A third of its life, if that is
-/// shorter: then it was made for a test.
-const RENEWED_REST_MS: u64 = 6 * 3_600_000;
-
 /// Why a certificate was not renewed.
 #[derive(Debug, thiserror::Error)]
 enum RenewError {
@@ -45,48 +39,14 @@ enum RenewError {
     Answer(#[from] serde_json::Error),
     #[error("the new certificate is for `{0}`")]
     OtherName(String),
+    #[error("the new certificate is valid from {0} to {1}, so this node's or the control node's clock is wrong")]
+    WrongClock(Time, Time),
 }
 
 #[derive(Deserialize)]
 struct Answer {
     certificate: String,
     ca: String,
-}
-
-/// The next attempt of a renewal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Plan {
-    failures: u32,
-    /// Not before then.
-    rest_until: Option<Time>,
-}
-
-impl Plan {
-    /// How long to wait before the next look; zero: ask now. `refused`: the API does not believe the certificate, so
-    /// that it may be over whatever our clock says.
-    fn wait_ms(&self, now: Time, facts: &CertificateInfo, refused: bool) -> u64 {
-        let due = if refused { now } else { facts.renew_after() };
-        let due = self.rest_until.map_or(due, |rest| due.max(rest));
-        due.ms_since(now).min(LOOK_EVERY_MS)
-    }
-
-    fn failed(&mut self, now: Time) {
-        let pause_ms = RETRY.delay_ms(self.failures);
-        *self = Self { failures: self.failures + 1, rest_until: Some(now + pause_ms) };
-    }
-
-    /// Shortens the rest after a renewal. A certificate that was accepted and is now refused points to a rotation of the
-    /// CA, not to a wrong clock.
-    fn newly_refused(&mut self, now: Time) {
-        if self.failures == 0 {
-            self.rest_until = self.rest_until.map(|rest| rest.min(now + RETRY.delay_ms(0)));
-        }
-    }
-
-    fn renewed(&mut self, now: Time, fresh: &CertificateInfo) {
-        let rest_ms = RENEWED_REST_MS.min(fresh.life_ms() / 3);
-        *self = Self { failures: 0, rest_until: Some(now + rest_ms) };
-    }
 }
 
 /// What shows the certificate, and where it is kept.
@@ -117,9 +77,9 @@ impl Renewal {
     }
 
     /// Renews whenever it is due, until told to stop.
-    pub(crate) async fn run(mut self, stop: Stop) {
+    pub(crate) async fn run(mut self, counters: Arc<Counters>, stop: Stop) {
         // Renewals for another bundle have their own delays: the rest after a renewal must not postpone them.
-        let (mut plan, mut bundle_plan) = (Plan::default(), Plan::default());
+        let (mut plan, mut bundle_plan) = (RenewalPlan::default(), RenewalPlan::default());
         let mut was_refused = false;
         loop {
             let facts = match certificate_info_pem(&self.identity.cert_pem) {
@@ -129,17 +89,19 @@ impl Renewal {
                     return;
                 }
             };
+            counters.set_certificate_end(facts.not_after);
             let refused = *self.refused.borrow_and_update();
             if !std::mem::replace(&mut was_refused, refused) && refused {
                 plan.newly_refused(clock::now());
             }
             let is_outdated = self.is_outdated();
-            let bundle_wait_ms = if is_outdated { bundle_plan.wait_ms(clock::now(), &facts, true) } else { u64::MAX };
-            match plan.wait_ms(clock::now(), &facts, refused).min(bundle_wait_ms) {
+            let bundle_wait_ms =
+                if is_outdated { bundle_plan.wait_ms(clock::now(), &lifetime(&facts), true) } else { u64::MAX };
+            match plan.wait_ms(clock::now(), &lifetime(&facts), refused).min(bundle_wait_ms) {
                 0 => {
                     let Some(result) = stop.or(self.renew(&facts)).await else { return };
                     match result {
-                        Ok(fresh) => plan.renewed(clock::now(), &fresh),
+                        Ok(fresh) => plan.renewed(clock::now(), &lifetime(&fresh)),
                         Err(err) => {
                             tracing::warn!(err = %Chain(&err), "renewing this node's certificate failed, retrying");
                             plan.failed(clock::now());
@@ -148,7 +110,7 @@ impl Renewal {
                     if self.is_outdated() {
                         bundle_plan.failed(clock::now());
                     } else {
-                        bundle_plan = Plan::default();
+                        bundle_plan = RenewalPlan::default();
                     }
                 }
                 wait_ms => {
@@ -176,12 +138,15 @@ impl Renewal {
     async fn renew(&mut self, facts: &CertificateInfo) -> Result<CertificateInfo, RenewError> {
         let name = &facts.subject.common_name;
         let csr = csr_for(&self.identity.key_pem, name)?;
-        let body = Bytes::from(json!({ "csr": csr }).to_string());
+        let body = Bytes::from(json!({"csr": csr, "time": clock::now().to_rfc3339()}).to_string());
         let answer = self.client.json(Method::POST, PATH, Some(("application/json", body))).await?;
         let Answer { certificate, ca } = serde_json::from_value(answer)?;
         let fresh = certificate_info_pem(&certificate)?;
         if fresh.subject.common_name != *name {
             return Err(RenewError::OtherName(fresh.subject.common_name));
+        }
+        if !fresh.is_valid_at(clock::now()) {
+            return Err(RenewError::WrongClock(fresh.not_before, fresh.not_after));
         }
         let identity = Identity { cert_pem: certificate, key_pem: self.identity.key_pem.clone() };
         self.endpoint.renew(&tls(&ca, &identity))?;
@@ -206,6 +171,10 @@ impl Renewal {
             }
         }
     }
+}
+
+fn lifetime(info: &CertificateInfo) -> Lifetime {
+    Lifetime { renew_after: info.renew_after(), life_ms: info.life_ms() }
 }
 
 #[cfg(test)]

@@ -171,8 +171,17 @@ pub(crate) async fn container_spec(
             spec.working_dir = Some(TMP.to_owned());
         }
     }
+    let claims = volumes.size_limits.iter().filter_map(|(name, at_set_up)| {
+        let path = volumes.places.get(name)?.path();
+        // The volume may have been expanded since the Pod was set up.
+        let max = shared.volume_sizes.read().get(&path).copied().unwrap_or(*at_set_up);
+        Some((path, max))
+    });
     let in_memory = memory_volume_limits(pod).filter_map(|(name, max)| Some((volumes.places.get(name)?.path(), max)));
-    Ok((ContainerSpec { foreign_files, in_memory: in_memory.collect(), stores: Some(stores), ..spec }, view))
+    Ok((
+        ContainerSpec { foreign_files, size_limits: in_memory.chain(claims).collect(), stores: Some(stores), ..spec },
+        view,
+    ))
 }
 
 /// What a container with these mounts sees, and with these files of its image. Blocks.

@@ -11,20 +11,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use dhow_agent::eviction::Evictor;
+use dhow_agent::exits::SavedExit;
 use dhow_agent::ipam::Ipam;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, ContainerRef, In, Out, PodRef};
 use dhow_client::{Client, Event};
 use dhow_tasks::Stop;
-use dhow_types::{Machine, NodeName, Uid};
+use dhow_types::{Machine, NodeName, Time, Uid};
 use futures_util::FutureExt;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use crate::clock::MonotonicClock;
+use crate::clock::PodClock;
 use crate::kubelet::usage;
 use crate::node::eviction;
 use crate::pods::compact_pod::compact;
@@ -34,7 +35,7 @@ use crate::pods::probes::ProbeRequest;
 use crate::pods::set_up::{set_up, tear_down};
 use crate::pods::start::{pull, run_container};
 use crate::pods::workload::update_network;
-use crate::pods::{hooks, limit_files, probes};
+use crate::pods::{hooks, limit_files, probes, saved_exits};
 use crate::shared::Shared;
 use crate::{api, layout};
 
@@ -63,6 +64,15 @@ struct Limits {
     probes: Semaphore,
 }
 
+/// How far the loop has come in stopping the node's containers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Drain {
+    Running,
+    ContainersEnded,
+    /// The statuses are written too. This is also the state before the loop runs.
+    Done,
+}
+
 /// The loop.
 pub(crate) struct Runner {
     shared: Arc<Shared>,
@@ -76,8 +86,12 @@ pub(crate) struct Runner {
     begun: BTreeMap<ContainerRef, oneshot::Sender<()>>,
     /// Statuses that wait to be told, one a pod at most.
     news: Vec<(PodRef, String)>,
-    clock: MonotonicClock,
+    clock: PodClock,
     listed: bool,
+    /// How containers ended under an earlier agent, until their Pod is adopted.
+    exits: BTreeMap<Uid, Vec<SavedExit>>,
+    /// Since when Pods are being set up whose first container has not started.
+    starting: BTreeMap<Uid, Instant>,
 }
 
 /// Watches this node's pods. A task of its own: a list that takes its time must not be begun again whenever the loop
@@ -94,8 +108,8 @@ async fn watch_pods(client: Client, node: NodeName, events: mpsc::Sender<Event<B
 
 /// Runs pods until told to stop. If the loop panics, that is a fault of ours: everything that it started is ended, and
 /// a new loop takes the pods up as after a restart of the agent, so that one bad pod does not leave the others without
-/// care. The same happens when the node gets another Pod range.
-pub(crate) async fn keep_running(shared: Arc<Shared>, (mut cidrs, mut ipam): (String, Ipam), stop: Stop) {
+/// care. The same happens when the node loses a Pod range.
+pub(crate) async fn keep_running(shared: Arc<Shared>, mut ipam: Ipam, stop: Stop) {
     while !stop.is_stopped() {
         let mut work = JoinSet::new();
         let (events, pods) = mpsc::channel(PODS_QUEUE_MAX);
@@ -115,10 +129,8 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, (mut cidrs, mut ipam): (St
                 tracing::error!("the Pod loop panicked; restarting all Pods on this node");
                 AFTER_PANIC
             }
-            moved = other_range(&shared, &cidrs) => {
-                tracing::warn!(old = cidrs, new = moved.0, "the node's Pod range has changed; restarting all its Pods");
-                (cidrs, ipam) = moved;
-                shared.last_known.put_range(&cidrs);
+            () = follow_ranges(&shared, &mut ipam) => {
+                tracing::warn!("the node's Pod range has changed; restarting all its Pods");
                 Duration::ZERO
             }
         };
@@ -133,15 +145,16 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, (mut cidrs, mut ipam): (St
     }
 }
 
-/// Waits until the Node has a usable IPv4 range that is not the one in `cidrs`.
-async fn other_range(shared: &Shared, cidrs: &str) -> (String, Ipam) {
+/// Keeps `ipam` up to date with the Node's ranges, and returns when one of them has been taken away.
+async fn follow_ranges(shared: &Shared, ipam: &mut Ipam) {
     let mut stored = shared.pod_cidrs.subscribe();
     loop {
-        let other = stored.borrow_and_update().clone().filter(|new| new.split(',').next() != cidrs.split(',').next());
-        if let Some(other) = other
-            && let Ok(ipam) = Ipam::new(&other)
-        {
-            return (other, ipam);
+        let cidrs = stored.borrow_and_update().clone().unwrap_or_default();
+        if let Ok(new) = Ipam::new(&cidrs) {
+            shared.last_known.put_range(&cidrs);
+            if !std::mem::replace(ipam, new).is_within(ipam) {
+                return;
+            }
         }
         stored.changed().await.expect("`shared` holds the sender");
     }
@@ -152,6 +165,8 @@ enum Woken {
     Pods(Event<Box<Pod>>),
     Answer(In),
     Work(Result<Option<In>, tokio::task::JoinError>),
+    Ranges,
+    Shutdown,
     Time,
     Stop,
 }
@@ -170,6 +185,7 @@ impl Runner {
             tellings: Arc::new(Semaphore::new(TELLINGS_MAX)),
             probes: Semaphore::new(PROBES_MAX),
         };
+        let exits = saved_exits::load(&shared.layout);
         Self {
             shared,
             limits: Arc::new(limits),
@@ -180,25 +196,34 @@ impl Runner {
             work: JoinSet::new(),
             begun: BTreeMap::new(),
             news: Vec::new(),
-            clock: MonotonicClock::default(),
+            clock: PodClock::new(),
             listed: false,
+            exits,
+            starting: BTreeMap::new(),
         }
     }
 
     /// Runs until told to stop. Its tasks end with it; what they did stays as it is.
     pub(crate) async fn run(mut self, mut pods: mpsc::Receiver<Event<Box<Pod>>>, stop: Stop) {
         let mut out = Vec::new();
+        let (mut ranges, mut shutdown) = (self.shared.pod_cidrs.subscribe(), self.shared.shutdown.subscribe());
+        ranges.mark_changed();
+        shutdown.mark_changed();
+        let mut is_stopping = false;
+        self.shared.drain.send_replace(Drain::Running);
         if let Some(pods) = self.shared.last_known.pods() {
             self.go_on_alone(pods, &mut out);
         }
         loop {
-            let now = self.clock.now();
+            let now = self.now();
             let wake = self.agent.next_wake().map(|at| Duration::from_millis(at.ms_since(now)));
             let woken = tokio::select! {
                 () = stop.stopped() => Woken::Stop,
                 Some(event) = pods.recv() => Woken::Pods(event),
                 Some(input) = self.inbox.recv() => Woken::Answer(input),
                 Some(done) = self.work.join_next() => Woken::Work(done),
+                Ok(()) = ranges.changed() => Woken::Ranges,
+                Ok(()) = shutdown.changed() => Woken::Shutdown,
                 () = tokio::time::sleep(wake.unwrap_or(Duration::MAX)), if wake.is_some() => Woken::Time,
             };
             match woken {
@@ -207,15 +232,40 @@ impl Runner {
                 Woken::Answer(input) | Woken::Work(Ok(Some(input))) => self.feed(input, &mut out),
                 Woken::Work(Ok(None)) => {}
                 Woken::Work(Err(err)) => tracing::error!(%err, "an agent task panicked"),
+                Woken::Ranges => {
+                    let stored = ranges.borrow().as_deref().and_then(|cidrs| Ipam::new(cidrs).ok());
+                    if let Some(wider) = stored.filter(|stored| self.ipam.is_within(stored)) {
+                        self.ipam.widen(&wider);
+                    }
+                }
+                Woken::Shutdown => {
+                    if let Some(grace) = *shutdown.borrow() {
+                        let now = self.now();
+                        self.agent.shut_down(now, u64::try_from(grace.as_millis()).unwrap_or(u64::MAX), &mut out);
+                        is_stopping = true;
+                    }
+                }
                 Woken::Time => {
-                    let now = self.clock.now();
+                    let now = self.now();
                     self.agent.wake(now, &mut out);
                 }
             }
             self.fulfil(&mut out);
             self.tell();
+            if is_stopping && self.inbox.is_empty() && !self.agent.is_busy() {
+                let drain = if self.agent.has_unwritten_status() { Drain::ContainersEnded } else { Drain::Done };
+                self.shared.drain.send_replace(drain);
+            }
         }
         self.work.shutdown().await;
+    }
+
+    fn now(&mut self) -> Time {
+        let (now, step_ms) = self.clock.read();
+        if let Some(step_ms) = step_ms {
+            self.agent.shift(now.shifted(-step_ms), step_ms);
+        }
+        now
     }
 
     fn pods(&mut self, event: Event<Box<Pod>>, out: &mut Vec<Out>) {
@@ -274,6 +324,7 @@ impl Runner {
         self.reserve_addresses(pods);
         // Found now, before new pods have files, and removed while they start.
         let orphans = self.shared.layout.orphans(&present.iter().map(|uid| uid.as_str().to_owned()).collect());
+        self.exits.retain(|uid, _| present.contains(uid));
         self.shared.sandboxes.inherit(present);
         self.work.spawn_blocking(move || {
             layout::remove_orphans(&orphans);
@@ -287,18 +338,28 @@ impl Runner {
             update_network(&self.shared, &Uid::new(uid));
             self.shared.refresh.tell(&Uid::new(uid), &pod);
             self.shared.last_known.put_pod(uid, &pod);
+            let exits = self.exits.remove(&Uid::new(uid));
+            let mut pod = pod;
+            exits.into_iter().flatten().for_each(|exit| exit.apply_to(Arc::make_mut(&mut pod)));
             self.feed(In::Pod(pod), out);
         }
     }
 
     fn gone(&mut self, uid: &Uid, out: &mut Vec<Out>) {
+        self.starting.remove(uid);
         self.shared.sandboxes.forget(uid);
         self.shared.last_known.remove_pod(uid);
         self.feed(In::Gone(uid.clone()), out);
     }
 
     fn feed(&mut self, input: In, out: &mut Vec<Out>) {
+        if let In::Started { at, .. } = &input
+            && let Some(began) = self.starting.remove(&at.uid)
+        {
+            self.shared.counters.count_pod_start(began.elapsed());
+        }
         match &input {
+            In::Probed { kind, outcome, .. } => self.shared.counters.count_probe(*kind, outcome),
             In::SandboxRemoved(uid) => self.ipam.free(uid),
             // An address whose pod could not be set up is not kept.
             In::SandboxFailed { uid, .. } => self.ipam.free(uid),
@@ -307,7 +368,7 @@ impl Runner {
             }
             _ => {}
         }
-        let now = self.clock.now();
+        let now = self.now();
         self.agent.handle(now, input, out);
     }
 
@@ -434,6 +495,7 @@ impl Runner {
 
     fn begin_set_up(&mut self, pod: Arc<Pod>) -> Option<In> {
         let uid = Uid::new(pod.metadata.uid.as_deref().unwrap_or_default());
+        self.starting.entry(uid.clone()).or_insert_with(Instant::now);
         let ips = match self.ipam.assign(&uid) {
             Ok(ips) => ips,
             Err(err) => return Some(In::SandboxFailed { uid, message: err.to_string() }),

@@ -81,8 +81,8 @@ pub(crate) async fn tear_down(shared: &Arc<Shared>, pod: PodRef, keep: Keep) -> 
     });
     shared.tokens.forget(&pod.uid);
     shared.switch.remove_pod(&pod.uid);
-    // Only what is in memory would go, and that is volumes.
-    if keep == Keep::Files && volumes.as_ref().is_some_and(|volumes| volumes.are_empty()) {
+    // Only volumes would go: a container's own files are removed when it exits.
+    if keep == Keep::Logs && volumes.as_ref().is_some_and(|volumes| volumes.are_empty()) {
         return In::SandboxRemoved(pod.uid);
     }
     let removal = Removal { layout: shared.layout.clone(), pod: pod.clone(), keep };

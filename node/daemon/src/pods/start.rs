@@ -15,7 +15,7 @@ use crate::pods::panics::catch_panic;
 use crate::pods::prepare::{Prepared, prepare};
 use crate::pods::sandbox::RunningContainer;
 use crate::pods::termination_message::TerminationMessage;
-use crate::pods::toolbox;
+use crate::pods::{saved_exits, toolbox};
 use crate::shared::Shared;
 
 /// How long a start counts against the limit of starts once the engine has it: an instance is made in less than a
@@ -94,6 +94,7 @@ pub(crate) async fn run_container(
     if let Some(last_word) = last_word {
         exit.message = last_word.read(&exit).await;
     }
+    Box::pin(saved_exits::save(&shared, &at, attempt, &exit)).await;
     remove_private(&shared, &at, attempt).await;
     drop((shared, running));
     answers.send(In::Exited { at, attempt, exit }).await.ok()?;

@@ -165,7 +165,8 @@ fn state(sandbox: &Sandbox) -> String {
 
 /// What `df` shows: a line for each volume that a container mounts. `known` is what the last look at the pod's files found. Blocks.
 fn rooms(pod: &Pod, container: &str, volumes: &PodVolumes, layout: &Layout, known: &DiskUse) -> String {
-    let bounds: BTreeMap<&str, u64> = memory_volume_limits(pod).collect();
+    let bounds: BTreeMap<&str, u64> =
+        memory_volume_limits(pod).chain(volumes.size_limits.iter().map(|(name, max)| (name.as_str(), *max))).collect();
     let spec = dhow_agent::spec::container(pod, container);
     let mounts = spec.iter().flat_map(|spec| spec.volume_mounts.iter().flatten());
     let lines = mounts.filter_map(|mount| {

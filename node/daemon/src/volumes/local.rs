@@ -30,6 +30,15 @@ pub(super) fn volumes(plans: &[VolumePlan]) -> BTreeMap<String, String> {
     plans.iter().filter_map(names).collect()
 }
 
+/// The enforced sizes of local volumes, by their names in the Pod.
+pub(super) fn size_limits(plans: &[VolumePlan]) -> BTreeMap<String, u64> {
+    let limit = |plan: &VolumePlan| match plan.content {
+        VolumeContent::Local { size_limit, .. } => Some((plan.name.clone(), size_limit?)),
+        _ => None,
+    };
+    plans.iter().filter_map(limit).collect()
+}
+
 /// The names of the local PersistentVolumes whose creation has not been reported.
 pub(super) fn unreported(plans: &[VolumePlan]) -> Vec<String> {
     let name = |plan: &VolumePlan| match &plan.content {

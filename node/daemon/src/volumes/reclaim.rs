@@ -6,17 +6,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_agent::EventKind;
 use dhow_agent::volumes::{DATA_FINALIZER, PersistentVolume, size, to_release};
 use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_tasks::Stop;
 use dhow_types::Chain;
 use serde_json::json;
 
+use crate::node::events::record_node_event;
 use crate::shared::Shared;
 
 /// The rest before a volume that could not be let go is tried again: a pod still has it, or the disk or the API server
 /// said no.
 const RETRY: Duration = Duration::from_secs(5);
+
+/// Maximum directories that one event names.
+const ORPHANS_NAMED_MAX: usize = 10;
 
 /// Watches volumes until told to stop.
 pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
@@ -40,6 +45,7 @@ pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
         event.iter().for_each(|event| note_sizes(&shared, event));
         match event {
             Some(Event::Restarted(list)) => {
+                stop.or(report_orphans(&shared)).await;
                 due = list.into_iter().map(|volume| (name_of(&volume), volume)).collect();
             }
             Some(Event::Applied(volume)) => {
@@ -62,6 +68,22 @@ pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
                 }
             }
         }
+    }
+}
+
+/// Reports directories that no PersistentVolume names, as after a restore from a backup that is older than they are.
+async fn report_orphans(shared: &Shared) {
+    let entries = std::fs::read_dir(shared.layout.local_volumes()).into_iter().flatten().flatten();
+    let unknown = entries.filter(|entry| !shared.volume_sizes.read().contains_key(&entry.path()));
+    let names: Vec<String> = unknown.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+    if !names.is_empty() {
+        let message = format!(
+            "no PersistentVolume names {} of the directories in {}: {}; create one to adopt the data, or delete them",
+            names.len(),
+            shared.layout.local_volumes().display(),
+            names[..names.len().min(ORPHANS_NAMED_MAX)].join(", ")
+        );
+        record_node_event(&shared.client, &shared.node, EventKind::Warning, "OrphanedVolumes", &message).await;
     }
 }
 

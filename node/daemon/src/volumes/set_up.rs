@@ -30,6 +30,8 @@ pub(crate) struct PodVolumes {
     pub(crate) images: Vec<Image>,
     /// The PersistentVolume of each local volume, by its name in the pod.
     local: BTreeMap<String, String>,
+    /// The enforced sizes of local volumes, by their names in the Pod.
+    pub(crate) size_limits: BTreeMap<String, u64>,
     /// Whether it has files that were made when a program looked for them.
     late_files: AtomicBool,
     /// What removes the pod's files, once that has begun: then none is replaced any more. Held while they are replaced, and
@@ -43,6 +45,7 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             places,
             images: Vec::new(),
             local: BTreeMap::new(),
+            size_limits: BTreeMap::new(),
             late_files: AtomicBool::new(false),
             removal: Mutex::default(),
         }
@@ -130,6 +133,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
     }
     let node = Disk { layout: shared.layout.clone(), host_paths: shared.host_paths.clone() };
     let (uid, unreported, local) = (uid.clone(), local::unreported(&plans), local::volumes(&plans));
+    let size_limits = local::size_limits(&plans);
     let volumes = on_disk(shared, move || {
         let prepare = |VolumePlan { name, content }: VolumePlan| {
             let place = match images.get(&name) {
@@ -139,7 +143,12 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
             Ok((name, place))
         };
         let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
-        Ok(PodVolumes { images: images.into_values().map(|(image, _)| image).collect(), local, ..places.into() })
+        Ok(PodVolumes {
+            images: images.into_values().map(|(image, _)| image).collect(),
+            local,
+            size_limits,
+            ..places.into()
+        })
     })
     .await?;
     for volume in unreported {
@@ -237,7 +246,7 @@ impl Disk {
                 write_files(&on_disk, files)?;
                 Ok(on_disk.into())
             }
-            VolumeContent::Local { handle, volume, was_created } => {
+            VolumeContent::Local { handle, volume, was_created, .. } => {
                 let dir = self.layout.local_volume(handle).ok_or_else(|| DiskError::BadName(handle.clone()))?;
                 match (dir.try_exists().map_err(DiskError::Io)?, was_created) {
                     (true, _) => {}
@@ -321,7 +330,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (layout, uid) = (Layout::new(dir.path()), Uid::new("u1"));
         let disk = Disk { layout: layout.clone(), host_paths: HostPaths::default() };
-        let content = VolumeContent::Local { handle: "pvc-1".to_owned(), volume: "pv".to_owned(), was_created: false };
+        let content = VolumeContent::Local {
+            handle: "pvc-1".to_owned(),
+            volume: "pv".to_owned(),
+            was_created: false,
+            size_limit: None,
+        };
         let place = disk.prepare(&uid, "v", &content).unwrap();
         let local = local::volumes(&[VolumePlan { name: "v".to_owned(), content }]);
         let volumes = PodVolumes { local, ..BTreeMap::from([("v".to_owned(), place.clone())]).into() };

@@ -18,6 +18,9 @@ use crate::clock::now;
 /// Requests that are under way at the same time; other pods wait.
 const REQUESTS_MAX: usize = 32;
 
+/// How soon a token is replaced that was issued in the future.
+const WRONG_CLOCK_RETRY_MS: u64 = 60_000;
+
 /// Why there is no token.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TokenError {
@@ -109,7 +112,11 @@ impl Tokens {
         let token = meta::text(&answer, "status.token");
         match meta::time(&answer, "status.expirationTimestamp") {
             Some(ends) if !token.is_empty() => {
-                let refresh_at = wish.refresh_at(ends, self.chance.hash_one(uid));
+                let refresh_at = if wish.is_from_the_future(ends, now()) {
+                    now() + WRONG_CLOCK_RETRY_MS
+                } else {
+                    wish.refresh_at(ends, self.chance.hash_one(uid))
+                };
                 Ok(Kept { token: token.to_owned(), refresh_at, ends })
             }
             _ => Err(TokenError::Empty),

@@ -62,8 +62,8 @@ async fn a_volume_in_memory_is_full_when_it_holds_what_it_may() {
     let dir = tempfile::tempdir().unwrap();
     for (tool, file) in &tools().await {
         let write = async |bytes: usize| {
-            let in_memory = vec![(dir.path().to_owned(), 64 << 10)];
-            let spec = ContainerSpec { in_memory, ..with(dir.path(), &["tool", "write", file, &"x".repeat(bytes)]) };
+            let size_limits = vec![(dir.path().to_owned(), 64 << 10)];
+            let spec = ContainerSpec { size_limits, ..with(dir.path(), &["tool", "write", file, &"x".repeat(bytes)]) };
             run(tool, spec, Net::new().pod(2)).await.1
         };
         assert_ne!(write(100_000).await, "written\n");
@@ -78,8 +78,8 @@ async fn a_volume_in_memory_is_full_when_it_holds_what_it_may() {
 async fn containers_share_the_room_of_a_volume_in_memory() {
     let (dir, net, sleeper) = (tempfile::tempdir().unwrap(), Net::new(), load("tool").await);
     let containers = [2, 3].map(|pod| {
-        let in_memory = vec![(dir.path().to_owned(), 64 << 10)];
-        start(&sleeper, ContainerSpec { in_memory, ..with(dir.path(), &["tool", "sleep"]) }, net.pod(pod))
+        let size_limits = vec![(dir.path().to_owned(), 64 << 10)];
+        start(&sleeper, ContainerSpec { size_limits, ..with(dir.path(), &["tool", "sleep"]) }, net.pod(pod))
     });
     for container in &containers {
         container.running().await.unwrap();

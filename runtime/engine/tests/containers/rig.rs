@@ -128,7 +128,7 @@ pub(crate) fn spec(args: &[&str]) -> ContainerSpec {
         env: [("NAME".to_owned(), "value".to_owned())].into(),
         mounts: Vec::new(),
         foreign_files: false,
-        in_memory: Vec::new(),
+        size_limits: Vec::new(),
         scratch: Vec::new(),
         api_access: None,
         working_dir: None,

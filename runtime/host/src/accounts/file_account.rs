@@ -51,9 +51,9 @@ pub struct FileUse {
 
 impl FileAccount {
     /// Of a container that sees these directories, in which so many bytes may be held by it and others.
-    pub fn new(node: &Quotas, in_memory: &[(PathBuf, u64)]) -> Self {
+    pub fn new(node: &Quotas, size_limits: &[(PathBuf, u64)]) -> Self {
         let open = Arc::<Mutex<Open>>::default();
-        let quotas = in_memory.iter().map(|(dir, max)| node.join(dir, *max, &open)).collect();
+        let quotas = size_limits.iter().map(|(dir, max)| node.join(dir, *max, &open)).collect();
         Self { open, quotas, ..Self::default() }
     }
 

@@ -1,6 +1,6 @@
-//! Quotas for memory-backed volumes.
+//! Quotas for memory-backed volumes, and for claims whose size is enforced.
 //!
-//! Memory is shared by all containers, so writing past a volume's size takes it from the neighbors faster than a
+//! Memory and disk are shared by all containers, so writing past a volume's size takes from the neighbors faster than a
 //! periodic check could detect. The write therefore fails, as on a full disk.
 
 use std::collections::{BTreeSet, HashMap};
@@ -26,7 +26,7 @@ const PAGE_BYTES: u64 = 4096;
 /// else make empty files until the machine has no memory left.
 const NAME_BYTES: u64 = 1024;
 
-/// The volumes that a node keeps in memory and that containers write to now, by their directories. All containers of a pod
+/// The volumes with a quota that containers write to now, by their directories. All containers of a pod
 /// that mount one draw on the same room.
 #[derive(Debug, Default)]
 pub struct Quotas(Mutex<HashMap<PathBuf, Weak<Quota>>>);
@@ -116,7 +116,7 @@ impl Quota {
                 // Nobody takes any while it is counted: what is not yet written would be free for all.
                 self.room.store(0, Ordering::Relaxed);
                 let held = self.count().unwrap_or_else(|error| {
-                    tracing::debug!(%error, "measuring a memory-backed volume failed; treating it as full");
+                    tracing::debug!(%error, "measuring a volume failed; treating it as full");
                     u64::MAX
                 });
                 self.room.store(self.max.load(Ordering::Relaxed).saturating_sub(held), Ordering::Relaxed);

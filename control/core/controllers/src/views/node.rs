@@ -65,8 +65,10 @@ pub(crate) struct Node {
     pub(crate) memory_pressure: bool,
     pub(crate) disk_pressure: bool,
     pub(crate) pod_cidr: Option<String>,
-    /// Its valid Pod ranges of both families.
+    /// Its valid Pod ranges of both families, including the extra ones.
     pub(crate) pod_ranges: BTreeSet<Cidr>,
+    /// Whether its agent is of a release that cannot use extra ranges. Those publish an address, but no key.
+    pub(crate) has_one_range: bool,
     /// The address by which others reach it: an external one if it has any.
     pub(crate) address: Option<String>,
     /// The one of the other family and the same sort, if it has any.
@@ -132,6 +134,8 @@ impl Node {
             .collect();
         let cidr = meta::text(&tree, "spec.podCIDR");
         let ranges = meta::list(&tree, "spec.podCIDRs").iter().filter_map(Tree::as_str).chain([cidr]);
+        let ranges =
+            ranges.chain(dhow_net_types::extra_ranges(meta::annotation(&tree, dhow_net_types::EXTRA_POD_RANGES)));
         let all = meta::list(&tree, "status.addresses");
         let of = |kind: &str| -> Vec<String> {
             let found = all.iter().filter(|address| meta::text(address, "type") == kind);
@@ -166,6 +170,8 @@ impl Node {
                 .filter_map(|name| name.as_str().map(str::to_owned))
                 .collect(),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
+            has_one_range: meta::annotation(&tree, "dhow.dev/quic-address").is_some()
+                && meta::annotation(&tree, "dhow.dev/key-id").is_none(),
             pod_ranges: ranges.filter_map(|text| text.parse().ok()).collect(),
         };
         node.blocking_taints = blocking_taints(&node);

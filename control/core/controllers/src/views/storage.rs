@@ -149,6 +149,8 @@ pub(crate) struct Class {
     /// Whether a claim waits for a pod that needs it.
     pub(crate) waits: bool,
     pub(crate) reclaim: String,
+    /// Whether writes beyond a volume's capacity fail. Any value of the parameter but `false` asks for that.
+    pub(crate) enforces_size: bool,
     pub(crate) default: bool,
     pub(crate) created: Time,
 }
@@ -214,6 +216,7 @@ impl Class {
             provisioner: meta::text(&tree, "provisioner").to_owned(),
             waits: meta::text(&tree, "volumeBindingMode") == "WaitForFirstConsumer",
             reclaim: meta::text(&tree, "reclaimPolicy").to_owned(),
+            enforces_size: meta::at(&tree, "parameters.enforceSize").is_some_and(|value| value != "false"),
             default: kinds::is_default_class(&tree),
             created: meta::creation_timestamp(&tree).unwrap_or_default(),
         }

@@ -7,7 +7,9 @@ use dhow_api::Tree;
 use dhow_api::field::quote;
 use dhow_api::meta;
 use dhow_api::status::ApiError;
-use dhow_net_types::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
+use dhow_net_types::{
+    EXTRA_POD_RANGES, INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node,
+};
 use dhow_state::{Expect, Key, Op};
 use dhow_types::Rng;
 
@@ -75,6 +77,9 @@ fn overreach(old: Option<&Tree>, new: &Tree) -> Option<String> {
             }
         }
     }
+    if old.and_then(|old| meta::annotation(old, EXTRA_POD_RANGES)) != meta::annotation(new, EXTRA_POD_RANGES) {
+        return Some(format!("to modify the annotation {EXTRA_POD_RANGES}"));
+    }
     let label = |tree: Option<&Tree>, key: &str| tree.and_then(|tree| meta::label(tree, key)).map(str::to_owned);
     let labels = |tree| meta::texts(tree, "metadata.labels").map(|(key, _)| key);
     let mut forbidden: Vec<&str> = labels(new).chain(old.into_iter().flat_map(labels)).collect();
@@ -140,5 +145,8 @@ mod tests {
         }
         assert_eq!(overreach(None, &node(json!({"kubernetes.io/arch": "amd64"}), json!([{"key": "b"}]))), None);
         assert!(overreach(None, &node(json!({"x.k8s.io/y": ""}), json!([]))).is_some());
+        let extended = json!({"metadata": {"annotations": {EXTRA_POD_RANGES: "10.65.0.0/20"}}});
+        assert!(overreach(None, &extended).is_some() && overreach(Some(&extended), &json!({})).is_some());
+        assert_eq!(overreach(Some(&extended), &extended), None);
     }
 }

@@ -5,8 +5,8 @@ use super::claims::claim_key;
 use dhow_api::field::Fault;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_net_types::{Cidr, NODE_RANGE_PREFIX};
-use dhow_state::{Expect, Op};
+use dhow_net_types::{Cidr, EXTRA_POD_RANGES, NODE_PREFIXES, extra_ranges};
+use dhow_state::{Expect, Object, Op};
 use dhow_types::Rng;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -14,9 +14,18 @@ use std::collections::BTreeSet;
 /// How long the record of an assignment is kept: much longer than a write takes from its plan to its commit.
 const FENCE_MS: u64 = 3_600_000;
 
-/// The valid Pod ranges in a Node's spec.
-pub(super) fn of_node(spec: &Tree) -> BTreeSet<Cidr> {
-    texts(spec).filter_map(|text| text.parse().ok()).collect()
+/// The valid Pod ranges of a stored Node, including the extra ones.
+pub(super) fn of_node(node: &Object) -> BTreeSet<Cidr> {
+    let (spec, metadata) = (node.part("spec"), node.metadata());
+    parsed(texts(&spec).chain(extra(&metadata)))
+}
+
+fn parsed<'a>(texts: impl Iterator<Item = &'a str>) -> BTreeSet<Cidr> {
+    texts.filter_map(|text| text.parse().ok()).collect()
+}
+
+fn extra(node: &Tree) -> impl Iterator<Item = &str> {
+    extra_ranges(meta::annotation(node, EXTRA_POD_RANGES))
 }
 
 fn texts(spec: &Tree) -> impl Iterator<Item = &str> {
@@ -25,23 +34,29 @@ fn texts(spec: &Tree) -> impl Iterator<Item = &str> {
 }
 
 /// Checks the ranges that a write adds. An agent may ask for the range that it had before its Node was deleted, so it
-/// may set any free range of the allocator's size.
+/// may set any free range of a size that the allocator uses.
 pub(super) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
     let Attributes { ctx, kind, old, .. } = *attributes;
-    let had: BTreeSet<&str> = old.into_iter().flat_map(|old| texts(&old["spec"])).collect();
-    let added: BTreeSet<&str> = texts(&node["spec"]).filter(|text| !had.contains(text)).collect();
-    let (cluster, all) = (ctx.services.pod_ranges(), of_node(&node["spec"]));
+    let had: BTreeSet<&str> = old.into_iter().flat_map(|old| texts(&old["spec"]).chain(extra(old))).collect();
+    let added: BTreeSet<&str> = texts(&node["spec"]).chain(extra(node)).filter(|text| !had.contains(text)).collect();
+    let (cluster, all) = (ctx.services.pod_ranges(), parsed(texts(&node["spec"])));
     let mut ops = Vec::new();
     for text in added {
-        let refuse = |why: &str| {
-            ApiError::invalid(&kind.qualified(), meta::name(node), &[Fault::invalid("spec.podCIDRs", text, why)])
-        };
+        let is_extra = texts(&node["spec"]).all(|own| own != text);
+        let path = if is_extra { "metadata.annotations[dhow.dev/extra-pod-cidrs]" } else { "spec.podCIDRs" };
+        let refuse =
+            |why: &str| ApiError::invalid(&kind.qualified(), meta::name(node), &[Fault::invalid(path, text, why)]);
         let range: Cidr = text.parse().map_err(|_| refuse("must be a range such as 10.64.0.0/18"))?;
         if !cluster.iter().any(|whole| whole.covers(range)) {
             let wholes: Vec<String> = cluster.iter().map(Cidr::to_string).collect();
             return Err(refuse(&format!("must lie within the cluster's Pod ranges ({})", wholes.join(", "))));
         }
-        if all.iter().any(|other| *other != range && other.first().is_ipv4() == range.first().is_ipv4()) {
+        if is_extra
+            && parsed(texts(&node["spec"]).chain(extra(node))).iter().any(|own| *own != range && own.overlaps(range))
+        {
+            return Err(refuse("overlaps another range of this node"));
+        }
+        if !is_extra && all.iter().any(|other| *other != range && other.first().is_ipv4() == range.first().is_ipv4()) {
             return Err(refuse("a node can have only one range of each IP family"));
         }
         if ctx.user.is_some_and(|user| user.node().is_some()) && !could_allocate(&cluster, &all) {
@@ -51,7 +66,7 @@ pub(super) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -
         let key = claim_key(&format!("pod-range-{range}"));
         let expect = ctx.view.get(&key).map_or(Expect::Absent, |fence| Expect::At(fence.revision));
         let mut others = ctx.view.list("nodes").into_iter().filter(|other| *other.key.name != *meta::name(node));
-        if let Some(other) = others.find(|other| of_node(&other.part("spec")).iter().any(|own| own.overlaps(range))) {
+        if let Some(other) = others.find(|other| of_node(other).iter().any(|own| own.overlaps(range))) {
             let name = &other.key.name;
             return Err(refuse(&format!("overlaps the range of node {name}; restart the agent to get a free one")));
         }
@@ -67,7 +82,7 @@ pub(super) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -
 fn could_allocate(cluster: &[Cidr], ranges: &BTreeSet<Cidr>) -> bool {
     let mut ranges = ranges.iter().copied();
     let Some(first) = ranges.next() else { return false };
-    first.prefix() == NODE_RANGE_PREFIX
+    NODE_PREFIXES.contains(&first.prefix())
         && first.first().is_ipv4()
         && ranges.all(|range| cluster.iter().any(|whole| whole.part_ending_in(first) == Some(range)))
 }

@@ -25,7 +25,7 @@ pub(super) fn check(ctx: &Context<'_>, kind: &Kind, pod: &Object, new: &Tree, ol
             faults.push(Fault::invalid("status.podIPs", listed, "may have only one address of each IP family"));
         }
         if let Some(node) = ctx.user.and_then(User::node) {
-            let ranges = ctx.view.get(&Key::new("nodes", "", node)).map(|node| pod_ranges::of_node(&node.part("spec")));
+            let ranges = ctx.view.get(&Key::new("nodes", "", node)).map(|node| pod_ranges::of_node(&node));
             let ranges = ranges.unwrap_or_default();
             for (path, ip) in pod_ips.into_iter().filter(|(_, ip)| !ranges.iter().any(|range| range.contains(*ip))) {
                 faults.push(Fault::invalid(

@@ -16,8 +16,8 @@ pub struct ServiceRanges {
     first: Cidr,
     /// For a cluster that begins with this start. From then on the ServiceCIDR `kubernetes` says whether there is one.
     second: Option<Cidr>,
-    /// The ranges of Pod addresses, one for each family.
-    pods: [Option<Cidr>; 2],
+    /// The ranges of Pod addresses.
+    pods: [Option<Cidr>; dhow_net_types::POD_RANGES_MAX],
     /// The first node port.
     pub node_port_min: u16,
     /// The last node port.
@@ -35,7 +35,13 @@ impl ServiceRanges {
             Some(text) => Some(second_range(text.trim())?),
             None => None,
         };
-        is_good.then_some(ServiceRanges { first, second, pods: [None; 2], node_port_min: 30000, node_port_max: 32767 })
+        is_good.then_some(ServiceRanges {
+            first,
+            second,
+            pods: Default::default(),
+            node_port_min: 30000,
+            node_port_max: 32767,
+        })
     }
 
     /// The address of the `kubernetes` service: the first of the range.
@@ -48,10 +54,10 @@ impl ServiceRanges {
         AddressRange(self.first).at(10)
     }
 
-    /// Adds the cluster's Pod ranges, separated by a comma. No Service may have an address in them.
+    /// Adds the cluster's Pod ranges, separated by commas. No Service may have an address in them.
     pub fn with_pod_ranges(self, text: &str) -> ServiceRanges {
         let mut ranges = text.split(',').filter_map(|range| range.trim().parse().ok());
-        ServiceRanges { pods: [ranges.next(), ranges.next()], ..self }
+        ServiceRanges { pods: std::array::from_fn(|_| ranges.next()), ..self }
     }
 
     /// All ranges of Services and Pods.

@@ -129,7 +129,8 @@ impl PodRun {
 
     /// Whether nothing that is to end before this container still runs.
     fn has_turn(&self, at: usize) -> bool {
-        let ordered = self.containers[at].part == ContainerRole::Sidecar && self.ending().is_some();
+        let ordered = self.containers[at].part == ContainerRole::Sidecar
+            && (self.ending().is_some() || self.shutdown_grace_ms.is_some());
         !ordered || !self.containers[at + 1..].iter().any(|later| later.busy())
     }
 

@@ -38,7 +38,7 @@ const RETRY_MS: u64 = 10_000;
 pub(crate) struct PendingResize {
     pod: Arc<Pod>,
     /// When it is looked (again) whether there is room; `None` while it is the pod's turn.
-    until: Option<Time>,
+    pub(super) until: Option<Time>,
     /// Why there was none.
     why: Option<ConditionReason>,
 }
@@ -49,7 +49,7 @@ pub(crate) struct UnappliedResize {
     /// What it runs with.
     pub(crate) resources: Option<ResourceRequirements>,
     /// When it is (again) given what its pod has.
-    until: Option<Time>,
+    pub(super) until: Option<Time>,
     /// Why it could not take that.
     fault: Option<String>,
 }

@@ -345,7 +345,7 @@ fn the_restart_policy_decides_about_the_end() {
         assert_eq!(text(&sim.status()["phase"]), phase, "{policy} {code}");
         let wishes = sim.wishes();
         assert_eq!(wishes.iter().filter(|w| w.starts_with("start")).count(), starts, "{policy} {code}");
-        assert_eq!(wishes.contains(&"tear down Files".to_owned()), starts == 1);
+        assert_eq!(wishes.contains(&"tear down Logs".to_owned()), starts == 1);
         if starts == 1 {
             let reason = if code == 0 { "PodCompleted" } else { "PodFailed" };
             assert_eq!(sim.condition("Ready"), format!("False {reason}"));
@@ -442,7 +442,7 @@ fn a_failed_init_container_of_a_never_pod_fails_it() {
     sim.exit("a", 0, 1);
     sim.pass(60_000);
     assert_eq!(text(&sim.status()["phase"]), "Failed");
-    assert_eq!(sim.wishes(), ["start a 0", "tear down Files"]);
+    assert_eq!(sim.wishes(), ["start a 0", "tear down Logs"]);
 }
 
 #[test]
@@ -458,7 +458,7 @@ fn a_sidecar_runs_beside_and_ends_with_the_pod() {
     // What it took is still in use, but it gets no more traffic.
     assert_eq!((text(&sim.status()["phase"]), sim.condition("Ready").as_str()), ("Running", "False PodCompleted"));
     sim.exit("s", 1, 143);
-    assert_eq!(sim.wishes(), ["tear down Files"]);
+    assert_eq!(sim.wishes(), ["tear down Logs"]);
     assert_eq!(text(&sim.status()["phase"]), "Succeeded");
 }
 
@@ -666,7 +666,7 @@ fn the_deadline_of_a_pod_fails_it() {
     sim.exit("c", 0, 143);
     assert_eq!(told(&sim), "Failed DeadlineExceeded");
     sim.pass(60_000);
-    assert_eq!(sim.wishes(), ["tear down Files"]);
+    assert_eq!(sim.wishes(), ["tear down Logs"]);
     // Its program was not there yet.
     let mut sim = Sim::new(pod(json!({"activeDeadlineSeconds": 10})));
     sim.stuck = "start";
@@ -716,7 +716,7 @@ fn an_evicted_pod_fails_with_the_reason_and_ends_quickly() {
         let target = conditions.iter().find(|c| c["type"] == "DisruptionTarget");
         assert_eq!(target.map(|c| text(&c["reason"])), disrupted.then_some("TerminationByKubelet"));
         sim.pass(60_000);
-        assert_eq!(sim.wishes(), ["tear down Files"]);
+        assert_eq!(sim.wishes(), ["tear down Logs"]);
     }
 }
 

@@ -99,6 +99,9 @@ pub(super) fn claimed(
             handle: source.volume_handle.clone(),
             volume: metadata.name.clone().unwrap_or_default(),
             was_created: metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
+            size_limit: capacity(spec).filter(|_| {
+                source.volume_attributes.iter().flatten().any(|(key, value)| key == "enforceSize" && value != "false")
+            }),
         })
     } else if let Some(source) = &spec.local {
         Some(VolumeContent::HostPath { path: source.path.clone(), kind: "Directory".to_owned() })
@@ -125,8 +128,11 @@ fn lies_on(spec: &PersistentVolumeSpec, node: &str) -> bool {
 pub fn size(volume: &PersistentVolume, node: &str) -> Option<(String, u64)> {
     let spec = Some(&volume.spec).filter(|spec| lies_on(spec, node))?;
     let source = spec.csi.as_ref().filter(|source| source.driver == LOCAL_DRIVER)?;
-    let size = Quantity::parse(&spec.capacity.as_ref()?.get("storage")?.0).ok()?;
-    Some((source.volume_handle.clone(), u64::try_from(size.value()).ok()?))
+    Some((source.volume_handle.clone(), capacity(spec)?))
+}
+
+fn capacity(spec: &PersistentVolumeSpec) -> Option<u64> {
+    u64::try_from(Quantity::parse(&spec.capacity.as_ref()?.get("storage")?.0).ok()?.value()).ok()
 }
 
 /// Returns the handle of a deleted volume that this node must release, and whether to remove its content. A volume is

@@ -34,12 +34,25 @@ impl TokenRequest {
         }
     }
 
+    /// When a token that is valid until `ends` was issued, by the issuer's clock.
+    fn issued_at(&self, ends: Time) -> Time {
+        ends - self.life_ms()
+    }
+
+    fn life_ms(&self) -> u64 {
+        u64::try_from(self.seconds).unwrap_or(0) * 1000
+    }
+
     /// When a token for this wish is to be exchanged that is good until `ends`: after four fifths of its life, or a day,
     /// whichever comes first, as a kubelet does; and a little earlier, by chance.
     pub fn refresh_at(&self, ends: Time, chance: u64) -> Time {
-        let life_ms = u64::try_from(self.seconds).unwrap_or(0) * 1000;
-        let age_ms = (life_ms / 5 * 4).min(AGE_MAX_MS);
-        ends - life_ms + (age_ms - chance % (age_ms / JITTER_PARTS + 1))
+        let age_ms = (self.life_ms() / 5 * 4).min(AGE_MAX_MS);
+        self.issued_at(ends) + (age_ms - chance % (age_ms / JITTER_PARTS + 1))
+    }
+
+    /// Whether a token was issued in the future, so that it stops working when the issuer's clock is corrected.
+    pub fn is_from_the_future(&self, ends: Time, now: Time) -> bool {
+        self.issued_at(ends).ms_since(now) > dhow_types::clocks::SKEW_MAX_MS
     }
 }
 

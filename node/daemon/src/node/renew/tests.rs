@@ -1,7 +1,6 @@
-//! Tests of certificate renewal and its schedule.
+//! Tests of certificate renewal.
 
 use super::*;
-use std::sync::Arc;
 
 use dhow_pki::{Ca, San, Subject, Usage};
 use http_body_util::{BodyExt, Full};
@@ -11,75 +10,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
-
-const DAY_MS: u64 = 86_400_000;
-
-/// A certificate of 90 days that begins at day 100.
-fn facts() -> CertificateInfo {
-    let begin = Time::from_ms(0) + 100 * DAY_MS;
-    CertificateInfo {
-        subject: Subject { common_name: "system:node:n".to_owned(), organizations: Vec::new() },
-        usage: None,
-        not_before: begin,
-        not_after: begin + 90 * DAY_MS,
-    }
-}
-
-fn day(day: u64) -> Time {
-    Time::from_ms(0) + day * DAY_MS
-}
-
-#[test]
-fn a_certificate_is_renewed_after_two_thirds_of_its_life_and_long_after_its_end() {
-    let plan = Plan::default();
-    for (now, refused, expected) in [
-        (day(100), false, LOOK_EVERY_MS),
-        (day(160) - 5, false, 5),
-        (day(160), false, 0),
-        (day(400), false, 0),
-        (day(10), false, LOOK_EVERY_MS), // our clock is behind
-        (day(110), true, 0),             // or it is, and nobody believes us any more
-    ] {
-        assert_eq!(plan.wait_ms(now, &facts(), refused), expected, "{now} {refused}");
-    }
-}
-
-#[test]
-fn a_new_refusal_ends_the_rest_after_a_renewal_but_not_the_delay_after_failures() {
-    let (mut plan, now) = (Plan::default(), day(100));
-    plan.renewed(now, &facts());
-    plan.newly_refused(now);
-    assert_eq!(plan.wait_ms(now, &facts(), true), 5_000);
-    (0..3).for_each(|_| plan.failed(now));
-    plan.newly_refused(now);
-    assert_eq!(plan.wait_ms(now, &facts(), true), 20_000);
-}
-
-#[test]
-fn attempts_grow_apart_and_a_wrong_clock_does_not_make_a_loop() {
-    let (mut plan, mut now) = (Plan::default(), day(160));
-    let mut waits = Vec::new();
-    for _ in 0..12 {
-        plan.failed(now);
-        let wait = plan.wait_ms(now, &facts(), false);
-        waits.push(wait / 1000);
-        now = now + wait;
-        assert_eq!(plan.wait_ms(now, &facts(), false), 0);
-    }
-    assert_eq!(waits, [5, 10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600, 3600]);
-    plan.renewed(now, &facts());
-    let mut looks = 0;
-    while plan.wait_ms(now, &facts(), true) > 0 {
-        now = now + plan.wait_ms(now, &facts(), true);
-        looks += 1;
-        assert!(looks <= 6, "the renewal is overdue");
-    }
-    assert_eq!(looks, 6, "six hours");
-    // One of a test's, which is made for six seconds and valid from an hour before.
-    plan.renewed(now, &CertificateInfo { not_before: now - HOUR_MS, not_after: now + 6_000, ..facts() });
-    assert_eq!(plan.wait_ms(now, &facts(), true), 2_000);
-    assert_eq!(plan.failures, 0);
-}
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -167,7 +97,7 @@ async fn a_certificate_that_is_over_is_renewed_and_shown_everywhere_at_once() {
         refused,
     };
     let tasks = dhow_tasks::Tasks::new("test");
-    tasks.spawn("renewal", renewal.run(tasks.stop_token()));
+    tasks.spawn("renewal", renewal.run(Arc::default(), tasks.stop_token()));
     let kept = dir.path().join("node.crt");
     let deadline = dhow_testing::Deadline::new("the renewed certificate");
     let fresh = loop {

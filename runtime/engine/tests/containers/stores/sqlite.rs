@@ -132,7 +132,7 @@ async fn grants_read_only_mounts_and_quotas_hold() {
     }
     check(read_only, &[("INSERT INTO t VALUES (1)", "readonly"), ("SELECT count(*) FROM t", "[0]")]).await;
     let small =
-        |all: &[&str]| ContainerSpec { in_memory: vec![(root.join("data"), 256 << 10)], ..statements(root, all) };
+        |all: &[&str]| ContainerSpec { size_limits: vec![(root.join("data"), 256 << 10)], ..statements(root, all) };
     check(small, &[(&fill(20), "[]"), (&fill(400), "DatabaseFull"), ("SELECT count(*) FROM t", "[20]")]).await;
 }
 

@@ -1,7 +1,9 @@
-//! Pod address ranges: allocates a part of the cluster's range to each node.
+//! Pod address ranges: allocates parts of the cluster's ranges to nodes.
 //!
-//! With a second, IPv6 range, a node gets the part whose addresses end in its IPv4 addresses, so one allocation gives a
-//! Pod an address of each family. Existing nodes keep their ranges.
+//! By default, a node gets a range for all the Pods that it can run while less than a quarter of the addresses are
+//! taken, and a `/24` after that. A node whose Pods fill its ranges gets an extra one, in an annotation, because
+//! `spec.podCIDRs` cannot change. With an IPv6 range, a node also gets the parts whose addresses end in its IPv4
+//! addresses.
 //!
 //! All nodes share one key, so that a range is never allocated twice while a write is in flight.
 
@@ -9,59 +11,156 @@ use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
-use crate::views::{Node, resource};
+use crate::views::{Node, Pod, resource};
 use dhow_api::{Tree, meta};
-use dhow_net_types::Cidr;
+use dhow_net_types::{Cidr, EXTRA_POD_RANGES, NODE_PREFIXES, PodRanges, extra_ranges};
 use dhow_state::Key;
-use ipnet::Ipv4Net;
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::SocketAddr;
 
 /// Between two complaints that no range is left.
 const COMPLAIN_MS: u64 = 60_000;
 
+/// The prefix length of a range with more addresses than a node can run Pods.
+const LARGE: u8 = *NODE_PREFIXES.start();
+
+/// The prefix length of a node's range in a large cluster, as in Kubernetes.
+const SMALL: u8 = 24;
+
+/// A node with this many addresses gets no more: they are enough for 10,000 Pods and their replacements.
+const ADDRESSES_MAX: u64 = 13_000;
+
 pub(crate) const CONTROLLER: Controller = Controller { name: "cidrAllocator", wakes, reconcile };
 
-fn wakes(_: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
-    let lacks = seen.new.as_ref().and_then(|side| side.get::<Node>()).is_some_and(|node| node.pod_cidr.is_none());
+fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
+    let changed = seen.new.as_ref().and_then(|side| side.get::<Node>());
     let came_or_went = seen.is(resource::NODES) && (seen.old.is_none() || seen.new.is_none());
-    if lacks || came_or_went {
+    let (old, new) = seen.views::<Pod>();
+    let bound_to = new.filter(|_| old.is_none_or(|old| old.node.is_none())).and_then(|pod| pod.node.as_ref());
+    let node = changed.or_else(|| cache.named::<Node>(bound_to?.as_str()));
+    if came_or_went || node.is_some_and(|node| node.pod_cidr.is_none() || is_crowded(cache, node)) {
         wake(Key::new(resource::NODES, "", ""));
     }
 }
 
+fn ipv4(ranges: &BTreeSet<Cidr>) -> impl Iterator<Item = &Cidr> {
+    ranges.iter().filter(|range| range.first().is_ipv4())
+}
+
+/// Whether a node's Pods use more than three quarters of its addresses, and it can get more.
+fn is_crowded(cache: &Cache, node: &Node) -> bool {
+    let (name, addresses) = (&*node.object.key.name, ipv4(&node.pod_ranges).map(Cidr::size).sum::<u64>());
+    let exceeds = |pods: usize| pods as u64 * 4 > addresses * 3;
+    !node.has_one_range
+        && (1..ADDRESSES_MAX).contains(&addresses)
+        && exceeds(cache.pod_count_on(name))
+        && exceeds(cache.pods_on(name).filter(|pod| !pod.phase.is_terminal()).count())
+}
+
 fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     let mut plan = Plan::default();
-    let (cluster, second) = both(&ctx.config.cluster_cidr);
-    let taken = taken_ranges(ctx.cache, &mut plan);
-    let is_free = |text: &str| {
-        let Ok(range) = text.parse::<Cidr>() else { return false };
-        !taken.contains(&range) && taken.iter().all(|other| !other.overlaps(range))
-    };
-    let mut free = ranges(cluster, ctx.config.node_mask).filter(|range| {
-        is_free(range) && second.and_then(|second| second_range(second, range)).is_none_or(|range| is_free(&range))
-    });
-    for node in ctx.cache.all::<Node>("").filter(|node| node.pod_cidr.is_none() && !node.object.index.deleting) {
-        let Some(range) = free.next() else {
-            let message = format!("Node {} status is now: CIDRNotAvailable", node.object.key.name);
-            plan.notes.push(Note::normal(&node.object, "CIDRNotAvailable", message));
-            plan.again_in(COMPLAIN_MS);
-            break;
+    let Ok(cluster) = ctx.config.cluster_cidr.parse() else { return plan };
+    let mut pool = Pool::new(cluster, taken_ranges(ctx.cache, &mut plan));
+    for node in ctx.cache.all::<Node>("").filter(|node| !node.object.index.deleting) {
+        let allocated = match node.pod_cidr {
+            None => with_first_range(node, &mut pool, ctx.config.node_mask, &mut plan),
+            Some(_) if is_crowded(ctx.cache, node) => with_extra_range(node, &mut pool),
+            Some(_) => continue,
         };
-        let mut tree = node.object.tree();
-        if let Some(address) = address_among_pods(&tree, cluster) {
+        if let Some(tree) = allocated {
+            plan.write(Write::Update { tree });
+        } else {
             let message = format!(
-                "the node's address {address} is inside the Pod range {cluster}, so Pods cannot reach it: \
-                 start its agent with another --node-ip"
+                "no Pod addresses are left in {} for node {}: delete unused Nodes, or add a range to --cluster-cidr \
+                 on every control node",
+                pool.cluster, node.object.key.name
             );
-            plan.notes.push(Note::warning(&node.object, "AddressInPodRange", message));
+            plan.notes.push(Note::warning(&node.object, "CIDRNotAvailable", message));
+            plan.again_in(COMPLAIN_MS);
         }
-        meta::set(&mut tree, "spec.podCIDR", range.as_str());
-        let second = second.and_then(|second| second_range(second, &range));
-        meta::set(&mut tree, "spec.podCIDRs", [range].into_iter().chain(second).collect::<Vec<_>>());
-        plan.write(Write::Update { tree });
     }
     plan
+}
+
+fn with_first_range(node: &Node, pool: &mut Pool, mask: Option<u8>, plan: &mut Plan) -> Option<Tree> {
+    let ranges = match mask {
+        Some(mask) => pool.take(mask),
+        None if node.has_one_range || pool.is_mostly_free() => pool.take(LARGE).or_else(|| pool.take(SMALL)),
+        None => pool.take(SMALL),
+    }?;
+    let mut tree = node.object.tree();
+    let address = meta::annotation(&tree, "dhow.dev/quic-address").and_then(|text| text.parse::<SocketAddr>().ok());
+    if let Some(ip) = address.map(|address| address.ip())
+        && let Some(range) = pool.cluster.ipv4.iter().find(|range| range.contains(ip))
+    {
+        let message = format!(
+            "the node's address {ip} is inside the Pod range {range}, so Pods cannot reach it: start its agent with \
+             another --node-ip"
+        );
+        plan.notes.push(Note::warning(&node.object, "AddressInPodRange", message));
+    }
+    meta::set(&mut tree, "spec.podCIDR", ranges[0].as_str());
+    meta::set(&mut tree, "spec.podCIDRs", ranges);
+    Some(tree)
+}
+
+/// Adds a range of four times the size of the node's largest, or the largest smaller one that is free.
+fn with_extra_range(node: &Node, pool: &mut Pool) -> Option<Tree> {
+    let largest = ipv4(&node.pod_ranges).map(Cidr::prefix).min()?;
+    let wanted = largest.saturating_sub(2).max(LARGE + 1);
+    let added = (wanted..=wanted.max(SMALL)).find_map(|prefix| pool.take(prefix))?;
+    let mut tree = node.object.tree();
+    let all: Vec<&str> =
+        extra_ranges(meta::annotation(&tree, EXTRA_POD_RANGES)).chain(added.iter().map(String::as_str)).collect();
+    let all = all.join(",");
+    meta::set_annotation(&mut tree, EXTRA_POD_RANGES, &all);
+    Some(tree)
+}
+
+/// The cluster's ranges, and the parts of them that are taken.
+struct Pool {
+    cluster: PodRanges,
+    /// None of them overlap.
+    taken: BTreeSet<Cidr>,
+    /// The prefix lengths of which no range is free.
+    exhausted: BTreeSet<u8>,
+}
+
+impl Pool {
+    fn new(cluster: PodRanges, ranges: BTreeSet<Cidr>) -> Pool {
+        let mut taken: BTreeSet<Cidr> = BTreeSet::new();
+        for range in ranges {
+            // A range sorts before those that it covers.
+            if !taken.last().is_some_and(|last| last.covers(range)) {
+                taken.insert(range);
+            }
+        }
+        Pool { cluster, taken, exhausted: BTreeSet::new() }
+    }
+
+    fn is_mostly_free(&self) -> bool {
+        ipv4(&self.taken).map(Cidr::size).sum::<u64>() * 4 < self.cluster.ipv4.iter().map(Cidr::size).sum()
+    }
+
+    fn is_free(&self, range: Cidr) -> bool {
+        let neighbors = self.taken.range(..range).next_back().into_iter().chain(self.taken.range(range..).next());
+        neighbors.into_iter().all(|other| !other.overlaps(range))
+    }
+
+    /// Takes the first free IPv4 range of a size, with its IPv6 range if the cluster has one.
+    fn take(&mut self, prefix: u8) -> Option<Vec<String>> {
+        if self.exhausted.contains(&prefix) {
+            return None;
+        }
+        let both = |range: Cidr| [Some(range), self.cluster.ipv6.and_then(|ipv6| ipv6.part_ending_in(range))];
+        let mut candidates = self.cluster.ipv4.iter().flat_map(|whole| whole.parts(prefix)).map(both);
+        let Some(found) = candidates.find(|ranges| ranges.iter().flatten().all(|range| self.is_free(*range))) else {
+            self.exhausted.insert(prefix);
+            return None;
+        };
+        self.taken.extend(found.iter().flatten());
+        Some(found.iter().flatten().map(Cidr::to_string).collect())
+    }
 }
 
 /// The ranges that Nodes have. Earlier releases admitted overlapping ones; their Nodes get a warning.
@@ -83,78 +182,27 @@ fn taken_ranges(cache: &Cache, plan: &mut Plan) -> BTreeSet<Cidr> {
     taken.into_iter().map(|(range, _)| range).collect()
 }
 
-/// The range of IPv4, and behind a comma that of IPv6.
-fn both(ranges: &str) -> (&str, Option<&str>) {
-    ranges.split_once(',').map_or((ranges.trim(), None), |(first, second)| (first.trim(), Some(second.trim())))
-}
-
-/// Whether a text is a range for pods, or one of each family.
-pub fn is_cluster_cidr(text: &str) -> bool {
-    let (first, second) = both(text);
-    first.parse::<Ipv4Net>().is_ok() && second.is_none_or(|second| second_range(second, first).is_some())
-}
-
-/// The part of a range of IPv6 that belongs to a range of IPv4.
-fn second_range(cluster: &str, range: &str) -> Option<String> {
-    Some(cluster.parse::<Cidr>().ok()?.part_ending_in(range.parse().ok()?)?.to_string())
-}
-
-/// The address that a new node has given, if Pods may have the same one.
-fn address_among_pods(node: &Tree, cluster: &str) -> Option<Ipv4Addr> {
-    let address: SocketAddrV4 = meta::annotation(node, "dhow.dev/quic-address")?.parse().ok()?;
-    cluster.parse::<Ipv4Net>().ok()?.contains(address.ip()).then_some(*address.ip())
-}
-
-/// The parts of `mask` bits that a range is cut into; none if the range or the mask makes no sense.
-fn ranges(cluster: &str, mask: u8) -> impl Iterator<Item = String> {
-    let cluster = cluster.parse::<Ipv4Net>().ok().filter(|_| mask <= 30);
-    let parts = cluster.and_then(|cluster| cluster.trunc().subnets(mask).ok());
-    parts.into_iter().flatten().map(|part| part.to_string())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
-    #[test]
-    fn a_range_is_cut_into_equal_parts() {
-        let parts: Vec<String> = ranges("10.64.0.0/10", 18).collect();
-        assert_eq!(parts.len(), 256);
-        assert_eq!((parts[0].as_str(), parts[255].as_str()), ("10.64.0.0/18", "10.127.192.0/18"));
-        for (cluster, mask, count) in
-            [("10.0.0.0/24", 24, 1), ("10.0.0.0/24", 16, 0), ("nonsense", 24, 0), ("0.0.0.0/0", 1, 2)]
-        {
-            assert_eq!(ranges(cluster, mask).count(), count, "{cluster} in parts of {mask}");
-        }
+    fn pool(cluster: &str, taken: &[&str]) -> Pool {
+        Pool::new(cluster.parse().unwrap(), taken.iter().map(|range| range.parse().unwrap()).collect())
     }
 
     #[test]
-    fn a_range_of_ipv6_ends_in_the_one_of_ipv4() {
-        for (cluster, range, expected) in [
-            ("fd00:1::/96", "10.64.64.0/18", Some("fd00:1::a40:4000/114")),
-            ("fd00:1::/48", "10.64.0.0/18", Some("fd00:1::a40:0/114")),
-            ("fd00:1::/112", "10.64.0.0/18", None),
-            ("10.0.0.0/8", "10.64.0.0/18", None),
+    fn the_first_free_range_is_taken() {
+        for (cluster, taken, prefix, want) in [
+            ("10.64.0.0/10,fd00:1::/96", &["10.64.0.0/18"][..], 18, "10.64.64.0/18,fd00:1::a40:4000/114"),
+            ("10.64.0.0/10", &["10.64.0.0/18", "10.64.64.0/24"], 24, "10.64.65.0/24"),
+            ("10.64.0.0/10", &["10.64.3.0/24"], 18, "10.64.64.0/18"),
+            ("10.64.0.0/10", &["10.64.0.0/16", "10.64.1.0/24"], 24, "10.65.0.0/24"),
+            ("10.64.0.0/10,fd00:1::/96", &["fd00:1::a40:0/114"], 24, "10.64.64.0/24,fd00:1::a40:4000/120"),
+            ("10.64.0.0/18,10.128.0.0/9", &["10.64.0.0/18"], 24, "10.128.0.0/24"),
+            ("10.0.0.0/24", &[], 18, ""),
+            ("10.0.0.0/24", &["10.0.0.0/28"], 24, ""),
         ] {
-            assert_eq!(second_range(cluster, range).as_deref(), expected, "{cluster}");
-        }
-        for (text, is_good) in [
-            ("10.64.0.0/10", true),
-            ("10.64.0.0/10, fd00::/64", true),
-            ("fd00::/64", false),
-            ("10.64.0.0/10,10.0.0.0/10", false),
-            ("10.64.0.0/10,fd00::/112", false),
-        ] {
-            assert_eq!(is_cluster_cidr(text), is_good, "{text}");
-        }
-    }
-
-    #[test]
-    fn an_address_in_the_pods_range_is_noticed() {
-        for (address, found) in [("10.64.0.9:7000", true), ("10.128.0.9:7000", false), ("[fd00::1]:7000", false)] {
-            let node = json!({"metadata": {"annotations": {"dhow.dev/quic-address": address}}});
-            assert_eq!(address_among_pods(&node, "10.64.0.0/10").is_some(), found, "{address}");
+            assert_eq!(pool(cluster, taken).take(prefix).unwrap_or_default().join(","), want, "{cluster} {taken:?}");
         }
     }
 }

@@ -12,6 +12,7 @@ use dhow_api::cron::{Schedule, Zone};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
 use dhow_types::Time;
+use dhow_types::clocks::SKEW_MAX_MS;
 use serde_json::json;
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let own = |job: &&Arc<Job>| job.controller.as_deref() == Some(cron.uid());
     let jobs: Vec<&Arc<Job>> = ctx.cache.all::<Job>(&key.namespace).filter(own).collect();
     let mut tree = cron.object.tree();
-    let is_changed = update_status(cron, &jobs, &mut tree, &mut plan);
+    let is_changed = update_status(cron, (&jobs, ctx.now), &mut tree, &mut plan);
     if is_changed {
         plan.write(Write::UpdateStatus { tree });
     }
@@ -58,7 +59,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
 }
 
 /// Brings the list of active jobs and the times of the last runs up to date.
-fn update_status(cron: &CronJob, jobs: &[&Arc<Job>], tree: &mut Tree, plan: &mut Plan) -> bool {
+fn update_status(cron: &CronJob, (jobs, now): (&[&Arc<Job>], Time), tree: &mut Tree, plan: &mut Plan) -> bool {
     let listed = meta::list(tree, "status.active").to_vec();
     let mut active = Vec::new();
     for entry in &listed {
@@ -78,21 +79,30 @@ fn update_status(cron: &CronJob, jobs: &[&Arc<Job>], tree: &mut Tree, plan: &mut
             },
         }
     }
-    let (mut scheduled, mut succeeded) = (cron.last_schedule, meta::time(tree, "status.lastSuccessfulTime"));
+    let stored_success = meta::time(tree, "status.lastSuccessfulTime");
+    let (mut scheduled, mut succeeded) = (cron.last_schedule, stored_success);
+    // A time from a wrong clock would hold up the schedule until it has come.
+    let is_past = |at: &Time| at.ms_since(now) <= SKEW_MAX_MS;
+    if let Some(future) = Some(scheduled.unwrap_or(cron.created)).filter(|at| !is_past(at)) {
+        let words =
+            format!("the last run or the creation is in the future ({future}): a clock was wrong; resuming from now");
+        plan.notes.push(Note::warning(&cron.object, "ClockSkew", words));
+        scheduled = Some(Time::from_secs(now.as_ms() / 1000));
+    }
+    succeeded = succeeded.filter(is_past);
+    meta::remove(tree, "status.lastSuccessfulTime");
     for job in jobs {
-        succeeded = succeeded.max(job.completed);
+        succeeded = succeeded.max(job.completed.filter(is_past));
         // Jobs that a user has made from the template have no such time.
         let at = meta::annotation(&job.object.metadata(), SCHEDULED).and_then(|text| Time::parse(text).ok());
         let Some(at) = at else { continue };
-        scheduled = scheduled.max(Some(at));
+        scheduled = scheduled.max(Some(at).filter(is_past));
         if job.ended.is_none() && !listed.iter().any(|entry| meta::text(entry, "uid") == job.uid()) {
             active.push(json!({"kind": "Job", "namespace": &*job.object.key.namespace, "name": job.name(),
                 "uid": job.uid(), "apiVersion": "batch/v1", "resourceVersion": job.object.revision.to_string()}));
         }
     }
-    let is_changed = active != listed
-        || scheduled != cron.last_schedule
-        || succeeded != meta::time(tree, "status.lastSuccessfulTime");
+    let is_changed = active != listed || scheduled != cron.last_schedule || succeeded != stored_success;
     if active.is_empty() {
         meta::remove(tree, "status.active");
     } else {

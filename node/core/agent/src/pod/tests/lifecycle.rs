@@ -24,7 +24,7 @@ fn a_container_runs_when_its_post_start_hook_is_done_and_the_next_one_starts_aft
 
 #[test]
 fn a_failed_post_start_hook_ends_the_container_and_the_restart_policy_decides() {
-    for (policy, then) in [("Always", "start c 1"), ("Never", "tear down Files")] {
+    for (policy, then) in [("Always", "start c 1"), ("Never", "tear down Logs")] {
         let mut sim = Sim::new(hooked(json!({"postStart": exec(&["warm"]), "preStop": exec(&["cool"])})));
         sim.pod["spec"]["restartPolicy"] = json!(policy);
         sim.apply();

@@ -57,7 +57,7 @@ fn a_rule_restarts_all_containers_from_the_first_on() {
     assert_eq!(sim.wishes(), ["start i 2"]);
     sim.exit("i", 2, 42);
     sim.pass(1_000);
-    assert_eq!(sim.wishes(), ["tear down Files"]);
+    assert_eq!(sim.wishes(), ["tear down Logs"]);
     assert_eq!(text(&sim.status()["phase"]), "Failed");
 }
 

@@ -133,6 +133,10 @@ fn volume(claim: &Claim, class: &Class, node: &Node) -> Tree {
     let asked = claim.object.tree();
     let asked = |path: &str| meta::at(&asked, path).cloned().unwrap_or(Tree::Null);
     let size = Quantity::from_bytes(claim.wanted.bytes).to_canonical();
+    let mut source = json!({"driver": LOCAL_DRIVER, "volumeHandle": name});
+    if class.enforces_size {
+        source["volumeAttributes"] = json!({"enforceSize": "true"});
+    }
     json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
         "metadata": {
@@ -145,7 +149,7 @@ fn volume(claim: &Claim, class: &Class, node: &Node) -> Tree {
             "persistentVolumeReclaimPolicy": class.reclaim,
             "storageClassName": class.name(),
             "volumeMode": "Filesystem",
-            "csi": {"driver": LOCAL_DRIVER, "volumeHandle": name},
+            "csi": source,
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [
                 {"key": HOSTNAME, "operator": "In", "values": [&*node.object.key.name]}]}]}},
         },

@@ -1,0 +1,38 @@
+//! The metrics that every process of Dhow has.
+
+use crate::{Page, plain};
+
+/// The version that nodes and control nodes report: the Kubernetes API's, with Dhow's own as build metadata.
+pub const VERSION: &str = concat!("v1.36.0+dhow.", env!("CARGO_PKG_VERSION"));
+
+/// The resident memory of this process.
+pub fn resident_bytes() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse().ok());
+    kib.map_or(0, |kib: u64| kib.saturating_mul(1024))
+}
+
+/// Adds `process_*` and `kubernetes_build_info`.
+pub fn add_to(page: &mut Page) {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    let cpu_s = time.tv_sec as f64 + time.tv_nsec as f64 / 1e9;
+    page.counter("process_cpu_seconds", "Total user and system CPU time spent in seconds", plain(Some(cpu_s)));
+    page.gauge("process_resident_memory_bytes", "Resident memory size in bytes", plain(Some(resident_bytes() as f64)));
+    let open_files = std::fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as f64);
+    page.gauge("process_open_fds", "Number of open file descriptors", plain(open_files));
+    let version = [("git_version", VERSION), ("major", "1"), ("minor", "36")];
+    let labels = version.map(|(name, value)| (name, value.to_owned())).into();
+    page.gauge("kubernetes_build_info", "The version of this program; the value is always 1", vec![(labels, 1.0)]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn this_process_uses_something() {
+        let mut page = Page::default();
+        add_to(&mut page);
+        assert!(page.families.iter().all(|family| family.values[0].1 > 0.0), "{page:?}");
+    }
+}

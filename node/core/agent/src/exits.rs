@@ -1,0 +1,61 @@
+//! Records of how containers ended. The agent saves one at every exit, because it may stop before the API server has
+//! the status. Without it, the next agent would run a completed container again, or report it as lost.
+
+use dhow_runtime_contract::Exit;
+use dhow_types::Uid;
+use serde::{Deserialize, Serialize};
+
+use crate::ContainerRef;
+use crate::container::container_id;
+use crate::ephemeral::is_ephemeral;
+use crate::k8s::{ContainerState, ContainerStateTerminated, ContainerStatus, Pod, Timestamp};
+
+/// The end of one attempt of a container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SavedExit {
+    pub uid: Uid,
+    container: String,
+    attempt: u32,
+    terminated: ContainerStateTerminated,
+}
+
+impl SavedExit {
+    pub fn new(at: &ContainerRef, attempt: u32, exit: &Exit) -> Self {
+        let terminated = ContainerStateTerminated {
+            exit_code: exit.code,
+            container_id: Some(container_id(&at.uid, &at.container, attempt)),
+            reason: Some(exit.reason.as_str().to_owned()),
+            message: Some(exit.message.clone()),
+            started_at: Some(Timestamp(exit.started_at)),
+            finished_at: Some(Timestamp(exit.finished_at)),
+        };
+        Self { uid: at.uid.clone(), container: at.container.to_string(), attempt, terminated }
+    }
+
+    /// Puts this exit into a Pod's status, unless the status knows of it or of a later attempt.
+    pub fn apply_to(self, pod: &mut Pod) {
+        let Some(spec) = &pod.spec else { return };
+        let is_init = spec.init_containers.iter().flatten().any(|init| init.name == self.container);
+        let all = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+        let Some(own) = all.into_iter().find(|container| container.name == self.container) else { return };
+        let (image, is_ephemeral) = (own.image.clone().unwrap_or_default(), is_ephemeral(pod, &self.container));
+        let status = pod.status.get_or_insert_default();
+        let list = match (is_init, is_ephemeral) {
+            (true, _) => status.init_container_statuses.get_or_insert_default(),
+            (_, true) => status.ephemeral_container_statuses.get_or_insert_default(),
+            _ => status.container_statuses.get_or_insert_default(),
+        };
+        let at = list.iter().position(|stored| stored.name == self.container).unwrap_or_else(|| {
+            list.push(ContainerStatus { name: self.container.clone(), image, ..ContainerStatus::default() });
+            list.len() - 1
+        });
+        let (stored, attempt) = (&mut list[at], i32::try_from(self.attempt).unwrap_or(i32::MAX));
+        let mut ends = stored.state.iter().chain(&stored.last_state).filter_map(|state| state.terminated.as_ref());
+        if stored.restart_count > attempt || ends.any(|end| end.container_id == self.terminated.container_id) {
+            return;
+        }
+        stored.restart_count = attempt;
+        stored.container_id.clone_from(&self.terminated.container_id);
+        stored.state = Some(ContainerState { terminated: Some(self.terminated), ..ContainerState::default() });
+    }
+}

@@ -1,0 +1,38 @@
+//! Stops a Pod's containers because the agent is stopping. The Pod stays, and the next agent starts them again.
+
+use dhow_types::Time;
+
+use super::PodRun;
+use crate::container::{ContainerRole, ContainerStep, Terminated, WaitingReason};
+use crate::status::ConditionReason;
+
+const REASON: &str = "AgentStopped";
+
+impl PodRun {
+    /// Starts no more containers, and stops the running ones within `grace_ms`.
+    pub(crate) fn shut_down(&mut self, now: Time, grace_ms: u64) {
+        self.shutdown_grace_ms = Some(grace_ms);
+        if !self.archived {
+            self.report.touch(now);
+        }
+    }
+
+    /// Why the Pod is not ready while its containers are still stopping, so that Services drop it first.
+    pub(crate) fn shutdown_reason(&self) -> Option<ConditionReason> {
+        self.shutdown_grace_ms
+            .map(|_| ConditionReason { reason: REASON, message: "the node agent is stopping".to_owned() })
+    }
+
+    /// Whether a container that has just exited is left for the next agent. Init containers always run again.
+    pub(super) fn resumes_after_shutdown(&self, at: usize, exit_code: i32) -> bool {
+        let is_init = self.containers[at].part == ContainerRole::Init;
+        self.shutdown_grace_ms.is_some() && self.ending().is_none() && (is_init || self.restarts(at, exit_code))
+    }
+
+    pub(super) fn wait_for_next_agent(&mut self, at: usize, end: Terminated) {
+        let container = &mut self.containers[at];
+        container.last = Some(end);
+        container.step = ContainerStep::Idle { until: None };
+        container.waiting = WaitingReason { reason: REASON, message: String::new() };
+    }
+}

@@ -1,0 +1,54 @@
+//! Keeps the agent on a healthy control node of the current cluster, and spreads agents over the control nodes.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use dhow_client::Client;
+use dhow_files::Access;
+use dhow_tasks::Stop;
+use dhow_types::NodeName;
+
+use crate::node::control_nodes::ControlNodes;
+
+/// How often a node that is not on its preferred control node tries to move there.
+const REBALANCE_EVERY: Duration = Duration::from_secs(30);
+
+/// Checks the current server on request, and returns to the preferred one when it is ready.
+pub(crate) async fn run(client: Client, control: ControlNodes, node: NodeName, stop: Stop) {
+    let checks = async {
+        loop {
+            control.check_requested().await;
+            client.check_server().await;
+        }
+    };
+    let moves = async {
+        loop {
+            tokio::time::sleep(REBALANCE_EVERY).await;
+            if let Some(preferred) = control.preferred(&node).await {
+                client.move_to(&preferred).await;
+            }
+        }
+    };
+    stop.or(async { tokio::join!(checks, moves) }).await;
+}
+
+/// The generation that an earlier agent saved, or 0.
+pub(crate) fn saved_generation(file: &Path) -> u64 {
+    std::fs::read_to_string(file).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+}
+
+/// Saves every newer generation, so that the node refuses the replaced cluster after a restart too.
+pub(crate) async fn save_generation(client: Client, file: PathBuf, stop: Stop) {
+    let mut generations = client.generation();
+    loop {
+        let generation = *generations.borrow_and_update();
+        if generation > saved_generation(&file)
+            && let Err(err) = dhow_files::write(&file, format!("{generation}\n").as_bytes(), Access::Public)
+        {
+            tracing::warn!(path = %file.display(), %err, "saving the cluster's generation failed");
+        }
+        if !matches!(stop.or(generations.changed()).await, Some(Ok(()))) {
+            return;
+        }
+    }
+}
