@@ -19,12 +19,14 @@ pub(crate) enum Verb {
     Node(verbs::node::Args),
     /// List, add, remove or promote control nodes
     Member(verbs::member::Args),
-    /// Show the state of the control nodes
+    /// Show the state of the control nodes, and what is wrong with the cluster
     Status(verbs::status::Args),
     /// Back up the cluster's state to a file
     Backup(verbs::backup::Args),
     /// Restore a control node's data directory from a backup
     Restore(verbs::restore::Args),
+    /// Make a surviving control node a cluster of its own, after the quorum is lost
+    Recover(verbs::recover::Args),
     /// List the cluster's certificates, or rotate its CA or token signing key
     Certificate(verbs::certificate::Args),
     /// Rotate the key that encrypts the control nodes' data at rest
@@ -84,6 +86,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Member(args) => verbs::member::run(args, global).await,
         Verb::Status(args) => verbs::status::run(args, global).await,
         Verb::Backup(args) => verbs::backup::run(args, global).await,
+        Verb::Recover(args) => verbs::recover::run(args).await,
         Verb::Restore(args) => verbs::restore::run(args).await,
         Verb::Certificate(args) => verbs::certificate::run(args, global).await,
         Verb::Encryption(args) => verbs::encryption::run(args, global).await,

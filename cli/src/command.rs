@@ -19,7 +19,7 @@ Environment:
 
 /// Verbs for which a namespace means nothing. The option is taken there, for scripts that always give it, but not shown.
 #[cfg(feature = "control")]
-const WITHOUT_NAMESPACE: [&str; 20] = [
+const WITHOUT_NAMESPACE: [&str; 21] = [
     "up",
     "down",
     "server",
@@ -30,6 +30,7 @@ const WITHOUT_NAMESPACE: [&str; 20] = [
     "status",
     "backup",
     "restore",
+    "recover",
     "certificate",
     "encryption",
     "push",
@@ -44,7 +45,7 @@ const WITHOUT_NAMESPACE: [&str; 20] = [
 
 /// Verbs that read no kubeconfig.
 #[cfg(feature = "control")]
-const WITHOUT_KUBECONFIG: [&str; 4] = ["down", "agent", "restore", "completion"];
+const WITHOUT_KUBECONFIG: [&str; 5] = ["down", "agent", "restore", "recover", "completion"];
 
 /// Verbs of `kubectl` that people try here.
 const KUBECTL_VERBS: [&str; 24] = [

@@ -50,6 +50,10 @@ pub(crate) mod port_forward;
 #[cfg(feature = "control")]
 pub(crate) mod push;
 #[cfg(feature = "control")]
+pub(crate) mod ranges;
+#[cfg(feature = "control")]
+pub(crate) mod recover;
+#[cfg(feature = "control")]
 pub(crate) mod reference;
 #[cfg(feature = "control")]
 pub(crate) mod restore;

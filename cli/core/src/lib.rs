@@ -20,6 +20,7 @@ pub mod images;
 pub mod kubeconfig;
 pub mod members;
 pub mod ports;
+pub mod problems;
 pub mod run;
 pub mod secret;
 pub mod selector;

@@ -40,7 +40,11 @@ pub fn status_lines(answer: &Tree, now: Time) -> (Vec<String>, Vec<Vec<String>>)
 fn row(member: &Tree, last: String) -> Vec<String> {
     let unreachable = member["reachable"] == false;
     let lag = format!("lag {}", number(&member["lag"]));
-    let last = if unreachable { "unreachable".to_owned() } else { last };
+    let last = match (unreachable, list(&member["problems"]).is_empty()) {
+        (false, _) => last,
+        (true, true) => "unreachable".to_owned(),
+        (true, false) => "unhealthy".to_owned(),
+    };
     vec![text(&member["name"]), text(&member["address"]), text(&member["role"]), lag, last]
 }
 
@@ -78,11 +82,11 @@ pub fn certificate_rows(answer: &Tree, now: Time) -> Vec<Vec<String>> {
     rows
 }
 
-fn list(tree: &Tree) -> &[Tree] {
+pub(crate) fn list(tree: &Tree) -> &[Tree] {
     tree.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-fn text(tree: &Tree) -> String {
+pub(crate) fn text(tree: &Tree) -> String {
     tree.as_str().unwrap_or_default().to_owned()
 }
 

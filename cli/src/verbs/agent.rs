@@ -15,6 +15,9 @@ use std::time::Duration;
 /// How long a node may take to be ready before the user is told. It takes milliseconds.
 const READY_SOON: Duration = Duration::from_secs(10);
 
+/// How long containers may take to exit before the user is told.
+const STOPPED_SOON: Duration = Duration::from_secs(1);
+
 /// Which cluster to join, and as whom.
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -63,6 +66,9 @@ pub(crate) struct Args {
     /// Memory and disk thresholds that trigger Pod eviction, e.g. memory.available<100Mi,nodefs.available<5%
     #[arg(long, value_name = "THRESHOLDS", value_parser = Thresholds::parse)]
     eviction_hard: Option<Thresholds>,
+    /// The longest time that containers get to exit when the agent stops, whatever their Pods' grace periods
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    shutdown_grace_seconds: u32,
     /// YAML file that configures registry mirrors, CAs, credentials, signature keys and image garbage collection
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
@@ -110,7 +116,7 @@ pub(crate) fn ingress_ports(http: Option<u16>, https: Option<u16>) -> BTreeMap<u
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
-    let compile = args.compile();
+    let (compile, grace) = (args.compile(), Duration::from_secs(args.shutdown_grace_seconds.into()));
     let spans = args.spans.start()?;
     let name = args.name.map_or_else(host_name, Ok)?;
     let data_dir = args.data_dir.map_or_else(|| Ok::<_, anyhow::Error>(paths::data_dir()?.join("agent")), Ok)?;
@@ -146,7 +152,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         stopped = &mut stop => Some(stopped),
     };
     if let Some(stopped) = stopped {
-        node.stop().await;
+        self::stop(vec![node], grace).await;
         spans.stop().await;
         return stopped.context("waiting for signals");
     }
@@ -154,9 +160,25 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let proxy = node.proxy_addr().map(|address| format!(", proxy at http://{address}"));
     output::line(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));
     stop.await.context("waiting for signals")?;
-    node.stop().await;
+    self::stop(vec![node], grace).await;
     spans.stop().await;
     Ok(())
+}
+
+/// Stops nodes, and gives their containers time to exit unless another signal arrives.
+pub(crate) async fn stop(nodes: Vec<Node>, grace: Duration) {
+    let interrupted = async {
+        tokio::time::sleep(STOPPED_SOON).await;
+        output::note(format!("waiting up to {} s for containers to exit; press Ctrl-C to kill them", grace.as_secs()));
+        signals::stop_requested().await
+    };
+    tokio::select! {
+        _ = futures_util::future::join_all(nodes.iter().map(|node| node.stop_containers(grace))) => {}
+        _ = interrupted => {}
+    }
+    for node in nodes {
+        node.stop_now().await;
+    }
 }
 
 /// Waits until the node is ready, and says so if that takes long.

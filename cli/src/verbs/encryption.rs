@@ -13,6 +13,9 @@ const PATH: &str = "/dhow/v1/encryption";
 /// How long control nodes may take that are reached; a million objects take a minute.
 const PATIENCE: Duration = Duration::from_secs(300);
 
+/// How long the command waits before it says for whom, and why.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
+
 /// The rest between two looks at them.
 const LOOK: Duration = Duration::from_millis(300);
 
@@ -35,7 +38,14 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let mut status = client.json(Method::POST, PATH, None).await?;
     let key = status["key"].as_str().unwrap_or_default().to_owned();
     let end = Instant::now() + PATIENCE;
+    let mut explain_at = Instant::now() + EXPLAIN_AFTER;
     while !lagging(&status).is_empty() && Instant::now() < end {
+        if Instant::now() >= explain_at {
+            explain_at = end;
+            output::note(format!("waiting for these control nodes: {}", lagging(&status).join(", ")));
+            let members = client.get("/dhow/v1/status").await.unwrap_or_default();
+            dhow_cli_core::problems::of_members(&members).into_iter().for_each(output::note);
+        }
         tokio::time::sleep(LOOK).await;
         status = client.get(PATH).await?;
         if status["key"] != *key {

@@ -46,7 +46,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     match args.action {
         Action::List => {
-            let answer = session.client.get(MEMBERS).await?;
+            let answer = super::status::from_majority(&session.client, MEMBERS).await?;
             output::table(&members::member_rows(&answer));
         }
         Action::Add { name, witness } => add(&session, &name, witness).await?,

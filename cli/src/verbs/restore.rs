@@ -5,6 +5,9 @@ use anyhow::{Context as _, bail};
 use dhow_cli_core::members;
 use std::path::{Path, PathBuf};
 
+/// What to do with the control nodes of the cluster that was replaced.
+pub(super) const OLD_MEMBERS: &str = "delete the data directories of the old control nodes before they start again, then add them with `dhow member add`";
+
 /// From what, and into what.
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -38,7 +41,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let key = key_file.map(|file| format!(" --encryption-key-file {}", file.display())).unwrap_or_default();
     output::note(format!(
         "start it with `dhow up --data-dir {dir}{key}`, or as a control node of a multi-machine cluster with \
-         `dhow server --data-dir {dir}{key}`; other control nodes must join again"
+         `dhow server --data-dir {dir}{key}`; {OLD_MEMBERS}"
     ));
     Ok(())
 }

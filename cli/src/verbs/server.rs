@@ -2,13 +2,13 @@
 
 use crate::kube::Global;
 use crate::verbs::spans::SpanArgs;
-use crate::verbs::{access, acme, compile_worker};
+use crate::verbs::{access, acme, compile_worker, ranges};
 use crate::{kubeconfig, output, paths, signals};
 use anyhow::Context as _;
 use dhow_cli_core::kubeconfig::Current;
 use dhow_client::Client;
 use dhow_engine::{CodeSettings, LoadError, Refusals};
-use dhow_server::{BackupConfig, Compile, CompileJob, CompileRefusal, Config, Join, Server, ServerError};
+use dhow_server::{BackupConfig, Bucket, Compile, CompileJob, CompileRefusal, Config, Join, Server, ServerError};
 use dhow_types::Chain;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ pub(crate) struct Args {
     #[arg(long = "tls-san", value_name = "NAME")]
     tls_sans: Vec<String>,
     /// Join the cluster of this control node, on the first start or after losing the data; without this option, the
-    /// first start creates a new cluster
+    /// first start creates a new cluster. On later starts, it tells where a member is whose address has changed
     #[arg(long, value_name = "https://HOST:PORT")]
     join: Option<String>,
     /// A token from `dhow member add` or `dhow token create --control`; required only on the first start
@@ -57,10 +57,16 @@ pub(crate) struct Args {
     /// Number of automatic backups to keep
     #[arg(long, default_value_t = 7, value_name = "NUMBER")]
     backups_kept: usize,
+    /// Also upload the automatic backups, with images, to this S3 bucket. Reads AWS_ACCESS_KEY_ID,
+    /// AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION
+    #[arg(long, value_name = "https://HOST/BUCKET[/PREFIX]")]
+    backup_s3_url: Option<String>,
     /// How to place Pods that do not specify a scheduler: `spread` them across nodes, or `pack` them onto as few as
     /// possible
     #[arg(long, value_enum, default_value = "spread", value_name = "PROFILE")]
     scheduler_profile: SchedulerProfile,
+    #[command(flatten)]
+    ranges: ranges::RangeArgs,
     #[command(flatten)]
     acme: acme::AcmeArgs,
     #[command(flatten)]
@@ -89,6 +95,15 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     config.name = name;
     config.tls_sans = tls_sans;
     config.load_balancer_pool = load_balancer_pool;
+    args.ranges.configure(&mut config);
+    if let Some(url) = &args.backup_s3_url {
+        anyhow::ensure!(backup_hours > 0, "--backup-s3-url needs automatic backups: set --backup-hours above 0");
+        let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        config.backup_bucket = Some(Bucket::new(url, env).map_err(|why| anyhow::anyhow!("--backup-s3-url: {why}"))?);
+        if url.starts_with("http:") {
+            tracing::warn!("backups contain the cluster's keys and are uploaded without TLS: use an https URL");
+        }
+    }
     acme.configure(&mut config);
     access.configure(&mut config);
     // A control node that has joined needs no token any more: that one is missing is told by the join itself.
@@ -127,6 +142,9 @@ async fn serve(server: &Server, kubeconfig: &Path) -> anyhow::Result<()> {
         output::line(format!("previous data: {} (delete it when you no longer need it)", aside.display()));
     }
     output::line(format!("kubeconfig: {}", kubeconfig.display()));
+    if let Some(why) = server.outage() {
+        output::line(format!("not serving yet: {why}"));
+    }
     output::line(format!("ready: {}", server.url()));
     tokio::select! {
         stopped = stop => stopped.context("waiting for signals"),

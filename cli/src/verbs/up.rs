@@ -3,7 +3,7 @@
 use crate::kube::{Global, items};
 use crate::verbs::server::SchedulerProfile;
 use crate::verbs::spans::SpanArgs;
-use crate::verbs::{access, acme, agent, apply, background, compile_worker, server};
+use crate::verbs::{access, acme, agent, apply, background, compile_worker, ranges, server};
 use crate::{kubeconfig, output, paths, signals};
 use anyhow::Context as _;
 use clap::builder::RangedU64ValueParser;
@@ -46,6 +46,8 @@ pub(crate) struct Args {
     /// An additional name or address for the API server's certificate; can be repeated
     #[arg(long = "tls-san", value_name = "NAME")]
     tls_sans: Vec<String>,
+    #[command(flatten)]
+    ranges: ranges::RangeArgs,
     #[command(flatten)]
     acme: acme::AcmeArgs,
     #[command(flatten)]
@@ -95,6 +97,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     config.tls_sans.clone_from(&args.tls_sans);
     config.load_balancer_pool.clone_from(&args.load_balancer_pool);
     config.packs_pods = args.scheduler_profile == SchedulerProfile::Pack;
+    args.ranges.configure(&mut config);
     args.acme.configure(&mut config);
     args.access.configure(&mut config);
     let server = server::start(config, &kubeconfig).await?;
@@ -102,9 +105,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let places = Places { data_dir, kubeconfig, spans: spans.tracer.clone() };
     let served = serve(&args, global, &places, &server, &mut nodes).await;
     // The agents go first, so that they can still tell the API server what became of their pods.
-    for node in nodes {
-        node.stop().await;
-    }
+    agent::stop(nodes, dhow_node::SHUTDOWN_GRACE).await;
     server.stop().await;
     spans.stop().await;
     served

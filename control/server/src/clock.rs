@@ -1,5 +1,9 @@
 //! The wall clock and the random seeds that are passed to the deterministic crates.
 
+mod monitor;
+
+pub(crate) use monitor::ClockMonitor;
+
 use dhow_api::status::ApiError;
 use dhow_types::Time;
 use std::cell::RefCell;

@@ -4,6 +4,7 @@ use crate::access::issuers::AuthenticationConfig;
 use crate::acme::AcmeConfig;
 use crate::audit::AuditConfig;
 use crate::backup::BackupConfig;
+use crate::backup::s3::Bucket;
 use crate::images::compiled::Compile;
 use crate::membership::join::Join;
 use crate::pki;
@@ -20,10 +21,12 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Where the API listens (TCP) and agents and other control nodes dial (UDP).
     pub bind: SocketAddr,
-    /// The range of ClusterIPs, and behind a comma that of IPv6. The second one counts when the cluster begins.
-    pub service_cidr: String,
-    /// The range of pod IPs, cut into one block a node, and behind a comma that of IPv6. The second one of the leader counts.
-    pub cluster_cidr: String,
+    /// The range of ClusterIPs, and behind a comma that of IPv6. `None`: the cluster's, or the default.
+    pub service_cidr: Option<String>,
+    /// The ranges of Pod addresses, separated by commas. `None`: the cluster's, or the default.
+    pub cluster_cidr: Option<String>,
+    /// The prefix length of a new node's Pod range. That of the leader counts.
+    pub node_mask: Option<u8>,
     /// What this control node is called among the others; the machine's name if none is given. A data directory keeps
     /// the name that it began with.
     pub name: Option<String>,
@@ -33,6 +36,8 @@ pub struct Config {
     pub witness: bool,
     /// Backups on this member's own disk.
     pub backups: BackupConfig,
+    /// Where automatic backups are uploaded to.
+    pub backup_bucket: Option<Bucket>,
     /// How long certificates are valid that this member issues. They are renewed after two thirds of it.
     pub certificate_life: Duration,
     /// Names and IP addresses for the API server's certificate, besides the machine's own: those of a load balancer or of
@@ -63,12 +68,14 @@ impl Config {
         Self {
             data_dir: data_dir.into(),
             bind,
-            service_cidr: "10.43.0.0/16,fd64:686f:7700:2::/112".to_owned(),
-            cluster_cidr: "10.64.0.0/10,fd64:686f:7700:1::/96".to_owned(),
+            service_cidr: None,
+            cluster_cidr: None,
+            node_mask: None,
             name: None,
             join: None,
             witness: false,
             backups: BackupConfig::default(),
+            backup_bucket: None,
             certificate_life: Duration::from_millis(pki::VALID_MS),
             tls_sans: Vec::new(),
             load_balancer_pool: Vec::new(),
@@ -82,6 +89,9 @@ impl Config {
         }
     }
 }
+
+/// The values of [`Config::node_mask`].
+pub use dhow_net_types::NODE_PREFIXES;
 
 /// Checks one entry of [`Config::load_balancer_pool`].
 pub fn parse_pool(text: &str) -> Result<String, String> {

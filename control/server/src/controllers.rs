@@ -4,7 +4,7 @@
 use crate::access::{Access, accounts};
 use crate::acme::{self, Authority};
 use crate::admission::{Admission, webhooks};
-use crate::clock::{now, seed};
+use crate::clock::now;
 use crate::metrics::{Metrics, autoscaling};
 use crate::pki::certs::{self, Certs};
 use crate::store::{CompletedWrite, Store};
@@ -72,7 +72,7 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
     let mut machine = Controllers::new(config);
     while executor.store.wait_until_leading().await {
         // The state of a new leader may lack what the old one has acknowledged last.
-        if executor.store.replica.barrier().await.is_err() {
+        if executor.store.replica.barrier().await.is_err() || executor.store.clock.fault().is_some() {
             executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
             continue;
         }
@@ -126,6 +126,7 @@ enum Event {
 
 impl Run {
     async fn until_lagged(&mut self, executor: &Arc<Executor>) {
+        let (clock, last_step) = (&executor.store.clock, executor.store.clock.last_step());
         let mut changes = executor.store.replica.watch_all();
         for object in std::mem::take(&mut changes.objects) {
             self.handle(In::Changed(Arc::new(initial(object))));
@@ -135,6 +136,10 @@ impl Run {
         let mut pings = tokio::time::interval(Duration::from_millis(PING_EVERY_MS));
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            // Their timers, and what they have just planned, are by another clock.
+            if clock.last_step() != last_step {
+                return warn!("the clock has stepped; restarting the controllers");
+            }
             self.wake_if_due();
             self.start_writes(executor);
             self.start_measures(executor);
@@ -401,9 +406,4 @@ async fn record_event(executor: &Executor, tree: Tree) -> Result<CompletedWrite,
         }
         other => other,
     }
-}
-
-/// What the controllers are told.
-pub(crate) fn config(cluster_cidr: &str) -> Result<Config, ApiError> {
-    Ok(Config { cluster_cidr: cluster_cidr.to_owned(), seed: seed()?, ..Config::default() })
 }

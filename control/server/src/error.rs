@@ -21,11 +21,8 @@ pub enum ServerError {
     )]
     ServiceCidr(String),
     /// The same for pods.
-    #[error(
-        "invalid Pod CIDR `{0}`: expected an IPv4 range such as `10.64.0.0/10`, optionally followed by an \
-         IPv6 range (prefix length 8 to 96): `10.64.0.0/10,fd00:2::/96`"
-    )]
-    ClusterCidr(String),
+    #[error("invalid Pod CIDR `{text}`: {why}")]
+    ClusterCidr { text: String, why: String },
     /// A further name of the API server is none.
     #[error("`{0}` is neither a DNS name nor an IP address, so it cannot be added to the API server's certificate")]
     TlsSan(String),

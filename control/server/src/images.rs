@@ -395,6 +395,11 @@ pub(crate) async fn archive(images: &Images) -> Result<(Archive, Vec<String>), A
     Ok((archive.map_err(|error| ApiError::internal(format!("reading the registry's files: {error}")))?, missing))
 }
 
+/// The digests that the objects of a state name.
+pub(crate) fn digests_of(state: &dhow_state::State) -> std::collections::BTreeSet<String> {
+    sweep::digests_in(&state.iter().filter(|object| &*object.key.resource != IMAGES).cloned().collect::<Vec<_>>())
+}
+
 /// The tags that a restored state knows and its registry does not have.
 pub(crate) fn missing_in<'a>(registry: &Path, records: impl IntoIterator<Item = &'a Tree>) -> Vec<String> {
     let records = records.into_iter().map(Record::read).filter(|record| record.reference != record.digest);

@@ -1,6 +1,7 @@
 //! The leader's duties besides the controllers: it creates the objects that every cluster has, promotes learners that
-//! have caught up, and publishes the addresses of the API.
+//! have caught up, publishes the addresses of the API, and reports lost members.
 
+mod alarms;
 pub(crate) mod bootstrap;
 mod gateway_api;
 
@@ -11,6 +12,7 @@ use crate::membership::member::Member;
 use crate::membership::members::{self, LAG_MAX};
 use crate::membership::{Membership, admit};
 use crate::store::Store;
+use crate::streams::Streams;
 use dhow_store::{MemberChange, Status};
 use dhow_types::Chain;
 use std::sync::Arc;
@@ -34,6 +36,7 @@ const SERVICE_AGAIN: Duration = Duration::from_secs(10);
 pub(crate) struct Leader {
     pub(crate) store: Arc<Store>,
     pub(crate) access: Arc<Access>,
+    pub(crate) streams: Arc<Streams>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) aggregation: Arc<Aggregation>,
     pub(crate) membership: Arc<Membership>,
@@ -61,6 +64,7 @@ async fn lead(leader: &Arc<Leader>, prepared: Option<u64>) {
     }
     tokio::select! {
         () = keep_members(leader) => {}
+        () = alarms::run(leader) => {}
         () = keep_service(leader) => {}
         () = keep_authentication(leader) => {}
         () = aggregation::reconcile(&leader.aggregation) => {}

@@ -10,7 +10,7 @@
 //!
 //! | layer | module | state | purpose |
 //! |---|---|---|---|
-//! | 0 | `clock`, `error`, `protocol` | | time and seeds; errors; requests, bodies and responses |
+//! | 0 | `clock`, `error`, `protocol` | | time, its plausibility, and seeds; errors; requests, bodies and responses |
 //! | 1 | `store` | `Store` | the replica, read barriers and the write loop |
 //! | 2 | `audit` | `Audit` | the audit log |
 //! | 2 | `pki` | `Certs`, `Holders` | the CA, key files, certificates and their revocation |
@@ -20,10 +20,10 @@
 //! | 5 | `api` | | handlers for stored resources |
 //! | 5 | `acme` | `Authority` | certificates for Ingresses |
 //! | 5 | `aggregation` | `Aggregation` | aggregated API servers |
-//! | 5 | `membership` | `Membership` | joining, leaving, links between control nodes, renewal of certificates, rotation of the CA |
+//! | 5 | `membership` | `Membership` | joining, leaving, links between control nodes, renewal of certificates, rotation of the CA, health |
 //! | 6 | `images` | `Images`, `Compiled` | the cluster's registry; compiled code for agents without a compiler |
 //! | 6 | `metrics` | `Metrics` | resource usage, measurements for autoscalers, Prometheus |
-//! | 7 | `backup` | `Backups` | backup and restore |
+//! | 7 | `backup` | `Backups` | backup, restore and recovery |
 //! | 7 | `controllers` | `Executor` | runs the controllers; their writes take the same path as a client's |
 //! | 7 | `leader` | `Leader` | the leader's other duties: default objects, promotion of learners |
 //! | 8 | `config` | `Config` | the settings |
@@ -41,7 +41,7 @@
 //! | controllers, lead | at stop; idle while another member leads | restart from the current state |
 //! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |
 //! | expiry sweep | at stop | the next sweep retries |
-//! | members, removal, strangers, images, backups, certificate, CA, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
+//! | members, health, peers, addresses, removal, strangers, images, backups, certificate, CA, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
 //! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client retries |
 //!
 //! # Invariants
@@ -91,7 +91,9 @@ pub use acme::{AcmeConfig, LETS_ENCRYPT, parse_directory, parse_email};
 pub use audit::AuditConfig;
 pub use backup::BackupConfig;
 pub use backup::restore::{Restored, restore, unfinished};
-pub use config::{Config, parse_pool};
+pub use backup::s3::Bucket;
+pub use backup::stopped::{Recovered, StoppedNode};
+pub use config::{Config, NODE_PREFIXES, parse_pool};
 pub use error::{Rebuild, ServerError};
 pub use images::compiled::{Compile, CompileJob, CompileRefusal};
 pub use membership::join::Join;

@@ -1,17 +1,22 @@
 //! Membership of control nodes: joining, leaving, the links between them, and their certificates and keys.
 
+pub(crate) mod addresses;
 pub(crate) mod admit;
 pub(crate) mod agents;
 pub(crate) mod encryption;
 pub(crate) mod follow;
+pub(crate) mod health;
 pub(crate) mod join;
 pub(crate) mod kubeconfig;
 pub(crate) mod links;
 pub(crate) mod member;
 pub(crate) mod members;
+pub(crate) mod peers;
+pub(crate) mod ranges;
 pub(crate) mod rebuild;
 pub(crate) mod renewal;
 pub(crate) mod rotation;
+pub(crate) mod status;
 pub(crate) mod witness;
 
 use crate::admission::Admission;
@@ -19,8 +24,6 @@ use crate::error::{Rebuild, ServerError};
 use crate::pki::StoreKeys;
 use crate::pki::certs::Certs;
 use crate::store::Store;
-use admit::ClusterSettings;
-use dhow_api::Tree;
 use dhow_api::status::ApiError;
 use dhow_store::Failure;
 use links::Links;
@@ -37,8 +40,7 @@ pub(crate) struct Membership {
     pub(crate) admission: Arc<Admission>,
     /// The keys that encrypt this member's store.
     pub(crate) store_keys: StoreKeys,
-    /// The settings that a joining member must share.
-    pub(crate) settings: ClusterSettings,
+    pub(crate) ranges: ranges::Ranges,
     /// This member.
     pub(crate) member: Member,
     pub(crate) links: Links,
@@ -48,14 +50,22 @@ pub(crate) struct Membership {
     pub(crate) change_lock: tokio::sync::Mutex<()>,
     /// The data directory, and the contents of the member file in it.
     pub(crate) file: Mutex<(PathBuf, MemberFile)>,
-    /// Describes this member's latest backup for its status. Backups are a higher layer, because they include images.
-    pub(crate) last_backup: Box<dyn Fn() -> Tree + Send + Sync>,
+    /// Describes this member's backups. They are a higher layer, because they include images.
+    pub(crate) backups: Box<dyn Fn() -> status::BackupStatus + Send + Sync>,
+    /// The cluster's generation; see [`member::Cluster::generation`].
+    pub(crate) generation: u64,
+    /// The URL of a control node whose cluster has replaced this one.
+    pub(crate) superseded_by: watch::Sender<Option<String>>,
+    /// The URL from `--join`, at which a member is now.
+    pub(crate) join_url: Option<String>,
+    /// Signals that the store was re-encrypted with a key that earlier backups do not use.
+    pub(crate) rekeyed: watch::Sender<()>,
 }
 
 impl Membership {
     /// What to tell of a member that is none any more.
     pub(crate) fn removed(&self) -> ServerError {
-        let dir = self.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
+        let dir = self.dir();
         let why = format!(
             "belongs to the control node `{}`, which was removed from its cluster: {}",
             self.member.name,
@@ -64,13 +74,29 @@ impl Membership {
         ServerError::Place { dir, why }
     }
 
+    /// Waits until a restored cluster has replaced this member's.
+    pub(crate) async fn until_superseded(&self) -> ServerError {
+        let mut replacement = self.superseded_by.subscribe();
+        let url = replacement.wait_for(Option::is_some).await.ok().and_then(|url| url.clone()).unwrap_or_default();
+        rebuild::superseded(&self.dir(), &self.member.name, self.member.witness, &url)
+    }
+
+    pub(crate) fn dir(&self) -> PathBuf {
+        self.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+    }
+
+    /// The other members, as they are known here.
+    pub(crate) fn others(&self) -> Vec<Member> {
+        self.members.borrow().iter().filter(|member| member.id != self.member.id).cloned().collect()
+    }
+
     /// What to tell of a store that cannot go on.
     pub(crate) fn failed(&self, failure: Failure) -> ServerError {
         let Failure { why, is_loss } = failure;
         if !is_loss {
             return ServerError::Failed(why);
         }
-        let dir = self.file.lock().unwrap_or_else(PoisonError::into_inner).0.clone();
+        let dir = self.dir();
         let Member { id, name, witness, .. } = &self.member;
         // Its certificates are as good as before.
         let rebuild = Rebuild { has_certificate: true, ..Rebuild::new(name, *witness, *id, &self.known_members()) };

@@ -3,6 +3,7 @@
 mod adapters;
 pub(crate) mod autoscaling;
 pub(crate) mod prometheus;
+pub(crate) mod requests;
 pub(crate) mod usage;
 
 use crate::pki::certs::Certs;
@@ -19,10 +20,18 @@ pub(crate) struct Metrics {
     /// The URL of this control node.
     url: String,
     usage: NodeSummaries,
+    pub(crate) requests: requests::Requests,
 }
 
 impl Metrics {
     pub(crate) fn new(certs: Arc<Certs>, streams: Arc<Streams>, url: String) -> Metrics {
-        Metrics { store: streams.store.clone(), certs, streams, url, usage: NodeSummaries::default() }
+        Metrics {
+            store: streams.store.clone(),
+            certs,
+            streams,
+            url,
+            usage: NodeSummaries::default(),
+            requests: Default::default(),
+        }
     }
 }

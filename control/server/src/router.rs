@@ -1,6 +1,7 @@
 //! Authenticates and authorizes a request and routes it to its handler. Rejects everything that can be rejected from
 //! the request line and the credentials alone.
 
+mod headers;
 mod nonresource;
 pub(crate) mod serve;
 
@@ -14,6 +15,7 @@ use crate::backup::Backups;
 use crate::images::Images;
 use crate::images::compiled::Compiled;
 use crate::membership::Membership;
+use crate::metrics::requests::RequestKind;
 use crate::metrics::{Metrics, usage};
 use crate::pki::certs::Certs;
 use crate::pki::holders::Holders;
@@ -35,8 +37,9 @@ use http::{Method, Request, Version};
 use hyper::body::Incoming;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 use tracing::{Instrument, debug_span, warn};
 
 /// All parts of the server. Only the router and start-up see it; a handler receives the part that it needs.
@@ -56,6 +59,16 @@ pub(crate) struct App {
     pub(crate) metrics: Arc<Metrics>,
     /// Exports a trace span for each request.
     pub(crate) spans: Tracer,
+    /// Until start-up is done, webhooks and policies are not in force, and only the status is served.
+    pub(crate) is_starting: AtomicBool,
+}
+
+/// What routing finds out about a request, for its metrics.
+#[derive(Default)]
+struct Observed {
+    kind: OnceLock<RequestKind>,
+    /// Whether it is authorized, and for a resource that exists.
+    is_served: AtomicBool,
 }
 
 /// Answers a request; every failure is a `Status`. A panic is our fault and costs one request, not the connection with
@@ -79,7 +92,8 @@ pub(crate) async fn handle(
     // In a box, for the future is moved a few times before it runs; and the less common ways below in boxes of their
     // own, for otherwise each request would be as large as the largest of them.
     let scope = audit::Scope::new(app.audit.as_deref());
-    let routed = scope.handle(Box::pin(route(&app, certificate.as_deref(), request)));
+    let (began, observed) = (Instant::now(), Observed::default());
+    let routed = scope.handle(Box::pin(route(&app, certificate.as_deref(), &observed, request)));
     let answer = AssertUnwindSafe(routed).catch_unwind();
     let mut has_panicked = false;
     let answer = async {
@@ -103,7 +117,10 @@ pub(crate) async fn handle(
     }
     .instrument(span)
     .await;
-    let answer = scope.answered(answer, has_panicked);
+    let mut answer = scope.answered(answer, has_panicked);
+    headers::add(answer.headers_mut(), app.membership.generation);
+    let (kind, is_served) = (observed.kind.into_inner().unwrap_or_default(), observed.is_served.into_inner());
+    app.metrics.requests.count(kind, is_served, answer.status().as_u16(), began.elapsed());
     if let Some(traced) = traced {
         traced.end(Owner::of_cluster("dhow-apiserver"), answer.status().as_u16());
     }
@@ -126,11 +143,20 @@ fn span_name(request: &Request<Incoming>) -> String {
 async fn route(
     app: &Arc<App>,
     certificate: Option<&ClientCertificate>,
+    observed: &Observed,
     mut request: Request<RequestBody>,
 ) -> Result<ApiResponse, ApiError> {
     let (path, query_text) = (request.uri().path().to_owned(), request.uri().query().unwrap_or("").to_owned());
     let query = Query::parse(&query_text);
     let info = RequestInfo::parse(request.method().as_str(), &path, &query);
+    observed.kind.get_or_init(|| RequestKind::of(&info));
+    if app.is_starting.load(Ordering::Acquire) && !(info.verb == Verb::Get && is_for_witness(&info.target)) {
+        return Err(ApiError::unavailable("this control node is starting, and waits for the other control nodes"));
+    }
+    // Credentials would be judged, and objects stamped, by the wrong time. Clients go to another member.
+    if let Some(why) = app.store.clock.fault().filter(|_| !is_for_witness(&info.target)) {
+        return Err(ApiError::unavailable(why).at_once());
+    }
     if app.membership.member.witness && (!is_for_witness(&info.target) || request.headers().contains_key(AUTHORIZATION))
     {
         return Err(app.membership.witness_error());
@@ -138,7 +164,8 @@ async fn route(
     let key_check = check_key(app, certificate).await;
     let user = match auth::authenticate(&app.access, certificate, request.headers()) {
         // A token that was made at another member a moment ago may not have come here yet.
-        Err(_) if request.headers().contains_key(AUTHORIZATION) && app.store.barrier().await.is_ok() => {
+        Err(_) if request.headers().contains_key(AUTHORIZATION) => {
+            app.store.barrier().await?;
             // Nor the keys of whoever else has made it.
             if let Some(token) = auth::token(request.headers()) {
                 app.access.issuers.refresh_keys(token).await;
@@ -170,7 +197,7 @@ async fn route(
     let answering = pin!(async {
         match aggregation::remote(&app.aggregation, &info.target) {
             Some(remote) => Box::pin(aggregation::forward(&app.aggregation, &user, &remote, request)).await,
-            None => dispatch(app, (&user, certificate), &info, &query, request).await,
+            None => dispatch(app, (&user, certificate), (&info, observed), &query, request).await,
         }
     });
     let mut answer = match limit {
@@ -199,7 +226,7 @@ async fn check_key(app: &App, certificate: Option<&ClientCertificate>) -> Result
 async fn dispatch(
     app: &Arc<App>,
     (user, certificate): (&User, Option<&ClientCertificate>),
-    info: &RequestInfo,
+    (info, observed): (&RequestInfo, &Observed),
     query: &Query<'_>,
     request: Request<RequestBody>,
 ) -> Result<ApiResponse, ApiError> {
@@ -220,6 +247,8 @@ async fn dispatch(
                 .by_resource(&target.group, &target.version, &target.resource)
                 .filter(|kind| kind.namespaced() || target.namespace.is_empty())
                 .ok_or_else(ApiError::no_such_path)?;
+            let is_served = target.subresource.is_empty() || kind.subresource(&target.subresource).is_some();
+            observed.is_served.store(is_served, Ordering::Relaxed);
             let mut answer = resource((app, user), info, target, kind, query, request).await?;
             response::warn(&mut answer, kind.deprecation().map(str::to_owned).as_slice());
             Ok(answer)
@@ -241,7 +270,8 @@ fn is_for_witness(target: &Target) -> bool {
 async fn authorize(store: &Store, user: &User, info: &RequestInfo) -> Result<(), ApiError> {
     let Err(refusal) = dhow_gate::authorize_request(user, info, &store.view()) else { return Ok(()) };
     // What a node may depends on its pods, and it may have heard of a pod from a member that is ahead of this one.
-    if user.node().is_some() && store.barrier().await.is_ok() {
+    if user.node().is_some() {
+        store.barrier().await?;
         return dhow_gate::authorize_request(user, info, &store.view());
     }
     Err(refusal)

@@ -69,13 +69,19 @@ impl Server {
         self.app.membership.removed()
     }
 
-    /// Waits until this control node cannot go on: it was removed from its cluster, or its store has failed. Its
+    /// Waits until this control node cannot go on: it was removed, its cluster was replaced, or its store has failed. Its
     /// process should end with the error, which says what to do.
     pub async fn ended(&self) -> ServerError {
         tokio::select! {
             removed = self.removed() => removed,
+            superseded = self.app.membership.until_superseded() => superseded,
             failure = self.app.store.replica.failed() => self.app.membership.failed(failure),
         }
+    }
+
+    /// Why this control node cannot serve current data, if it cannot.
+    pub fn outage(&self) -> Option<String> {
+        self.app.store.health.outage.borrow().clone()
     }
 
     /// Where the data is that was here before, if this start found it damaged and joined anew. Nothing of it is used.

@@ -2,11 +2,13 @@
 
 pub(crate) mod cache;
 pub(crate) mod expiry;
+pub(crate) mod health;
 mod view;
 mod write;
 
 pub(crate) use write::{CompletedWrite, ResponseObject, WriteHooks};
 
+use crate::clock::ClockMonitor;
 use cache::Cache;
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
@@ -48,6 +50,8 @@ pub(crate) struct Store {
     pub(crate) policies: Cache<Policies>,
     /// The aggregated API servers.
     pub(crate) remotes: Cache<Remotes>,
+    pub(crate) clock: ClockMonitor,
+    pub(crate) health: health::Health,
     /// Ends watches and streams.
     pub(crate) stop: Stop,
     /// Ends the controllers and other background tasks, after the last request.
@@ -55,7 +59,12 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(replica: Replica, services: ServiceRanges, requests: &Tasks, background: &Tasks) -> Store {
+    pub(crate) fn new(
+        replica: Replica,
+        services: ServiceRanges,
+        clock: ClockMonitor,
+        (requests, background): (&Tasks, &Tasks),
+    ) -> Store {
         Store {
             role: replica.role(),
             replica,
@@ -64,6 +73,8 @@ impl Store {
             webhooks: Cache::default(),
             policies: Cache::default(),
             remotes: Cache::default(),
+            clock,
+            health: health::Health::default(),
             stop: requests.stop_token(),
             background_stop: background.stop_token(),
         }
@@ -77,6 +88,13 @@ impl Store {
     /// The kinds that are served now.
     pub(crate) fn kinds(&self) -> Kinds {
         self.replica.state().kinds().clone()
+    }
+
+    /// Refuses to sign a certificate while the clock is in doubt.
+    pub(crate) fn check_clock(&self) -> Result<(), ApiError> {
+        self.clock
+            .doubt()
+            .map_or(Ok(()), |why| Err(ApiError::unavailable(format!("no certificate is signed: {why}")).at_once()))
     }
 
     pub(crate) fn is_leader(&self) -> bool {

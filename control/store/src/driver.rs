@@ -16,7 +16,7 @@ use crate::error::{Failure, WriteError};
 use crate::flusher::Flusher;
 use crate::image::Image;
 use crate::log::Log;
-use crate::replica::{Peers, RoleStatus, Status};
+use crate::replica::{DiskStatus, Peers, RoleStatus, Status};
 use crate::watch::Hub;
 use act::{Installing, Rewriting};
 use bytes::Bytes;
@@ -433,6 +433,7 @@ impl Driver {
             progress: self.consensus.progress(),
             database_bytes: 0,
             log_bytes: self.log.bytes(),
+            disk: DiskStatus { free_bytes: 0, why_full: self.log.why_full(), syncs: self.log.syncs() },
             lazy: self.work.lazy.len(),
             objects: state.len(),
             revision: state.revision(),

@@ -12,6 +12,7 @@
 use crate::replica::panic_text;
 use crate::wal::{Batch, Checkpoint, ENTRY_OVERHEAD, Wal};
 use dhow_consensus::{HardState, Persist};
+use dhow_metrics::Histogram;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -37,6 +38,9 @@ const SPARE_LOOK: Duration = Duration::from_millis(20);
 
 /// After a segment could not be made, the disk is tried again this often.
 const FULL_DISK_RETRY: Duration = Duration::from_millis(500);
+
+/// The buckets of sync times, in seconds.
+const SYNC_BOUNDS: [f64; 10] = [0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 5.0];
 
 /// The replica's end. The queue behind it is bounded by what consensus leaves uncommitted.
 #[derive(Debug)]
@@ -94,12 +98,13 @@ struct Shared {
     closing: AtomicBool,
     /// The last write took longer than [`HERE_SYNC_MAX`].
     is_slow: AtomicBool,
+    syncs: Mutex<Histogram>,
 }
 
 impl Log {
     /// Starts the thread, which owns the log from now on.
     pub(crate) fn start(wal: Wal) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(Shared { syncs: Mutex::new(Histogram::new(&SYNC_BOUNDS)), ..Shared::default() });
         shared.room.store(wal.room(), Ordering::Relaxed);
         shared.bytes.store(wal.bytes(), Ordering::Relaxed);
         // No limit of its own, for whoever sends must not wait for the disk. Consensus is the limit: a leader keeps 64
@@ -193,6 +198,15 @@ impl Log {
             return None;
         }
         lock(&self.shared.full).clone()
+    }
+
+    /// Why the log cannot get another segment, if so.
+    pub(crate) fn why_full(&self) -> Option<String> {
+        lock(&self.shared.full).clone()
+    }
+
+    pub(crate) fn syncs(&self) -> Histogram {
+        lock(&self.shared.syncs).clone()
     }
 
     /// What the log takes on the disk.
@@ -357,7 +371,9 @@ impl Writer {
         };
         let began = Instant::now();
         self.wal.write(batch).map_err(|error| Ended::Failed(error.to_string()))?;
-        self.shared.is_slow.store(began.elapsed() > HERE_SYNC_MAX, Ordering::Relaxed);
+        let took = began.elapsed();
+        self.shared.is_slow.store(took > HERE_SYNC_MAX, Ordering::Relaxed);
+        lock(&self.shared.syncs).observe(took.as_secs_f64());
         self.shared.bytes.store(self.wal.bytes(), Ordering::Relaxed);
         Ok(())
     }

@@ -12,6 +12,7 @@ use crate::wal::{damaged, failed};
 use crate::watch::{AllWatch, Filter, From, Hub, Watch};
 use bytes::{Bytes, BytesMut};
 use dhow_consensus::{Consensus, EntryKind, LagMax, MemberChange, Members, Position, Progress, Role};
+use dhow_metrics::Histogram;
 use dhow_state::{Applied, Compacted, HistoryMax, OBJECT_BYTES_MAX, Prepared, State, Txn};
 use dhow_types::Revision;
 use std::any::Any;
@@ -111,11 +112,22 @@ pub struct Status {
     pub database_bytes: u64,
     /// What the log takes on the disk, its empty room included.
     pub log_bytes: u64,
+    pub disk: DiskStatus,
     /// Lazy writes that wait for another one's sync.
     pub lazy: usize,
     /// How many objects there are.
     pub objects: usize,
     pub revision: Revision,
+}
+
+/// The state of a member's disk.
+#[derive(Clone, Debug, Default)]
+pub struct DiskStatus {
+    pub free_bytes: u64,
+    /// Why the log cannot grow, if it cannot.
+    pub why_full: Option<String>,
+    /// The durations of the log's writes with their syncs, in seconds.
+    pub syncs: Histogram,
 }
 
 /// How to open a store.
@@ -364,8 +376,10 @@ impl Replica {
         self.ask(Request::Status(reply)).await?;
         let status = answer.await.map_err(|_| closed())?;
         let database = crate::objects::Objects::path(&self.dir);
-        let database_bytes = tokio::task::spawn_blocking(move || bytes_below(&database)).await.unwrap_or(0);
-        Ok(Status { database_bytes, ..status })
+        let dir = self.dir.clone();
+        let measured = tokio::task::spawn_blocking(move || (bytes_below(&database), free_bytes(&dir))).await;
+        let (database_bytes, free_bytes) = measured.unwrap_or_default();
+        Ok(Status { database_bytes, disk: DiskStatus { free_bytes, ..status.disk }, ..status })
     }
 
     /// Changes who the members are, on whichever member it is asked for; answers with those in force afterwards.

@@ -25,7 +25,8 @@ use std::collections::BTreeMap;
 pub(crate) struct ClientCertificate {
     user: User,
     /// A connection may outlive its certificate, so every request is looked at.
-    not_after: Time,
+    pub(crate) not_after: Time,
+    not_before: Time,
     pub(crate) key: KeyId,
     pub(crate) dns_names: Vec<String>,
     /// Present if the certificate can be revoked.
@@ -84,14 +85,16 @@ pub(crate) fn take_impersonated(headers: &mut HeaderMap) -> Option<User> {
 }
 
 /// The caller of a request. A bad credential is an error, no credential is nobody. A certificate counts before a token,
-/// unless it is over.
+/// unless it is expired or not yet valid.
 pub(crate) fn authenticate(
     access: &Access,
     certificate: Option<&ClientCertificate>,
     headers: &HeaderMap,
 ) -> Result<User, ApiError> {
     match (certificate, token(headers)) {
-        (Some(shown), _) if now() <= shown.not_after && !shown.is_retired => Ok(shown.user.clone()),
+        (Some(shown), _) if (shown.not_before..=shown.not_after).contains(&now()) && !shown.is_retired => {
+            Ok(shown.user.clone())
+        }
         (_, Some(token)) => {
             let found = bearer(access, token, &[ISSUER.to_owned()]);
             found.map(|holder| holder.user).map_err(|fault| {
@@ -137,7 +140,7 @@ pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
 /// Reads a certificate that the TLS layer has verified, except for its age and that of its CA. One without a common name
 /// is no credential.
 pub(crate) fn certificate_user(der: &[u8], ca: &ActiveCa) -> Result<Option<ClientCertificate>, PkiError> {
-    let CertificateInfo { subject, not_after, .. } = dhow_pki::certificate_info(der)?;
+    let CertificateInfo { subject, not_before, not_after, .. } = dhow_pki::certificate_info(der)?;
     if subject.common_name.is_empty() {
         return Ok(None);
     }
@@ -146,7 +149,16 @@ pub(crate) fn certificate_user(der: &[u8], ca: &ActiveCa) -> Result<Option<Clien
     let is_retired = ca.has_retired(der);
     // The names in a certificate from a retired CA prove nothing.
     let dns_names = if is_retired { Vec::new() } else { dhow_pki::dns_names_of(der)? };
-    Ok(Some(ClientCertificate { user, not_after, key, dns_names, credential, der: der.to_vec(), is_retired }))
+    Ok(Some(ClientCertificate {
+        user,
+        not_after,
+        not_before,
+        key,
+        dns_names,
+        credential,
+        der: der.to_vec(),
+        is_retired,
+    }))
 }
 
 /// The ID of the join token that `user` has authenticated with.

@@ -37,6 +37,10 @@ const TIMEOUT_MAX_S: u64 = 365 * 24 * 3600;
 const PIECE_BYTES: usize = 64 << 10;
 
 pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiError> {
+    let outage = call.state.store.health.outage.subscribe();
+    if let Some(why) = &*outage.borrow() {
+        return Err(ApiError::unavailable(why.clone()));
+    }
     let accepted = call.accepted(Endpoint::Watch)?;
     let options = options::watch_options(call.kind, call.query, &call.target.name)?;
     let namespace = Some(call.target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
@@ -82,6 +86,8 @@ pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, Api
         bookmark: options.bookmarks.then(|| Instant::now() + BOOKMARK_EVERY),
         phase: Phase::Open,
         stop: call.state.store.stop.clone(),
+        outage,
+        _counted: call.state.store.health.count_watch(),
     };
     let pieces = futures_util::stream::unfold(stream, |mut stream| async move {
         stream.next().await.map(|piece| (Ok::<Bytes, BodyError>(piece), stream))
@@ -119,6 +125,8 @@ struct Stream {
     bookmark: Option<Instant>,
     phase: Phase,
     stop: Stop,
+    outage: tokio::sync::watch::Receiver<Option<String>>,
+    _counted: Arc<()>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +155,8 @@ impl Stream {
                     self.end();
                     continue;
                 }
+                // The client would wait for changes that do not arrive here. It resumes at another member.
+                _ = self.outage.changed() => return None,
                 () = tokio::time::sleep_until(self.end), if is_open => {
                     self.end();
                     continue;

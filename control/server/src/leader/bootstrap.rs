@@ -31,6 +31,11 @@ const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-no
 /// Makes what is missing, but for the Service: see [`ensure_service`]. What does not need each other is made side by side, and
 /// shares the store's group commits.
 pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
+    // Before the namespaces: a cluster with those and no record has the default ranges.
+    let ranges = leader.membership.ranges.record(&leader.store.replica.state());
+    if let Some(op) = ranges {
+        leader.store.write_raw(dhow_state::Txn::one(op)).await?;
+    }
     // In a task of their own, for another processor: they cost as much as all the others.
     let mut definitions = JoinSet::new();
     definitions.spawn(define_kinds(leader.clone()));
@@ -313,7 +318,7 @@ async fn renew(leader: &Leader, tree: Tree, refresh: Refresh) -> Result<(), ApiE
         .map(drop)
 }
 
-async fn create_missing(leader: &Leader, tree: Tree) -> Result<(), ApiError> {
+pub(super) async fn create_missing(leader: &Leader, tree: Tree) -> Result<(), ApiError> {
     let Some(kind) = Kinds::built_in().by_kind(meta::api_version(&tree), meta::kind(&tree)) else { return Ok(()) };
     match leader
         .admission

@@ -134,11 +134,12 @@ pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<A
     let (name, witness) = (request.name.as_str(), request.witness);
     member::check_name(name).map_err(ApiError::bad_request)?;
     let address = read_address(&request.address)?;
-    check_settings(&membership.settings, &request.settings).map_err(conflict)?;
+    check_settings(&membership.ranges.settings(), &request.settings).map_err(conflict)?;
     for name in &request.names {
         pki::read_san(name).map_err(|error| ApiError::bad_request(error.to_string()))?;
     }
     let key = SigningRequest::parse(request.csr.as_bytes()).map_err(|error| invalid_request(&error))?.key;
+    membership.store.check_clock()?;
     let _turn = turn(membership).await;
     let status = membership.store.replica.status().await.map_err(unavailable)?;
     let (may, token) = rights(membership, &request, &status)?;
@@ -190,6 +191,7 @@ async fn welcome(membership: &Membership, member: &Member, certificate: &str) ->
     let mut answer = json!({
         "id": member.id,
         "cluster": cluster.id,
+        "generation": cluster.generation,
         "certificate": certificate,
         "ca": ca.record.trusted_pem(),
         "caRecord": ca.record.without_key(),
@@ -514,6 +516,7 @@ mod tests {
             progress: Vec::new(),
             database_bytes: 0,
             log_bytes: 0,
+            disk: dhow_store::DiskStatus::default(),
             lazy: 0,
             objects: 0,
             revision: Revision(5),

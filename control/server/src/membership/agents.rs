@@ -32,6 +32,7 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
         return Err(ApiError::bad_request(format!("invalid node name `{name}`: {why}")));
     }
     membership.store.barrier().await?;
+    membership.store.check_clock()?;
     let spend_token = check_token(&membership.store, user, name)?;
     // Its pods' Secrets would be open to the newcomer.
     if membership.store.view().get(&Key::new("nodes", "", name)).is_some() {

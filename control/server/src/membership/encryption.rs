@@ -84,7 +84,13 @@ pub(crate) async fn follow(membership: Arc<Membership>) {
         loop {
             // The watch begins first, so that no change is missed.
             let watch = membership.store.replica.watch(Filter::new(CLUSTERS, None), From::Now);
-            let rest = match (watch, follow_once(&membership).await) {
+            let followed = follow_once(&membership).await;
+            let failure = followed.as_ref().err().filter(|error| !matches!(error, ServerError::Refused(_)));
+            let advice = "fix that, or make the key file writable";
+            let failure =
+                failure.map(|error| format!("it cannot switch to the new encryption key ({}): {advice}", Chain(error)));
+            membership.store.health.report("encryption", failure);
+            let rest = match (watch, followed) {
                 (Ok(mut watch), Ok(())) => {
                     while let Some(WatchItem::Progress(_)) = watch.next().await {}
                     Duration::ZERO
@@ -114,6 +120,9 @@ async fn follow_once(membership: &Membership) -> Result<(), ServerError> {
         let written = membership.store.replica.rewrite().await;
         written.map_err(|error| ServerError::Refused(Chain(&error).to_string()))?;
         keys.forget_former()?;
+        if keys.is_apart {
+            membership.rekeyed.send_replace(());
+        }
         info!(key = %key.id(), "the store is encrypted with the cluster's key");
     }
     let done = json!({"key": key.id().to_string()});

@@ -1,7 +1,7 @@
 //! Keeps this control node's list of members and its own record up to date, and detects its removal.
 
-use crate::membership::Membership;
 use crate::membership::member::{self, Member};
+use crate::membership::{Membership, admit};
 use dhow_state::{Expect, Op, Txn};
 use dhow_store::{Role, WriteError};
 use dhow_types::Chain;
@@ -75,8 +75,10 @@ async fn watch_members(membership: &Membership) {
 }
 
 async fn ask_members(membership: &Membership) {
-    for other in membership.known_members().into_iter().filter(|member| member.id != membership.member.id) {
-        let Ok(client) = crate::membership::members::client_of(membership, &other) else { continue };
+    // The recorded addresses may all be out of date.
+    let linked = membership.links.linked().into_iter().map(|(_, address)| format!("https://{address}"));
+    for url in linked.chain(membership.others().iter().map(Member::url)) {
+        let Ok(client) = crate::membership::members::client_at(membership, url) else { continue };
         let asked = tokio::time::timeout(FOLLOW_REST * 5, client.get("/dhow/v1/members/records")).await;
         let Ok(Ok(answer)) = asked else { continue };
         if let Ok(members) = serde_json::from_value(answer["members"].clone()) {
@@ -133,12 +135,17 @@ async fn update_own_record(membership: &Membership) -> Result<(), WriteError> {
     let (old, new) = (recorded.claims(), membership.member.claims());
     for given_back in old.iter().filter(|what| !new.contains(what)) {
         let key = dhow_gate::write::claims::claim_key(given_back);
-        if membership.store.replica.state().get(&key).is_some() {
-            ops.push(Op::Delete { key, expect: Expect::Present, last: None });
+        let claim = membership.store.replica.state().get(&key).cloned();
+        if let Some(claim) = claim.filter(|claim| admit::is_held_by(&claim.tree(), &membership.member)) {
+            ops.push(Op::Delete { key, expect: Expect::At(claim.revision), last: None });
         }
     }
     let holder = membership.member.id.to_string();
     let taken = new.iter().filter(|what| !old.contains(what));
-    ops.extend(taken.map(|what| dhow_gate::write::claims::claim(what, &holder)));
+    // Members may have swapped addresses. This one listens there, whichever member's record still names it.
+    ops.extend(taken.map(|what| match dhow_gate::write::claims::claim(what, &holder) {
+        Op::Put { key, value, expires, .. } => Op::Put { key, value, expires, expect: Expect::Any },
+        other => other,
+    }));
     membership.store.replica.write(Txn { ops }).await.map(drop)
 }

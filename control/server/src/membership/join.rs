@@ -43,6 +43,8 @@ impl std::fmt::Debug for Join {
 struct JoinResponse {
     id: u64,
     cluster: String,
+    #[serde(default)]
+    generation: u64,
     certificate: String,
     ca: String,
     /// The key of a CA that was never rotated. A witness gets none.
@@ -158,7 +160,8 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     let set_aside = rebuild::set_aside(dir)?;
     let kept = StoredKeys { ca, record, given };
     pki::save(dir, &key_pem, &kept)?;
-    let file = MemberFile::new(cluster, &me, answer.members);
+    let mut file = MemberFile::new(cluster, &me, answer.members);
+    file.generation = answer.generation;
     file.save(dir)?;
     Ok(Joined { file, kept, set_aside })
 }

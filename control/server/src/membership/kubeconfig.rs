@@ -55,6 +55,7 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
     let mut backoff = RECORD_RETRY;
     let mut members = membership.members.subscribe();
     let mut ca = membership.certs.ca_changes();
+    let mut clock = membership.store.health.clock_changed.subscribe();
     loop {
         let text = render(&membership, &url, &admin, &membership.known_members());
         sender.send_if_modified(|known| {
@@ -69,11 +70,13 @@ async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, s
             tokio::select! {
                 changed = members.changed() => changed,
                 changed = ca.changed() => changed,
+                changed = clock.changed() => changed,
             }
         };
         let woken = membership.store.stop.or(tokio::time::timeout(look, changed)).await;
         let (None | Some(Ok(Err(_)))) = woken else {
-            if !is_recorded || is_due(&admin) || !membership.certs.ca().has_issued(&admin) {
+            let is_needed = !is_recorded || is_due(&admin) || !membership.certs.ca().has_issued(&admin);
+            if is_needed && membership.store.clock.fault().is_none() {
                 match renewed(&membership, &admin).await {
                     Ok(witness::Renewed { identity: fresh, is_recorded: was_recorded }) => {
                         info!("renewed the administrator's certificate");
@@ -102,7 +105,8 @@ async fn renewed(membership: &Membership, admin: &Identity) -> Result<witness::R
 }
 
 fn is_due(identity: &Identity) -> bool {
-    dhow_pki::certificate_info_pem(&identity.cert_pem).is_ok_and(|facts| facts.renew_after() < now())
+    dhow_pki::certificate_info_pem(&identity.cert_pem)
+        .is_ok_and(|info| info.renew_after() < now() || !info.is_valid_at(now()))
 }
 
 fn render(membership: &Membership, url: &str, admin: &Identity, members: &[Member]) -> String {

@@ -84,6 +84,8 @@ struct Peer {
     id: u64,
     /// Where it listens; `None` for one that is not, or no longer, in the list of members.
     address: Mutex<Option<SocketAddr>>,
+    /// Where else it may listen, if it has moved.
+    candidates: Mutex<Vec<SocketAddr>>,
     /// The key in its record.
     key: Mutex<Option<KeyId>>,
     connection: Mutex<Option<Connection>>,
@@ -217,6 +219,20 @@ impl Links {
         }
     }
 
+    /// Sets the addresses at which a member is dialed besides its recorded one.
+    pub(crate) fn set_candidates(&self, id: u64, candidates: Vec<SocketAddr>) {
+        *lock(&self.peer(id).candidates) = candidates;
+    }
+
+    /// The members with a live connection, and their addresses.
+    pub(crate) fn linked(&self) -> Vec<(u64, SocketAddr)> {
+        let live = |peer: &Arc<Peer>| {
+            let connection = lock(&peer.connection).clone().filter(|kept| !kept.is_closed())?;
+            Some((peer.id, connection.remote_addr()))
+        };
+        lock(&self.0.peers).values().filter_map(live).collect()
+    }
+
     /// Stops hearing these members, for good.
     pub(crate) fn add_removed(&self, ids: Vec<u64>) {
         lock(&self.0.removed).extend(ids);
@@ -260,8 +276,8 @@ impl Links {
         if let Some(peer) = peers.get(&id) {
             return peer.clone();
         }
-        let (address, key, connection, queue) = Default::default();
-        let peer = Arc::new(Peer { id, address, key, connection, queue });
+        let (address, candidates, key, connection, queue) = Default::default();
+        let peer = Arc::new(Peer { id, address, candidates, key, connection, queue });
         peers.insert(id, peer.clone());
         drop(peers);
         let (links, sending) = (self.clone(), peer.clone());
@@ -384,7 +400,19 @@ impl Links {
 
     async fn dial(&self, peer: &Peer) -> Result<Connection, QuicError> {
         let nowhere = || QuicError::Lost(format!("the address of member {} is unknown", peer.id));
-        let address = (*lock(&peer.address)).ok_or_else(nowhere)?;
+        let recorded = (*lock(&peer.address)).ok_or_else(nowhere)?;
+        let mut addresses: BTreeSet<SocketAddr> = lock(&peer.candidates).iter().copied().chain([recorded]).collect();
+        // The member that has such an address now would take the call for a new link, and lose its working one.
+        let taken = self.linked();
+        addresses.retain(|address| taken.iter().all(|(_, linked)| linked != address));
+        if addresses.is_empty() {
+            return Err(nowhere());
+        }
+        let dials = addresses.into_iter().map(|address| Box::pin(self.dial_at(peer, address)));
+        futures_util::future::select_ok(dials).await.map(|(connection, _)| connection)
+    }
+
+    async fn dial_at(&self, peer: &Peer, address: SocketAddr) -> Result<Connection, QuicError> {
         let endpoint = self.0.endpoint.get().ok_or_else(|| QuicError::Lost("the port is not open yet".to_owned()))?;
         let dialling = tokio::time::timeout(DIAL, endpoint.connect_control(address, QUIC_SERVER_NAME));
         let connection = dialling.await.unwrap_or(Err(QuicError::TimedOut))?;

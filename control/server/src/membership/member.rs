@@ -159,6 +159,13 @@ pub(crate) struct Cluster {
     /// The number of the second member. Later ones are counted in a record of their own: whatever is written goes
     /// through the log, of which a witness holds the end, and the key that is here is not for it.
     pub(crate) next_member: u64,
+    /// Zero until the cluster is restored or recovered; then the time of that, so that the latest restore has the highest.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) generation: u64,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Cluster {
@@ -216,6 +223,9 @@ pub(crate) struct MemberFile {
     /// The store has not been opened yet: until then it may be missing.
     #[serde(default)]
     pub(crate) fresh: bool,
+    /// The cluster's generation; see [`Cluster::generation`].
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) generation: u64,
     /// All members as they were last known: where a member that was away looks for the others.
     pub(crate) members: Vec<Member>,
 }
@@ -229,6 +239,7 @@ impl MemberFile {
             name: me.name.clone(),
             witness: me.witness,
             fresh: true,
+            generation: 0,
             members,
         }
     }
@@ -268,6 +279,14 @@ impl MemberFile {
     pub(crate) fn cluster(&self, dir: &Path) -> Result<ClusterId, ServerError> {
         self.cluster.parse().map_err(|why| ServerError::Member { path: dir.join(FILE), why })
     }
+}
+
+/// The file that marks a data directory whose cluster was replaced. It holds the URL of the replacement.
+pub(crate) const SUPERSEDED: &str = "superseded";
+
+/// The URL of the restored or recovered cluster that has replaced this directory's, if one has.
+pub(crate) fn superseded_by(dir: &Path) -> Option<String> {
+    std::fs::read_to_string(dir.join(SUPERSEDED)).ok().map(|url| url.trim().to_owned())
 }
 
 /// What there is to do for a member that was removed.

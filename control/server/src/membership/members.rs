@@ -5,9 +5,10 @@
 
 use crate::access::auth;
 use crate::clock::now;
+use crate::membership::Membership;
 use crate::membership::admit::{self, BOUND_WITNESS, JoinRequest};
 use crate::membership::member::{self, Member};
-use crate::membership::{Membership, witness};
+use crate::membership::status::{about_self, list};
 use crate::pki::certs;
 use crate::protocol::body::{RequestBody, read_body};
 use crate::protocol::response::{self, ApiResponse, Style};
@@ -23,16 +24,12 @@ use dhow_gate::{User, authorize, keys};
 use dhow_pki::token::{JoinToken, MEMBER_NAME};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{MemberChange, Status};
-use futures_util::future::join_all;
 use http::Method;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
-
-/// How long a member may take to tell of itself before it is listed without.
-const ASK: Duration = Duration::from_secs(2);
 
 /// How long the leader may take for a request that is passed on to it.
 const FORWARD: Duration = Duration::from_secs(30);
@@ -62,7 +59,10 @@ pub(crate) async fn handle(
     }
     if method == Method::GET && path == "/dhow/v1/members/records" {
         let ca = membership.certs.ca().record.without_key();
-        let records = json!({"members": membership.known_members(), "removed": membership.links.removed(), "ca": ca});
+        let mut addresses = membership.links.linked();
+        addresses.push((membership.member.id, membership.member.address));
+        let (members, removed) = (membership.known_members(), membership.links.removed());
+        let records = json!({"members": members, "removed": removed, "ca": ca, "addresses": addresses});
         return Ok(response::tree(200, &records, Style::PLAIN));
     }
     if membership.member.witness && method != Method::GET {
@@ -133,8 +133,13 @@ pub(crate) async fn turn(membership: &Membership) -> tokio::sync::MutexGuard<'_,
 
 /// A client of another member, with this member's certificate.
 pub(crate) fn client_of(membership: &Membership, member: &Member) -> Result<Client, ClientError> {
+    client_at(membership, member.url())
+}
+
+/// The same for the member at a URL.
+pub(crate) fn client_at(membership: &Membership, server: String) -> Result<Client, ClientError> {
     Client::new(dhow_client::Config {
-        server: member.url(),
+        server,
         others: Vec::new(),
         ca_pem: Some(membership.certs.ca_pem()),
         identity: Some(membership.certs.identity()),
@@ -147,7 +152,7 @@ async fn forward(membership: &Membership, method: &Method, path: &str, body: &By
     let none = || {
         ApiError::unavailable(
             "the control nodes have no leader: check that more than half of them are running and can reach \
-             each other",
+             each other; if they are lost, run `dhow recover` on a survivor",
         )
     };
     let leader = membership.store.role.borrow().leader.ok_or_else(none)?;
@@ -164,96 +169,6 @@ async fn forward(membership: &Membership, method: &Method, path: &str, body: &By
     })?;
     let code = answered.status.as_u16();
     Ok(response::new(code, "application/json", response::full(answered.body)))
-}
-
-/// What a member tells of itself, for the leader's list.
-async fn about_self(membership: &Membership) -> Tree {
-    let mut about = json!({
-        "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),
-        "lastBackup": (membership.last_backup)(),
-    });
-    let ca = membership.certs.ca();
-    if ca.has_issued(&membership.certs.identity()) && !witness::has_outdated_admin(membership) {
-        about["caGeneration"] = ca.record.generation.into();
-    }
-    if let Ok(status) = membership.store.replica.status().await {
-        about["databaseBytes"] = status.database_bytes.into();
-        about["logBytes"] = status.log_bytes.into();
-        about["applied"] = status.applied.index.into();
-    }
-    about
-}
-
-/// `{leader, term, members}`, or with `whole` what `/dhow/v1/status` tells too.
-async fn list(membership: &Membership, status: &Status, whole: bool) -> Tree {
-    let members = membership.known_members();
-    let leader = status.leader;
-    let told = if whole { join_all(members.iter().map(|member| ask(membership, member))).await } else { Vec::new() };
-    let mut last_backup = Tree::Null;
-    let mut rows = Vec::new();
-    for (at, member) in members.iter().enumerate() {
-        let progress = status.progress.iter().find(|progress| progress.member == member.id);
-        let is_self = member.id == membership.member.id;
-        let lag = match (is_self, progress) {
-            (true, _) => Some(status.last.index.saturating_sub(status.applied.index)),
-            (false, Some(progress)) => Some(status.last.index.saturating_sub(progress.matched)),
-            (false, None) => None,
-        };
-        let reachable =
-            is_self || progress.map_or_else(|| membership.links.is_linked(member.id), |progress| progress.active);
-        let mut row = json!({
-            "id": member.id,
-            "name": member.name,
-            "address": member.url(),
-            "role": role_of(member, status),
-            "reachable": reachable,
-            "lag": lag,
-            "version": member.version,
-        });
-        if let Some(about) = told.get(at) {
-            for field in ["databaseBytes", "logBytes", "lastBackup"] {
-                row[field] = about[field].clone();
-            }
-            let time = |backup: &Tree| meta::text(backup, "time").to_owned();
-            if time(&about["lastBackup"]) > time(&last_backup) {
-                last_backup = about["lastBackup"].clone();
-            }
-        }
-        rows.push(row);
-    }
-    if !whole {
-        return json!({"leader": leader, "term": status.term, "members": rows});
-    }
-    let leader = members.iter().find(|member| Some(member.id) == leader);
-    json!({
-        "leader": leader.map(|leader| json!({"id": leader.id, "name": leader.name, "address": leader.url()})),
-        "term": status.term,
-        "revision": status.revision.0,
-        "objects": status.objects,
-        "members": rows,
-        "lastBackup": last_backup,
-    })
-}
-
-pub(crate) async fn ask(membership: &Membership, member: &Member) -> Tree {
-    if member.id == membership.member.id {
-        return about_self(membership).await;
-    }
-    let Ok(client) = client_of(membership, member) else { return Tree::Null };
-    match tokio::time::timeout(ASK, client.get("/dhow/v1/members/self")).await {
-        Ok(Ok(about)) => about,
-        _ => Tree::Null,
-    }
-}
-
-fn role_of(member: &Member, status: &Status) -> &'static str {
-    let votes = status.members.voters.contains(&member.id);
-    match () {
-        () if status.leader == Some(member.id) => "leader",
-        () if votes && member.witness => "witness",
-        () if votes => "voter",
-        () => "learner",
-    }
 }
 
 /// POST `{name}`: a token with which the machine of that name may join, once, also in the place of a member that is

@@ -4,14 +4,14 @@
 //! identity. The other members have all of its data.
 
 use crate::error::{Rebuild, ServerError};
-use crate::membership::member::Member;
+use crate::membership::member::{self, Member};
 use crate::pki;
 use std::path::{Path, PathBuf};
 use tracing::warn;
 
 /// What makes a data directory a member's, in the order in which it is moved away: whatever is interrupted in between
 /// is a loss to the next start too, and never passes for a cluster of its own.
-const MEMBER_PARTS: [&str; 3] = ["store", "pki", "member.json"];
+const MEMBER_PARTS: [&str; 4] = ["store", "pki", "member.json", member::SUPERSEDED];
 
 /// What the former parts are moved to, with the next free number.
 const ASIDE: &str = "damaged";
@@ -21,6 +21,13 @@ impl Rebuild {
         let other = members.iter().find(|member| member.id != id && !member.witness);
         Rebuild { name: Some(name.to_owned()), witness, other: other.map(Member::url), has_certificate: false }
     }
+}
+
+/// The error of a member whose cluster was replaced by the one at `url`.
+pub(crate) fn superseded(dir: &Path, name: &str, witness: bool, url: &str) -> ServerError {
+    let rebuild = Rebuild { other: Some(url.to_owned()), ..Rebuild::unknown(Some(name.to_owned()), witness) };
+    let why = format!("its cluster was replaced by the restored or recovered one at {url}");
+    ServerError::Lost { dir: dir.to_owned(), why, rebuild }
 }
 
 /// Moves what made the directory a member's out of the way, to where the answer says; `None` if there was nothing.
@@ -33,17 +40,23 @@ pub(crate) fn set_aside(dir: &Path) -> Result<Option<PathBuf>, ServerError> {
     if parts.is_empty() {
         return Ok(None);
     }
-    let free = (1..).map(|number: u32| dir.join(format!("{ASIDE}-{number}"))).find(|path| !path.exists());
-    let aside = free.expect("a directory has fewer entries than there are numbers");
-    let failed = |path: &Path, source| ServerError::Io { path: path.to_owned(), source };
-    std::fs::create_dir(&aside).map_err(|source| failed(&aside, source))?;
-    for part in parts {
-        let (from, to) = (dir.join(part), aside.join(part));
-        std::fs::rename(&from, &to).map_err(|source| failed(&from, source))?;
-    }
+    let aside = move_aside(dir, ASIDE, &parts)?;
     drop(lock);
     warn!(to = %aside.display(), "moved the old data of this control node aside; delete it when it is no longer needed");
     Ok(Some(aside))
+}
+
+/// Moves those of `parts` that exist, in order, into a new subdirectory `PREFIX-N`.
+pub(crate) fn move_aside(dir: &Path, prefix: &str, parts: &[&str]) -> Result<PathBuf, ServerError> {
+    let free = (1..).map(|number: u32| dir.join(format!("{prefix}-{number}"))).find(|path| !path.exists());
+    let aside = free.expect("a directory has fewer entries than there are numbers");
+    let failed = |path: &Path, source| ServerError::Io { path: path.to_owned(), source };
+    std::fs::create_dir(&aside).map_err(|source| failed(&aside, source))?;
+    for part in parts.iter().filter(|part| dir.join(part).exists()) {
+        let (from, to) = (dir.join(part), aside.join(part));
+        std::fs::rename(&from, &to).map_err(|source| failed(&from, source))?;
+    }
+    Ok(aside)
 }
 
 #[cfg(test)]

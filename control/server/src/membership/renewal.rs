@@ -27,20 +27,33 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 /// The shortest time between two renewals, whatever the clock says.
 const REST: Duration = Duration::from_secs(60);
 
+/// Certificates are backdated by an hour, so a caller that is further behind could not use one.
+const AHEAD_MAX_MS: i64 = 3_600_000;
+
 /// Renews this member's certificate for as long as it runs.
 pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
     record(&membership.store, &membership.certs.identity().cert_pem, &membership.member.name).await;
     // A witness that was off for long begins with a certificate that is over.
     let (mut least, mut chance) = (Duration::ZERO, seed().unwrap_or_default());
     let mut ca = membership.certs.ca_changes();
+    let mut clock = membership.store.health.clock_changed.subscribe();
     loop {
         let due =
             if membership.certs.is_from_current_ca() { membership.certs.renewal_delay(chance) } else { Duration::ZERO };
         let rest = due.max(std::mem::replace(&mut least, REST.min(membership.certs.renewal_interval_max())));
         let look = rest.min(LOOK_EVERY);
-        let Some(woken) = membership.store.stop.or(tokio::time::timeout(look, ca.changed())).await else { return };
+        let changed = async {
+            tokio::select! {
+                _ = ca.changed() => {}
+                _ = clock.changed() => {}
+            }
+        };
+        let Some(woken) = membership.store.stop.or(tokio::time::timeout(look, changed)).await else { return };
+        if membership.store.clock.fault().is_some() {
+            continue;
+        }
         rotation::renew_if_due(&membership, now()).await;
-        let is_due = woken.is_err() && look == rest;
+        let is_due = (woken.is_err() && look == rest) || !pki::certs::is_valid(&membership.certs.identity());
         if !is_due && !membership.certs.lacks_names() && membership.certs.is_from_current_ca() {
             continue;
         }
@@ -86,6 +99,14 @@ pub(crate) async fn renew(
         return Err(refused("a certificate can only be renewed for its own key".to_owned()));
     }
     membership.store.barrier().await?;
+    membership.store.check_clock()?;
+    let ahead_ms = meta::time(&request, "time").map_or(0, |time| now().as_ms() - time.as_ms());
+    if ahead_ms > AHEAD_MAX_MS {
+        let offset = dhow_types::clocks::describe(ahead_ms);
+        let why =
+            format!("no certificate is signed: this control node's clock is {offset} the caller's: set the wrong one");
+        return Err(ApiError::unavailable(why).at_once());
+    }
     // The caller may have learned of a rotation from a member that is ahead of this one.
     rotation::adopt_stored(membership)?;
     let (certificate, holder) = match (user.node().or(user.expired_node()), user.member().or(user.expired_member())) {

@@ -4,8 +4,8 @@
 use crate::access::auth::ClientCertificate;
 use crate::clock::now;
 use crate::error::ServerError;
-use crate::membership::members::{self, conflict};
-use crate::membership::{Membership, member};
+use crate::membership::members::conflict;
+use crate::membership::{Membership, member, status};
 use crate::pki;
 use crate::pki::authority::CaRecord;
 use crate::store::CLUSTERS;
@@ -73,7 +73,11 @@ pub(crate) async fn follow(membership: Arc<Membership>) {
 /// Renews the CA's certificate if that is due and this member is the leader.
 pub(crate) async fn renew_if_due(membership: &Membership, now: Time) {
     let (record, expect) = stored(membership);
-    if !record.is_renewal_due(now) || !membership.store.is_leader() || membership.member.witness {
+    if !record.is_renewal_due(now)
+        || !membership.store.is_leader()
+        || membership.member.witness
+        || membership.store.clock.doubt().is_some()
+    {
         return;
     }
     let renewal = async {
@@ -89,6 +93,7 @@ pub(crate) async fn renew_if_due(membership: &Membership, now: Time) {
 /// Creates a new CA, which issues all certificates from now on. The previous one stays trusted.
 pub(crate) async fn begin(membership: &Membership) -> Result<(), ApiError> {
     membership.store.barrier().await?;
+    membership.store.check_clock()?;
     let (record, expect) = stored(membership);
     if record.overlapping().is_some() {
         return Err(conflict(
@@ -114,7 +119,7 @@ pub(crate) async fn finish(membership: &Membership, shown: Option<&ClientCertifi
         return Err(conflict(why.to_owned()));
     }
     let all = member::all(&membership.store.replica.state());
-    let reports = join_all(all.iter().map(|member| members::ask(membership, member))).await;
+    let reports = join_all(all.iter().map(|member| status::ask(membership, member))).await;
     let lagging = all.iter().zip(reports).filter(|(_, report)| report["caGeneration"] != record.generation);
     let lagging: Vec<&str> = lagging.map(|(member, _)| member.name.as_str()).collect();
     if !lagging.is_empty() {

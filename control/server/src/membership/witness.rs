@@ -89,7 +89,10 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Renewed,
         match tokio::time::timeout(ASK, asked).await {
             Ok(Ok(answer)) => {
                 let cert_pem = meta::text(&answer, "certificate").to_owned();
-                certificate_info_pem(&cert_pem)?;
+                if !certificate_info_pem(&cert_pem)?.is_valid_at(now()) {
+                    last = format!("the certificate from `{}` is not valid by this machine's clock", member.name);
+                    continue;
+                }
                 let is_recorded = answer["key"].is_string();
                 return Ok(Renewed { identity: Identity { cert_pem, key_pem: identity.key_pem }, is_recorded });
             }

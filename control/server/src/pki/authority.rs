@@ -16,9 +16,6 @@ use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// 2026-01-01. A clock before it has not been set, and a CA created by it would be expired once it is.
-const FOUNDING_TIME_MIN: Time = Time::from_secs(1_767_225_600);
-
 /// The name of the record. It is separate from the cluster's, whose key must not pass through a witness's log.
 const RECORD: &str = "ca";
 
@@ -28,9 +25,9 @@ const PURPOSE: &str = "certificate authority";
 /// Maximum rotations that an offline node can miss. Each adds a certificate to every handshake.
 const FORMER_MAX: usize = 3;
 
-/// Returns why a cluster cannot be created at this time.
+/// Returns why a cluster cannot be created at this time: a CA from an unset clock is expired once the clock is set.
 pub(crate) fn check_founding_time(now: Time) -> Result<(), String> {
-    if now < FOUNDING_TIME_MIN {
+    if now < dhow_types::clocks::EARLIEST {
         return Err(format!("the system clock is at {}: set it, then start again", now.to_rfc3339()));
     }
     Ok(())

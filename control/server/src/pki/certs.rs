@@ -212,6 +212,11 @@ impl Certs {
     }
 }
 
+/// Whether a certificate is valid by this machine's clock.
+pub(crate) fn is_valid(identity: &Identity) -> bool {
+    dhow_pki::certificate_info_pem(&identity.cert_pem).is_ok_and(|info| info.is_valid_at(now()))
+}
+
 /// Writes down that a certificate was made. The list is for people: a member that cannot write now goes without.
 pub(crate) async fn record(store: &Store, cert_pem: &str, holder: &str) {
     let facts = match dhow_pki::certificate_info_pem(cert_pem) {
@@ -269,6 +274,7 @@ fn describe(facts: &CertificateInfo, holder: &str) -> Tree {
 
 /// An approved request with its certificate, or with the reason why there is none.
 pub(crate) async fn sign_request(store: &Store, certs: &Certs, mut tree: Tree) -> Result<Tree, ApiError> {
+    store.check_clock()?;
     let made = certificates::read(&tree).and_then(|request| {
         let uses = certificates::uses(&tree, &request)?;
         let (from, to) = certificates::validity(&tree, now(), certs.valid_ms);

@@ -1,5 +1,6 @@
 //! The file of the keys that encrypt a control node's store: one Base64 key per line. The first key encrypts new data;
-//! the others remain while data on disk may still need them.
+//! the others remain while data on disk may still need them. A file that is kept apart from the backups also has the
+//! retired keys, which earlier backups need, on lines that earlier releases read as comments.
 
 use crate::error::ServerError;
 use crate::pki;
@@ -20,11 +21,16 @@ const CONFIDENTIAL: &[&str] = &["secrets", CLUSTERS];
 /// What stands at the top, for whoever finds the file.
 const TITLE: &str = "# Encrypts what this control node stores. Without it, neither the data nor backups made with `--encryption-key-file` can be read.\n";
 
+/// What the line of a retired key begins with.
+const RETIRED: &str = "# retired: ";
+
 /// A file of keys, and what encrypts with them.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreKeys {
     path: PathBuf,
     pub(crate) encryption: Encryption,
+    /// Whether backups lack the key.
+    pub(crate) is_apart: bool,
     /// The file was made just now.
     pub(crate) is_new: bool,
 }
@@ -41,14 +47,25 @@ impl StoreKeys {
             if keys.is_empty() {
                 keys.push(random()?);
             }
-            write(&path, &keys)?;
+            write(&path, &keys, &[])?;
         }
         if apart.is_some() && usual.exists() {
             std::fs::remove_file(&usual).map_err(|source| ServerError::Io { path: usual, source })?;
         }
-        let encryption = Encryption::new(keys, CONFIDENTIAL).ok_or_else(no_chance)?;
-        let encryption = if apart.is_some() { encryption.apart() } else { encryption };
-        Ok(StoreKeys { path, encryption, is_new })
+        let encryption = encryption_of(keys, &path, apart.is_some())?;
+        Ok(StoreKeys { path, encryption, is_apart: apart.is_some(), is_new })
+    }
+
+    /// The encryption of a data directory, if it has keys. Changes no file.
+    pub(crate) fn existing(data_dir: &Path, apart: Option<&Path>) -> Result<Option<Encryption>, ServerError> {
+        let path = apart.map_or_else(|| data_dir.join(FILE), Path::to_owned);
+        match read(&path)? {
+            keys if keys.is_empty() && apart.is_some() => {
+                Err(ServerError::Io { path, source: ErrorKind::NotFound.into() })
+            }
+            keys if keys.is_empty() => Ok(None),
+            keys => encryption_of(keys, &path, apart.is_some()).map(Some),
+        }
     }
 
     /// Takes a file away that was made for nothing.
@@ -62,7 +79,7 @@ impl StoreKeys {
         let mut keys = read(&self.path)?;
         keys.retain(|former| *former != key);
         keys.insert(0, key.clone());
-        write(&self.path, &keys)?;
+        write(&self.path, &keys, &retired(&self.path)?)?;
         self.encryption.change_key(key).ok_or_else(no_chance)
     }
 
@@ -71,10 +88,27 @@ impl StoreKeys {
         Ok(read(&self.path)?.len() > 1)
     }
 
-    /// Nothing needs the former keys any more.
+    /// Nothing on the disk needs the former keys any more.
     pub(crate) fn forget_former(&self) -> Result<(), ServerError> {
-        write(&self.path, &[self.encryption.key()])
+        let key = self.encryption.key();
+        let mut kept = if self.is_apart { [read(&self.path)?, retired(&self.path)?].concat() } else { Vec::new() };
+        kept.retain(|former| *former != key);
+        write(&self.path, &[key], &kept)
     }
+}
+
+fn encryption_of(keys: Vec<DataKey>, path: &Path, is_apart: bool) -> Result<Encryption, ServerError> {
+    let encryption = Encryption::new([keys, retired(path)?].concat(), CONFIDENTIAL).ok_or_else(no_chance)?;
+    Ok(if is_apart { encryption.apart() } else { encryption })
+}
+
+fn retired(path: &Path) -> Result<Vec<DataKey>, ServerError> {
+    let text = std::fs::read_to_string(path).map_err(|source| ServerError::Io { path: path.to_owned(), source })?;
+    Ok(text.lines().filter_map(|line| decode(line.trim().strip_prefix(RETIRED)?)).collect())
+}
+
+fn decode(text: &str) -> Option<DataKey> {
+    STANDARD.decode(text).ok()?.try_into().ok().map(DataKey::from_bytes)
 }
 
 /// A new key.
@@ -94,8 +128,7 @@ fn read(path: &Path) -> Result<Vec<DataKey>, ServerError> {
     };
     let lines = text.lines().map(str::trim).enumerate();
     let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(|(number, line)| {
-        let bytes = STANDARD.decode(line).ok().and_then(|bytes| bytes.try_into().ok());
-        bytes.map(DataKey::from_bytes).ok_or_else(|| {
+        decode(line).ok_or_else(|| {
             let why = format!("line {} is not a Base64-encoded 32-byte key", number + 1);
             ServerError::Setting { path: path.to_owned(), why }
         })
@@ -107,11 +140,12 @@ fn read(path: &Path) -> Result<Vec<DataKey>, ServerError> {
     }
 }
 
-fn write(path: &Path, keys: &[DataKey]) -> Result<(), ServerError> {
+fn write(path: &Path, keys: &[DataKey], retired: &[DataKey]) -> Result<(), ServerError> {
     if let Some(dir) = path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
         pki::create_dir(dir)?;
     }
     let lines = keys.iter().map(|key| STANDARD.encode(key.as_bytes()) + "\n");
+    let lines = lines.chain(retired.iter().map(|key| format!("{RETIRED}{}\n", STANDARD.encode(key.as_bytes()))));
     pki::write(path, &lines.fold(TITLE.to_owned(), |text, line| text + &line), Access::Private)
 }
 

@@ -61,7 +61,7 @@ pub(crate) async fn handle(
         "/version" => show(&version(), query, headers),
         "/cacerts" => Ok(response::new(200, "application/x-pem-file", response::full(app.membership.certs.ca_pem()))),
         "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
-        "/metrics" => prometheus::page(&app.membership, &app.streams.nodes, &app.spans),
+        "/metrics" => prometheus::page(&app.membership, &app.metrics, &app.spans).await,
         JWKS_PATH => accounts::jwks(&app.access),
         ISSUER_PATH => Ok(accounts::issuer(app.membership.member.address)),
         "/openapi/v2" => Ok(schema_v2(&app.store.kinds(), headers)),
@@ -171,7 +171,7 @@ fn version() -> Tree {
         "emulationMinor": MINOR,
         "minCompatibilityMajor": "1",
         "minCompatibilityMinor": "35",
-        "gitVersion": concat!("v1.36.0+dhow.", env!("CARGO_PKG_VERSION")),
+        "gitVersion": dhow_metrics::process::VERSION,
         "gitCommit": "",
         "gitTreeState": "clean",
         "buildDate": "1970-01-01T00:00:00Z",
@@ -285,7 +285,8 @@ fn schema(kinds: &Kinds, document: &str, query: &Query<'_>, headers: &HeaderMap)
 async fn health(store: &Store, probe: &str, query: &Query<'_>) -> Result<ApiResponse, ApiError> {
     let readable = if probe == "livez" { true } else { store.replica.barrier().await.is_ok() };
     let running = probe != "readyz" || !store.stop.is_stopped();
-    let checks = [("ping", true), ("store", readable), ("running", running)];
+    let has_time = probe != "readyz" || store.clock.fault().is_none();
+    let checks = [("ping", true), ("store", readable), ("running", running), ("clock", has_time)];
     let healthy = checks.iter().all(|(_, good)| *good);
     if healthy && !query.is_true("verbose") {
         return Ok(response::text(200, "ok"));

@@ -84,6 +84,9 @@ async fn connection((socket, peer): (TcpStream, IpAddr), app: Arc<App>, stop: St
         Ok(certificate) => certificate.flatten().map(Arc::new),
         Err(error) => return warn!(%peer, %error, "rejected a client certificate"),
     };
+    if let Some(shown) = &certificate {
+        app.metrics.requests.count_certificate(shown.not_after.ms_since(crate::clock::now()));
+    }
     let closing = closing(&app, certificate.clone(), ca_changes, stop);
     let service = service_fn(move |mut request: Request<Incoming>| {
         if app.audit.is_some() {

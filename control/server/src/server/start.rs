@@ -9,18 +9,20 @@ use crate::aggregation::{self, Aggregation};
 use crate::audit::Audit;
 use crate::backup::restore::unfinished;
 use crate::backup::{self, Backups};
-use crate::clock::now;
+use crate::clock::{ClockMonitor, now, seed};
 use crate::config::Config;
 use crate::controllers::{self, Executor};
 use crate::error::{Rebuild, ServerError};
 use crate::images::compiled::Compiled;
 use crate::images::{self, Images};
 use crate::leader::{self, Leader, bootstrap};
-use crate::membership::admit::ClusterSettings;
 use crate::membership::join::{self, FormerIdentity, Join, Joined};
 use crate::membership::links::Links;
 use crate::membership::member::{self, Cluster, ClusterId, FOUNDER, Member, MemberFile};
-use crate::membership::{Membership, encryption, follow, kubeconfig, renewal, rotation};
+use crate::membership::ranges::{Ranges, Wanted};
+use crate::membership::{
+    Membership, addresses, encryption, follow, health, kubeconfig, peers, rebuild, renewal, rotation,
+};
 use crate::metrics::Metrics;
 use crate::pki::authority::{self, CaRecord};
 use crate::pki::certs::{CertificateRequest, Certs, quic_tls};
@@ -34,7 +36,6 @@ use crate::streams::nodes::Nodes;
 use dhow_gate::aggregation::Remotes;
 use dhow_gate::policies::Policies;
 use dhow_gate::webhook::Webhooks;
-use dhow_gate::write::ServiceRanges;
 use dhow_gate::write::claims::CLAIMS;
 use dhow_pki::token::JoinToken;
 use dhow_pki::{Ca, KeyId, Usage};
@@ -44,8 +45,10 @@ use dhow_state::{Expect, Op, Txn};
 use dhow_store::{OpenError, Replica, Start, Thread};
 use dhow_tasks::{Stop, Tasks};
 use dhow_types::Chain;
+use dhow_types::clocks::EARLIEST;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -62,6 +65,13 @@ const WAIT_FOR_OTHERS: Duration = Duration::from_secs(20);
 /// How long the certificate is good with which a member that lost its data asks to be taken in again.
 const FORMER_VALID_MS: u64 = 3600 * 1000;
 
+/// How often an unset clock is read again.
+const CLOCK_POLL: Duration = Duration::from_millis(500);
+
+/// How long a start waits for the others before it serves its status and the list of members, which they may need to
+/// find each other.
+const ACCEPT_AFTER: Duration = Duration::from_secs(3);
+
 /// A member with its store open.
 struct Opened {
     replica: Replica,
@@ -77,17 +87,15 @@ struct Opened {
 }
 
 pub(crate) async fn start(config: Config) -> Result<Server, ServerError> {
-    let services = ServiceRanges::parse(&config.service_cidr)
-        .ok_or_else(|| ServerError::ServiceCidr(config.service_cidr.clone()))?
-        .with_pod_ranges(&config.cluster_cidr);
-    if !dhow_controllers::is_cluster_cidr(&config.cluster_cidr) {
-        return Err(ServerError::ClusterCidr(config.cluster_cidr));
+    if !has_store(&config.data_dir) {
+        Ranges::resolve(None, wanted_ranges(&config))?;
     }
+    wait_for_clock(&config).await;
     let (listener, udp, bound) = bind_sockets(config.bind).await?;
     let link_tasks = Tasks::new("links");
     let opened = open(&config, bound, &link_tasks).await?;
     let replica = opened.replica.clone();
-    let started = serve(config, opened, (listener, udp, bound), services, &link_tasks).await;
+    let started = serve(config, opened, (listener, udp, bound), &link_tasks).await;
     if started.is_err() {
         // The store and its links hold each other: it ends by being told.
         replica.close().await;
@@ -100,7 +108,6 @@ async fn serve(
     config: Config,
     opened: Opened,
     (listener, udp, bound): (TcpListener, UdpSocket, SocketAddr),
-    services: ServiceRanges,
     link_tasks: &Tasks,
 ) -> Result<Server, ServerError> {
     let valid_ms = u64::try_from(config.certificate_life.as_millis()).unwrap_or(pki::VALID_MS);
@@ -108,14 +115,16 @@ async fn serve(
     let Opened { replica, links, store_keys, kept, file, member, is_founding, set_aside } = opened;
     let StoredKeys { ca: founding_ca, record, given } = kept;
     let record = newest_ca_record(&config.data_dir, record, &replica)?;
-    let settings = cluster_settings(&config);
-    let store = Arc::new(Store::new(replica, services, &tasks, &background));
+    let ranges = Ranges::resolve(Ranges::stored(&replica.state()).as_ref(), wanted_ranges(&config))?;
+    let services = ranges.services()?;
+    let generation = Cluster::of(&replica.state()).map_or(0, |(cluster, _)| cluster.generation).max(file.generation);
+    let store = Arc::new(Store::new(replica, services, clock_of(&founding_ca), (&tasks, &background)));
     let audit = config.audit.as_ref().map(|audit| Audit::open(audit, store.clone())).transpose()?.map(Arc::new);
     let issuers = Issuers::open(&config.authentication)?;
     let acme_directory = config.acme.as_ref().map(|acme| acme.directory.clone());
     let authority = config.acme.clone().map(Authority::open).transpose()?;
-    let Config { data_dir, cluster_cidr, backups, compile, tls_sans, load_balancer_pool, packs_pods, spans, .. } =
-        config;
+    let Config { data_dir, backups, compile, tls_sans, load_balancer_pool, packs_pods, spans, .. } = config;
+    let Config { node_mask, backup_bucket, join, .. } = config;
     let extra = tls_sans.iter().map(|name| pki::read_san(name)).collect::<Result<Vec<_>, _>>()?;
     if member.witness && !extra.is_empty() {
         info!(
@@ -160,20 +169,24 @@ async fn serve(
     let admission = Arc::new(Admission::new(streams.clone()));
     let aggregation = Arc::new(Aggregation::new(certs.clone(), streams.clone(), admission.clone()));
     let metrics = Arc::new(Metrics::new(certs.clone(), streams.clone(), member.url()));
-    let backups = Arc::new(Backups::new(data_dir.join("backups"), backups));
+    let backups = Arc::new(Backups::new(data_dir.join("backups"), backups, backup_bucket));
     let reported = backups.clone();
     let membership = Arc::new(Membership {
         store: store.clone(),
         certs: certs.clone(),
         admission: admission.clone(),
         store_keys,
-        settings,
+        ranges,
         member,
         links: links.clone(),
         members: watch::Sender::new(file.members.clone()),
         change_lock: tokio::sync::Mutex::new(()),
         file: Mutex::new((data_dir, file)),
-        last_backup: Box::new(move || reported.last()),
+        backups: Box::new(move || reported.status()),
+        generation,
+        superseded_by: watch::Sender::default(),
+        join_url: join.map(|join| join.server.trim_end_matches('/').to_owned()),
+        rekeyed: watch::Sender::default(),
     });
     let images = Arc::new(Images { store: store.clone(), membership: membership.clone(), registry });
     let compiled = Arc::new(compiled);
@@ -192,6 +205,7 @@ async fn serve(
         backups,
         metrics,
         spans,
+        is_starting: AtomicBool::new(true),
     });
     let on_member = move |connection| links.accepted(connection);
     let accepting = app.streams.nodes.clone().accept(
@@ -202,22 +216,70 @@ async fn serve(
         link_tasks.stop_token(),
     );
     link_tasks.spawn("node connections", accepting);
+    background.spawn("addresses", addresses::search(app.membership.clone()));
+    background.spawn("peers", peers::poll(app.membership.clone()));
     let leader = Arc::new(leader_of(&app));
-    let prepared = settle(&leader, &app.images, is_founding).await?;
+    let mut accept = Some(serve::accept(listener, app.clone(), tasks.clone(), tasks.stop_token()));
+    let accept_early = async {
+        tokio::time::sleep(ACCEPT_AFTER).await;
+        // A member without any state cannot tell who may ask.
+        if let Some(accept) = accept.take_if(|_| !app.store.replica.state().is_empty()) {
+            tasks.spawn("accept", accept);
+        }
+        std::future::pending().await
+    };
+    let settled = tokio::select! {
+        settled = settle(&leader, &app.images, is_founding) => settled,
+        never = accept_early => never,
+    };
+    let prepared = settled.inspect_err(|_| [&tasks, &background].into_iter().for_each(Tasks::signal))?;
     rotation::adopt_stored(&app.membership)?;
     rotation::renew_if_due(&app.membership, now()).await;
-    let controllers = controllers::config(&cluster_cidr)?;
-    let controllers = dhow_controllers::Config { load_balancer_pool, acme_directory, packs: packs_pods, ..controllers };
+    let controllers = dhow_controllers::Config {
+        cluster_cidr: app.membership.ranges.cluster_cidr.clone(),
+        node_mask,
+        seed: seed()?,
+        load_balancer_pool,
+        acme_directory,
+        packs: packs_pods,
+        ..dhow_controllers::Config::default()
+    };
     let kubeconfig = kubeconfig::start(&app.membership, &background, &admin, bound);
     spawn_background(&app, &background, endpoint.strangers());
     if !app.membership.member.witness {
         background.spawn("lead", leader::run(leader, prepared));
         background.spawn("controllers", controllers::run(Arc::new(executor_of(&app, authority)), controllers));
     }
-    tasks.spawn("accept", serve::accept(listener, app.clone(), tasks.clone(), tasks.stop_token()));
+    app.is_starting.store(false, Ordering::Release);
+    accept.into_iter().for_each(|accept| tasks.spawn("accept", accept));
     info!(address = %bound, member = app.membership.member.id, name = app.membership.member.name, "serving the API");
     let (ca_pem, links) = (app.certs.ca_pem(), link_tasks.clone());
     Ok(Server { app, bound, admin, ca_pem, kubeconfig, set_aside, endpoint, tasks, background, links })
+}
+
+fn wanted_ranges(config: &Config) -> Wanted<'_> {
+    Wanted { services: config.service_cidr.as_deref(), pods: config.cluster_cidr.as_deref() }
+}
+
+fn clock_of(ca: &Ca) -> ClockMonitor {
+    ClockMonitor::new(dhow_pki::certificate_info_pem(ca.cert_pem()).map_or(EARLIEST, |info| info.not_before))
+}
+
+/// Waits until a machine that booted without the time has it, so that nothing is signed or overwritten before.
+async fn wait_for_clock(config: &Config) {
+    if now() >= EARLIEST {
+        return;
+    }
+    let Some(kept) = [false, true].into_iter().find_map(|witness| pki::load(&config.data_dir, witness).ok()?) else {
+        return;
+    };
+    let clock = clock_of(&kept.ca);
+    if let Some(why) = clock.fault() {
+        warn!(why, "waiting for the clock");
+    }
+    while clock.fault().is_some() {
+        tokio::time::sleep(CLOCK_POLL).await;
+    }
 }
 
 /// The newer of the CA's record in the data directory and that in the state. The file is behind after a crash, and ahead
@@ -250,6 +312,7 @@ fn leader_of(app: &App) -> Leader {
     Leader {
         store: app.store.clone(),
         access: app.access.clone(),
+        streams: app.streams.clone(),
         admission: app.admission.clone(),
         aggregation: app.aggregation.clone(),
         membership: app.membership.clone(),
@@ -272,6 +335,7 @@ fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u6
     background.spawn("members", follow::follow_members(app.membership.clone()));
     background
         .spawn("strangers", warn_of_foreign_peers(strangers, app.certs.clone(), app.store.background_stop.clone()));
+    background.spawn("health", health::monitor(app.membership.clone()));
     background.spawn("removal", follow::log_removal(app.membership.clone()));
     background.spawn("certificate", renewal::renew_periodically(app.membership.clone()));
     if app.membership.member.witness {
@@ -288,7 +352,7 @@ fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u6
     background.spawn("expiry sweep", expiry::sweep(app.store.clone()));
     background.spawn("images", images::follow(app.images.clone()));
     background.spawn("image sweep", images::sweep(app.images.clone()));
-    background.spawn("backups", backup::run(app.backups.clone(), app.store.clone()));
+    background.spawn("backups", backup::schedule::run(app.backups.clone(), app.images.clone()));
 }
 
 /// Before anything is served: the first objects of a cluster of one, or, among several, what the others know. Gives the
@@ -315,13 +379,12 @@ async fn settle(leader: &Arc<Leader>, images: &Images, is_founding: bool) -> Res
     });
     let in_time = tokio::select! {
         () = follow::until_removed(&leader.membership) => return Err(leader.membership.removed()),
+        superseded = leader.membership.until_superseded() => return Err(superseded),
         caught_up = caught_up => caught_up.is_ok(),
     };
     if !in_time {
-        warn!(
-            "the other control nodes are not reachable yet; requests wait until more than half of all control \
-         nodes are up"
-        );
+        warn!("the other control nodes are not reachable yet; requests fail until more than half of all are up");
+        leader.store.health.outage.send_replace(Some(health::NO_QUORUM.to_owned()));
     }
     Ok(None)
 }
@@ -335,7 +398,10 @@ async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opene
     }
     let half = unfinished(dir);
     if half.exists() && !has_store(dir) {
-        let why = format!("has an interrupted restore: run `dhow restore` again, or remove `{}`", half.display());
+        let why = format!(
+            "has an interrupted restore or recovery: run `dhow restore` or `dhow recover` again, or remove `{}`",
+            half.display()
+        );
         return Err(place(dir, why));
     }
     let kept = open_kept(config, address, tasks).await;
@@ -382,7 +448,7 @@ async fn join_as_new_member(
         address,
         witness,
         names: &config.tls_sans,
-        settings: cluster_settings(config),
+        settings: Ranges::resolve(None, wanted_ranges(config))?.settings(),
         former,
     };
     let Joined { file, kept, set_aside } = join::join(to, who, dir).await?;
@@ -411,7 +477,9 @@ fn lost(dir: &Path, why: String, rebuild: Rebuild) -> ServerError {
 
 /// What a member that lost its data can still show of itself.
 fn former(dir: &Path) -> Option<FormerIdentity> {
-    let file = MemberFile::load(dir).ok()?.filter(|file| has_recorded_key(dir, file))?;
+    let file = MemberFile::load(dir)
+        .ok()?
+        .filter(|file| has_recorded_key(dir, file) && member::superseded_by(dir).is_none())?;
     let StoredKeys { ca, record, given } = pki::load(dir, file.witness).ok()??;
     let made = || {
         let (subject, key_pem) = (pki::member_subject(file.id), pki::server_key(dir).ok()?);
@@ -467,6 +535,9 @@ async fn open_again(
         let why = "belongs to a control node that stores objects: to make it a witness, run `dhow member remove` on \
          another control node, then rejoin with an empty directory";
         return Err(place(dir, why.to_owned()));
+    }
+    if let Some(url) = member::superseded_by(dir) {
+        return Err(rebuild::superseded(dir, &file.name, file.witness, &url));
     }
     let gone = |why| lost(dir, why, Rebuild::new(&file.name, file.witness, file.id, &file.members));
     let kept = match pki::load(dir, file.witness) {
@@ -581,13 +652,14 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         id: id.to_string(),
         ca_cert: kept.ca.cert_pem().to_owned(),
         ca_key: kept.ca.key_pem().unwrap_or_default().to_owned(),
-        next_member: recorded.map_or(FOUNDER + 1, |recorded| recorded.next_member),
+        next_member: recorded.as_ref().map_or(FOUNDER + 1, |recorded| recorded.next_member),
+        generation: recorded.map_or(0, |recorded| now().as_ms().unsigned_abs().max(recorded.generation + 1)),
     };
     let ops = founding(&replica, &cluster, &member);
     let written = replica.write(Txn { ops }).await;
     written.map_err(|error| ServerError::Refused(format!("writing the initial cluster record: {error}")))?;
     let mut file = MemberFile::new(id, &member, vec![member.clone()]);
-    file.fresh = false;
+    (file.fresh, file.generation) = (false, cluster.generation);
     file.save(dir)?;
     Ok(Opened { replica, links, store_keys, kept, file, member, is_founding: true, set_aside: None })
 }
@@ -603,6 +675,9 @@ fn founding(replica: &Replica, cluster: &Cluster, me: &Member) -> Vec<Op> {
         others.chain(old).partition(|object| claims.iter().any(|claim| *claim.key() == object.key));
     ops.extend(gone.iter().map(|object| Op::Delete { key: object.key.clone(), expect: Expect::Present, last: None }));
     ops.extend(encryption::forget(&state));
+    let certificates = member::all(&state).into_iter().flat_map(|old| pki::certs::keys_of_member(old.id, &old.name));
+    let certificates: std::collections::BTreeSet<_> = certificates.filter(|key| state.get(key).is_some()).collect();
+    ops.extend(certificates.into_iter().map(|key| Op::Delete { key, expect: Expect::Present, last: None }));
     ops.extend(claims.into_iter().filter(|claim| !kept.iter().any(|object| object.key == *claim.key())));
     ops
 }
@@ -622,15 +697,5 @@ async fn bind_sockets(bind: SocketAddr) -> Result<(TcpListener, UdpSocket, Socke
             Err(_) if bind.port() == 0 && attempt < BIND_ATTEMPTS => attempt += 1,
             Err(source) => return Err(failed(source)),
         }
-    }
-}
-
-/// The ranges and the version of a control node that is started so. Those of IPv6 may differ, and older versions know none.
-fn cluster_settings(config: &Config) -> ClusterSettings {
-    let first = |ranges: &str| ranges.split(',').next().unwrap_or_default().trim().to_owned();
-    ClusterSettings {
-        service_cidr: first(&config.service_cidr),
-        cluster_cidr: first(&config.cluster_cidr),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
     }
 }

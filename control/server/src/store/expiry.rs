@@ -16,7 +16,7 @@ const SWEEP_MAX: usize = 500;
 /// Removes what is over, on the leader.
 pub(crate) async fn sweep(store: Arc<Store>) {
     while store.background_stop.or(tokio::time::sleep(SWEEP_EVERY)).await.is_some() {
-        while store.is_leader() {
+        while store.is_leader() && store.clock.is_steady() {
             let reader = store.clone();
             // Many take a while to read: not on a thread that answers requests.
             let Ok(ops) = tokio::task::spawn_blocking(move || expired(&reader)).await else { return };

@@ -94,14 +94,13 @@ impl Store {
             if hooks.resolve().await? {
                 continue;
             }
-            let Plan { txn, index, reply, code, mut warnings, lazy } = match planned {
-                // This member may lag behind the one that told the client of what is refused here.
-                Err(_) if !is_settled && self.barrier().await.is_ok() => {
-                    is_settled = true;
-                    continue;
-                }
-                planned => planned?,
-            };
+            // A refusal, or a write that changes nothing, has no precondition that would show that this member lags.
+            let is_unchecked = planned.as_ref().map_or(true, |plan| plan.txn.is_none() && !self.is_leader());
+            if is_unchecked && !std::mem::replace(&mut is_settled, true) {
+                self.barrier().await?;
+                continue;
+            }
+            let Plan { txn, index, reply, code, mut warnings, lazy } = planned?;
             warnings.extend(hooks.consultation().into_iter().flat_map(Consultation::warnings));
             let Some(txn) = txn else {
                 let shown = shown(kind, reply, None)?;

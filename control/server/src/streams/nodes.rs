@@ -128,6 +128,11 @@ impl Nodes {
         connections.into_iter().map(ping).collect()
     }
 
+    /// The nodes that are connected.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.lock().0.keys().cloned().collect()
+    }
+
     /// What has passed from node to node.
     pub(crate) fn relayed(&self) -> RelayFigures {
         self.relay.figures()

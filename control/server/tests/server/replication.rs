@@ -69,15 +69,19 @@ async fn a_service_in_the_place_of_the_apis_holds_up_nothing_else() {
     const SERVICES: &str = "/api/v1/namespaces/default/services";
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let within = |range: &str, name: &str, dir: &TempDir| {
-        let service_cidr = range.to_owned();
+        let service_cidr = Some(range.to_owned());
         Config { service_cidr, ..config(dir.path(), name, anywhere()) }
     };
     let first = Server::start(within("10.43.0.0/16", "m1", &dirs[0])).await.unwrap();
     let other = json!({"metadata": {"name": "other"}, "spec": {"clusterIP": "10.43.1.1", "ports": [{"port": 80}]}});
     created(&first, SERVICES, &other).await;
-    first.stop().await;
-    // In this range the API's address is the other one's.
+    // In this range the API's address is the other one's. No flag can change the range, so its record is replaced.
     let range = "10.43.1.0/24";
+    let record = json!({"metadata": {"name": "ranges"}, "spec": {"serviceCidr": range, "clusterCidr": "10.64.0.0/10"}});
+    let (key, value) = (dhow_state::Key::new("clusters.dhow.dev", "", "ranges"), record.to_string().into());
+    let put = dhow_state::Op::Put { key, value, expect: dhow_state::Expect::Any, expires: None };
+    first.replica().write(dhow_state::Txn::one(put)).await.unwrap();
+    first.stop().await;
     let first = Server::start(within(range, "m1", &dirs[0])).await.unwrap();
     let kubernetes = format!("{SERVICES}/kubernetes");
     admin(&first).delete(&kubernetes, None).await.unwrap();

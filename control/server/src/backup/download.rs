@@ -1,0 +1,105 @@
+//! Streams a backup to a client.
+
+use crate::backup::{Backups, file};
+use crate::clock::now;
+use crate::images::{self, Images};
+use crate::protocol::response::{self, ApiResponse, BodyError};
+use bytes::Bytes;
+use dhow_api::status::ApiError;
+use dhow_gate::Query;
+use dhow_registry::Archive;
+use dhow_store::Snapshot;
+use futures_util::Stream;
+use std::io::{self, Write};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tokio::sync::mpsc;
+use tracing::warn;
+
+/// Pieces that wait for a client which fetches a backup.
+const PIECES_QUEUE_MAX: usize = 4;
+
+/// A backup is sent in pieces of about this size.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// GET `/dhow/v1/backup`: the state as it is now, with the cluster's images unless the query has `images=false`.
+pub(crate) async fn download(backups: &Arc<Backups>, images: &Images, query: &str) -> Result<ApiResponse, ApiError> {
+    let query = Query::parse(query);
+    images.store.barrier().await?;
+    let snapshot = images.store.replica.snapshot().await;
+    let (images, missing) = if query.get("images").is_none() || query.is_true("images") {
+        let (images, missing) = images::archive(images).await?;
+        (Some(images), missing)
+    } else {
+        (None, Vec::new())
+    };
+    let pieces = stream(snapshot, images);
+    let download = Download { pieces, bytes: 0, backups: Some(backups.clone()) };
+    let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
+    let warnings = missing.iter().map(|name| format!("image {name} is missing: no control node has it"));
+    response::warn(&mut answer, &warnings.collect::<Vec<_>>());
+    Ok(answer)
+}
+
+/// Encodes a backup on another thread, as its pieces are taken.
+pub(super) fn stream(snapshot: Snapshot, images: Option<Archive>) -> mpsc::Receiver<io::Result<Bytes>> {
+    let (send, pieces) = mpsc::channel(PIECES_QUEUE_MAX);
+    // It ends when the client does: then nobody takes its pieces.
+    drop(tokio::task::spawn_blocking(move || {
+        let mut out = io::BufWriter::with_capacity(PIECE_BYTES, Pieces(send));
+        if let Err(error) = file::write(&mut out, snapshot, images.as_ref()) {
+            let (Pieces(send), _unsent) = out.into_parts();
+            if send.blocking_send(Err(error)).is_err() {
+                tracing::debug!("the client canceled a backup download");
+            }
+        }
+    }));
+    pieces
+}
+
+/// Sends what is written to it as pieces of a body.
+struct Pieces(mpsc::Sender<io::Result<Bytes>>);
+
+impl Write for Pieces {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let piece = Bytes::copy_from_slice(bytes);
+        self.0.blocking_send(Ok(piece)).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A backup on its way. It counts when its last piece was asked for and there was no more: whoever breaks off has none.
+struct Download {
+    pieces: mpsc::Receiver<io::Result<Bytes>>,
+    bytes: u64,
+    /// Nothing once it is noted, or has failed.
+    backups: Option<Arc<Backups>>,
+}
+
+impl Stream for Download {
+    type Item = Result<Bytes, BodyError>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let piece = ready!(self.pieces.poll_recv(context));
+        match &piece {
+            Some(Ok(piece)) => self.bytes += piece.len() as u64,
+            Some(Err(error)) => {
+                warn!(%error, "a backup download failed");
+                self.backups = None;
+            }
+            None => {
+                if let Some(backups) = self.backups.take() {
+                    let bytes = self.bytes;
+                    // It is written to the disk: not on a thread that answers requests.
+                    drop(tokio::task::spawn_blocking(move || backups.note_fetched(now(), bytes)));
+                }
+            }
+        }
+        Poll::Ready(piece.map(|piece| piece.map_err(BodyError::from)))
+    }
+}

@@ -1,0 +1,82 @@
+//! Makes the automatic backups: on this member's disk, and in its bucket.
+
+use crate::backup::s3::Bucket;
+use crate::backup::{Backups, download, file_name};
+use crate::clock::now;
+use crate::images::{self, Images};
+use crate::membership::Membership;
+use dhow_api::{Tree, meta};
+use dhow_types::Chain;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::{info, warn};
+
+/// The first one on the disk is made so long after a start: a member that is started to try something out needs none.
+const FIRST_AFTER: Duration = Duration::from_secs(600);
+
+/// After one that failed, for want of room above all.
+const RETRY_AFTER: Duration = Duration::from_secs(600);
+
+/// Makes backups for as long as this member runs.
+pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>) {
+    let Some(every) = backups.config.every else { return };
+    let membership = &*images.membership;
+    let first = until_due(&backups.last_made(), every).unwrap_or(FIRST_AFTER.min(every));
+    let on_disk = repeat(membership, "writing a backup", (first, every), || write(&backups, membership));
+    let in_bucket = async {
+        let Some(bucket) = &backups.bucket else { return };
+        // The first upload is at once, so that a mistake in the settings shows.
+        let first = until_due(&backups.last_uploaded(), every).unwrap_or_default();
+        repeat(membership, "uploading a backup", (first, every), || upload(&backups, bucket, &images)).await;
+    };
+    membership.store.background_stop.or(async { tokio::join!(on_disk, in_bucket) }).await;
+}
+
+fn until_due(last: &Tree, every: Duration) -> Option<Duration> {
+    meta::time(last, "time").map(|time| every.saturating_sub(Duration::from_millis(now().ms_since(time))))
+}
+
+/// Runs `make` on its schedule, and after every change of an encryption key that backups do not contain.
+async fn repeat<F: Future<Output = Result<(), String>>>(
+    membership: &Membership,
+    task: &'static str,
+    (mut pause, every): (Duration, Duration),
+    make: impl Fn() -> F,
+) {
+    let mut rekeyed = membership.rekeyed.subscribe();
+    loop {
+        let _due_or_rekeyed = tokio::time::timeout(pause, rekeyed.changed()).await;
+        let store = &membership.store;
+        // An empty backup would push out a useful one, and so would one with a wrong time in its name.
+        let is_empty = store.replica.state().is_empty();
+        let made = match store.clock.fault() {
+            Some(why) => Err(why),
+            None if is_empty => Err("this control node has no objects yet".to_owned()),
+            None => make().await,
+        };
+        pause = if made.is_ok() { every } else { RETRY_AFTER.min(every) };
+        let failure = made.err().map(|why| format!("{task} failed: {why}; fix that, or restart to retry at once"));
+        failure.iter().for_each(|why| warn!("{why}"));
+        store.health.report(task, failure);
+    }
+}
+
+async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), String> {
+    let (snapshot, writer) = (membership.store.replica.snapshot().await, backups.clone());
+    let written =
+        tokio::task::spawn_blocking(move || writer.write(snapshot, now())).await.map_err(|error| error.to_string())?;
+    let file = written.map_err(|error| format!("`{}`: {}", backups.dir.display(), Chain(&error)))?;
+    info!(file = %file.display(), "wrote a backup of the state, without images");
+    Ok(())
+}
+
+async fn upload(backups: &Backups, bucket: &Bucket, images: &Images) -> Result<(), String> {
+    let (at, snapshot) = (now(), images.store.replica.snapshot().await);
+    let (archive, _missing) = images::archive(images).await.map_err(|error| error.message)?;
+    let (folder, name) = (&images.membership.member.name, file_name(at));
+    let bytes = bucket.upload(folder, &name, download::stream(snapshot, Some(archive))).await?;
+    let url = format!("{}/{folder}/{name}", bucket.url());
+    info!(url, bytes, "uploaded a backup");
+    backups.note_uploaded(at, &url, bytes);
+    bucket.prune(folder, backups.config.kept.max(1)).await
+}

@@ -1,0 +1,118 @@
+//! Uses the data directory of a stopped control node, without a quorum: backs it up, or makes it a cluster of its own.
+
+use crate::backup::restore::unfinished;
+use crate::backup::{BackupConfig, Backups, file};
+use crate::clock::now;
+use crate::error::ServerError;
+use crate::images::{self, IMAGES};
+use crate::membership::member::{self, FOUNDER, MemberFile};
+use crate::membership::rebuild;
+use crate::pki::StoreKeys;
+use dhow_registry::Registry;
+use dhow_store::Stopped;
+use dhow_types::Revision;
+use std::fs::{self, File};
+use std::io::{BufReader, Write};
+use std::path::{Path, PathBuf};
+
+const STORE: &str = "store";
+
+/// The result of [`StoppedNode::recover`].
+#[derive(Clone, Debug)]
+pub struct Recovered {
+    pub objects: usize,
+    /// The last revision of the old cluster that this member had.
+    pub revision: Revision,
+    /// Where the old store is now.
+    pub set_aside: PathBuf,
+}
+
+/// A control node's data directory. No control node can start on it while this exists.
+pub struct StoppedNode {
+    dir: PathBuf,
+    key_file: Option<PathBuf>,
+    /// Missing in a directory of the first release, or one that was restored and never started.
+    member: Option<MemberFile>,
+    store: Stopped,
+}
+
+impl StoppedNode {
+    /// Reads the directory. `key_file` names the keys if they are kept apart. Blocks.
+    pub fn open(dir: &Path, key_file: Option<&Path>) -> Result<StoppedNode, ServerError> {
+        let refuse = |why: &str| Err(ServerError::Place { dir: dir.to_owned(), why: why.to_owned() });
+        if !dir.join(STORE).exists() && unfinished(dir).join(STORE).exists() && dir.join("pki").exists() {
+            // A recovery was interrupted after it had moved the old store.
+            install(dir)?;
+        }
+        if !dir.join(STORE).exists() {
+            return refuse("has no store: specify the directory that `dhow server --data-dir` was given");
+        }
+        let member = MemberFile::load(dir)?;
+        if member.as_ref().is_some_and(|member| member.witness) {
+            return refuse("belongs to a witness, which stores no objects: use another control node, or a backup");
+        }
+        let mut config = dhow_store::Config::new(dir.join(STORE));
+        config.member = member.as_ref().map_or(FOUNDER, |member| member.id);
+        config.encryption = StoreKeys::existing(dir, key_file)?;
+        let store = Stopped::read(&config)?;
+        if store.state().is_empty() {
+            return refuse("has no objects, because it never caught up: use another control node, or a backup");
+        }
+        Ok(StoppedNode { dir: dir.to_owned(), key_file: key_file.map(Path::to_owned), member, store })
+    }
+
+    /// The control node's name.
+    pub fn name(&self) -> Option<&str> {
+        self.member.as_ref().map(|member| member.name.as_str())
+    }
+
+    /// The URLs of the other control nodes of its cluster.
+    pub fn others(&self) -> Vec<String> {
+        let own = self.member.as_ref().map(|member| member.id);
+        member::all(self.store.state()).iter().filter(|other| Some(other.id) != own).map(member::Member::url).collect()
+    }
+
+    /// The images, as `NAME:TAG`, that the cluster has and this directory lacks.
+    pub fn missing_images(&self) -> Vec<String> {
+        let records: Vec<_> = self.store.state().list(IMAGES, None).map(|record| record.tree()).collect();
+        images::missing_in(&self.dir.join("registry"), &records)
+    }
+
+    /// Writes a backup. Blocks.
+    pub fn back_up(&self, out: &mut impl Write, with_images: bool) -> std::io::Result<()> {
+        let archive = || Registry::open(self.dir.join("registry"))?.archive(&images::digests_of(self.store.state()));
+        file::write(out, self.store.snapshot(), with_images.then(archive).transpose()?.as_ref())
+    }
+
+    /// Makes this control node the only member of its cluster, from its next start on. Deletes nothing. Blocks.
+    pub fn recover(self) -> Result<Recovered, ServerError> {
+        let StoppedNode { dir, key_file, store, .. } = self;
+        let backups = Backups::new(dir.join("backups"), BackupConfig { every: None, kept: usize::MAX }, None);
+        let backup = backups.write(store.snapshot(), now()).map_err(failed(&backups.dir))?;
+        let making = unfinished(&dir);
+        if making.exists() {
+            fs::remove_dir_all(&making).map_err(failed(&making))?;
+        }
+        let snapshot = BufReader::new(File::open(&backup).map_err(failed(&backup))?);
+        let owner = (FOUNDER, StoreKeys::existing(&dir, key_file.as_deref())?);
+        let restored = dhow_store::restore_and_inspect(snapshot, &making.join(STORE), owner, |_| {});
+        let restored = restored.map_err(|source| ServerError::Restore { backup, source })?;
+        let set_aside = install(&dir)?;
+        Ok(Recovered { objects: restored.objects, revision: restored.snapshot, set_aside })
+    }
+}
+
+/// Replaces the member's store with the recovered one. No control node starts on the directory until that is done.
+fn install(dir: &Path) -> Result<PathBuf, ServerError> {
+    let set_aside = rebuild::move_aside(dir, "before-recovery", &[STORE, "member.json", member::SUPERSEDED])?;
+    let making = unfinished(dir);
+    fs::rename(making.join(STORE), dir.join(STORE)).map_err(failed(&making))?;
+    dhow_files::sync_directory(dir).map_err(failed(dir))?;
+    fs::remove_dir(&making).map_err(failed(&making))?;
+    Ok(set_aside)
+}
+
+fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> ServerError {
+    let path = path.to_owned();
+    |source| ServerError::Io { path, source }
+}

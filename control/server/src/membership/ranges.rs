@@ -1,0 +1,135 @@
+//! The cluster's address ranges. They are recorded in the state, so that a start without the flags, or from a backup,
+//! keeps them. The Service range cannot change, and the Pod ranges can only grow.
+
+use crate::error::ServerError;
+use crate::membership::admit::ClusterSettings;
+use crate::store::CLUSTERS;
+use dhow_gate::write::ServiceRanges;
+use dhow_net_types::{Cidr, PodRanges};
+use dhow_state::{Expect, Key, Op, State};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+const DEFAULT_SERVICES: &str = "10.43.0.0/16,fd64:686f:7700:2::/112";
+const DEFAULT_PODS: &str = "10.64.0.0/10,fd64:686f:7700:1::/96";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Ranges {
+    service_cidr: String,
+    pub(crate) cluster_cidr: String,
+}
+
+/// The values of `--service-cidr` and `--cluster-cidr`.
+#[derive(Clone, Copy)]
+pub(crate) struct Wanted<'a> {
+    pub(crate) services: Option<&'a str>,
+    pub(crate) pods: Option<&'a str>,
+}
+
+impl Default for Ranges {
+    fn default() -> Self {
+        Self { service_cidr: DEFAULT_SERVICES.to_owned(), cluster_cidr: DEFAULT_PODS.to_owned() }
+    }
+}
+
+impl Ranges {
+    fn key() -> Key {
+        Key::new(CLUSTERS, "", "ranges")
+    }
+
+    /// The ranges of an existing cluster. One without a record has the defaults.
+    pub(crate) fn stored(state: &State) -> Option<Ranges> {
+        let recorded = state.get(&Ranges::key()).and_then(|record| serde_json::from_value(record.part("spec")).ok());
+        recorded.or_else(|| (state.count("namespaces", None) > 0).then(Ranges::default))
+    }
+
+    /// The write that records these ranges, if the cluster is new or they are wider than the recorded ones.
+    pub(crate) fn record(&self, state: &State) -> Option<Op> {
+        let is_needed = match Ranges::stored(state) {
+            Some(stored) => stored != *self && self.check_covers(&stored).is_ok(),
+            None => *self != Ranges::default(),
+        };
+        let value = json!({"metadata": {"name": "ranges"}, "spec": self}).to_string().into();
+        is_needed.then(|| Op::Put { key: Ranges::key(), value, expect: Expect::Any, expires: None })
+    }
+
+    /// The ranges to run with.
+    pub(crate) fn resolve(stored: Option<&Ranges>, wanted: Wanted<'_>) -> Result<Ranges, ServerError> {
+        let base = stored.cloned().unwrap_or_default();
+        let service_cidr = wanted.services.map_or(base.service_cidr, str::to_owned);
+        let ranges = Ranges { service_cidr, cluster_cidr: wanted.pods.map_or(base.cluster_cidr, str::to_owned) };
+        let (services, pods) = (ranges.services()?, ranges.pods()?);
+        for service in services.cidrs().iter().filter_map(|text| text.parse::<Cidr>().ok()) {
+            if let Some(pod) = pods.all().find(|pod| pod.overlaps(service)) {
+                return Err(ServerError::Refused(format!("the Pod range {pod} overlaps the Service range {service}")));
+            }
+        }
+        stored.map(|stored| ranges.check_covers(stored)).transpose()?;
+        Ok(ranges)
+    }
+
+    fn check_covers(&self, stored: &Ranges) -> Result<(), ServerError> {
+        if self.settings().service_cidr != stored.settings().service_cidr {
+            let why = format!(
+                "the cluster's Service range is {} and cannot change: omit --service-cidr",
+                stored.service_cidr
+            );
+            return Err(ServerError::Refused(why));
+        }
+        let (new, old) = (self.pods()?, stored.pods()?);
+        if !old.ipv4.iter().all(|old| new.ipv4.iter().any(|new| new.covers(*old)))
+            || old.ipv6.is_some_and(|old| new.ipv6 != Some(old))
+        {
+            let why = format!(
+                "the cluster's Pod ranges are {old} and can only grow: keep them in --cluster-cidr, or omit it"
+            );
+            return Err(ServerError::Refused(why));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn services(&self) -> Result<ServiceRanges, ServerError> {
+        let services = ServiceRanges::parse(&self.service_cidr);
+        Ok(services
+            .ok_or_else(|| ServerError::ServiceCidr(self.service_cidr.clone()))?
+            .with_pod_ranges(&self.cluster_cidr))
+    }
+
+    fn pods(&self) -> Result<PodRanges, ServerError> {
+        self.cluster_cidr.parse().map_err(|why| ServerError::ClusterCidr { text: self.cluster_cidr.clone(), why })
+    }
+
+    /// What a joining member must share. The IPv6 ranges may differ, and earlier releases know none.
+    pub(crate) fn settings(&self) -> ClusterSettings {
+        let ipv4 = |ranges: &str| {
+            ranges.split(',').map(str::trim).filter(|range| !range.contains(':')).collect::<Vec<_>>().join(",")
+        };
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        ClusterSettings { service_cidr: ipv4(&self.service_cidr), cluster_cidr: ipv4(&self.cluster_cidr), version }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ranges_of_a_cluster_stay_or_grow() {
+        let stored = Ranges { service_cidr: "172.20.0.0/16".to_owned(), cluster_cidr: "172.24.0.0/14".to_owned() };
+        for (is_new, services, pods, want) in [
+            (true, None, None, DEFAULT_PODS),
+            (true, None, Some("10.0.0.0/8"), "the Pod range 10.0.0.0/8 overlaps the Service range 10.43.0.0/16"),
+            (true, None, Some("x"), "invalid Pod CIDR `x`"),
+            (false, None, None, "172.24.0.0/14"),
+            (false, None, Some("172.24.0.0/13"), "172.24.0.0/13"),
+            (false, None, Some("172.24.0.0/14,10.0.0.0/8"), "172.24.0.0/14,10.0.0.0/8"),
+            (false, None, Some("172.24.0.0/15"), "the cluster's Pod ranges are 172.24.0.0/14 and can only grow"),
+            (false, Some("172.21.0.0/16"), None, "the cluster's Service range is 172.20.0.0/16 and cannot change"),
+        ] {
+            let found = Ranges::resolve((!is_new).then_some(&stored), Wanted { services, pods });
+            let found = found.map_or_else(|error| error.to_string(), |ranges| ranges.cluster_cidr);
+            assert!(found.starts_with(want), "{services:?} {pods:?}: {found}");
+        }
+    }
+}
