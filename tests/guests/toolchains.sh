@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs pinned versions of the tools that tests need into target/guest-tools, or into GUEST_TOOLS if that is set.
-# Usage: toolchains.sh c python js clients kubectl helm acme (or some of these). Go, Python and Node.js must be installed
-# already, and micromamba for `helm`.
+# Usage: toolchains.sh c python js clients kubectl helm acme operations (or some of these). Go, Python and Node.js must be installed
+# already, and micromamba for `helm` and `operations`.
 set -euo pipefail
 cd "$(dirname "$0")"
 source toolchain.sh
@@ -75,13 +75,21 @@ for name in "$@"; do
                 ln -sf "../$program/bin/helm" "$tools/bin/$program"
             done
             ;;
+        operations)
+            # Prometheus, and an S3-compatible store for backups.
+            [[ -x $tools/operations/bin/weed ]] ||
+                micromamba create --quiet --yes --prefix "$tools/operations" --channel conda-forge prometheus=2.34 seaweedfs=4.18
+            for program in prometheus promtool weed; do
+                ln -sf "../operations/bin/$program" "$tools/bin/$program"
+            done
+            ;;
         acme)
             # Pebble, the test CA of Let's Encrypt, and its DNS server.
             pebble=github.com/letsencrypt/pebble/v2/cmd
             GOBIN=$tools/bin go install "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
             ;;
         *)
-            echo "unknown tool \`$name\`: expected c, python, js, clients, kubectl, helm or acme" >&2
+            echo "unknown tool \`$name\`: expected c, python, js, clients, kubectl, helm, acme or operations" >&2
             exit 2
             ;;
     esac
