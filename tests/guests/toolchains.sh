@@ -13,10 +13,17 @@ pip_install() {
     "$tools/python/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
 }
 
-# Unpacks wasi-libc and the compiler's built-in functions from Debian 13, the first release whose wasi-libc has sockets.
-# It uses the system's mirror but package lists of its own, so it installs nothing on the system and needs no root.
-unpack_wasi_libc() (
+# Prints the system's Debian mirror, or nothing.
+debian_mirror() {
+    # shellcheck disable=SC2016 # apt expands the field.
+    apt-get indextargets --no-release-info --format '$(REPO_URI)' 2>/dev/null | grep -m1 '/debian/$' || true
+}
+
+# Unpacks packages of Debian 13 into `root` in a temporary directory, and changes to that directory. Call it in a subshell.
+# It uses the given mirror but package lists of its own, so it installs nothing on the system and needs no root.
+unpack_debian() {
     mirror=$1
+    shift
     work=$(mktemp -d)
     trap 'rm -r "$work"' EXIT
     cd "$work"
@@ -26,10 +33,15 @@ unpack_wasi_libc() (
         -o "Dir::State::lists=$work/lists" -o "Dir::Cache=$work/cache" -o Acquire::Languages=none
         -o "APT::Sandbox::User=$(id -un)")
     "${apt[@]}" update
-    "${apt[@]}" download wasi-libc libclang-rt-19-dev-wasm32
+    "${apt[@]}" download "$@"
     for package in *.deb; do
         dpkg-deb --extract "$package" root
     done
+}
+
+# Unpacks wasi-libc and the compiler's built-in functions. Debian 13 is the first release whose wasi-libc has sockets.
+unpack_wasi_libc() (
+    unpack_debian "$1" wasi-libc libclang-rt-19-dev-wasm32
     mkdir sysroot
     cp -rL root/usr/include/wasm32-wasip2 sysroot/include
     cp -rL root/usr/lib/wasm32-wasip2 sysroot/lib
@@ -42,8 +54,7 @@ for name in "$@"; do
         c)
             # Zig is the compiler. The linker comes with Rust, and libc with Debian or with Rust's WASI target.
             pip_install ziglang==0.17.1
-            # shellcheck disable=SC2016 # apt expands the field.
-            mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' 2>/dev/null | grep -m1 '/debian/$') || true
+            mirror=$(debian_mirror)
             if [[ -z $mirror ]]; then
                 rustup target add wasm32-wasip2
             elif [[ ! -d $tools/wasi-libc ]]; then
@@ -79,6 +90,12 @@ for name in "$@"; do
             # Prometheus, and an S3-compatible store for backups.
             [[ -x $tools/operations/bin/weed ]] ||
                 micromamba create --quiet --yes --prefix "$tools/operations" --channel conda-forge prometheus=2.34 seaweedfs=4.18
+            # conda-forge's package has no promtool.
+            [[ -x $tools/operations/bin/promtool ]] || (
+                mirror=$(debian_mirror)
+                unpack_debian "${mirror:-http://deb.debian.org/debian/}" promtool
+                cp root/usr/bin/promtool "$tools/operations/bin"
+            )
             for program in prometheus promtool weed; do
                 ln -sf "../operations/bin/$program" "$tools/bin/$program"
             done
