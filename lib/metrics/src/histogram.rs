@@ -6,14 +6,14 @@ pub struct Histogram {
     pub sum: f64,
     pub count: u64,
     /// Upper bounds in ascending order, each with the number of values above the previous bound. The last bound is
-    /// `f64::MAX`, which is encoded as `+Inf`.
+    /// infinity, without which Prometheus computes no quantiles.
     pub buckets: Vec<(f64, u64)>,
 }
 
 impl Histogram {
     /// An empty histogram with these ascending upper bounds.
     pub fn new(bounds: &[f64]) -> Self {
-        Self { sum: 0.0, count: 0, buckets: bounds.iter().chain(&[f64::MAX]).map(|bound| (*bound, 0)).collect() }
+        Self { sum: 0.0, count: 0, buckets: bounds.iter().chain(&[f64::INFINITY]).map(|bound| (*bound, 0)).collect() }
     }
 
     pub fn observe(&mut self, value: f64) {

@@ -52,6 +52,11 @@ impl RequestKind {
         RequestKind { verb: self.verb, ..RequestKind::default() }
     }
 
+    /// Whether this status code means that the server shed load or gave up. An eviction gets 429 from a disruption budget.
+    fn is_terminated_by(&self, code: u16) -> bool {
+        code == 504 || (code == 429 && !self.resource.ends_with("/eviction"))
+    }
+
     fn labels(&self) -> Labels {
         let mut parts = self.resource.split('/').map(str::to_owned);
         let resource =
@@ -99,18 +104,46 @@ impl Requests {
 
     pub(crate) fn add_to(&self, page: &mut Page) {
         let counts = self.lock();
-        let (mut totals, mut durations) = (Vec::new(), Vec::new());
+        let (mut totals, mut terminations, mut durations) = (Vec::new(), Vec::new(), Vec::new());
         for (kind, (codes, histogram)) in &counts.kinds {
             let with_code = |code: &u16| [kind.labels(), vec![("code", code.to_string())]].concat();
-            totals.extend(codes.iter().map(|(code, count)| (with_code(code), *count as f64)));
+            let series = |(code, count): (&u16, &u64)| (with_code(code), *count as f64);
+            totals.extend(codes.iter().map(series));
+            // The status code of a stream can be a Pod's.
+            if kind.verb != "CONNECT" {
+                terminations.extend(codes.iter().filter(|(code, _)| kind.is_terminated_by(**code)).map(series));
+            }
             if !matches!(kind.verb, "WATCH" | "CONNECT") {
                 durations.push((kind.labels(), histogram.clone()));
             }
         }
         page.counter("apiserver_request", "API requests by verb, resource and status code", totals);
+        page.counter("apiserver_request_terminations", "API requests ended by overload or a timeout", terminations);
         page.histogram("apiserver_request_sli_duration_seconds", "Time until the start of the response", durations);
         let lifetimes = vec![(Labels::new(), counts.certificate_lifetimes.clone())];
         let help = "Remaining lifetime of the certificates that clients connect with";
         page.histogram("apiserver_client_certificate_expiration_seconds", help, lifetimes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_overload_and_timeouts_are_terminations() {
+        for (verb, resource, code, is_terminated) in [
+            ("LIST", "/v1/pods/", 429, true),
+            ("LIST", "/v1/pods/", 504, true),
+            ("LIST", "/v1/pods/", 503, false),
+            ("POST", "/v1/pods/eviction", 429, false),
+            ("CONNECT", "/v1/pods/proxy", 504, false),
+        ] {
+            let (requests, mut page) = (Requests::default(), Page::default());
+            requests.count(RequestKind { verb, resource: resource.to_owned(), scope: "" }, true, code, Duration::ZERO);
+            requests.add_to(&mut page);
+            let is_counted = page.text().unwrap().contains("apiserver_request_terminations_total{");
+            assert_eq!(is_counted, is_terminated, "{verb} {resource} {code}");
+        }
     }
 }

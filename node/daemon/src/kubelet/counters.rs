@@ -22,6 +22,7 @@ struct Values {
     /// By kind and success.
     probes: BTreeMap<(ProbeKind, bool), u64>,
     certificate_end: Option<Time>,
+    renewal_failures: u64,
     clock_offset_ms: Option<i64>,
 }
 
@@ -29,8 +30,14 @@ impl Default for Counters {
     fn default() -> Self {
         // A series that appears with its first eviction would have no rate, and that eviction would raise no alert.
         let evictions = dhow_agent::eviction::SIGNALS.map(|signal| (signal, 0)).into();
-        let (pod_starts, probes) = (Histogram::new(&START_BOUNDS), BTreeMap::new());
-        Self(Mutex::new(Values { evictions, pod_starts, probes, certificate_end: None, clock_offset_ms: None }))
+        Self(Mutex::new(Values {
+            evictions,
+            pod_starts: Histogram::new(&START_BOUNDS),
+            probes: BTreeMap::new(),
+            certificate_end: None,
+            renewal_failures: 0,
+            clock_offset_ms: None,
+        }))
     }
 }
 
@@ -51,6 +58,10 @@ impl Counters {
         self.0.lock().certificate_end = Some(end);
     }
 
+    pub(crate) fn count_renewal_failure(&self) {
+        self.0.lock().renewal_failures += 1;
+    }
+
     pub(crate) fn set_clock_offset(&self, offset_ms: i64) {
         self.0.lock().clock_offset_ms = Some(offset_ms);
     }
@@ -67,6 +78,11 @@ impl Counters {
         page.histogram("kubelet_pod_start_duration_seconds", help, starts);
         let left = plain(values.certificate_end.map(|end| (end.as_ms() - now.as_ms()) as f64 / 1000.0));
         page.gauge("kubelet_certificate_manager_client_ttl_seconds", "Time until the node's certificate expires", left);
+        page.gauge(
+            "kubelet_certificate_manager_client_expiration_renew_errors",
+            "Cumulative number of failed renewals of the node's certificate",
+            plain(Some(values.renewal_failures as f64)),
+        );
         let offset = plain(values.clock_offset_ms.map(|ms| ms as f64 / 1000.0));
         page.gauge(
             "dhow_node_clock_offset_seconds",

@@ -104,6 +104,7 @@ impl Renewal {
                         Ok(fresh) => plan.renewed(clock::now(), &lifetime(&fresh)),
                         Err(err) => {
                             tracing::warn!(err = %Chain(&err), "renewing this node's certificate failed, retrying");
+                            counters.count_renewal_failure();
                             plan.failed(clock::now());
                         }
                     }
