@@ -8,3 +8,4 @@ mod helm;
 mod kubectl;
 mod operators;
 mod programs;
+mod prometheus;

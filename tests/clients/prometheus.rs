@@ -1,0 +1,272 @@
+//! Tests `samples/prometheus` with `promtool`, and with a real Prometheus that scrapes a cluster.
+
+use crate::harness::{Lines, ON_FULL_DISKS, eventually, has_programs, own_address, text, tool};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use dhow_testing::{ChildExt as _, CommandExt as _, skip};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
+const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../samples/prometheus");
+
+/// The address in `prometheus.yaml` that users replace.
+const PLACEHOLDER: &str = "192.168.1.10:6443";
+
+/// A Pod that serves one metric. Its two declared ports must give one target.
+const POD: &str = r#"
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: page}
+data: {page.txt: "shop_orders 7\n"}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: shop
+  annotations: {prometheus.io/scrape: "true", prometheus.io/port: "80", prometheus.io/path: /page.txt}
+spec:
+  containers:
+    - name: web
+      image: dhow.dev/static
+      ports: [{containerPort: 80}, {containerPort: 81}]
+      readinessProbe: {tcpSocket: {port: 80}, periodSeconds: 1}
+      volumeMounts: [{name: page, mountPath: /www}]
+  volumes:
+    - {name: page, configMap: {name: page}}
+"#;
+
+#[test]
+fn every_alert_passes_its_cases() {
+    if !has_prometheus() {
+        return;
+    }
+    promtool(&["check", "rules", &format!("{SAMPLE}/alerts.yaml")]);
+    promtool(&["test", "rules", &format!("{SAMPLE}/alerts.test.yaml")]);
+    let (cases, manual) = (sample("alerts.test.yaml"), sample("../../docs/metrics.md"));
+    for alert in sample("alerts.yaml").lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        assert!(cases.contains(&format!("alertname=\"{alert}\"")), "{alert} has no case");
+        assert!(manual.contains(&format!("`{alert}`")), "{alert} is not in the manual");
+    }
+}
+
+#[test]
+fn prometheus_scrapes_a_cluster_and_notices_a_dead_control_node() {
+    if !has_prometheus() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let first = Server::start(dir.path(), "a", &[]);
+    let token = first.dhow(&["token", "create", "--control"]);
+    let join = ["--join", &first.url, "--token", token.trim()];
+    let [_second, third] = ["b", "c"].map(|name| Server::start(dir.path(), name, &join));
+    let mut agent = Command::new(DHOW);
+    agent.args(["agent", "--name", "edge", "--server", &first.url, "--token", token.trim()]).args(ON_FULL_DISKS);
+    let _agent = Process(agent.arg("--data-dir").arg(dir.path().join("edge")).stdout(Stdio::null()).spawn().unwrap());
+    first.dhow(&["apply", "-f", &format!("{SAMPLE}/rbac.yaml")]);
+    first.dhow(&["apply", "-f", &write(dir.path(), "pod.yaml", POD)]);
+
+    let prometheus = Prometheus::start(dir.path(), &first);
+    for (query, count) in [
+        (r#"up{job="apiserver"} == 1"#, 3),
+        (r#"up{job="kubelet", instance="edge", node="edge", metrics_path=~"/metrics(/cadvisor|/probes)?"} == 1"#, 3),
+        (r#"shop_orders{job="pods", namespace="default", pod="shop", instance="shop:80"} == 7"#, 1),
+        ("up", 7),
+        ("dhow_consensus_member_up == 1", 2),
+        ("dhow_control_node_problems == 0", 3),
+        // `promtool` accepts a histogram without the bucket `+Inf`, but it has no quantiles.
+        ("histogram_quantile(0.99, dhow_store_sync_duration_seconds_bucket) > 0", 3),
+        ("histogram_quantile(0.99, sum by (le) (apiserver_request_sli_duration_seconds_bucket)) > 0", 1),
+        (r#"container_memory_working_set_bytes{namespace="default", pod="shop", container="web"}"#, 1),
+        (r#"prober_probe_total{result="successful"}"#, 1),
+        ("kubelet_pod_start_duration_seconds_count == 1", 1),
+    ] {
+        prometheus.wait_for(query, count);
+    }
+    rules_match_the_metrics(&prometheus);
+    pages_pass_the_linter(dir.path(), &first);
+
+    let down = format!(r#"ALERTS{{alertname="DhowControlNodeDown", instance="{}"}}"#, third.address());
+    let lost = r#"ALERTS{alertname="DhowMemberLost", member="c"}"#;
+    prometheus.wait_for(&format!("{down} or {lost}"), 0);
+    drop(third);
+    prometheus.wait_for(lost, 1);
+    // The target must outlast its readiness, or its alert would end before it fires.
+    eventually(|| {
+        let endpoints = first.try_dhow(&["get", "endpoints", "kubernetes", "-o", "json"])?;
+        if endpoints.contains("notReadyAddresses") { Ok(()) } else { Err(endpoints) }
+    });
+    eventually(|| {
+        let targets = prometheus.get("/api/v1/targets?state=active")?.to_string();
+        if targets.contains(r#""__meta_kubernetes_endpoint_ready":"false""#) { Ok(()) } else { Err(targets) }
+    });
+    prometheus.wait_for(&down, 1);
+}
+
+/// Checks that every metric in a rule has series, and that the operands of every rule have matching labels.
+fn rules_match_the_metrics(prometheus: &Prometheus) {
+    let groups = eventually(|| prometheus.get("/api/v1/rules"))["groups"].take();
+    let rules = groups.as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap());
+    let queries: Vec<&str> = rules.map(|rule| rule["query"].as_str().unwrap()).collect();
+    let words = queries.iter().flat_map(|query| query.split(|it: char| !it.is_ascii_alphanumeric() && it != '_'));
+    let is_metric =
+        |word: &&str| ["apiserver_", "container_", "dhow_", "kubelet_"].iter().any(|it| word.starts_with(it));
+    let names: BTreeSet<&str> = words.filter(is_metric).collect();
+    assert!(names.len() > 10, "{names:?}");
+    for name in names {
+        prometheus.wait_for(&format!("count({name})"), 1);
+    }
+    // With their thresholds moved, the rules that join two metrics must fire.
+    for (threshold, moved) in [("< 0.1", "<= 1"), ("> 1000", ">= 0"), ("1.5 *", "-1 *")] {
+        let query = queries.iter().find(|query| query.contains(threshold)).unwrap();
+        let query = query.replace(threshold, moved).replace("seconds > 0", "seconds >= 0");
+        prometheus.wait_for(&format!("count({query})"), 1);
+    }
+}
+
+fn pages_pass_the_linter(dir: &Path, server: &Server) {
+    let (ca, token) = (dir.join("ca.crt"), fs::read_to_string(dir.join("token")).unwrap());
+    let of_node = ["", "/cadvisor", "/resource", "/probes", "/slis"];
+    let of_node = of_node.map(|page| format!("/api/v1/nodes/edge/proxy/metrics{page}"));
+    for path in of_node.iter().map(String::as_str).chain(["/metrics"]) {
+        let options = ["--fail", "--cacert", ca.to_str().unwrap(), "--oauth2-bearer", &token];
+        let page = eventually(|| curl(&options, &format!("{}{path}", server.url)));
+        assert!(page.contains("# TYPE"), "{path}: {page}");
+        let mut linter = Command::new(tool("promtool"));
+        linter.args(["check", "metrics"]).stdin(fs::File::open(write(dir, "page.txt", &page)).unwrap());
+        let output = linter.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap().output_in_time().unwrap();
+        assert!(output.status.success(), "{path}: {}", text(&output.stderr));
+    }
+}
+
+/// Reports the test as skipped if a program is missing.
+#[track_caller]
+fn has_prometheus() -> bool {
+    let runs = |name| Command::new(tool(name)).arg("--version").output_in_time().is_ok();
+    let is_installed = runs("prometheus") && runs("promtool");
+    if !is_installed {
+        skip("Prometheus is not installed: run `tests/guests/toolchains.sh operations`");
+    }
+    is_installed && has_programs(&["curl"])
+}
+
+#[track_caller]
+fn promtool(args: &[&str]) {
+    let output = Command::new(tool("promtool")).args(args).output_in_time().unwrap();
+    assert!(output.status.success(), "{args:?}: {}{}", text(&output.stdout), text(&output.stderr));
+}
+
+fn curl(options: &[&str], url: &str) -> Result<String, String> {
+    let output = Command::new("curl").args(["-sS", "--noproxy", "*", url]).args(options).output_in_time().unwrap();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+fn sample(name: &str) -> String {
+    fs::read_to_string(Path::new(SAMPLE).join(name)).unwrap()
+}
+
+/// Writes a file and returns its path.
+fn write(dir: &Path, name: &str, content: &str) -> String {
+    fs::write(dir.join(name), content).unwrap();
+    dir.join(name).display().to_string()
+}
+
+/// A child process that is killed when it is dropped.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _killed = self.0.kill();
+        let _reaped = self.0.wait();
+    }
+}
+
+/// A running control node.
+struct Server {
+    _process: Process,
+    url: String,
+    kubeconfig: PathBuf,
+}
+
+impl Server {
+    fn start(dir: &Path, name: &str, more: &[&str]) -> Self {
+        let mut command = Command::new(DHOW);
+        command.args(["server", "--bind", "127.0.0.1:0", "--name", name, "--data-dir"]).arg(dir.join(name)).args(more);
+        let mut process = Process(command.stdout(Stdio::piped()).spawn().unwrap());
+        let url = Lines::read("dhow server", process.0.stdout.take().unwrap()).after("ready: ");
+        Self { _process: process, url, kubeconfig: dir.join(name).join("dhow.kubeconfig") }
+    }
+
+    fn address(&self) -> &str {
+        self.url.trim_start_matches("https://")
+    }
+
+    fn try_dhow(&self, args: &[&str]) -> Result<String, String> {
+        let output = Command::new(DHOW).env("KUBECONFIG", &self.kubeconfig).args(args).output_in_time().unwrap();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    /// Retries, because a busy machine can cause an election.
+    #[track_caller]
+    fn dhow(&self, args: &[&str]) -> String {
+        eventually(|| self.try_dhow(args))
+    }
+}
+
+/// A running Prometheus with the sample's files.
+struct Prometheus {
+    _process: Process,
+    address: SocketAddr,
+}
+
+impl Prometheus {
+    /// Follows the steps of `docs/metrics.md`, with shorter intervals.
+    fn start(dir: &Path, server: &Server) -> Self {
+        for key in ["token", "ca.crt"] {
+            let value = eventually(|| {
+                let secret = server.try_dhow(&["get", "secret", "prometheus", "-n", "kube-system", "-o", "json"])?;
+                let value = serde_json::from_str::<Value>(&secret).unwrap()["data"][key].take();
+                value.as_str().map(|value| BASE64_STANDARD.decode(value).unwrap()).ok_or(secret)
+            });
+            write(dir, key, &text(&value));
+        }
+        write(dir, "alerts.yaml", &sample("alerts.yaml"));
+        let config = sample("prometheus.yaml").replace(PLACEHOLDER, server.address()).replace(": 30s", ": 2s");
+        let config = write(dir, "prometheus.yaml", &config);
+        promtool(&["check", "config", &config]);
+
+        // Prometheus does not report the port that it gets for 0.
+        let address = TcpListener::bind((own_address(dir), 0)).unwrap().local_addr().unwrap();
+        let mut command = Command::new(tool("prometheus"));
+        command.current_dir(dir).args(["--config.file", &config, "--web.listen-address", &address.to_string()]);
+        let mut process = Process(command.stderr(Stdio::piped()).spawn().unwrap());
+        Lines::read("prometheus", process.0.stderr.take().unwrap()).line_with("Server is ready");
+        Self { _process: process, address }
+    }
+
+    /// Returns the `data` of a response of its API.
+    fn get(&self, path: &str) -> Result<Value, String> {
+        let body = curl(&[], &format!("http://{}{path}", self.address))?;
+        let mut response: Value = serde_json::from_str(&body).map_err(|_| body)?;
+        if response["status"] == "success" { Ok(response["data"].take()) } else { Err(response.to_string()) }
+    }
+
+    /// Waits until a query has this many series.
+    #[track_caller]
+    fn wait_for(&self, query: &str, count: usize) {
+        let encoded: String = query.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        eventually(|| {
+            let result = self.get(&format!("/api/v1/query?query={encoded}"))?["result"].take();
+            if result.as_array().unwrap().len() == count {
+                return Ok(());
+            }
+            let targets = self.get("/api/v1/targets?state=active")?["activeTargets"].take();
+            let state = |target: &Value| format!("\n{} {}", target["scrapeUrl"], target["lastError"]);
+            let targets: String = targets.as_array().unwrap().iter().map(state).collect();
+            Err(format!("`{query}` should have {count} series, but has {result}; the targets are:{targets}"))
+        });
+    }
+}
