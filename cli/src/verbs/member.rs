@@ -74,6 +74,9 @@ async fn add(session: &Session, name: &str, witness: bool) -> anyhow::Result<()>
         output::note(format!("the new member replaces the unreachable control node \"{name}\""));
     }
     output::note("start the new member with this command; on another machine, set the listen address with --bind");
-    output::line(format!("dhow server --join {} --token {token} --name {name}{witness}", session.client.server()));
+    let options = answer["options"].as_array().into_iter().flatten().filter_map(|option| option.as_str());
+    let command =
+        format!("dhow server --join {} --token {token} --name {name}{witness}", session.client.current_server());
+    output::line(options.fold(command, |command, option| command + " " + option));
     Ok(())
 }

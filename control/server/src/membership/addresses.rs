@@ -1,13 +1,13 @@
 //! Finds control nodes whose addresses have changed, when there is no quorum that could record the new ones.
 //!
-//! The candidates come from a member's DNS names and from the member that `--join` names. They need not be trusted,
-//! because a link verifies the member's key.
+//! The candidates come from a member's DNS names, and from the members that are linked or that `--join` names. They need
+//! not be trusted, because a link verifies the member's key.
 
 use crate::membership::Membership;
 use crate::membership::member::Member;
 use crate::membership::members::client_at;
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,9 +45,13 @@ async fn search_once(membership: &Membership) {
     if missing.is_empty() {
         return;
     }
-    let reported = reported_addresses(membership).await.unwrap_or_default();
+    // The only member that both the leader and a follower have found may be another follower.
+    let linked = membership.links.linked().into_iter().map(|(_, address)| format!("https://{address}"));
+    let urls: BTreeSet<String> = linked.chain(membership.join_url.clone()).collect();
+    let reports = join_all(urls.into_iter().map(|url| reported_addresses(membership, url))).await;
     let searches = missing.iter().map(async |member| {
-        let mut candidates: Vec<SocketAddr> = reported.get(&member.id).copied().into_iter().collect();
+        let reported: BTreeSet<_> = reports.iter().flatten().filter_map(|report| report.get(&member.id)).collect();
+        let mut candidates: Vec<SocketAddr> = reported.into_iter().copied().collect();
         for name in own_names(member, &all) {
             let found = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((name, member.address.port()))).await;
             candidates.extend(found.into_iter().flatten().flatten());
@@ -65,8 +69,8 @@ fn own_names<'a>(member: &'a Member, all: &'a [Member]) -> impl Iterator<Item = 
     member.names.iter().filter(is_dns).filter(move |name| !is_shared(name)).map(String::as_str)
 }
 
-async fn reported_addresses(membership: &Membership) -> Option<BTreeMap<u64, SocketAddr>> {
-    let client = client_at(membership, membership.join_url.clone()?).ok()?;
+async fn reported_addresses(membership: &Membership, url: String) -> Option<BTreeMap<u64, SocketAddr>> {
+    let client = client_at(membership, url).ok()?;
     let records = tokio::time::timeout(TIMEOUT, client.get("/dhow/v1/members/records")).await.ok()?.ok()?;
     let addresses: Vec<(u64, SocketAddr)> = serde_json::from_value(records["addresses"].clone()).ok()?;
     Some(addresses.into_iter().collect())

@@ -26,7 +26,7 @@ pub(crate) async fn monitor(membership: Arc<Membership>) {
     let store = &membership.store;
     let monitoring = async {
         let (mut current_at, mut leader) = (Instant::now(), store.role.borrow().leader);
-        let mut clock = (store.clock.last_step(), false);
+        let mut clock = (None, false);
         loop {
             let is_alone = membership.members.borrow().len() < 2;
             let lag = if is_alone || membership.member.witness { None } else { lag(&membership).await };

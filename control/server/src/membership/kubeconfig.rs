@@ -48,14 +48,19 @@ pub(crate) fn start(
 }
 
 async fn follow(membership: Arc<Membership>, url: String, mut admin: Identity, sender: watch::Sender<String>) {
-    certs::record(&membership.store, &admin.cert_pem, &membership.member.name).await;
+    let mut clock = membership.store.health.clock_changed.subscribe();
+    if certs::is_valid(&admin) {
+        certs::record(&membership.store, &admin.cert_pem, &membership.member.name).await;
+    } else {
+        // The clock may have been set during the start, before anything listened.
+        clock.mark_changed();
+    }
     // A witness cannot write, and one that joined under an earlier release has no record of this key, which its removal
     // needs. The member that renews the certificate writes the record, once that member is upgraded.
     let mut is_recorded = !membership.member.witness;
     let mut backoff = RECORD_RETRY;
     let mut members = membership.members.subscribe();
     let mut ca = membership.certs.ca_changes();
-    let mut clock = membership.store.health.clock_changed.subscribe();
     loop {
         let text = render(&membership, &url, &admin, &membership.known_members());
         sender.send_if_modified(|known| {

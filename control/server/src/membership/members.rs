@@ -181,7 +181,9 @@ async fn add(membership: &Membership, body: &Bytes) -> Result<ApiResponse, ApiEr
     let what = if witness { TokenFor::Witness(name) } else { TokenFor::Member(Some(name)) };
     let token = create_token(membership, what).await?;
     let replaces = former.map(|former| former.id);
-    Ok(response::tree(201, &json!({"name": name, "token": token.to_string(), "replaces": replaces}), Style::PLAIN))
+    let options = membership.ranges.options();
+    let answer = json!({"name": name, "token": token.to_string(), "replaces": replaces, "options": options});
+    Ok(response::tree(201, &answer, Style::PLAIN))
 }
 
 /// What a token lets join.

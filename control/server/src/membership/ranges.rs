@@ -100,6 +100,15 @@ impl Ranges {
         self.cluster_cidr.parse().map_err(|why| ServerError::ClusterCidr { text: self.cluster_cidr.clone(), why })
     }
 
+    /// The options that a joining member needs, because it cannot read the record yet.
+    pub(crate) fn options(&self) -> Vec<String> {
+        [("service", &self.service_cidr, DEFAULT_SERVICES), ("cluster", &self.cluster_cidr, DEFAULT_PODS)]
+            .into_iter()
+            .filter(|(_, ranges, default)| ranges != default)
+            .map(|(what, ranges, _)| format!("--{what}-cidr {}", ranges.replace(' ', "")))
+            .collect()
+    }
+
     /// What a joining member must share. The IPv6 ranges may differ, and earlier releases know none.
     pub(crate) fn settings(&self) -> ClusterSettings {
         let ipv4 = |ranges: &str| {

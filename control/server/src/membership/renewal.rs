@@ -32,11 +32,16 @@ const AHEAD_MAX_MS: i64 = 3_600_000;
 
 /// Renews this member's certificate for as long as it runs.
 pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
-    record(&membership.store, &membership.certs.identity().cert_pem, &membership.member.name).await;
+    let mut clock = membership.store.health.clock_changed.subscribe();
+    if pki::certs::is_valid(&membership.certs.identity()) {
+        record(&membership.store, &membership.certs.identity().cert_pem, &membership.member.name).await;
+    } else {
+        // The clock may have been set during the start, before anything listened.
+        clock.mark_changed();
+    }
     // A witness that was off for long begins with a certificate that is over.
     let (mut least, mut chance) = (Duration::ZERO, seed().unwrap_or_default());
     let mut ca = membership.certs.ca_changes();
-    let mut clock = membership.store.health.clock_changed.subscribe();
     loop {
         let due =
             if membership.certs.is_from_current_ca() { membership.certs.renewal_delay(chance) } else { Duration::ZERO };

@@ -6,7 +6,7 @@ use crate::membership::{Membership, witness};
 use dhow_api::{Tree, meta};
 use dhow_store::{Progress, Status};
 use dhow_types::Time;
-use dhow_types::clocks::{self, SKEW_REPORTED_MS};
+use dhow_types::clocks::{self, SKEW_MAX_MS, SKEW_REPORTED_MS};
 use futures_util::future::join_all;
 use serde_json::json;
 use std::time::Duration;
@@ -104,7 +104,7 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
             "reachable": reachable,
             "lag": lag,
             "version": member.version,
-            "problems": about["problems"],
+            "problems": if about.is_null() { clock_problem(membership, member) } else { about["problems"].clone() },
         });
         if whole {
             for field in ["databaseBytes", "logBytes", "lastBackup"] {
@@ -129,6 +129,14 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
         "members": rows,
         "lastBackup": last_backup,
     })
+}
+
+/// The problems of a member that cannot be asked, if its clock is the reason: its certificate is then not valid here.
+fn clock_problem(membership: &Membership, member: &Member) -> Tree {
+    let mut offsets = membership.store.clock.offsets().into_iter();
+    let found = offsets.find(|(id, offset)| *id == member.id && offset.unsigned_abs() > SKEW_MAX_MS);
+    let own = &membership.member.name;
+    json!(found.map(|(_, offset)| [format!("its clock is {} that of {own}: check NTP", clocks::describe(-offset))]))
 }
 
 pub(crate) async fn ask(membership: &Membership, member: &Member) -> Tree {

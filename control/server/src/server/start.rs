@@ -377,14 +377,22 @@ async fn settle(leader: &Arc<Leader>, images: &Images, is_founding: bool) -> Res
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     });
+    // No link comes up with a certificate from a wrong clock, and only a started member reissues it.
+    let wrong_clock = async {
+        while leader.store.clock.fault().is_none() && pki::certs::is_valid(&leader.membership.certs.identity()) {
+            tokio::time::sleep(CLOCK_POLL).await;
+        }
+    };
     let in_time = tokio::select! {
+        () = wrong_clock => false,
         () = follow::until_removed(&leader.membership) => return Err(leader.membership.removed()),
         superseded = leader.membership.until_superseded() => return Err(superseded),
         caught_up = caught_up => caught_up.is_ok(),
     };
     if !in_time {
-        warn!("the other control nodes are not reachable yet; requests fail until more than half of all are up");
-        leader.store.health.outage.send_replace(Some(health::NO_QUORUM.to_owned()));
+        let why = leader.store.clock.fault().unwrap_or_else(|| health::NO_QUORUM.to_owned());
+        warn!(why, "starting out of service; requests fail until that is fixed");
+        leader.store.health.outage.send_replace(Some(why));
     }
     Ok(None)
 }
