@@ -1,0 +1,13 @@
+//! Runs the procedures of `docs/procedures.md` with real processes on loopback addresses.
+#![allow(missing_docs, unreachable_pub, clippy::unwrap_used)]
+
+mod addresses;
+mod backups;
+mod clocks;
+#[allow(dead_code, reason = "the end-to-end tests use the rest")]
+#[path = "../e2e/harness.rs"]
+mod harness;
+mod machine;
+mod members;
+mod recovery;
+mod seaweed;

@@ -1,0 +1,98 @@
+//! Tests the recovery from one survivor, and the fencing of the cluster that was replaced.
+
+use crate::harness::{TIMEOUT, eventually};
+use crate::machine::{Machine, form, runtime, three};
+use dhow_client::{Client, Config, Method};
+use http_body_util::BodyExt as _;
+
+/// Opens a watch on one control node, and checks that it ends after `fault`.
+fn ends_watch(member: &Machine, fault: impl FnOnce()) {
+    let runtime = runtime();
+    let config = Config { others: Vec::new(), ..Config::from_kubeconfig(&member.kubeconfig()).unwrap() };
+    let client = Client::new(config).unwrap();
+    let watch = client.stream(Method::GET, "/api/v1/secrets?watch=true", "application/json", None);
+    let response = runtime.block_on(watch).unwrap();
+    assert!(response.status().is_success());
+    fault();
+    let ended = runtime.block_on(async { tokio::time::timeout(TIMEOUT, response.into_body().collect()).await });
+    assert!(ended.is_ok(), "the watch is still open");
+}
+
+#[test]
+fn a_survivor_becomes_the_cluster_and_old_members_rejoin() {
+    let dir = tempfile::tempdir().unwrap();
+    let [mut a, mut b, mut c] = form(three(dir.path()));
+    let agent = a.agent("n1").started();
+    c.push_image(0);
+    c.kill();
+    let refused = c.try_dhow(&["recover", "--data-dir", c.dir()]).unwrap_err();
+    assert!(refused.contains("the cluster still works"), "{refused}");
+    c.start();
+    c.write("latest");
+
+    ends_watch(&c, || [&mut a, &mut b].into_iter().for_each(Machine::kill));
+    c.shows(&["status"], "`dhow recover --data-dir DIR`");
+    let refused = c.try_dhow(&["recover", "--data-dir", c.dir()]).unwrap_err();
+    assert!(refused.contains("stop it first"), "{refused}");
+    c.kill();
+    c.dhow(&["recover", "--data-dir", c.dir()]);
+    assert!(c.data.join("server/before-recovery-1/store").exists());
+    c.start();
+    c.has("latest");
+    c.runs_pod("after-recovery", &agent);
+    c.is_healthy_with(&[&c]);
+
+    // Together they would have a quorum.
+    [&mut a, &mut b].into_iter().for_each(Machine::spawn);
+    for old in [&mut a, &mut b] {
+        let said = old.failure();
+        assert!(said.contains("its cluster was replaced"), "{said}");
+    }
+    c.kill();
+    let said = a.start_and_fail();
+    assert!(said.contains("its cluster was replaced"), "it stays fenced while the new cluster is down: {said}");
+    c.start();
+
+    b.destroy();
+    for old in [&mut a, &mut b] {
+        c.admit(old);
+        old.start();
+    }
+    a.is_healthy_with(&[&a, &b, &c]);
+    a.runs_pod("after-growth", &agent);
+}
+
+#[test]
+fn agents_refuse_the_cluster_from_before_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let [a, b, mut c] = form(three(dir.path()));
+    let mut agent = a.agent("n1").started();
+    c.push_image(0);
+    c.write("kept");
+    c.kill();
+    let backup = dir.path().join("backup").display().to_string();
+    c.dhow(&["backup", &backup, "--data-dir", c.dir()]);
+
+    // A rehearsal at another address leaves the real cluster alone.
+    let mut restored = Machine::server(dir.path(), "restored", &[]);
+    restored.dhow(&["restore", &backup, "--data-dir", restored.dir()]);
+    restored.start();
+    restored.has("kept");
+    a.runs_pod("during-rehearsal", &agent);
+    let generation = agent.data.join("generation");
+    assert!(!generation.exists());
+
+    agent.set_options(&["--server", &restored.url()]);
+    agent.start();
+    restored.runs_pod("after-restore", &agent);
+    eventually(|| std::fs::read(&generation).map_err(|error| error.to_string()));
+
+    restored.kill();
+    agent.set_options(&["--server", &b.url()]);
+    agent.spawn();
+    agent.logs("belongs to the cluster from before a restore");
+    agent.kill();
+    std::fs::remove_file(generation).unwrap();
+    agent.start();
+    b.runs_pod("after-return", &agent);
+}
