@@ -256,6 +256,7 @@ impl Machine {
 }
 
 impl Drop for Machine {
+    #[allow(clippy::print_stderr, reason = "the test harness captures it")]
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {

@@ -74,6 +74,7 @@ impl Seaweed {
 }
 
 impl Drop for Seaweed {
+    #[allow(clippy::print_stderr, reason = "the test harness captures it")]
     fn drop(&mut self) {
         let _killed = self.process.kill();
         let _reaped = self.process.wait();
