@@ -101,7 +101,7 @@ async fn who_may_not_join_is_told_why_and_changes_nothing() {
     let join_by_token = Some(Join { server: server.url(), token: member_token.clone() });
     let base = || Config { join: join_by_token.clone(), ..config(elsewhere.path(), "m2", anywhere()) };
     for (differs, want) in [
-        (Config { service_cidr: Some("10.99.0.0/16".to_owned()), ..base() }, "service CIDR is `10.43.0.0/16`"),
+        (Config { service_cidr: Some("10.44.0.0/16".to_owned()), ..base() }, "service CIDR is `10.43.0.0/16`"),
         (Config { cluster_cidr: Some("10.128.0.0/10".to_owned()), ..base() }, "pod CIDR is `10.64.0.0/10`"),
     ] {
         let refused = Server::start(differs).await.err().unwrap();
