@@ -31,11 +31,33 @@ pub enum Bug {
     ForgottenMembers,
     /// A proposal that was lost is proposed again.
     RepeatedProposal,
+    /// A member that is out of service keeps its watches open.
+    EndlessWatch,
+    /// A member trusts its clock whatever the other members' clocks show.
+    IgnoredClock,
+    /// An agent installs a certificate without checking its validity.
+    UncheckedCertificate,
+    /// An agent does not move its timers when its clock steps.
+    UnshiftedTimers,
+    /// An agent does not save how a container exited.
+    UnsavedExit,
+    /// A member reports a Pod as missing without checking that its state is current.
+    StaleRefusal,
 }
 
 impl Bug {
-    /// All there are.
-    pub const ALL: [Bug; 13] = [
+    /// The bugs for [`Scenario::Agents`](crate::Scenario::Agents).
+    pub const OF_AGENTS: [Bug; 6] = [
+        Bug::EndlessWatch,
+        Bug::IgnoredClock,
+        Bug::UncheckedCertificate,
+        Bug::UnshiftedTimers,
+        Bug::UnsavedExit,
+        Bug::StaleRefusal,
+    ];
+
+    /// The bugs for [`Scenario::Store`](crate::Scenario::Store).
+    pub const OF_STORE: [Bug; 13] = [
         Bug::EarlyAcknowledgement,
         Bug::SkippedSync,
         Bug::ForgottenVote,

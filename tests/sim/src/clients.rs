@@ -1,6 +1,7 @@
 //! Clients that issue reads and writes one at a time through any member, and the history of their results.
 
 use crate::Bug;
+use crate::fleet::{FleetEvent, Outcome};
 use crate::linear::{Answer, Call, Judgement, Operation, Value, judge};
 use crate::world::{Event, World};
 use dhow_consensus::{In, ProposalId, ReadId, Refusal};
@@ -46,6 +47,15 @@ pub(crate) enum Waiting {
     /// A write that nobody waits for.
     Noise(Value),
     Operator,
+    /// A call of a run with agents.
+    Call(u64),
+}
+
+/// Whom a read is for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Reader {
+    Client(usize),
+    Call(u64),
 }
 
 impl World {
@@ -100,7 +110,7 @@ impl World {
             return self.answer_read(node, at);
         }
         let id = ReadId(self.fresh_id());
-        self.running(node).reading.insert(id, at);
+        self.running(node).reading.insert(id, Reader::Client(at));
         self.give(node, In::ReadIndex(id));
     }
 
@@ -161,6 +171,10 @@ impl World {
 
     /// A proposal is done.
     pub(crate) fn finish(&mut self, waiting: Waiting, revision: Revision, ended: Result<Option<Applied>, Rejected>) {
+        if let Waiting::Call(call) = waiting {
+            let outcome = if ended.is_ok() { Outcome::Done } else { Outcome::Conflict };
+            return self.schedule(0, FleetEvent::Settle(call, outcome));
+        }
         let Waiting::Client(at, _) = waiting else {
             if let Waiting::Operator = waiting {
                 self.operator.end();
@@ -193,7 +207,7 @@ impl World {
         }
         for id in reads {
             match self.running(node).reading.remove(&id) {
-                Some(operation) => self.answer_nothing(operation),
+                Some(reader) => self.lose_read(reader),
                 None => self.fail(format!("{id:?} is lost on member {node} but is not pending")),
             }
         }
@@ -204,7 +218,15 @@ impl World {
         match waiting {
             Waiting::Client(at, _) => self.answer_nothing(at),
             Waiting::Operator => self.operator.end(),
+            Waiting::Call(call) => self.schedule(0, FleetEvent::Settle(call, Outcome::Unavailable)),
             Waiting::Noise(_) => {}
+        }
+    }
+
+    pub(crate) fn lose_read(&mut self, reader: Reader) {
+        match reader {
+            Reader::Client(at) => self.answer_nothing(at),
+            Reader::Call(call) => self.lose(Waiting::Call(call)),
         }
     }
 
@@ -215,6 +237,7 @@ impl World {
                 self.note(format_args!("the operator is refused: {why}"));
                 return self.operator.end();
             }
+            Waiting::Call(_) => return self.lose(waiting),
             Waiting::Noise(value) => value,
             Waiting::Client(at, data) => {
                 self.note(format_args!("operation {at} is refused: {why}"));

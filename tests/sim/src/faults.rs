@@ -80,6 +80,12 @@ impl Faults {
         faults
     }
 
+    /// Keeps the members fixed, and drops the faults that a long run with agents does not need.
+    pub(crate) fn for_agents(self) -> Self {
+        let (founders, flush_ms) = (self.founders.max(3), 4 * self.flush_ms);
+        Self { founders, flush_ms, witness: false, churn: false, wipes: false, skew: false, deadly_votes: 0, ..self }
+    }
+
     /// The sun comes out.
     pub(crate) fn clear(&mut self) {
         (self.lost, self.doubled, self.late, self.failing_syncs, self.deadly_votes) = (0, 0, 0, 0, 0);

@@ -1,5 +1,6 @@
 //! Deterministic simulation of a whole control plane in one thread: members with their disks and clocks, the network,
-//! clients, watchers, and an operator that adds and removes members.
+//! and either clients, watchers and an operator that adds and removes members ([`Scenario::Store`]), or agents
+//! ([`Scenario::Agents`]).
 //!
 //! A [`World`] draws its faults and events from a seeded generator. A run starts with a fault phase: messages are lost,
 //! delayed, duplicated and reordered; links are cut, sometimes in one direction; processes pause, or crash and lose
@@ -12,22 +13,39 @@
 //! all acknowledged writes exist, no request is pending, all states and watchers agree, and the history of each key is
 //! linearizable.
 //!
+//! Agents watch their Pods through a member, fail over, run and probe containers, write statuses, renew certificates,
+//! shut down and crash. Wall clocks step by two minutes to 400 days in both directions, and a member is cut off while
+//! agents still reach it. Checked during the run: with one faulty member, an agent learns of a Pod within six seconds;
+//! a member whose clock a majority contradicts signs nothing; an agent installs no certificate that is invalid by its
+//! own clock; probes are neither early nor late; a completed container never runs again. Checked at the end: every
+//! certificate is valid, and every Pod runs or has completed, as its stored status says.
+//!
 //! [`Bug`]s can be planted in the driver to prove that the checks detect them.
 //!
-//! The tests run 200 seeds. To run more, or to print the steps of one seed:
+//! The tests run 200 seeds of the store and 24 with agents. To run more, or to print the steps of one seed:
 //!
 //! ```text
 //! cargo run --release -p dhow-sim-tests -- --seeds 100000
 //! cargo run --release -p dhow-sim-tests -- --replay 17
+//! cargo run --release -p dhow-sim-tests -- --scenario agents --seeds 10000
 //! ```
 //!
-//! Only the driver is specific to the simulation: consensus and state are the production code. The production driver's
-//! use of threads, files and sockets is tested in its own crate.
+//! Production code: consensus, the state, the Pod state machine (`Agent`, `SavedExit`), the renewal schedule
+//! (`RenewalPlan`), and the rules for clocks (`Steps`, `judge`).
+//!
+//! Modeled, with copies of the production constants: the store's driver, a member's health and clock monitors, its
+//! handling of watches, status writes and renewals, and an agent's failover, watch, heartbeat and Pod loop. The
+//! simulation tests the design of these parts; their code is tested in their own crates and in `tests/chaos`.
+//! A certificate is only a validity interval, and a heartbeat is only a barrier.
+//!
+//! Absent from runs with agents: TLS, the members' own certificates, CA rotation, faults of the links between agents
+//! and members, rebalancing, Pod deletion, starting from the last known state, controllers, and membership changes.
 
 mod bug;
 mod clients;
 mod disk;
 mod faults;
+mod fleet;
 mod linear;
 mod network;
 mod node;
@@ -38,4 +56,4 @@ mod watchers;
 mod world;
 
 pub use bug::Bug;
-pub use world::{Report, Violation, World};
+pub use world::{Report, Scenario, Violation, World};

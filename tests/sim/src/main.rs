@@ -2,20 +2,31 @@
 
 #![allow(clippy::print_stdout, reason = "this program prints a report")]
 
-use dhow_sim_tests::{Bug, Report, World};
+use dhow_sim_tests::{Bug, Report, Scenario, World};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-const USAGE: &str = "usage: dhow-sim-tests [--seeds COUNT] [--from SEED] [--bug NAME] | --replay SEED [--bug NAME]";
+const USAGE: &str =
+    "usage: dhow-sim-tests [--scenario store|agents] [--bug NAME] [--seeds COUNT] [--from SEED] [--replay SEED]";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let (mut seeds, mut from, mut replay, mut bug) = (1_000, 0, None, Bug::Sound);
+    let mut scenario = Scenario::Store;
     for pair in arguments.chunks(2) {
         let [name, value] = pair else { return usage() };
+        if name == "--scenario" {
+            scenario = match value.as_str() {
+                "store" => Scenario::Store,
+                "agents" => Scenario::Agents,
+                _ => return usage(),
+            };
+            continue;
+        }
         if name == "--bug" {
-            let Some(known) = Bug::ALL.into_iter().find(|bug| format!("{bug:?}") == *value) else { return usage() };
+            let mut bugs = Bug::OF_STORE.into_iter().chain(Bug::OF_AGENTS);
+            let Some(known) = bugs.find(|bug| format!("{bug:?}") == *value) else { return usage() };
             bug = known;
             continue;
         }
@@ -28,19 +39,19 @@ fn main() -> ExitCode {
         }
     }
     match replay {
-        Some(seed) => show(seed, bug),
-        None => soak(from, seeds, bug),
+        Some(seed) => show(scenario, seed, bug),
+        None => soak(scenario, from, seeds, bug),
     }
 }
 
 fn usage() -> ExitCode {
     println!("{USAGE}");
-    println!("bugs that can be planted: {:?}", Bug::ALL);
+    println!("bugs that can be planted: {:?} in the store, {:?} with agents", Bug::OF_STORE, Bug::OF_AGENTS);
     ExitCode::FAILURE
 }
 
-fn show(seed: u64, bug: Bug) -> ExitCode {
-    match World::try_seed(seed, bug, true) {
+fn show(scenario: Scenario, seed: u64, bug: Bug) -> ExitCode {
+    match World::try_seed(scenario, seed, bug, true) {
         Ok(report) => {
             report.trace.iter().for_each(|line| println!("{line}"));
             println!("seed {seed} passed every check");
@@ -55,7 +66,7 @@ fn show(seed: u64, bug: Bug) -> ExitCode {
 }
 
 /// Runs every seed on all processors; each twice, for a run that does not replay is worth nothing.
-fn soak(from: u64, seeds: u64, bug: Bug) -> ExitCode {
+fn soak(scenario: Scenario, from: u64, seeds: u64, bug: Bug) -> ExitCode {
     let (next, failed, sum) = (AtomicU64::new(from), AtomicBool::new(false), Mutex::new(Report::default()));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
@@ -65,7 +76,7 @@ fn soak(from: u64, seeds: u64, bug: Bug) -> ExitCode {
                     if seed >= from + seeds {
                         return;
                     }
-                    let run = || World::try_seed(seed, bug, false);
+                    let run = || World::try_seed(scenario, seed, bug, false);
                     let (first, second) = (run(), run());
                     if let Ok(report) = &first {
                         sum.lock().unwrap_or_else(PoisonError::into_inner).add(report);

@@ -2,8 +2,9 @@
 //! the same with threads and sockets.
 
 use crate::Bug;
-use crate::clients::Waiting;
+use crate::clients::{Reader, Waiting};
 use crate::disk::{Disk, Image, Write};
+use crate::fleet::{FleetEvent, Outcome};
 use crate::oracle::Done;
 use crate::world::{Event, World};
 use bytes::Bytes;
@@ -68,7 +69,7 @@ pub(crate) struct Running {
     backlog: VecDeque<Committed>,
     pub(crate) waiting: BTreeMap<ProposalId, Waiting>,
     /// The operations that wait to read.
-    pub(crate) reading: BTreeMap<ReadId, usize>,
+    pub(crate) reading: BTreeMap<ReadId, Reader>,
     /// What was last found of each key.
     pub(crate) cache: BTreeMap<usize, Option<(u64, Revision)>>,
     /// The image that has just arrived.
@@ -178,8 +179,8 @@ impl World {
         for waiting in running.waiting.into_values() {
             self.lose(waiting);
         }
-        for operation in running.reading.into_values() {
-            self.answer_nothing(operation);
+        for reader in running.reading.into_values() {
+            self.lose_read(reader);
         }
         self.after(rest, Event::Restart { node: id });
     }
@@ -240,7 +241,8 @@ impl World {
                     self.plan_apply(id);
                 }
                 Out::ReadReady(read) => match self.running(id).reading.remove(&read) {
-                    Some(operation) => self.answer_read(id, operation),
+                    Some(Reader::Client(operation)) => self.answer_read(id, operation),
+                    Some(Reader::Call(call)) => self.schedule(0, FleetEvent::Settle(call, Outcome::Done)),
                     None => self.fail(format!("{read:?} is answered on member {id} but is not pending")),
                 },
                 Out::Lost { proposals, reads } => self.lose_all(id, proposals, reads),

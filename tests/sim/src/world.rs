@@ -4,6 +4,7 @@ use crate::Bug;
 use crate::clients::{Asked, Client};
 use crate::disk::{Disk, Image};
 use crate::faults::Faults;
+use crate::fleet::{Fleet, FleetEvent};
 use crate::network::Network;
 use crate::node::{Node, Running};
 use crate::operator::Operator;
@@ -25,6 +26,15 @@ const CALM_MS: i64 = 40_000;
 
 const WATCHERS: usize = 2;
 
+/// What uses the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scenario {
+    /// Clients, watchers and an operator.
+    Store,
+    /// Agents with Pods and certificates.
+    Agents,
+}
+
 /// What happens at a time.
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -45,6 +55,7 @@ pub(crate) enum Event {
     Watch(usize),
     Operator,
     Fault,
+    Fleet(FleetEvent),
 }
 
 /// What must hold and does not.
@@ -101,6 +112,18 @@ pub struct Report {
     pub terms: usize,
     /// Keys whose history was too much to judge.
     pub undecided: usize,
+    /// Steps of wall clocks.
+    pub clock_steps: usize,
+    /// Times that a member went out of service.
+    pub outages: usize,
+    /// Moves of agents to another member.
+    pub failovers: usize,
+    /// Certificates that agents installed.
+    pub renewals: usize,
+    /// Crashes and shutdowns of agents.
+    pub agent_restarts: usize,
+    /// Containers that completed.
+    pub completions: usize,
 }
 
 impl Report {
@@ -120,11 +143,18 @@ impl Report {
         self.changes += other.changes;
         self.terms += other.terms;
         self.undecided += other.undecided;
+        self.clock_steps += other.clock_steps;
+        self.outages += other.outages;
+        self.failovers += other.failovers;
+        self.renewals += other.renewals;
+        self.agent_restarts += other.agent_restarts;
+        self.completions += other.completions;
     }
 }
 
 /// The whole of one run.
 pub struct World {
+    scenario: Scenario,
     pub(crate) rng: Rng,
     pub(crate) bug: Bug,
     pub(crate) faults: Faults,
@@ -135,6 +165,7 @@ pub struct World {
     pub(crate) asked: Vec<Asked>,
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) operator: Operator,
+    pub(crate) fleet: Fleet,
     pub(crate) oracle: Oracle,
     pub(crate) report: Report,
     trace: Trace,
@@ -149,11 +180,13 @@ pub struct World {
 
 impl World {
     /// A run that follows from `seed`. Its words are kept if someone wants to read them.
-    pub fn new(seed: u64, bug: Bug, keep_trace: bool) -> Self {
+    pub fn new(scenario: Scenario, seed: u64, bug: Bug, keep_trace: bool) -> Self {
         let mut rng = Rng::new(seed);
         let faults = Faults::draw(&mut rng);
+        let faults = if scenario == Scenario::Agents { faults.for_agents() } else { faults };
         let clients = 2 + rng.below(4) as usize;
         let mut world = Self {
+            scenario,
             rng,
             bug,
             now: Time::from_ms(0),
@@ -163,6 +196,7 @@ impl World {
             asked: Vec::new(),
             watchers: (0..WATCHERS).map(|_| Watcher::default()).collect(),
             operator: Operator::new(faults.founders),
+            fleet: Fleet::default(),
             oracle: Oracle::default(),
             report: Report::default(),
             trace: Trace::new(keep_trace),
@@ -190,15 +224,11 @@ impl World {
             let witness = self.faults.witness && *id == self.faults.founders;
             self.add_node(*id, Disk::founded(position, members), witness);
         }
-        (0..self.clients.len()).for_each(|client| self.after(client as u64, Event::Client(client)));
-        (0..WATCHERS).for_each(|n| self.after(n as u64, Event::Watch(n)));
-        self.after(1_000, Event::Operator);
-        self.after(1_000, Event::Fault);
     }
 
     /// Runs a seed; also an end of the process that a part asks for is a violation.
-    pub fn try_seed(seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Violation> {
-        let run = std::panic::catch_unwind(|| World::new(seed, bug, keep_trace).run());
+    pub fn try_seed(scenario: Scenario, seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Violation> {
+        let run = std::panic::catch_unwind(|| World::new(scenario, seed, bug, keep_trace).run());
         run.unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().cloned();
             let what = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
@@ -208,7 +238,18 @@ impl World {
     }
 
     /// Runs: first everything goes wrong, then nothing, and the members must come to rest.
-    pub fn run(mut self) -> Result<Report, Violation> {
+    pub fn run(self) -> Result<Report, Violation> {
+        match self.scenario {
+            Scenario::Store => self.run_store(),
+            Scenario::Agents => self.run_fleet(),
+        }
+    }
+
+    fn run_store(mut self) -> Result<Report, Violation> {
+        (0..self.clients.len()).for_each(|client| self.after(client as u64, Event::Client(client)));
+        (0..WATCHERS).for_each(|n| self.after(n as u64, Event::Watch(n)));
+        self.after(1_000, Event::Operator);
+        self.after(1_000, Event::Fault);
         self.run_until(Time::from_ms(STORM_MS), |_| false)?;
         self.clear_up();
         let calm = self.now;
@@ -221,6 +262,10 @@ impl World {
         self.run_until(end + 5_000, Self::is_at_rest)?;
         self.check_rest()?;
         self.check_end();
+        self.into_report()
+    }
+
+    pub(crate) fn into_report(mut self) -> Result<Report, Violation> {
         self.verdict()?;
         self.report.trace_hash = self.trace.hash();
         self.report.trace = self.trace.lines().to_vec();
@@ -228,7 +273,7 @@ impl World {
         Ok(self.report)
     }
 
-    fn run_until(&mut self, end: Time, done: impl Fn(&Self) -> bool) -> Result<(), Violation> {
+    pub(crate) fn run_until(&mut self, end: Time, done: impl Fn(&Self) -> bool) -> Result<(), Violation> {
         let mut steps = 0_u64;
         while let Some(((at, _), event)) = self.queue.pop_first() {
             if at > end {
@@ -273,6 +318,7 @@ impl World {
             Event::Watch(n) => self.handle_watch(n),
             Event::Operator => self.handle_operator(),
             Event::Fault => self.inject_fault(),
+            Event::Fleet(event) => self.handle_fleet(event),
         }
     }
 
@@ -307,7 +353,7 @@ impl World {
     }
 
     /// All faults are over.
-    fn clear_up(&mut self) {
+    pub(crate) fn clear_up(&mut self) {
         self.note(format_args!("calm"));
         self.faults.clear();
         self.net.cut.clear();

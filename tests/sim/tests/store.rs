@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may stop where it finds what it does not expect")]
 
-use dhow_sim_tests::{Bug, Report, Violation, World};
+use dhow_sim_tests::{Bug, Report, Scenario, Violation, World};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,7 +22,7 @@ fn run_all(
                     if seed >= SEEDS {
                         return;
                     }
-                    let result = World::try_seed(seed, bug, false);
+                    let result = World::try_seed(Scenario::Store, seed, bug, false);
                     if enough(&result) {
                         next.store(SEEDS, Ordering::Relaxed);
                     }
@@ -60,7 +60,7 @@ fn no_seed_breaks_a_promise_and_each_replays() {
 
 #[test]
 fn planted_bugs_are_found() {
-    for bug in Bug::ALL {
+    for bug in Bug::OF_STORE {
         let results = run_all(bug, Result::is_err);
         let found = results.iter().find(|(_, result)| result.is_err());
         let (seed, found) = found.unwrap_or_else(|| panic!("{bug:?} is not found by {SEEDS} seeds"));

@@ -1,0 +1,46 @@
+//! Runs the simulated control plane with agents.
+
+use dhow_sim_tests::{Bug, Report, Scenario, World};
+
+const SEEDS: u64 = 24;
+
+/// The most seeds that are tried for one planted bug.
+const SEEDS_PER_BUG_MAX: u64 = 200;
+
+fn run(seed: u64) -> Report {
+    World::try_seed(Scenario::Agents, seed, Bug::Sound, false).unwrap_or_else(|violation| {
+        panic!("seed {seed}, {violation}\nreplay: cargo run -p dhow-sim-tests -- --scenario agents --replay {seed}")
+    })
+}
+
+#[test]
+fn no_seed_violates_an_invariant() {
+    let mut sum = Report::default();
+    (0..SEEDS).for_each(|seed| sum.add(&run(seed)));
+    // A simulation in which little happens would pass any check.
+    let counts = [sum.clock_steps, sum.outages, sum.failovers, sum.renewals, sum.agent_restarts, sum.completions];
+    assert!(counts.iter().all(|count| *count > SEEDS as usize), "{sum:?}");
+}
+
+#[test]
+fn the_same_seed_gives_the_same_trace() {
+    (0..2).for_each(|seed| assert_eq!(run(seed), run(seed)));
+}
+
+#[test]
+fn each_planted_bug_is_detected_by_its_check() {
+    for (bug, symptom) in Bug::OF_AGENTS.into_iter().zip([
+        "has not learned of",
+        "signs although",
+        "keeps a certificate",
+        "a probe of",
+        "runs again",
+        "has not recovered",
+    ]) {
+        let shows = |seed: &u64| {
+            World::try_seed(Scenario::Agents, *seed, bug, false).is_err_and(|found| found.what.contains(symptom))
+        };
+        let seed = (0..SEEDS_PER_BUG_MAX).find(shows).unwrap_or_else(|| panic!("{bug:?} is not detected"));
+        println!("{bug:?}: seed {seed}");
+    }
+}
