@@ -200,6 +200,20 @@ impl std::fmt::Display for Resident {
     }
 }
 
+/// CPU time of a process, that of threads which have ended included.
+pub(crate) fn cpu(pid: u32) -> anyhow::Result<Duration> {
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    let pid = i32::try_from(pid).context("the process ID is out of range")?;
+    // SAFETY: both calls write to one place of the right type each.
+    let failed = unsafe {
+        libc::clock_getcpuclockid(pid, &raw mut clock) != 0 || libc::clock_gettime(clock, &raw mut time) != 0
+    };
+    if failed {
+        bail!("the CPU time of process {pid} cannot be read");
+    }
+    Ok(Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
+}
+
 /// Bytes that the files below a directory take on the disk.
 pub(crate) fn bytes_below(dir: &Path) -> anyhow::Result<u64> {
     let mut sum = 0;

@@ -8,9 +8,11 @@
 mod api;
 mod cluster;
 mod control;
+mod fleet;
 mod heap;
 mod kubernetes;
 mod network;
+mod outage;
 mod pods;
 mod runtime;
 mod startup;
@@ -28,9 +30,12 @@ struct Args {
     /// The benchmark to run
     #[arg(default_value = "all")]
     what: What,
-    /// Number of single-Pod Deployments to measure latency with
-    #[arg(long, default_value_t = 100)]
-    rounds: usize,
+    /// Number of single-Pod Deployments for `latency` [default: 100], or of rounds per case for `outage` [default: 3]
+    #[arg(long)]
+    rounds: Option<usize>,
+    /// For `fleet`: number of simulated agents
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=4000))]
+    agents: u16,
     /// Number of replicas in the large Deployment [default: 1000; 10000 on the simulated nodes of `workloads`]
     #[arg(long)]
     replicas: Option<u32>,
@@ -108,6 +113,10 @@ enum What {
     Power,
     /// Scheduler and controllers on thousands of simulated nodes, compared with Kubernetes
     Workloads,
+    /// Time until new Pods run when the agents' control node is cut off or out of disk
+    Outage,
+    /// Simulated agents join three control nodes and survive a change of leader; memory and processor time
+    Fleet,
 }
 
 #[tokio::main]
@@ -119,7 +128,7 @@ async fn main() -> anyhow::Result<()> {
         startup::measure().await?;
     }
     if wants(What::Latency) {
-        pods::latency(args.rounds).await?;
+        pods::latency(args.rounds.unwrap_or(100)).await?;
     }
     if wants(What::Replicas) {
         pods::replicas(args.replicas.unwrap_or(1000)).await?;
@@ -161,6 +170,12 @@ async fn main() -> anyhow::Result<()> {
         let replicas = args.replicas.unwrap_or(10_000) as usize;
         let counts = workloads::Counts { nodes: args.nodes, pods: args.pods, replicas, jobs: args.jobs };
         workloads::measure(counts).await?;
+    }
+    if wants(What::Outage) {
+        outage::measure(args.rounds.unwrap_or(3))?;
+    }
+    if wants(What::Fleet) {
+        fleet::measure(args.agents.into()).await?;
     }
     Ok(())
 }

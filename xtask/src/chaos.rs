@@ -24,8 +24,13 @@ use anyhow::{Context as _, bail};
 use std::path::PathBuf;
 
 use crate::cargo;
+pub use api::{Api, CONFIG_MAPS, MEMBERS};
+pub use checks::{Cluster, Probe};
+pub use fault::{AGENTS, Direction, Fault, FaultKind, Host, Peers, SERVERS};
 use journal::Journal;
+pub use machine::Paths;
 pub use requirements::{Missing, check_requirements};
+pub use testbed::Testbed;
 
 /// The parameters of a run.
 #[derive(Debug, clap::Args)]
@@ -60,7 +65,7 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     let episodes = schedule::plan(*seed, std::time::Duration::from_secs(minutes * 60));
     episodes.iter().for_each(|episode| journal.note(&format!("  {episode}")));
 
-    let failures = trial::run(&machine::Paths { dir: dir.clone(), binary, faketime }, &episodes, &journal)?;
+    let failures = trial::run(&Paths { dir: dir.clone(), binary, faketime }, &episodes, &journal)?;
     if !failures.is_empty() {
         bail!("seed {seed} failed:\n- {}\nthe logs are in {}", failures.join("\n- "), dir.display());
     }

@@ -5,8 +5,9 @@
 //! accounting. It therefore includes the overhead of throttling.
 
 use super::{PODS, Pair, pod, until, watch};
+use crate::control::cpu;
 use crate::figure;
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use dhow_client::Event;
 use serde_json::{Value as Tree, json};
 use std::fs;
@@ -103,18 +104,4 @@ async fn kills(pair: &Pair) -> anyhow::Result<()> {
         format!("p50 {:.1} ms   p99 {:.1} ms", at(50), at(99)),
     );
     Ok(())
-}
-
-/// CPU time of a process, that of threads which have ended included.
-fn cpu(pid: u32) -> anyhow::Result<Duration> {
-    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
-    let pid = i32::try_from(pid).context("the process ID is out of range")?;
-    // SAFETY: both calls write to one place of the right type each.
-    let failed = unsafe {
-        libc::clock_getcpuclockid(pid, &raw mut clock) != 0 || libc::clock_gettime(clock, &raw mut time) != 0
-    };
-    if failed {
-        bail!("the CPU time of process {pid} cannot be read");
-    }
-    Ok(Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
 }

@@ -1,8 +1,11 @@
 //! Measures the memory, store size and idle sync rate of a control node with 100 nodes and 10,000 Pods.
 //!
 //! To the control node, a simulated node looks like an agent. It joins with a token, uses its own certificate and
-//! connection, keeps a QUIC link, renews its Lease, watches what an agent watches, and runs its Pods through the
-//! agent's real state machine. Only the containers are missing: every start succeeds immediately.
+//! connection, keeps a QUIC link to each control node, renews its Lease, watches what an agent watches, and runs its Pods
+//! through the agent's real state machine. Only the containers are missing: every start succeeds immediately.
+
+mod link;
+pub(crate) mod summary;
 
 use crate::cluster::{Sum, until};
 use crate::control::{Control, Resident, bytes_below, syncs};
@@ -11,30 +14,43 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, In, Out, PodEvent, PodRef, PulledImage, Written};
-use dhow_client::{Client, Event, Method, PatchType};
-use dhow_node::JoinedIdentity;
+use dhow_client::{Client, ClientError, Event, Method, PatchType, resource_path};
 use dhow_pki::Identity;
-use dhow_quic::{Connection, Endpoint, Tls};
+use dhow_quic::{Endpoint, Tls};
 use dhow_runtime_contract::{Exit, ExitReason};
-use dhow_types::{Machine as _, Time, Uid};
+use dhow_types::{Backoff, Machine as _, Time, Uid};
 use serde_json::{Value as Tree, json};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use tokio::sync::mpsc;
+use summary::Summary;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 pub(crate) const NODES: usize = 100;
 const DEPLOYMENTS: usize = 100;
 const REPLICAS: usize = 100;
 
-/// The name in a control node's certificate.
-const CONTROL_NAME: &str = "dhow-control";
+/// Maximum nodes between their first request and their first status, so that their number does not set the load.
+const JOINS_MAX: usize = 16;
 
-/// As the agent: `node/daemon/src/node/register.rs` and `events.rs`.
+/// The collections that an agent watches in addition to Nodes, its Pods and the kinds of its proxy.
+const WATCHED: [&str; 5] = [
+    "/api/v1/namespaces",
+    "/api/v1/persistentvolumes",
+    "/api/v1/services",
+    "/apis/discovery.k8s.io/v1/endpointslices",
+    "/apis/networking.k8s.io/v1/networkpolicies",
+];
+
+/// As the agent: `node/daemon/src/node/register.rs`, `server_choice.rs` and `events.rs`.
 const LEASE_EVERY: Duration = Duration::from_secs(10);
 const STATUS_EVERY: Duration = Duration::from_secs(300);
+const HEARTBEAT_SLOW: Duration = Duration::from_secs(5);
+const AMEND_MIN: Duration = Duration::from_secs(1);
+const RETRY: Backoff = Backoff::from_ms(200, 5_000);
+const REBALANCE_EVERY: Duration = Duration::from_secs(30);
 const EVENTS_BURST: u32 = 100;
 const EVENTS_PAUSE: Duration = Duration::from_millis(20);
 const EVENTS_QUEUE: usize = 8192;
@@ -85,48 +101,47 @@ pub(crate) async fn measure(parent: &Path) -> anyhow::Result<()> {
     nodes.check()
 }
 
-/// The simulated nodes of a control node. They end when this is dropped.
+/// The simulated nodes of a cluster. They end when this is dropped.
 pub(crate) struct Nodes(JoinSet<anyhow::Result<()>>);
 
 impl Nodes {
-    /// Lets them join, and waits until all are Ready.
+    /// Lets [`NODES`] nodes join, and waits until all are Ready.
     pub(crate) async fn join(control: &Control) -> anyhow::Result<Self> {
-        let token = control.dhow(&["token", "create", "--agent"])?;
+        let mut nodes = Self::start(std::slice::from_ref(control), NODES)?;
+        let (client, all) = (control.client()?, Sum { wanted: NODES as u64, patience: TIMEOUT });
+        nodes.during(until(&client, "/api/v1/nodes", all, |node| u64::from(is_ready(node)))).await??;
+        Ok(nodes)
+    }
+
+    /// Starts nodes that join in the background, spread evenly over the control nodes.
+    pub(crate) fn start(controls: &[Control], count: usize) -> anyhow::Result<Self> {
+        let token = controls[0].dhow(&["token", "create", "--agent"])?;
+        let turns = Arc::new(Semaphore::new(JOINS_MAX));
         let mut nodes = JoinSet::new();
-        for number in 0..NODES {
-            let name = format!("node-{number:03}");
-            let dir = tempfile::tempdir()?;
-            let joined = dhow_node::join(control.url(), Some(&token), &name, dir.path()).await?;
-            let link = link(control.url(), &joined).await?;
-            let config = dhow_client::Config {
-                server: joined.server,
-                others: Vec::new(),
-                ca_pem: Some(joined.ca_pem),
-                identity: Some(joined.identity),
-                token: None,
-                namespace: "default".to_owned(),
-            };
-            nodes.spawn(Node { name, number, client: Client::new(config)?, link }.run());
+        for number in 0..count {
+            let mut urls: Vec<String> = controls.iter().map(|control| control.url().to_owned()).collect();
+            urls.rotate_left(number % controls.len());
+            let (token, turns) = (token.clone(), turns.clone());
+            nodes.spawn(async move {
+                let turn = turns.acquire_owned().await?;
+                Node::join(number, urls, &token).await?.run(turn).await
+            });
         }
-        let all = Sum { wanted: NODES as u64, patience: TIMEOUT };
-        until(&control.client()?, "/api/v1/nodes", all, |node| u64::from(is_ready(node))).await?;
         Ok(Self(nodes))
+    }
+
+    /// Runs `work`, but fails as soon as a node ends.
+    pub(crate) async fn during<T>(&mut self, work: impl Future<Output = T>) -> anyhow::Result<T> {
+        tokio::select! {
+            done = work => Ok(done),
+            Some(ended) = self.0.join_next() => bail!("a node ended: {ended:?}"),
+        }
     }
 
     /// Fails if a node has ended.
     pub(crate) fn check(&mut self) -> anyhow::Result<()> {
         self.0.try_join_next().map_or(Ok(()), |ended| bail!("a node ended: {ended:?}"))
     }
-}
-
-/// The connection by which a control node asks an agent for logs and the like.
-async fn link(url: &str, joined: &JoinedIdentity) -> anyhow::Result<(Endpoint, Connection)> {
-    let Identity { cert_pem, key_pem } = joined.identity.clone();
-    let tls = Tls { ca_pem: joined.ca_pem.clone(), cert_pem, key_pem };
-    let endpoint = Endpoint::bind("127.0.0.1:0".parse()?, &tls)?;
-    let address = url.strip_prefix("https://").context("the API is reached by HTTPS")?;
-    let connection = endpoint.connect(address.parse()?, CONTROL_NAME).await?;
-    Ok((endpoint, connection))
 }
 
 fn deployment(name: &str) -> Tree {
@@ -178,25 +193,58 @@ fn now() -> Time {
 #[derive(Clone)]
 struct Node {
     name: String,
-    number: usize,
+    ip: Ipv4Addr,
+    /// The control nodes, with the preferred one first.
+    urls: Vec<String>,
     client: Client,
-    link: (Endpoint, Connection),
+    endpoint: Endpoint,
 }
 
 impl Node {
-    /// Runs until it fails.
-    async fn run(self) -> anyhow::Result<()> {
+    /// Gets a certificate from the preferred control node.
+    async fn join(number: usize, urls: Vec<String>, token: &str) -> anyhow::Result<Self> {
+        let name = format!("node-{number:03}");
+        let dir = tempfile::tempdir()?;
+        let joined = dhow_node::join(&urls[0], Some(token), &name, dir.path()).await?;
+        let Identity { cert_pem, key_pem } = joined.identity.clone();
+        let tls = Tls { ca_pem: joined.ca_pem.clone(), cert_pem, key_pem };
+        let client = Client::new(dhow_client::Config {
+            server: joined.server,
+            others: urls[1..].to_vec(),
+            ca_pem: Some(joined.ca_pem),
+            identity: Some(joined.identity),
+            token: None,
+            namespace: "default".to_owned(),
+        })?;
+        // The address appears only in objects; all traffic stays on loopback.
+        let ip = Ipv4Addr::from_bits(Ipv4Addr::new(192, 168, 1, 0).to_bits() + u32::try_from(number)?);
+        Ok(Self { name, ip, urls, client, endpoint: Endpoint::bind("127.0.0.1:0".parse()?, &tls)? })
+    }
+
+    /// Runs until it fails, and releases `turn` after its first status.
+    async fn run(self, turn: OwnedSemaphorePermit) -> anyhow::Result<()> {
         let range = self.register().await?;
         // They end with this task.
         let mut tasks = JoinSet::new();
-        for path in ["/api/v1/services", "/apis/discovery.k8s.io/v1/endpointslices", "/api/v1/nodes"] {
-            let mut objects = self.client.watch(path);
+        let suspicion = Arc::new(Notify::new());
+        for url in &self.urls {
+            tasks.spawn(link::keep(self.endpoint.clone(), url.clone(), suspicion.clone()));
+        }
+        tasks.spawn(self.clone().choose_server(suspicion));
+        let of_proxy = dhow_routes::Kind::ALL.map(|kind| {
+            let (group, version, plural) = kind.resource();
+            resource_path(group, version, plural, None, None)
+        });
+        for path in WATCHED.into_iter().chain(of_proxy.iter().map(String::as_str)) {
+            let mut objects = Summary::watch(&self.client, path);
             tasks.spawn(async move {
                 loop {
                     objects.next().await;
                 }
             });
         }
+        let (told, is_stored_ready) = watch::channel(true);
+        tasks.spawn(self.clone().watch_nodes(told));
         let (sender, pods) = mpsc::channel(PODS_QUEUE);
         let mut watcher = self.client.watch(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.name));
         tasks.spawn(async move {
@@ -205,11 +253,10 @@ impl Node {
         });
         let (events, news) = mpsc::channel(EVENTS_QUEUE);
         tasks.spawn(tell(self.client.clone(), self.name.clone(), news));
-        let host_ip = IpAddr::V4(Ipv4Addr::new(192, 168, 1, self.number as u8));
         let runner = Runner {
             client: self.client.clone(),
             agent: Agent::new(dhow_agent::Config {
-                host_ips: host_ip.into(),
+                host_ips: IpAddr::V4(self.ip).into(),
                 allocatable_cpu_m: i64::MAX,
                 allocatable_memory: i64::MAX,
             }),
@@ -220,10 +267,28 @@ impl Node {
             last_address: range + 1,
         };
         tasks.spawn(runner.run(pods));
-        let keeping = self.clone();
-        tasks.spawn(async move { keeping.keep().await });
-        tasks.spawn(async move { Err(self.link.1.closed().await.into()) });
+        tasks.spawn(self.keep(turn, is_stored_ready));
         tasks.join_next().await.context("there are tasks")??
+    }
+
+    /// Checks the current server when the leader asks for it, and returns to the preferred one.
+    async fn choose_server(self, suspicion: Arc<Notify>) -> anyhow::Result<()> {
+        loop {
+            match tokio::time::timeout(REBALANCE_EVERY, suspicion.notified()).await {
+                Ok(()) => self.client.check_server().await,
+                Err(_) => self.client.move_to(&self.urls[0]).await,
+            }
+        }
+    }
+
+    /// Watches all Nodes, and reports whether this one is stored as Ready.
+    async fn watch_nodes(self, is_stored_ready: watch::Sender<bool>) -> anyhow::Result<()> {
+        let mut nodes = Summary::watch(&self.client, "/api/v1/nodes");
+        loop {
+            if let Some(own) = Summary::present(nodes.next().await).iter().find(|node| node.name() == self.name) {
+                is_stored_ready.send_replace(own.is_ready());
+            }
+        }
     }
 
     /// Creates the Node, and returns the first address of its Pod range once it has one.
@@ -232,12 +297,16 @@ impl Node {
             "kubernetes.io/hostname": self.name, "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64",
             "dhow.dev/runtime": "wasm",
         });
-        let annotations = json!({"dhow.dev/quic-address": format!("192.168.1.{}:7000", self.number)});
+        let annotations = json!({"dhow.dev/quic-address": format!("{}:7000", self.ip)});
         let node = json!({
             "apiVersion": "v1", "kind": "Node",
             "metadata": {"name": self.name, "labels": labels, "annotations": annotations},
         });
-        self.client.create("/api/v1/nodes", &node).await?;
+        let mut backoff = RETRY;
+        // The caller's time limit ends the retries. A conflict means that an earlier attempt succeeded.
+        while self.client.create("/api/v1/nodes", &node).await.is_err_and(|error| !error.is(409)) {
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
         let mut own = self.client.watch(&format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", self.name));
         loop {
             let node = own.next().await.into_object().unwrap_or_default();
@@ -247,28 +316,55 @@ impl Node {
         }
     }
 
-    /// Keeps lease and status up to date.
-    async fn keep(self) -> anyhow::Result<()> {
-        let since = now();
+    /// Keeps Lease and status up to date. Like the agent, it rewrites the status after a failure or if it is disputed.
+    async fn keep(self, turn: OwnedSemaphorePermit, mut is_stored_ready: watch::Receiver<bool>) -> anyhow::Result<()> {
+        let (since, mut turn, mut backoff) = (now(), Some(turn), RETRY);
+        let mut status_at: Option<Instant> = None;
+        loop {
+            let is_due = !*is_stored_ready.borrow() || status_at.is_none_or(|at| at.elapsed() >= STATUS_EVERY);
+            if self.heartbeat(is_due.then(|| self.status(since, now()))).await.is_err() {
+                status_at = None;
+                tokio::time::sleep(backoff.next_delay()).await;
+                continue;
+            }
+            drop(turn.take());
+            backoff.reset();
+            if is_due {
+                status_at = Some(Instant::now());
+            }
+            tokio::time::sleep(AMEND_MIN).await;
+            drop(tokio::time::timeout(LEASE_EVERY - AMEND_MIN, is_stored_ready.wait_for(|is| !is)).await);
+        }
+    }
+
+    /// Writes the status, if there is one, and the Lease; checks a server that is slow to respond.
+    async fn heartbeat(&self, status: Option<Tree>) -> Result<(), ClientError> {
+        let mut work = std::pin::pin!(async {
+            if let Some(status) = status {
+                let path = format!("/api/v1/nodes/{}/status", self.name);
+                self.client.patch(&path, PatchType::Strategic, &json!({"status": status})).await?;
+            }
+            self.renew_lease().await
+        });
+        if let Ok(done) = tokio::time::timeout(HEARTBEAT_SLOW, &mut work).await {
+            return done;
+        }
+        tokio::join!(work, self.client.check_server()).0
+    }
+
+    async fn renew_lease(&self) -> Result<(), ClientError> {
+        let (leases, at) = ("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases", now().to_rfc3339_micro());
+        let renewed = json!({"spec": {"renewTime": at}});
+        match self.client.patch(&format!("{leases}/{}", self.name), PatchType::Merge, &renewed).await {
+            Err(error) if error.is(404) => {}
+            done => return done.map(drop),
+        }
         let lease = json!({
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
             "metadata": {"name": self.name, "namespace": "kube-node-lease"},
-            "spec": {"holderIdentity": self.name, "leaseDurationSeconds": 40, "renewTime": now().to_rfc3339_micro()},
+            "spec": {"holderIdentity": self.name, "leaseDurationSeconds": 40, "renewTime": at},
         });
-        let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
-        self.client.create(leases, &lease).await?;
-        let mut status_at: Option<Instant> = None;
-        loop {
-            if status_at.is_none_or(|at| at.elapsed() >= STATUS_EVERY) {
-                let path = format!("/api/v1/nodes/{}/status", self.name);
-                let status = json!({"status": self.status(since, now())});
-                self.client.patch(&path, PatchType::Strategic, &status).await?;
-                status_at = Some(Instant::now());
-            }
-            tokio::time::sleep(LEASE_EVERY).await;
-            let renewed = json!({"spec": {"renewTime": now().to_rfc3339_micro()}});
-            self.client.patch(&format!("{leases}/{}", self.name), PatchType::Merge, &renewed).await?;
-        }
+        self.client.create(leases, &lease).await.map(drop)
     }
 
     fn status(&self, since: Time, now: Time) -> Tree {
@@ -288,7 +384,7 @@ impl Node {
                 condition("Ready", "True", "KubeletReady"),
             ],
             "addresses": [
-                {"type": "InternalIP", "address": format!("192.168.1.{}", self.number)},
+                {"type": "InternalIP", "address": self.ip.to_string()},
                 {"type": "Hostname", "address": self.name},
             ],
             "nodeInfo": {

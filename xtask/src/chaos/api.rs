@@ -10,12 +10,12 @@ use super::fault::Host;
 use super::machine::Paths;
 use super::namespace::{Namespace, output};
 
-pub(super) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
 pub(super) const JOBS: &str = "/apis/batch/v1/namespaces/default/jobs";
 pub(super) const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/default/deployments/hello-http";
 pub(super) const NODES: &str = "/api/v1/nodes";
-pub(super) const MEMBERS: &str = "/dhow/v1/members";
+pub const MEMBERS: &str = "/dhow/v1/members";
 
 /// Time limit of a request. It is short so that a request lost in an election is soon retried.
 const REQUEST_TIMEOUT_S: &str = "5";
@@ -29,19 +29,19 @@ const CREDENTIALS: [(&str, &str); 3] =
 
 /// A client that calls one chosen server and never fails over.
 #[derive(Clone)]
-pub(super) struct Api {
+pub struct Api {
     hub: Arc<Namespace>,
     dir: PathBuf,
     binary: PathBuf,
 }
 
 impl Api {
-    pub(super) fn new(hub: Arc<Namespace>, paths: &Paths) -> Self {
+    pub fn new(hub: Arc<Namespace>, paths: &Paths) -> Self {
         Self { hub, dir: paths.dir.clone(), binary: paths.binary.clone() }
     }
 
     /// Copies the credentials, as an administrator would, so that later faults cannot change them.
-    pub(super) fn copy_credentials(&self, kubeconfig: &Path) -> anyhow::Result<()> {
+    pub fn copy_credentials(&self, kubeconfig: &Path) -> anyhow::Result<()> {
         let text = std::fs::read_to_string(kubeconfig).context("reading the kubeconfig")?;
         for (field, _) in CREDENTIALS {
             let value = text.lines().find_map(|line| line.trim().strip_prefix(field)?.strip_prefix(": "));
@@ -51,12 +51,12 @@ impl Api {
         Ok(())
     }
 
-    pub(super) fn get(&self, server: Host, path: &str) -> anyhow::Result<Value> {
+    pub fn get(&self, server: Host, path: &str) -> anyhow::Result<Value> {
         self.send(server, "GET", path, None)
     }
 
     /// Returns the response to a request that the server has acknowledged.
-    pub(super) fn send(&self, server: Host, method: &str, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
+    pub fn send(&self, server: Host, method: &str, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
         let mut curl = self.curl(&format!("https://{}{path}", server.api_address()));
         curl.args(["--request", method]);
         for (field, option) in CREDENTIALS {
@@ -76,7 +76,7 @@ impl Api {
         successful_body(&mut self.curl(url), "").with_context(|| format!("GET {url}"))
     }
 
-    pub(super) fn cli(&self, kubeconfig: &Path, args: &[&str]) -> anyhow::Result<String> {
+    pub fn cli(&self, kubeconfig: &Path, args: &[&str]) -> anyhow::Result<String> {
         let mut command = self.hub.command("timeout");
         command.args(["--foreground", "--signal=KILL", CLI_TIMEOUT_S]).arg(&self.binary).args(args);
         command.env("KUBECONFIG", kubeconfig).env("HOME", &self.dir);

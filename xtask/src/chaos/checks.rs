@@ -16,28 +16,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const NODE_PORT: u16 = 30080;
 
 /// A running cluster and its client.
-pub(super) struct Cluster {
-    pub(super) testbed: Testbed,
-    pub(super) api: Api,
+pub struct Cluster {
+    pub testbed: Testbed,
+    pub api: Api,
     /// Makes the names of the checks' objects unique.
     serial: u32,
 }
 
 /// The hosts that a new Pod's check involves.
-pub(super) struct Probe<'a> {
+pub struct Probe<'a> {
     /// The servers that take the requests, in turn.
-    pub(super) servers: &'a [Host],
+    pub servers: &'a [Host],
     /// The agents that each get a Pod.
-    pub(super) agents: &'a [Host],
+    pub agents: &'a [Host],
 }
 
 impl Cluster {
-    pub(super) fn new(testbed: Testbed, api: Api) -> Self {
+    pub fn new(testbed: Testbed, api: Api) -> Self {
         Self { testbed, api, serial: 0 }
     }
 
     /// Repeats an attempt until it succeeds, the deadline passes or a process exits.
-    pub(super) fn poll<T>(
+    pub fn poll<T>(
         &mut self,
         deadline: Instant,
         mut attempt: impl FnMut(&Api) -> anyhow::Result<T>,
@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     /// Waits until all members are healthy and take writes, all Nodes are Ready, and these agents run new Pods.
-    pub(super) fn wait_until_healthy(&mut self, agents: &[Host], deadline: Instant) -> anyhow::Result<()> {
+    pub fn wait_until_healthy(&mut self, agents: &[Host], deadline: Instant) -> anyhow::Result<()> {
         let mut attempts = 0..;
         let serial = self.next_serial();
         self.poll(deadline, |api| {
@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Runs a new Pod on each agent, and returns how long each took from the first attempt to create it.
-    pub(super) fn run_pods(&mut self, probe: &Probe, deadline: Instant) -> anyhow::Result<BTreeMap<Host, Duration>> {
+    pub fn run_pods(&mut self, probe: &Probe, deadline: Instant) -> anyhow::Result<BTreeMap<Host, Duration>> {
         let (started, serial) = (Instant::now(), self.next_serial());
         let path = format!("{PODS}?labelSelector=probe%3D{serial}");
         let mut servers = probe.servers.iter().copied().cycle();
@@ -117,7 +117,7 @@ impl Cluster {
         self.poll(deadline, |api| verdict::new_job_has_succeeded(&api.get(SERVERS[0], JOBS)?, earlier))
     }
 
-    pub(super) fn wait_for_kubeconfig(&mut self, server: Host, deadline: Instant) -> anyhow::Result<()> {
+    pub fn wait_for_kubeconfig(&mut self, server: Host, deadline: Instant) -> anyhow::Result<()> {
         let kubeconfig = self.testbed.machine(server).kubeconfig();
         let listed = self.poll(deadline, |api| api.cli(&kubeconfig, &["get", "nodes"]));
         listed.map(drop).with_context(|| format!("using the kubeconfig of {server}"))

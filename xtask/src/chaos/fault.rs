@@ -4,13 +4,13 @@ use std::fmt;
 
 /// A machine with one `dhow` process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Host {
+pub enum Host {
     Server(u8),
     Agent(u8),
 }
 
-pub(super) const SERVERS: [Host; 3] = [Host::Server(1), Host::Server(2), Host::Server(3)];
-pub(super) const AGENTS: [Host; 3] = [Host::Agent(1), Host::Agent(2), Host::Agent(3)];
+pub const SERVERS: [Host; 3] = [Host::Server(1), Host::Server(2), Host::Server(3)];
+pub const AGENTS: [Host; 3] = [Host::Agent(1), Host::Agent(2), Host::Agent(3)];
 
 /// The address of the bridge, where the clients run.
 pub(super) const CLIENT_IP: &str = "198.51.100.1";
@@ -32,7 +32,7 @@ impl Host {
     }
 
     /// Returns the address of a server's API.
-    pub(super) fn api_address(self) -> String {
+    pub fn api_address(self) -> String {
         format!("{}:6443", self.ip())
     }
 }
@@ -48,13 +48,13 @@ impl fmt::Display for Host {
 
 /// One fault of one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Fault {
-    pub(super) host: Host,
-    pub(super) kind: FaultKind,
+pub struct Fault {
+    pub host: Host,
+    pub kind: FaultKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FaultKind {
+pub enum FaultKind {
     /// SIGKILL, and a restart at the end.
     Kill,
     /// SIGSTOP, and SIGCONT at the end.
@@ -68,7 +68,7 @@ pub(super) enum FaultKind {
 
 /// The other side of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Peers {
+pub enum Peers {
     Servers,
     /// All hosts and the clients.
     Everybody,
@@ -76,7 +76,7 @@ pub(super) enum Peers {
 
 /// The packets that a partition drops, as seen from the faulty host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Direction {
+pub enum Direction {
     Both,
     Inbound,
     Outbound,

@@ -15,18 +15,18 @@ const DISK_MB: u32 = 512;
 
 /// The files that all machines of a run share.
 #[derive(Clone)]
-pub(super) struct Paths {
+pub struct Paths {
     /// Holds the logs, the clock files and the mount points.
-    pub(super) dir: PathBuf,
-    pub(super) binary: PathBuf,
-    pub(super) faketime: PathBuf,
+    pub dir: PathBuf,
+    pub binary: PathBuf,
+    pub faketime: PathBuf,
 }
 
-pub(super) struct Machine {
+pub struct Machine {
     process: Option<Process>,
     /// The arguments of the first start, which a restart repeats as a service manager would.
     args: Vec<String>,
-    pub(super) namespace: Namespace,
+    pub namespace: Namespace,
     host: Host,
     paths: Paths,
 }
@@ -46,7 +46,7 @@ impl Machine {
         Ok(machine)
     }
 
-    pub(super) fn start(&mut self, args: &[&str]) -> anyhow::Result<()> {
+    pub fn start(&mut self, args: &[&str]) -> anyhow::Result<()> {
         self.args = args.iter().map(|arg| (*arg).to_owned()).collect();
         self.restart()
     }
@@ -111,11 +111,11 @@ impl Machine {
         fs::remove_file(self.in_data("filler")).context("freeing a disk")
     }
 
-    pub(super) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.file("log")).unwrap_or_default()).into_owned()
     }
 
-    pub(super) fn kubeconfig(&self) -> PathBuf {
+    pub fn kubeconfig(&self) -> PathBuf {
         self.in_data("dhow.kubeconfig")
     }
 

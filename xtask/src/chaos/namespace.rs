@@ -17,7 +17,7 @@ impl Drop for Process {
 }
 
 /// A network namespace and a mount namespace, kept alive by an idle process.
-pub(super) struct Namespace(Process);
+pub struct Namespace(Process);
 
 impl Namespace {
     pub(super) fn create() -> anyhow::Result<Self> {
@@ -40,7 +40,7 @@ impl Namespace {
     }
 
     /// Returns a command that runs in the namespaces, with `/` as its working directory.
-    pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = bound_to_this_thread("nsenter");
         command.args(["--target", &self.pid().to_string(), "--net", "--mount", "--"]).arg(program);
         command

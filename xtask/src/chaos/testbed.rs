@@ -7,15 +7,15 @@ use super::fault::{CLIENT_IP, Fault, FaultKind, Host, Route};
 use super::machine::{Machine, Paths};
 use super::namespace::Namespace;
 
-pub(super) struct Testbed {
+pub struct Testbed {
     machines: BTreeMap<Host, Machine>,
     /// Holds the bridge and the clients.
-    pub(super) hub: Arc<Namespace>,
+    pub hub: Arc<Namespace>,
 }
 
 impl Testbed {
     /// Creates the network and the disks, and starts no `dhow` process.
-    pub(super) fn create(paths: &Paths) -> anyhow::Result<Self> {
+    pub fn create(paths: &Paths) -> anyhow::Result<Self> {
         let hub = Namespace::create()?;
         hub.run("ip link add eth0 type bridge")?;
         configure_network(&hub, CLIENT_IP)?;
@@ -30,7 +30,7 @@ impl Testbed {
         Ok(Self { machines, hub: Arc::new(hub) })
     }
 
-    pub(super) fn machine(&mut self, host: Host) -> &mut Machine {
+    pub fn machine(&mut self, host: Host) -> &mut Machine {
         self.machines.get_mut(&host).expect("every host has a machine")
     }
 
@@ -39,7 +39,7 @@ impl Testbed {
         self.machines.values_mut().try_for_each(Machine::check_alive)
     }
 
-    pub(super) fn inject(&mut self, fault: Fault) -> anyhow::Result<()> {
+    pub fn inject(&mut self, fault: Fault) -> anyhow::Result<()> {
         let machine = self.machine(fault.host);
         match fault.kind {
             FaultKind::Kill => machine.kill(),

@@ -1,0 +1,66 @@
+//! Decodes only a few fields of watched objects, because every simulated node receives every change of every Node.
+
+use dhow_client::{Client, Event, Watcher};
+use serde::Deserialize;
+
+/// The name and revision of any object, and the readiness and Pod range of a Node.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Summary {
+    metadata: Metadata,
+    spec: Spec,
+    status: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    name: String,
+    resource_version: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+struct Spec {
+    #[serde(rename = "podCIDR")]
+    pod_cidr: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status {
+    conditions: Vec<Condition>,
+}
+
+#[derive(Deserialize)]
+struct Condition {
+    #[serde(rename = "type")]
+    kind: String,
+    status: String,
+}
+
+impl Summary {
+    pub(crate) fn watch(client: &Client, path: &str) -> Watcher<Self> {
+        client.watch_as(path, |object: &Self| object.metadata.resource_version.as_deref())
+    }
+
+    /// Returns the objects that an event shows to exist.
+    pub(crate) fn present(event: Event<Self>) -> Vec<Self> {
+        match event {
+            Event::Restarted(list) => list,
+            Event::Applied(object) => vec![object],
+            Event::Deleted(_) => Vec::new(),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.metadata.name
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.status.conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True")
+    }
+
+    pub(crate) fn has_pod_range(&self) -> bool {
+        self.spec.pod_cidr.is_some()
+    }
+}
