@@ -1,7 +1,7 @@
 //! Checks a tree against its type. The errors match those of Go's JSON package exactly, because people search for them.
 //! Where Go's message names no field (quantities, times, base64), the field is appended.
 
-use dhow_types::duration_ns;
+use dhow_types::{Time, duration_ns};
 use serde_json::Number;
 
 use super::{base64_bytes, kind_of};
@@ -287,6 +287,10 @@ fn check_time(text: &str, micro: bool) -> Result<(), String> {
         () if hour > 23 => Err(range("hour")),
         () if minute > 59 => Err(range("minute")),
         () if second > 59 => Err(range("second")),
+        // Times are stored in UTC, where an offset can leave the years that have four digits.
+        () if matches!(year, 0 | 9999) && Time::parse(text).is_ok_and(|at| Time::parse(&at.to_rfc3339()).is_err()) => {
+            Err(range("year"))
+        }
         () => Ok(()),
     }
 }

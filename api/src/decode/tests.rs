@@ -271,6 +271,8 @@ fn spans_and_times_are_read_as_go_reads_them() {
     for (bad, why) in [
         ("2026-13-02T15:04:05Z", "month out of range"),
         ("2026-02-29T15:04:05Z", "day out of range"),
+        ("0000-01-01T00:00:00+00:01", "year out of range"),
+        ("9999-12-31T23:59:59-00:01", "year out of range"),
         ("2026-01-02 15:04:05Z", "cannot parse \" 15:04:05Z\" as \"T\""),
         ("2026-01-02T15:04:05", "cannot parse \"\" as \"Z07:00\""),
         ("2026-01-02T15:04:é", "cannot parse \"é\" as \"05\""),
