@@ -31,8 +31,9 @@ impl RenewalPlan {
     /// that it may be over whatever our clock says.
     pub fn wait_ms(&self, now: Time, facts: &Lifetime, refused: bool) -> u64 {
         let due = if refused { now } else { facts.renew_after };
-        // No delay is longer than this; one that seems so began on a clock that was ahead.
-        let rest_until = self.rest_until.filter(|rest| rest.ms_since(now) <= RENEWED_REST_MS);
+        // A delay that seems longer than it was began on a clock that was ahead.
+        let delay_ms = self.failures.checked_sub(1).map_or(RENEWED_REST_MS, |earlier| RETRY.delay_ms(earlier));
+        let rest_until = self.rest_until.filter(|rest| rest.ms_since(now) <= delay_ms);
         let due = rest_until.map_or(due, |rest| due.max(rest));
         due.ms_since(now).min(LOOK_EVERY_MS)
     }
@@ -69,6 +70,13 @@ mod tests {
 
     fn day(day: u64) -> Time {
         Time::from_ms(0) + day * DAY_MS
+    }
+
+    #[test]
+    fn a_retry_does_not_wait_for_a_clock_that_was_ahead() {
+        let mut plan = RenewalPlan::default();
+        plan.failed(day(170) + 3 * 3_600_000);
+        assert_eq!(plan.wait_ms(day(170), &facts(), true), 0);
     }
 
     #[test]

@@ -172,6 +172,21 @@ fn under_pressure_pods_leave_in_kubernetes_order() {
 }
 
 #[test]
+fn only_pods_whose_files_end_a_disk_shortage_are_evicted() {
+    let storing = |name: &str, priority: i32, mib: u64| {
+        let spec = json!({"priority": priority, "resources": {}, "volumes": [{"name": "v", "emptyDir": {}}]});
+        pod(name, spec, (0, 0), &[("v", mib)])
+    };
+    // The threshold is 500 MiB.
+    for (available, want) in [(499, Some("small")), (400, Some("large")), (199, Some("small")), (100, None)] {
+        let pods = vec![storing("small", 0, 1), storing("large", 100, 300)];
+        let found = evicted(&Observation { disk: stock(10_000, available), pods, ..Observation::default() });
+        assert_eq!(found.first().map(|(name, _)| name.as_str()), want, "{available}");
+        assert!(found.iter().all(|(_, message)| message.contains("EmptyDir volume \"v\" was using")), "{found:?}");
+    }
+}
+
+#[test]
 fn what_lies_in_a_volume_in_memory_is_its_pods_memory() {
     let volume = |source: Value| json!({"resources": {}, "volumes": [{"name": "data", "emptyDir": source}]});
     let pods = vec![

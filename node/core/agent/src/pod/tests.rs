@@ -3,6 +3,7 @@
 use super::*;
 
 mod admission;
+mod clocks;
 mod ephemeral;
 mod health;
 mod ignored;
@@ -10,6 +11,7 @@ mod images;
 mod lifecycle;
 mod resize;
 mod restart_all;
+mod shutdown;
 mod writes;
 
 use crate::Agent;
@@ -716,7 +718,7 @@ fn an_evicted_pod_fails_with_the_reason_and_ends_quickly() {
         let target = conditions.iter().find(|c| c["type"] == "DisruptionTarget");
         assert_eq!(target.map(|c| text(&c["reason"])), disrupted.then_some("TerminationByKubelet"));
         sim.pass(60_000);
-        assert_eq!(sim.wishes(), ["tear down Logs"]);
+        assert_eq!(sim.wishes(), ["tear down Nothing"]);
     }
 }
 

@@ -188,7 +188,11 @@ fn a_claimed_volume_is_a_directory_of_the_node_that_it_names() {
     let local = json!({"csi": {"driver": LOCAL_DRIVER, "volumeHandle": "pvc-1"}, "nodeAffinity": on("n1")});
     let plain = json!({"spec": {}});
     let cases = [
-        (json!({}), local.clone(), Ok("Local { handle: \"pvc-1\", volume: \"\", was_created: false }")),
+        (
+            json!({}),
+            local.clone(),
+            Ok("Local { handle: \"pvc-1\", volume: \"\", was_created: false, size_limit: None }"),
+        ),
         (json!({}), json!({"hostPath": {"path": "/mnt"}}), Ok("HostPath { path: \"/mnt\", kind: \"\" }")),
         (json!({}), json!({"local": {"path": "/mnt"}}), Ok("HostPath { path: \"/mnt\", kind: \"Directory\" }")),
         (json!({}), json!({"nfs": {"server": "s", "path": "/"}}), Err("this node does not support this volume type")),
