@@ -203,6 +203,17 @@ fn a_cron_job_runs_on_time_and_keeps_a_few() {
 }
 
 #[test]
+fn a_last_run_in_the_future_does_not_hold_up_the_schedule() {
+    let mut world = world(10);
+    world.create(cron_job("ok", json!({})));
+    let mut cron = world.get("cronjobs.batch", "default", "tick").unwrap();
+    cron["status"] = json!({"lastScheduleTime": "2026-01-04T00:00:00Z"});
+    world.update_status(cron).unwrap();
+    world.pass(2 * 60_000 + 5_000);
+    assert_eq!((world.made.len(), world.events("ClockSkew").len()), (2, 1));
+}
+
+#[test]
 fn runs_that_overlap_follow_the_policy() {
     for (policy, running) in [("Allow", 3), ("Forbid", 1), ("Replace", 1)] {
         let mut world = world(11);

@@ -35,6 +35,39 @@ fn each_node_gets_its_own_range() {
 }
 
 #[test]
+fn nodes_get_small_ranges_once_a_quarter_of_the_addresses_is_taken() {
+    let mut world = World::new(1, &[]);
+    for number in 0..70 {
+        world.create(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": format!("n{number}")}}));
+    }
+    world.settle();
+    let ranges: BTreeSet<String> =
+        world.list("nodes").iter().map(|node| meta::text(node, "spec.podCIDR").to_owned()).collect();
+    let with = |prefix: &str| ranges.iter().filter(|range| range.ends_with(prefix)).count();
+    assert_eq!((with("/18"), with("/24")), (64, 6));
+}
+
+#[test]
+fn a_crowded_node_gets_extra_ranges_until_none_is_left() {
+    let config = Config { cluster_cidr: "10.64.0.0/24".to_owned(), node_mask: Some(28), ..Config::default() };
+    let mut world = World::with(config, &[]);
+    world.add_node("n1", json!({"cpu": "100", "memory": "100Gi", "pods": "500"}));
+    let extra = |world: &World| {
+        world.get("nodes", "", "n1").unwrap()["metadata"]["annotations"]["dhow.dev/extra-pod-cidrs"].clone()
+    };
+    world.create(replica_set("web", 12, "web:1"));
+    world.settle();
+    assert_eq!(extra(&world), Tree::Null);
+    world.edit("replicasets.apps", "web", |set| set["spec"]["replicas"] = 13.into());
+    world.settle();
+    assert_eq!(extra(&world), "10.64.0.64/26");
+    assert_eq!(world.events("CIDRNotAvailable"), [""; 0]);
+    world.edit("replicasets.apps", "web", |set| set["spec"]["replicas"] = 70.into());
+    world.settle();
+    assert!(world.events("CIDRNotAvailable")[0].contains("add a range to --cluster-cidr"));
+}
+
+#[test]
 fn no_range_is_allocated_that_overlaps_another() {
     let mut world = World::new(1, &[]);
     for (name, range) in [("wide", "10.64.0.0/17"), ("narrow", "10.64.128.4/30")] {

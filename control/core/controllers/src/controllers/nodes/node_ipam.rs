@@ -15,7 +15,7 @@ use crate::views::{Node, Pod, resource};
 use dhow_api::{Tree, meta};
 use dhow_net_types::{Cidr, EXTRA_POD_RANGES, NODE_PREFIXES, PodRanges, extra_ranges};
 use dhow_state::Key;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 /// Between two complaints that no range is left.
@@ -122,8 +122,8 @@ struct Pool {
     cluster: PodRanges,
     /// None of them overlap.
     taken: BTreeSet<Cidr>,
-    /// The prefix lengths of which no range is free.
-    exhausted: BTreeSet<u8>,
+    /// For each prefix length, how many of the first ranges are known to be taken.
+    searched: BTreeMap<u8, usize>,
 }
 
 impl Pool {
@@ -135,7 +135,7 @@ impl Pool {
                 taken.insert(range);
             }
         }
-        Pool { cluster, taken, exhausted: BTreeSet::new() }
+        Pool { cluster, taken, searched: BTreeMap::new() }
     }
 
     fn is_mostly_free(&self) -> bool {
@@ -149,15 +149,13 @@ impl Pool {
 
     /// Takes the first free IPv4 range of a size, with its IPv6 range if the cluster has one.
     fn take(&mut self, prefix: u8) -> Option<Vec<String>> {
-        if self.exhausted.contains(&prefix) {
-            return None;
-        }
         let both = |range: Cidr| [Some(range), self.cluster.ipv6.and_then(|ipv6| ipv6.part_ending_in(range))];
-        let mut candidates = self.cluster.ipv4.iter().flat_map(|whole| whole.parts(prefix)).map(both);
-        let Some(found) = candidates.find(|ranges| ranges.iter().flatten().all(|range| self.is_free(*range))) else {
-            self.exhausted.insert(prefix);
-            return None;
-        };
+        let mut searched = self.searched.get(&prefix).copied().unwrap_or(0);
+        let candidates = self.cluster.ipv4.iter().flat_map(|whole| whole.parts(prefix)).skip(searched);
+        let mut candidates = candidates.inspect(|_| searched += 1).map(both);
+        let found = candidates.find(|ranges| ranges.iter().flatten().all(|range| self.is_free(*range)));
+        self.searched.insert(prefix, searched);
+        let found = found?;
         self.taken.extend(found.iter().flatten());
         Some(found.iter().flatten().map(Cidr::to_string).collect())
     }
@@ -188,6 +186,14 @@ mod tests {
 
     fn pool(cluster: &str, taken: &[&str]) -> Pool {
         Pool::new(cluster.parse().unwrap(), taken.iter().map(|range| range.parse().unwrap()).collect())
+    }
+
+    #[test]
+    fn the_default_range_fits_thousands_of_nodes() {
+        let mut pool = pool(&crate::Config::default().cluster_cidr, &[]);
+        let large = std::iter::from_fn(|| pool.is_mostly_free().then(|| pool.take(LARGE))).count();
+        let small = std::iter::from_fn(|| pool.take(SMALL)).take(4_000).count();
+        assert_eq!((large, small), (64, 4_000));
     }
 
     #[test]
