@@ -22,6 +22,7 @@ mod messaging;
 mod nat;
 mod node_groups;
 mod node_limits;
+mod node_protection;
 mod operators;
 mod pods;
 mod policies;

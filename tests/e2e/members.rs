@@ -527,7 +527,7 @@ fn joins_that_cannot_be_are_refused_with_the_reason() {
 }
 
 /// Whether this machine lets us mount a small file system that nobody else sees.
-fn can_mount() -> bool {
+pub(crate) fn can_mount() -> bool {
     let tried = Command::new("unshare").args(["-Urm", "mount", "-t", "tmpfs", "none", "/mnt"]).output_in_time();
     tried.is_ok_and(|output| output.status.success())
 }

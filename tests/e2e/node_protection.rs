@@ -1,0 +1,172 @@
+//! Tests that a node protects itself and its Pods: from full disks, from its own stop, and from running out of addresses.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use dhow_testing::{Capability, ChildExt as _, skip_unsupported};
+
+use crate::harness::{ON_FULL_DISKS, eventually, has_programs, signal};
+use crate::members::{Member, Process, can_mount};
+
+/// Runs an agent whose data directory is `$1`, with the rest of the arguments as its command.
+const PLAIN: &str = r#"shift && exec "$@""#;
+const ON_SMALL_DISK: &str = r#"mount -t tmpfs -o size=100m none "$1" && shift && exec "$@""#;
+
+fn start_agent(server: &Member, data: &Path, name: &str, wrapper: &[&str], more: &[&str]) -> Process {
+    fs::create_dir_all(data).unwrap();
+    let mut command = Command::new(wrapper[0]);
+    command.args(&wrapper[1..]).arg("sh").arg(data).arg(env!("CARGO_BIN_EXE_dhow"));
+    command.args(["agent", "--server", &server.url, "--name", name, "--data-dir"]).arg(data).args(more);
+    Process::start(command.env("DHOW_TOKEN", server.dhow(&["token", "create", "--agent"]).trim())).0
+}
+
+fn plain_agent(server: &Member, data: &Path, name: &str) -> Process {
+    start_agent(server, data, name, &["sh", "-c", PLAIN], &ON_FULL_DISKS)
+}
+
+fn apply(server: &Member, text: &str) {
+    let file = server.data.with_extension("yaml");
+    fs::write(&file, text).unwrap();
+    server.dhow(&["apply", "-f", file.to_str().unwrap()]);
+}
+
+/// A Pod that runs a shell script, with one volume at `/v`.
+fn shell_pod(name: &str, script: &str, volume: &str, more: &str) -> String {
+    format!(
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: {name}}}, spec: {{volumes: [{{name: v, {volume}}}], {more}
+          containers: [{{name: c, image: dhow.dev/toolbox, command: [sh, -c, '{script}'],
+                        volumeMounts: [{{name: v, mountPath: /v}}]}}]}}}}"
+    )
+}
+
+fn claim(name: &str, class: &str) -> String {
+    format!(
+        "{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: {name}}},
+          spec: {{storageClassName: {class}, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Mi}}}}}}}}"
+    )
+}
+
+/// Waits until the output of a command contains `want`, and returns it.
+#[track_caller]
+fn shows(server: &Member, args: &[&str], want: &str) -> String {
+    eventually(|| server.try_dhow(args).and_then(|text| if text.contains(want) { Ok(text) } else { Err(text) }))
+}
+
+#[track_caller]
+fn status_shows(server: &Member, pod: &str, want: &str) -> String {
+    shows(server, &["get", "pod", pod, "-o", "jsonpath={.status}"], want)
+}
+
+#[test]
+fn eviction_frees_the_disk_and_spares_the_other_pods() {
+    if !has_programs(&["unshare", "mount"]) {
+        return;
+    }
+    if !can_mount() {
+        return skip_unsupported(Capability::Namespaces);
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (server, data) = (Member::first(dir.path()), dir.path().join("device"));
+    let wrapper = ["unshare", "-Urm", "sh", "-c", ON_SMALL_DISK];
+    let agent = start_agent(&server, &data, "device", &wrapper, &["--eviction-hard", "nodefs.available<10%"]);
+    apply(&server, &shell_pod("neighbor", "echo x > /v/small; sleep 1000", "emptyDir: {}", ""));
+    status_shows(&server, "neighbor", "\"phase\":\"Running\"");
+    apply(&server, &shell_pod("filler", "cat /dev/zero > /v/big; sleep 1000", "emptyDir: {}", ""));
+    let status = status_shows(&server, "filler", "Evicted");
+    assert!(status.contains(r#"EmptyDir volume \"v\" was using"#), "{status}");
+    let probe = format!("/proc/{}/root{}/probe", agent.0.id(), data.display());
+    eventually(|| fs::write(&probe, vec![1; 30 << 20]).map_err(|error| error.to_string()));
+    assert_eq!(server.dhow(&["exec", "neighbor", "--", "cat", "/v/small"]), "x\n");
+}
+
+#[test]
+fn the_size_of_a_claim_is_enforced_if_its_class_says_so() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Member::first(dir.path());
+    let _agent = plain_agent(&server, &dir.path().join("device"), "device");
+    let docs = include_str!("../../docs/storage.md");
+    apply(&server, docs.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap());
+    let script = "head -c 3000000 /dev/zero > /v/big; echo exit $?; wc -c < /v/big";
+    for (class, is_enforced) in [("local-enforced", true), ("local", false)] {
+        apply(&server, &claim(class, class));
+        let volume = format!("persistentVolumeClaim: {{claimName: {class}}}");
+        apply(&server, &shell_pod(class, script, &volume, "restartPolicy: Never,"));
+        status_shows(&server, class, "Succeeded");
+        let log = server.dhow(&["logs", class]);
+        let size: u64 = log.lines().last().unwrap().trim().parse().unwrap();
+        assert_eq!((!log.contains("exit 0"), size <= 1 << 20), (is_enforced, is_enforced), "{class}: {log}");
+    }
+}
+
+#[test]
+fn a_stopping_agent_runs_hooks_and_the_next_one_resumes_the_pod() {
+    let dir = tempfile::tempdir().unwrap();
+    let (server, data) = (Member::first(dir.path()), dir.path().join("device"));
+    let mut agent = plain_agent(&server, &data, "device");
+    let hook = "lifecycle: {preStop: {exec: {command: [sh, -c, 'sleep 1; echo saved > /v/hook']}}}, volumeMounts";
+    apply(&server, &shell_pod("p", "cat /v/hook; sleep 1000", "emptyDir: {}", "").replace("volumeMounts", hook));
+    status_shows(&server, "p", "\"phase\":\"Running\"");
+    signal(&agent.0, libc::SIGTERM);
+    assert!(agent.0.wait_in_time().unwrap().success());
+    assert!(server.dhow(&["get", "pod", "p", "-o", "json"]).contains("AgentStopped"));
+    let _next = plain_agent(&server, &data, "device");
+    shows(&server, &["logs", "p"], "saved");
+}
+
+#[test]
+fn a_container_that_completed_offline_does_not_run_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut server, data, shared) = (Member::first(dir.path()), dir.path().join("device"), dir.path().join("shared"));
+    fs::create_dir(&shared).unwrap();
+    let flags = [ON_FULL_DISKS[0], ON_FULL_DISKS[1], "--allow-host-path", shared.to_str().unwrap()];
+    let agent = start_agent(&server, &data, "device", &["sh", "-c", PLAIN], &flags);
+    let script = "while [ ! -e /v/go ]; do sleep 0.1; done; echo ran >> /v/runs";
+    let volume = format!("hostPath: {{path: '{}'}}", shared.display());
+    apply(&server, &shell_pod("p", script, &volume, "restartPolicy: OnFailure,"));
+    status_shows(&server, "p", "\"phase\":\"Running\"");
+    server.kill();
+    fs::write(shared.join("go"), "").unwrap();
+    eventually(|| {
+        let files = fs::read_dir(data.join("logs")).unwrap().flat_map(|dir| fs::read_dir(dir.unwrap().path()).unwrap());
+        let names: Vec<_> = files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
+        if names.iter().any(|name| name.ends_with(".0.exit")) { Ok(()) } else { Err(names.join(" ")) }
+    });
+    drop(agent);
+    server.restart();
+    let _next = start_agent(&server, &data, "device", &["sh", "-c", PLAIN], &flags);
+    status_shows(&server, "p", "Succeeded");
+    assert_eq!(fs::read_to_string(shared.join("runs")).unwrap(), "ran\n");
+}
+
+#[test]
+fn a_directory_without_a_volume_is_reported_and_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let (server, data) = (Member::first(dir.path()), dir.path().join("device"));
+    fs::create_dir_all(data.join("volumes/pvc-lost")).unwrap();
+    let _agent = plain_agent(&server, &data, "device");
+    assert!(shows(&server, &["get", "events", "-A"], "OrphanedVolumes").contains("pvc-lost"));
+    assert!(data.join("volumes/pvc-lost").exists());
+}
+
+#[test]
+fn pods_in_an_extra_range_run_and_are_reachable_from_another_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let ranges = ["--cluster-cidr", "172.24.0.0/16", "--service-cidr", "172.20.0.0/16", "--node-cidr-mask-size", "28"];
+    let server = Member::launch(dir.path(), "a", &ranges);
+    let _agents = ["n1", "n2"].map(|name| plain_agent(&server, &dir.path().join(name), name));
+    server.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"]);
+    apply(
+        &server,
+        "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 30,
+          selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}},
+          spec: {nodeName: n1, containers: [{name: c, image: 'hello-http:1.0'}]}}}}",
+    );
+    server.dhow(&["rollout", "status", "deployment/web"]);
+    let addresses = server.dhow(&["get", "pods", "-o", "jsonpath={.items[*].status.podIP}"]);
+    let last = addresses.split_whitespace().map(|ip| ip.parse::<std::net::Ipv4Addr>().unwrap()).max().unwrap();
+    assert!(last.octets()[..3] == [172, 24, 0] && last.octets()[3] > 64, "{addresses}");
+    let script = format!("wget -qO- http://{last}:8080/");
+    apply(&server, &shell_pod("client", &script, "emptyDir: {}", "nodeName: n2, restartPolicy: OnFailure,"));
+    shows(&server, &["logs", "client"], "Hello from");
+}
