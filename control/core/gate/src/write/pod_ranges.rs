@@ -33,6 +33,21 @@ fn texts(spec: &Tree) -> impl Iterator<Item = &str> {
     listed.chain(Some(meta::text(spec, "podCIDR")).filter(|text| !text.is_empty()))
 }
 
+/// Keeps a Node's extra ranges in a write of its status, which [`claim`] does not check.
+pub(super) fn keep_extra(attributes: &Attributes<'_>, node: &mut Tree) {
+    if attributes.kind.resource() != "nodes" {
+        return;
+    }
+    if let Some(ranges) = attributes.old.and_then(|old| meta::annotation(old, EXTRA_POD_RANGES)) {
+        meta::set_annotation(node, EXTRA_POD_RANGES, ranges);
+    } else if let Some(annotations) = meta::at_mut(node, "metadata.annotations").and_then(Tree::as_object_mut) {
+        annotations.retain(|key, _| key != EXTRA_POD_RANGES);
+        if annotations.is_empty() {
+            meta::remove(node, "metadata.annotations");
+        }
+    }
+}
+
 /// Checks the ranges that a write adds. An agent may ask for the range that it had before its Node was deleted, so it
 /// may set any free range of a size that the allocator uses.
 pub(super) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {

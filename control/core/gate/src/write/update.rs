@@ -300,6 +300,7 @@ pub(super) fn plan(
         Part::Status => {
             kind.prepare_status(&mut new, old_tree);
             super::routes::keep_annotations(&attributes, &mut new);
+            super::pod_ranges::keep_extra(&attributes, &mut new);
             if kind.has(Subresource::Approval) {
                 approval::timestamp_conditions(&mut new, old_tree, ctx.now);
             }

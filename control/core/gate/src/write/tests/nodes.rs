@@ -47,6 +47,30 @@ fn pod_ranges_lie_in_the_cluster_and_do_not_overlap() {
 }
 
 #[test]
+fn extra_ranges_are_checked_and_an_agent_cannot_set_them() {
+    for (is_agent, range, want) in [
+        (false, "10.65.0.0/22", ""),
+        (false, "10.64.64.0/24", "overlaps the range of node n1"),
+        (false, "10.66.0.0/24", "overlaps the range of node n1"),
+        (false, "10.64.0.0/22", "overlaps another range of this node"),
+        (false, "10.43.0.0/22", "must lie within"),
+        (true, "10.65.0.0/22", "to modify the annotation"),
+    ] {
+        let mut cluster = Cluster::new();
+        let extra = |range: &str| json!({"metadata": {"annotations": {"dhow.dev/extra-pod-cidrs": range}}});
+        cluster.create("nodes", node("n1", &["10.64.64.0/18"])).unwrap();
+        cluster.merge("nodes", "n1", extra("10.66.0.0/20")).unwrap();
+        cluster.create("nodes", node("n2", &["10.64.0.0/24"])).unwrap();
+        cluster.user = is_agent.then(|| agent("n2"));
+        let (name, body) = (Name { namespace: "", name: "n2" }, extra(range));
+        let status = Patch { ty: PatchType::Merge, body: &body, validation: Validation::Strict, of: Part::Status };
+        let stored = cluster.run(|ctx| patch(ctx, &dhow_api::kinds::NODE, name, status)).unwrap();
+        assert_eq!(stored["metadata"]["annotations"], Tree::Null);
+        check(cluster.merge("nodes", "n2", extra(range)), want);
+    }
+}
+
+#[test]
 fn of_two_concurrent_writes_of_a_range_one_is_rejected() {
     let mut cluster = Cluster::new();
     let mut planned = None;
