@@ -25,6 +25,7 @@ pub(super) static STORAGE_CLASS: Kind = Kind::BuiltIn(&Rules {
     },
     validate: validate_class,
     validate_update,
+    warnings,
     columns: &[
         Column::name(),
         Column::new("Provisioner", "The provisioner for volumes of this class."),
@@ -65,6 +66,17 @@ pub(super) fn provisioner(path: &Path<'_>, name: &str, faults: &mut Faults) {
     }
 }
 
+/// Warns about parameters that the built-in provisioner does not understand.
+fn warnings(class: &Tree) -> Vec<String> {
+    let warning = |(key, value): (&str, &str)| match (key, value) {
+        ("enforceSize", "true" | "false") => None,
+        ("enforceSize", _) => Some("parameters.enforceSize: any value but \"false\" enforces the size".to_owned()),
+        _ => Some(format!("parameters.{key}: ignored; the only parameter of dhow.dev/local is enforceSize")),
+    };
+    let is_local = meta::text(class, "provisioner") == "dhow.dev/local";
+    meta::texts(class, "parameters").filter(|_| is_local).filter_map(warning).collect()
+}
+
 fn validate_class(tree: &Tree, faults: &mut Faults) {
     provisioner(&Path::root("provisioner"), meta::text(tree, "provisioner"), faults);
     let policy = meta::text(tree, "reclaimPolicy");
@@ -84,4 +96,23 @@ fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     }
     let mode = "volumeBindingMode";
     validate::immutable(&Path::root(mode), meta::at(new, mode), meta::at(old, mode), faults);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn unknown_parameters_of_the_local_provisioner_get_a_warning() {
+        for (provisioner, key, value, want) in [
+            ("dhow.dev/local", "enforceSize", "true", 0),
+            ("dhow.dev/local", "enforceSize", "no", 1),
+            ("dhow.dev/local", "enforcesize", "true", 1),
+            ("example.com/other", "type", "ssd", 0),
+        ] {
+            let class = json!({"provisioner": provisioner, "parameters": {key: value}});
+            assert_eq!(warnings(&class).len(), want, "{class}");
+        }
+    }
 }
