@@ -106,12 +106,22 @@ fn a_stopping_agent_runs_hooks_and_the_next_one_resumes_the_pod() {
     let mut agent = plain_agent(&server, &data, "device");
     let hook = "lifecycle: {preStop: {exec: {command: [sh, -c, 'sleep 1; echo saved > /v/hook']}}}, volumeMounts";
     apply(&server, &shell_pod("p", "cat /v/hook; sleep 1000", "emptyDir: {}", "").replace("volumeMounts", hook));
-    status_shows(&server, "p", "\"phase\":\"Running\"");
+    // An HTTP container exits with code 0 when it is told to stop.
+    server.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"]);
+    apply(
+        &server,
+        "{apiVersion: v1, kind: Pod, metadata: {name: web},
+          spec: {restartPolicy: OnFailure, containers: [{name: c, image: 'hello-http:1.0'}]}}",
+    );
+    for pod in ["p", "web"] {
+        status_shows(&server, pod, "\"phase\":\"Running\"");
+    }
     signal(&agent.0, libc::SIGTERM);
     assert!(agent.0.wait_in_time().unwrap().success());
     assert!(server.dhow(&["get", "pod", "p", "-o", "json"]).contains("AgentStopped"));
     let _next = plain_agent(&server, &data, "device");
     shows(&server, &["logs", "p"], "saved");
+    status_shows(&server, "web", "\"restartCount\":1");
 }
 
 #[test]

@@ -167,14 +167,15 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
 
 /// Stops nodes, and gives their containers time to exit unless another signal arrives.
 pub(crate) async fn stop(nodes: Vec<Node>, grace: Duration) {
-    let interrupted = async {
+    let note = async {
         tokio::time::sleep(STOPPED_SOON).await;
         output::note(format!("waiting up to {} s for containers to exit; press Ctrl-C to kill them", grace.as_secs()));
-        signals::stop_requested().await
+        std::future::pending().await
     };
     tokio::select! {
         _ = futures_util::future::join_all(nodes.iter().map(|node| node.stop_containers(grace))) => {}
-        _ = interrupted => {}
+        _ = signals::stop_requested() => {}
+        () = note => {}
     }
     for node in nodes {
         node.stop_now().await;

@@ -155,10 +155,12 @@ impl ContainerLogs {
         self.entries().filter_map(|(name, _)| name.split_once(".log")?.0.parse().ok()).max()
     }
 
-    /// Removes the logs and dumps of attempts before this one.
+    /// Removes the files of attempts before this one, except the last of their exits: without it, a container that has
+    /// completed could run again.
     pub(crate) fn prune(&self, first_kept: u32) {
         let attempt = |name: &str| name.split_once('.')?.0.parse::<u32>().ok();
-        self.remove(|name| attempt(name).is_some_and(|of| of < first_kept));
+        let first_kept = |name: &str| first_kept.saturating_sub(name.ends_with(".exit").into());
+        self.remove(|name| attempt(name).is_some_and(|of| of < first_kept(name)));
     }
 
     fn remove(&self, which: impl Fn(&str) -> bool) {
@@ -477,10 +479,11 @@ mod tests {
         for name in ["c.0.log", "c.1.log", "c.1.log.1", "c.1.core", "c.2.log", "c.2.core", "c.3.log", "cc.0.log"] {
             std::fs::write(dir.path().join(format!("pod_{name}")), "").unwrap();
         }
+        (0..2).for_each(|attempt| std::fs::write(logs.exit(attempt), "").unwrap());
         logs.prune(2);
         assert_eq!((logs.latest(), logs.latest_core()), (Some(3), Some(logs.core(2))));
         let mut left: Vec<_> = std::fs::read_dir(dir.path()).unwrap().flatten().map(|e| e.file_name()).collect();
         left.sort();
-        assert_eq!(left, ["pod_c.2.core", "pod_c.2.log", "pod_c.3.log", "pod_cc.0.log"]);
+        assert_eq!(left, ["pod_c.1.exit", "pod_c.2.core", "pod_c.2.log", "pod_c.3.log", "pod_cc.0.log"]);
     }
 }

@@ -1,7 +1,7 @@
 //! Records of how containers ended. The agent saves one at every exit, because it may stop before the API server has
 //! the status. Without it, the next agent would run a completed container again, or report it as lost.
 
-use dhow_runtime_contract::Exit;
+use dhow_runtime_contract::{Exit, ExitReason};
 use dhow_types::Uid;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +9,17 @@ use crate::ContainerRef;
 use crate::container::container_id;
 use crate::ephemeral::is_ephemeral;
 use crate::k8s::{ContainerState, ContainerStateTerminated, ContainerStatus, Pod, Timestamp};
+use crate::pod::CODE_TOLD_TO_END;
+
+/// The exit of a container that ended while the agent was stopping. A program that exits cleanly when it is told to stop
+/// has not completed its work, so this is never a success.
+pub fn interrupted(exit: Exit) -> Exit {
+    if exit.code != 0 {
+        return exit;
+    }
+    let message = "The container exited with code 0 when the node agent was stopped.".to_owned();
+    Exit { code: CODE_TOLD_TO_END, reason: ExitReason::Error, message, ..exit }
+}
 
 /// The end of one attempt of a container.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -51,7 +51,7 @@ const AMEND_MS: u64 = 1_000;
 /// How long a pod's containers may take to end when its object is gone: nobody waits for them.
 const GONE_GRACE_MS: u64 = 1_000;
 /// How a container ends that was told to, unless it had to be killed.
-const CODE_TOLD_TO_END: i32 = 143;
+pub(crate) const CODE_TOLD_TO_END: i32 = 143;
 /// The grace period of a pod that states none.
 const GRACE_DEFAULT_S: i64 = 30;
 
@@ -718,6 +718,7 @@ impl PodRun {
         self.containers[at].probes.clear();
         self.finish_resize(at, now, out);
         let code = end.exit_code;
+        self.fail_if_interrupted(at, code);
         if self.resumes_after_shutdown(at, code) {
             self.wait_for_next_agent(at, end);
         } else if self.ending().is_none()

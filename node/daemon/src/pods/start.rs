@@ -94,6 +94,9 @@ pub(crate) async fn run_container(
     if let Some(last_word) = last_word {
         exit.message = last_word.read(&exit).await;
     }
+    if shared.shutdown.borrow().is_some() {
+        exit = dhow_agent::exits::interrupted(exit);
+    }
     Box::pin(saved_exits::save(&shared, &at, attempt, &exit)).await;
     remove_private(&shared, &at, attempt).await;
     drop((shared, running));

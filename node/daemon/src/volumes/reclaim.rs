@@ -78,7 +78,7 @@ async fn report_orphans(shared: &Shared) {
     let names: Vec<String> = unknown.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     if !names.is_empty() {
         let message = format!(
-            "no PersistentVolume names {} of the directories in {}: {}; create one to adopt the data, or delete them",
+            "no PersistentVolume names {} of the directories in {}: {}; move the files to a new claim, or delete them",
             names.len(),
             shared.layout.local_volumes().display(),
             names[..names.len().min(ORPHANS_NAMED_MAX)].join(", ")

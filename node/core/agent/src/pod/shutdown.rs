@@ -2,7 +2,7 @@
 
 use dhow_types::Time;
 
-use super::PodRun;
+use super::{Failure, PodRun};
 use crate::container::{ContainerRole, ContainerStep, Terminated, WaitingReason};
 use crate::status::ConditionReason;
 
@@ -21,6 +21,17 @@ impl PodRun {
     pub(crate) fn shutdown_reason(&self) -> Option<ConditionReason> {
         self.shutdown_grace_ms
             .map(|_| ConditionReason { reason: REASON, message: "the node agent is stopping".to_owned() })
+    }
+
+    /// Fails a Pod that never restarts as disrupted, so that a Job's failure policy can ignore the failure.
+    pub(super) fn fail_if_interrupted(&mut self, at: usize, exit_code: i32) {
+        let policy = self.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
+        let is_interrupted = self.shutdown_grace_ms.is_some() && self.ending().is_none() && exit_code != 0;
+        let is_main = self.containers[at].part == ContainerRole::Main;
+        if is_interrupted && is_main && policy == Some("Never") && !self.restarts(at, exit_code) {
+            let message = "The node agent was stopped while the Pod ran.".into();
+            self.failure = Some(Failure { reason: REASON, message, grace_ms: None, disrupted: true });
+        }
     }
 
     /// Whether a container that has just exited is left for the next agent. Init containers always run again.

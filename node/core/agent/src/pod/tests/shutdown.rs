@@ -1,7 +1,11 @@
 //! Tests of an agent that stops, and of what the next one finds.
 
 use super::*;
-use crate::exits::SavedExit;
+use crate::exits::{SavedExit, interrupted};
+
+fn completed(now: Time) -> Exit {
+    Exit { code: 0, reason: ExitReason::Completed, message: String::new(), started_at: now, finished_at: now }
+}
 
 impl Sim {
     fn shut_down(&mut self, grace_ms: u64) {
@@ -32,15 +36,18 @@ fn the_next_agent_restarts_what_the_restart_policy_asks_for() {
     for (policy, code, stopped, next) in [
         ("Always", 0, "Running false waiting AgentStopped 0", &["start c 1"][..]),
         ("OnFailure", 143, "Running false waiting AgentStopped 0", &["start c 1"]),
-        ("OnFailure", 0, "Succeeded false terminated Completed 0", &[]),
+        ("OnFailure", 0, "Running false waiting AgentStopped 0", &["start c 1"]),
+        ("Never", 0, "Failed false terminated Error 0", &[]),
         ("Never", 143, "Failed false terminated Error 0", &[]),
     ] {
         let mut sim = Sim::new(pod(json!({"restartPolicy": policy})));
         sim.apply();
         sim.shut_down(30_000);
         sim.wishes();
-        sim.exit("c", 0, code);
+        let exit = interrupted(Exit { code, reason: ExitReason::Error, ..completed(sim.now) });
+        sim.feed(In::Exited { at: sim.at("c"), attempt: 0, exit });
         sim.pass(600_000);
+        assert_eq!(sim.told("DisruptionTarget").is_some(), policy == "Never", "{policy} {code}");
         assert_eq!(sim.line(), stopped, "{policy} {code}");
         assert!(!sim.agent.is_busy() && !sim.wishes().iter().any(|wish| wish.starts_with("start")));
 
@@ -66,10 +73,8 @@ fn a_saved_exit_completes_a_pod_whose_status_was_not_written() {
     let mut sim = Sim::new(pod(json!({"restartPolicy": "OnFailure"})));
     sim.apply();
     sim.pass(1_000);
-    let (reason, now) = (ExitReason::Completed, sim.now);
-    let exit = Exit { code: 0, reason, message: String::new(), started_at: now, finished_at: now };
     let mut stored: Pod = serde_json::from_value(sim.pod.clone()).unwrap();
-    SavedExit::new(&sim.at("c"), 0, &exit).apply_to(&mut stored);
+    SavedExit::new(&sim.at("c"), 0, &completed(sim.now)).apply_to(&mut stored);
 
     let mut next = Sim::new(sim.pod);
     next.feed(In::Pod(Arc::new(stored)));
