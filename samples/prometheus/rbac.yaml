@@ -23,7 +23,7 @@ rules:
   # The job `apiserver`.
   - nonResourceURLs: [/metrics]
     verbs: [get]
-  # The jobs `kubelet*`. As in Kubernetes, this allows reading the logs of all Pods too.
+  # The jobs `kubelet*`. This also allows reading the logs and core dumps of all Pods.
   - apiGroups: [""]
     resources: [nodes/proxy]
     verbs: [get]

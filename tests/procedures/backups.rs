@@ -11,12 +11,6 @@ const LARGE_IMAGE_BYTES: usize = 9 << 20;
 fn a_lost_cluster_is_restored_from_s3() {
     let dir = tempfile::tempdir().unwrap();
     let Some(s3) = Seaweed::start(&dir.path().join("s3")) else { return };
-    let [oldest, older, manual, foreign] =
-        ["a/20260101T000000Z", "a/20260102T000000Z", "a/before-upgrade", "b/20260101T000000Z"]
-            .map(|name| format!("prod/{name}.dhow-backup"));
-    for key in [&oldest, &older, &manual, &foreign] {
-        eventually(|| s3.curl(key, &["--request", "PUT", "--data-binary", "x"]));
-    }
     let mut a = Machine::server(dir.path(), "a", &["--backups-kept", "2"]);
     a.options.extend(["--backup-s3-url".to_owned(), format!("{}/prod", s3.url())]);
     a.env = vec![("AWS_ACCESS_KEY_ID", ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", "wrong".into())];
@@ -26,13 +20,22 @@ fn a_lost_cluster_is_restored_from_s3() {
     let mut agent = a.agent("n1").started();
     a.push_image(LARGE_IMAGE_BYTES);
     a.write("kept");
+    let folder =
+        format!("prod/a-{}", &a.dhow(&["get", "namespace", "kube-system", "-o", "jsonpath={.metadata.uid}"])[..8]);
+    let [oldest, older, future, manual] =
+        ["20260101T000000Z", "20260102T000000Z", "29990101T000000Z", "before-upgrade"]
+            .map(|name| format!("{folder}/{name}.dhow-backup"));
+    let foreign = "prod/a-other/20260101T000000Z.dhow-backup".to_owned();
+    for key in [&oldest, &older, &future, &manual, &foreign] {
+        eventually(|| s3.curl(key, &["--request", "PUT", "--data-binary", "x"]));
+    }
 
     a.env[1].1 = SECRET_KEY.into();
     a.start();
-    a.shows(&["status"], &format!("{}/prod/a/2", s3.url()));
+    a.shows(&["status"], &format!("{}/{folder}/2", s3.url()));
     let keys = eventually(|| Some(s3.keys()).filter(|keys| !keys.contains(&oldest)).ok_or("not pruned".to_owned()));
     let latest = keys[1].clone();
-    assert_eq!(keys, [older, latest.clone(), manual, foreign]);
+    assert_eq!(keys, [older, latest.clone(), future, manual, foreign]);
     a.is_healthy_with(&[&a]);
     a.destroy();
 

@@ -51,6 +51,8 @@ fn a_survivor_becomes_the_cluster_and_old_members_rejoin() {
     c.kill();
     let said = a.start_and_fail();
     assert!(said.contains("its cluster was replaced"), "it stays fenced while the new cluster is down: {said}");
+    let refused = a.try_dhow(&["recover", "--data-dir", a.dir()]).unwrap_err();
+    assert!(refused.contains("was replaced by the one at"), "{refused}");
     c.start();
 
     b.destroy();

@@ -18,7 +18,7 @@ pub(crate) struct Args {
     /// The encryption key file, if the key is stored separately
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
-    /// Recover even if the other control nodes still have a quorum
+    /// Recover even if the other control nodes still have a quorum, or their cluster was already replaced
     #[arg(long)]
     force: bool,
 }
@@ -26,6 +26,12 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let Args { data_dir, encryption_key_file, force } = args;
     let node = open(&data_dir, encryption_key_file.as_deref())?;
+    if let Some(url) = node.superseded_by().filter(|_| !force) {
+        bail!(
+            "this control node's cluster was replaced by the one at {url}\nhint: recover a control node of that \
+             cluster, or replace it with this older data with --force"
+        );
+    }
     for url in node.others().into_iter().filter(|_| !force) {
         if let Ok(Ok(_)) = tokio::time::timeout(CHECK_TIMEOUT, dhow_client::bootstrap_get(&url, "/readyz")).await {
             bail!(

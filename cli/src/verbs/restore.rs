@@ -41,7 +41,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let key = key_file.map(|file| format!(" --encryption-key-file {}", file.display())).unwrap_or_default();
     output::note(format!(
         "start it with `dhow up --data-dir {dir}{key}`, or as a control node of a multi-machine cluster with \
-         `dhow server --data-dir {dir}{key}`; {OLD_MEMBERS}"
+         `dhow server --data-dir {dir}{key}`; if it replaces the cluster, {OLD_MEMBERS}"
     ));
     Ok(())
 }

@@ -140,7 +140,8 @@ impl Backups {
         // Images lie on the same disk anyway.
         file::write(&mut file, snapshot, None)?;
         file.commit()?;
-        let all = self.all();
+        // Later names are from a clock that was ahead, and must not push out this backup.
+        let all: Vec<PathBuf> = self.all().into_iter().filter(|other| *other <= path).collect();
         for old in &all[..all.len().saturating_sub(self.config.kept.max(1))] {
             std::fs::remove_file(old)?;
         }

@@ -118,8 +118,9 @@ impl Bucket {
         error_code(response.body()).map_or(Ok(bytes), |code| Err(self.failed(&code)))
     }
 
-    /// Deletes all but the latest `kept` backups in a folder, up to 1,000 at a time.
-    pub(super) async fn prune(&self, folder: &str, kept: usize) -> Result<(), String> {
+    /// Keeps `kept` backups up to the one named `latest`, and deletes up to 1,000 older ones. Later names are from a
+    /// wrong clock, and do not count.
+    pub(super) async fn prune(&self, folder: &str, latest: &str, kept: usize) -> Result<(), String> {
         let prefix = format!("{}{folder}/", self.prefix);
         let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
         list.with_prefix(prefix.as_str());
@@ -128,7 +129,7 @@ impl Bucket {
         let listed = self.send(Method::GET, sign(&list), Bytes::new()).await?;
         let listed = ListObjectsV2::parse_response(listed.body()).map_err(|error| self.failed(&error))?;
         let mut keys: Vec<String> = listed.contents.into_iter().map(|object| object.key).collect();
-        keys.retain(|key| key.strip_prefix(&prefix).is_some_and(is_automatic));
+        keys.retain(|key| key.strip_prefix(&prefix).is_some_and(|name| is_automatic(name) && name <= latest));
         keys.sort();
         for key in &keys[..keys.len().saturating_sub(kept)] {
             self.send(Method::DELETE, sign(&self.bucket.delete_object(Some(&self.credentials), key)), Bytes::new())

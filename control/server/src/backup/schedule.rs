@@ -6,6 +6,7 @@ use crate::clock::now;
 use crate::images::{self, Images};
 use crate::membership::Membership;
 use dhow_api::{Tree, meta};
+use dhow_state::Key;
 use dhow_types::Chain;
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,10 +74,19 @@ async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), St
 async fn upload(backups: &Backups, bucket: &Bucket, images: &Images) -> Result<(), String> {
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
     let (archive, _missing) = images::archive(images).await.map_err(|error| error.message)?;
-    let (folder, name) = (&images.membership.member.name, file_name(at));
-    let bytes = bucket.upload(folder, &name, download::stream(snapshot, Some(archive))).await?;
+    let (folder, name) = (folder(&images.membership)?, file_name(at));
+    let bytes = bucket.upload(&folder, &name, download::stream(snapshot, Some(archive))).await?;
     let url = format!("{}/{folder}/{name}", bucket.url());
     info!(url, bytes, "uploaded a backup");
     backups.note_uploaded(at, &url, bytes);
-    bucket.prune(folder, backups.config.kept.max(1)).await
+    bucket.prune(&folder, &name, backups.config.kept.max(1)).await
+}
+
+/// Includes the cluster's ID, so that an empty cluster on a rebuilt machine never prunes the backups of the lost one.
+fn folder(membership: &Membership) -> Result<String, String> {
+    let system =
+        membership.store.replica.state().get(&Key::new("namespaces", "", "kube-system")).map(|ns| ns.metadata());
+    let system = system.ok_or("this control node has no objects yet")?;
+    let id: String = meta::uid(&system).chars().take(8).collect();
+    Ok(format!("{}-{id}", membership.member.name))
 }

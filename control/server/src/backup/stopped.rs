@@ -66,6 +66,11 @@ impl StoppedNode {
         self.member.as_ref().map(|member| member.name.as_str())
     }
 
+    /// The URL of the restored or recovered cluster that has replaced this one, if one has.
+    pub fn superseded_by(&self) -> Option<String> {
+        member::superseded_by(&self.dir)
+    }
+
     /// The URLs of the other control nodes of its cluster.
     pub fn others(&self) -> Vec<String> {
         let own = self.member.as_ref().map(|member| member.id);

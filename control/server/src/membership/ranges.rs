@@ -9,9 +9,17 @@ use dhow_net_types::{Cidr, PodRanges};
 use dhow_state::{Expect, Key, Op, State};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use std::net::IpAddr;
 
 const DEFAULT_SERVICES: &str = "10.43.0.0/16,fd64:686f:7700:2::/112";
 const DEFAULT_PODS: &str = "10.64.0.0/10,fd64:686f:7700:1::/96";
+
+/// Loopback, link-local and multicast addresses.
+const RESERVED: &str = "127.0.0.0/8,169.254.0.0/16,224.0.0.0/3,::1/128,fe80::/10,ff00::/8";
+
+fn cidrs(text: &str) -> impl Iterator<Item = Cidr> {
+    text.split(',').filter_map(|range| range.trim().parse().ok())
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -25,6 +33,8 @@ pub(crate) struct Ranges {
 pub(crate) struct Wanted<'a> {
     pub(crate) services: Option<&'a str>,
     pub(crate) pods: Option<&'a str>,
+    /// The control node's own address, which a new range must not contain.
+    pub(crate) address: IpAddr,
 }
 
 impl Default for Ranges {
@@ -57,6 +67,16 @@ impl Ranges {
     /// The ranges to run with.
     pub(crate) fn resolve(stored: Option<&Ranges>, wanted: Wanted<'_>) -> Result<Ranges, ServerError> {
         let base = stored.cloned().unwrap_or_default();
+        // A range cannot be taken back once it is recorded.
+        let is_new = |range: &Cidr| cidrs(&base.service_cidr).chain(cidrs(&base.cluster_cidr)).all(|old| old != *range);
+        for range in wanted.services.into_iter().chain(wanted.pods).flat_map(cidrs).filter(is_new) {
+            if range.contains(wanted.address) || cidrs(RESERVED).any(|reserved| reserved.overlaps(range)) {
+                return Err(ServerError::Refused(format!(
+                    "the range {range} contains this control node's address, or loopback, link-local or multicast \
+                     addresses: choose an unused private range"
+                )));
+            }
+        }
         let service_cidr = wanted.services.map_or(base.service_cidr, str::to_owned);
         let ranges = Ranges { service_cidr, cluster_cidr: wanted.pods.map_or(base.cluster_cidr, str::to_owned) };
         let (services, pods) = (ranges.services()?, ranges.pods()?);
@@ -70,7 +90,7 @@ impl Ranges {
     }
 
     fn check_covers(&self, stored: &Ranges) -> Result<(), ServerError> {
-        if self.settings().service_cidr != stored.settings().service_cidr {
+        if cidrs(&self.service_cidr).zip(cidrs(&stored.service_cidr)).any(|(new, old)| new != old) {
             let why = format!(
                 "the cluster's Service range is {} and cannot change: omit --service-cidr",
                 stored.service_cidr
@@ -126,19 +146,24 @@ mod tests {
     #[test]
     fn the_ranges_of_a_cluster_stay_or_grow() {
         let stored = Ranges { service_cidr: "172.20.0.0/16".to_owned(), cluster_cidr: "172.24.0.0/14".to_owned() };
+        let address = IpAddr::from([192, 168, 1, 2]);
         for (is_new, services, pods, want) in [
             (true, None, None, DEFAULT_PODS),
             (true, None, Some("10.0.0.0/8"), "the Pod range 10.0.0.0/8 overlaps the Service range 10.43.0.0/16"),
             (true, None, Some("x"), "invalid Pod CIDR `x`"),
+            (true, None, Some("192.168.0.0/16"), "the range 192.168.0.0/16 contains this control node's address"),
+            (true, Some("127.0.0.0/16"), None, "the range 127.0.0.0/16 contains"),
             (false, None, None, "172.24.0.0/14"),
             (false, None, Some("172.24.0.0/13"), "172.24.0.0/13"),
             (false, None, Some("172.24.0.0/14,10.0.0.0/8"), "172.24.0.0/14,10.0.0.0/8"),
             (false, None, Some("172.24.0.0/15"), "the cluster's Pod ranges are 172.24.0.0/14 and can only grow"),
             (false, Some("172.21.0.0/16"), None, "the cluster's Service range is 172.20.0.0/16 and cannot change"),
         ] {
-            let found = Ranges::resolve((!is_new).then_some(&stored), Wanted { services, pods });
+            let found = Ranges::resolve((!is_new).then_some(&stored), Wanted { services, pods, address });
             let found = found.map_or_else(|error| error.to_string(), |ranges| ranges.cluster_cidr);
             assert!(found.starts_with(want), "{services:?} {pods:?}: {found}");
         }
+        let other_ipv6 = Wanted { services: Some("10.43.0.0/16,fd99::/112"), pods: None, address };
+        assert!(Ranges::resolve(Some(&Ranges::default()), other_ipv6).is_err());
     }
 }

@@ -26,7 +26,11 @@ impl Rebuild {
 /// The error of a member whose cluster was replaced by the one at `url`.
 pub(crate) fn superseded(dir: &Path, name: &str, witness: bool, url: &str) -> ServerError {
     let rebuild = Rebuild { other: Some(url.to_owned()), ..Rebuild::unknown(Some(name.to_owned()), witness) };
-    let why = format!("its cluster was replaced by the restored or recovered one at {url}");
+    let why = format!(
+        "its cluster was replaced by the restored or recovered one at {url}; if that was a mistake, stop that control \
+         node and delete `{}`",
+        dir.join(member::SUPERSEDED).display()
+    );
     ServerError::Lost { dir: dir.to_owned(), why, rebuild }
 }
 

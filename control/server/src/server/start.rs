@@ -258,7 +258,8 @@ async fn serve(
 }
 
 fn wanted_ranges(config: &Config) -> Wanted<'_> {
-    Wanted { services: config.service_cidr.as_deref(), pods: config.cluster_cidr.as_deref() }
+    let address = reachable(config.bind).ip();
+    Wanted { services: config.service_cidr.as_deref(), pods: config.cluster_cidr.as_deref(), address }
 }
 
 fn clock_of(ca: &Ca) -> ClockMonitor {
@@ -406,10 +407,12 @@ async fn open(config: &Config, bound: SocketAddr, tasks: &Tasks) -> Result<Opene
     }
     let half = unfinished(dir);
     if half.exists() && !has_store(dir) {
-        let why = format!(
-            "has an interrupted restore or recovery: run `dhow restore` or `dhow recover` again, or remove `{}`",
-            half.display()
-        );
+        // Without the unfinished store, a recovered directory would start as an empty cluster that agents trust.
+        let why = if dir.join("pki").exists() {
+            "has an interrupted recovery: run `dhow recover` again".to_owned()
+        } else {
+            format!("has an interrupted restore: run `dhow restore` again, or remove `{}`", half.display())
+        };
         return Err(place(dir, why));
     }
     let kept = open_kept(config, address, tasks).await;
