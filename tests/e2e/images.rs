@@ -99,7 +99,9 @@ fn a_full_disk_costs_unused_images_and_the_logs_of_what_has_ended() {
     eventually(|| {
         let names = std::fs::read_dir(&logs).unwrap().flatten().map(|entry| entry.file_name());
         let left: Vec<_> = names.filter(|name| name.to_string_lossy().contains("_once_")).collect();
-        if left.is_empty() { Ok(()) } else { Err(format!("{left:?} are left")) }
+        // The record of its exit stays, so that it cannot run again.
+        let exit = format!("default_once_{uid}_c.0.exit");
+        if left == [exit.as_str()] { Ok(()) } else { Err(format!("{left:?} are left")) }
     });
     shown(&["get", "pod", "stays", "-o", "jsonpath={.status.phase}"], |phase| phase == "Running");
 }
