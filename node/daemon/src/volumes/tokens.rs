@@ -8,6 +8,7 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::volumes::{self, TokenRequest};
 use dhow_api::meta;
 use dhow_client::{Client, ClientError, resource_path};
+use dhow_types::clocks::SKEW_MAX_MS;
 use dhow_types::{Chain, Time, Uid};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
@@ -32,8 +33,16 @@ pub(crate) enum TokenError {
 
 struct Kept {
     token: String,
+    received: Time,
     refresh_at: Time,
     ends: Time,
+}
+
+impl Kept {
+    /// A token from before the clock was set back is due at once: its issuer may have had the same wrong time.
+    fn due_at(&self, now: Time) -> Time {
+        if self.received.ms_since(now) > SKEW_MAX_MS { now } else { self.refresh_at }
+    }
 }
 
 /// The tokens of this node's pods.
@@ -75,7 +84,7 @@ impl Tokens {
     pub(crate) async fn one(&self, uid: &Uid, pod: &Pod, wish: &TokenRequest) -> Result<String, TokenError> {
         let now = now();
         let known =
-            self.lock().get(uid).and_then(|of_pod| of_pod.get(wish)).map(|k| (k.token.clone(), k.refresh_at, k.ends));
+            self.lock().get(uid).and_then(|of_pod| of_pod.get(wish)).map(|k| (k.token.clone(), k.due_at(now), k.ends));
         match known {
             Some((token, refresh_at, _)) if now < refresh_at => Ok(token),
             known => match (self.request(uid, pod, wish).await, known) {
@@ -117,7 +126,7 @@ impl Tokens {
                 } else {
                     wish.refresh_at(ends, self.chance.hash_one(uid))
                 };
-                Ok(Kept { token: token.to_owned(), refresh_at, ends })
+                Ok(Kept { token: token.to_owned(), received: now(), refresh_at, ends })
             }
             _ => Err(TokenError::Empty),
         }
@@ -127,7 +136,7 @@ impl Tokens {
     pub(crate) fn is_due(&self, uid: &Uid, wishes: &BTreeSet<TokenRequest>) -> bool {
         let (kept, now) = (self.lock(), now());
         let of_pod = kept.get(uid);
-        wishes.iter().any(|wish| of_pod.and_then(|of_pod| of_pod.get(wish)).is_none_or(|kept| kept.refresh_at <= now))
+        wishes.iter().any(|wish| of_pod.and_then(|of_pod| of_pod.get(wish)).is_none_or(|kept| kept.due_at(now) <= now))
     }
 
     /// For how long a pod needs no other tokens than it has.
@@ -135,7 +144,7 @@ impl Tokens {
         let (kept, now) = (self.lock(), now());
         let of_pod = kept.get(uid);
         let left = volumes::references(pod).tokens.into_iter().map(|wish| {
-            let refresh_at = of_pod.and_then(|of_pod| of_pod.get(&wish)).map_or(now, |kept| kept.refresh_at);
+            let refresh_at = of_pod.and_then(|of_pod| of_pod.get(&wish)).map_or(now, |kept| kept.due_at(now));
             Duration::from_millis(u64::try_from(refresh_at.as_ms() - now.as_ms()).unwrap_or(0))
         });
         left.min().unwrap_or(Duration::MAX)
@@ -188,7 +197,7 @@ mod tests {
         ] {
             let (uid, wishes) = (Uid::new(name), BTreeSet::from([wish("a")]));
             assert!(tokens.is_due(&uid, &wishes), "one that is not there");
-            let kept = Kept { token: name.to_owned(), refresh_at, ends };
+            let kept = Kept { token: name.to_owned(), received: now, refresh_at, ends };
             tokens.lock().entry(uid.clone()).or_default().insert(wish("a"), kept);
             assert_eq!(tokens.is_due(&uid, &wishes), is_due, "{name}");
             assert!(tokens.is_due(&uid, &BTreeSet::from([wish("a"), wish("b")])), "{name}: the other one");
@@ -199,5 +208,14 @@ mod tests {
         tokens.forget(&Uid::new("old"));
         tokens.keep(&BTreeSet::from([Uid::new("fresh"), Uid::new("new")]));
         assert_eq!(tokens.lock().keys().collect::<Vec<_>>(), [&Uid::new("fresh")]);
+    }
+
+    #[test]
+    fn a_token_is_due_when_the_clock_is_set_back() {
+        let at = Time::from_secs;
+        let kept = Kept { token: String::new(), received: at(10_000), refresh_at: at(12_880), ends: at(13_600) };
+        for (now, want) in [(10_100, 12_880), (9_990, 12_880), (1_000, 1_000)] {
+            assert_eq!(kept.due_at(at(now)), at(want), "{now}");
+        }
     }
 }
