@@ -90,7 +90,7 @@ impl Ranges {
     }
 
     fn check_covers(&self, stored: &Ranges) -> Result<(), ServerError> {
-        if cidrs(&self.service_cidr).zip(cidrs(&stored.service_cidr)).any(|(new, old)| new != old) {
+        if !cidrs(&stored.service_cidr).all(|old| cidrs(&self.service_cidr).any(|new| new == old)) {
             let why = format!(
                 "the cluster's Service range is {} and cannot change: omit --service-cidr",
                 stored.service_cidr
@@ -163,7 +163,8 @@ mod tests {
             let found = found.map_or_else(|error| error.to_string(), |ranges| ranges.cluster_cidr);
             assert!(found.starts_with(want), "{services:?} {pods:?}: {found}");
         }
-        let other_ipv6 = Wanted { services: Some("10.43.0.0/16,fd99::/112"), pods: None, address };
-        assert!(Ranges::resolve(Some(&Ranges::default()), other_ipv6).is_err());
+        for services in ["10.43.0.0/16,fd99::/112", "10.43.0.0/16"].map(Some) {
+            assert!(Ranges::resolve(Some(&Ranges::default()), Wanted { services, pods: None, address }).is_err());
+        }
     }
 }
