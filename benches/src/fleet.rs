@@ -56,7 +56,18 @@ pub(crate) async fn measure(agents: usize) -> anyhow::Result<()> {
     let took = nodes.during(fleet.first_write()).await??.map(|at| at - phase.begun);
     figure("SIGKILL of the leader to a write accepted", seconds(took));
     nodes.during(sleep_until(phase.begun + AFTER_KILL)).await?;
-    fleet.report("after the kill", phase).await
+    fleet.report("after the kill", phase).await?;
+    ensure!(took.is_some(), "no write was accepted after the kill");
+
+    // The reports come from a watch, which could have stalled.
+    let listed = fleet.client.get("/api/v1/nodes").await?;
+    let is_ready = |node: &&serde_json::Value| {
+        let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+        conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+    };
+    let ready = listed["items"].as_array().into_iter().flatten().filter(is_ready).count();
+    ensure!(ready == agents, "only {ready} of {agents} Nodes are Ready");
+    Ok(())
 }
 
 /// The control nodes, and a watch of the Nodes.

@@ -44,16 +44,21 @@ pub(crate) fn measure(rounds: usize) -> anyhow::Result<()> {
             return Ok(());
         }
     };
+    let mut failed = 0;
     for (what, kind) in FAULTS {
         for (role, host) in ROLES {
             let case = format!("{role} {what}");
             let outcomes = (0..rounds).map(|_| round(Fault { host, kind }, &faketime));
             match outcomes.collect::<anyhow::Result<_>>() {
                 Ok(outcomes) => figure(&format!("new Pods, {case}"), summarize(outcomes)),
-                Err(error) => figure(&format!("new Pods, {case}"), format!("FAILED: {error:#}")),
+                Err(error) => {
+                    figure(&format!("new Pods, {case}"), format!("FAILED: {error:#}"));
+                    failed += 1;
+                }
             }
         }
     }
+    ensure!(failed == 0, "{failed} cases failed");
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, In, Out, PodEvent, PodRef, PulledImage, Written};
 use dhow_client::{Client, ClientError, Event, Method, PatchType, resource_path};
-use dhow_pki::Identity;
+use dhow_pki::{Identity, KeyId};
 use dhow_quic::{Endpoint, Tls};
 use dhow_runtime_contract::{Exit, ExitReason};
 use dhow_types::{Backoff, Machine as _, Time, Uid};
@@ -194,6 +194,7 @@ fn now() -> Time {
 struct Node {
     name: String,
     ip: Ipv4Addr,
+    key: KeyId,
     /// The control nodes, with the preferred one first.
     urls: Vec<String>,
     client: Client,
@@ -207,6 +208,7 @@ impl Node {
         let dir = tempfile::tempdir()?;
         let joined = dhow_node::join(&urls[0], Some(token), &name, dir.path()).await?;
         let Identity { cert_pem, key_pem } = joined.identity.clone();
+        let key = KeyId::of_certificate_pem(&cert_pem)?;
         let tls = Tls { ca_pem: joined.ca_pem.clone(), cert_pem, key_pem };
         let client = Client::new(dhow_client::Config {
             server: joined.server,
@@ -218,7 +220,7 @@ impl Node {
         })?;
         // The address appears only in objects; all traffic stays on loopback.
         let ip = Ipv4Addr::from_bits(Ipv4Addr::new(192, 168, 1, 0).to_bits() + u32::try_from(number)?);
-        Ok(Self { name, ip, urls, client, endpoint: Endpoint::bind("127.0.0.1:0".parse()?, &tls)? })
+        Ok(Self { name, ip, key, urls, client, endpoint: Endpoint::bind("127.0.0.1:0".parse()?, &tls)? })
     }
 
     /// Runs until it fails, and releases `turn` after its first status.
@@ -297,7 +299,7 @@ impl Node {
             "kubernetes.io/hostname": self.name, "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64",
             "dhow.dev/runtime": "wasm",
         });
-        let annotations = json!({"dhow.dev/quic-address": format!("{}:7000", self.ip)});
+        let annotations = json!({"dhow.dev/quic-address": format!("{}:7000", self.ip), "dhow.dev/key-id": self.key});
         let node = json!({
             "apiVersion": "v1", "kind": "Node",
             "metadata": {"name": self.name, "labels": labels, "annotations": annotations},
