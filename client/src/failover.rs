@@ -11,7 +11,7 @@ use tokio::sync::watch;
 /// The response header with the cluster's generation, which grows with every restore. It is absent before the first.
 pub const GENERATION_HEADER: &str = "dhow-generation";
 
-/// How long a server may take to report that it is ready. On a slower link, the client moves needlessly, which is harmless.
+/// Timeout of a server's readiness check. On a slower link, the client moves needlessly, which is harmless.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Client {

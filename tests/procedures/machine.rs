@@ -16,7 +16,7 @@ const IMAGE: &str = "exit:1.0";
 pub struct Machine {
     pub name: String,
     pub data: PathBuf,
-    /// Where a control node listens. Port 0 is replaced when it is ready.
+    /// A control node's listen address. Port 0 is replaced when it is ready.
     pub address: SocketAddr,
     /// The options of the next start.
     pub options: Vec<String>,
@@ -25,7 +25,7 @@ pub struct Machine {
     pub wrapper: Vec<String>,
     is_agent: bool,
     process: Option<Child>,
-    /// Where the latest process's output begins in the log.
+    /// The offset of the latest process's output in the log.
     log_start: usize,
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// How long a node may take to be ready before the user is told. It takes milliseconds.
 const READY_SOON: Duration = Duration::from_secs(10);
 
-/// How long containers may take to exit before the user is told.
+/// Delay before the note that containers are still exiting.
 const STOPPED_SOON: Duration = Duration::from_secs(1);
 
 /// Which cluster to join, and as whom.

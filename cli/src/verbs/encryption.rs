@@ -13,7 +13,7 @@ const PATH: &str = "/dhow/v1/encryption";
 /// How long control nodes may take that are reached; a million objects take a minute.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// How long the command waits before it says for whom, and why.
+/// Delay before the command names the members that it is waiting for.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// The rest between two looks at them.

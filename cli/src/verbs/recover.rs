@@ -6,10 +6,10 @@ use dhow_server::StoppedNode;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long another control node may take to say that its cluster works.
+/// Timeout of the readiness check of another control node.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Which control node survived.
+/// Arguments of `dhow recover`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The data directory of the surviving control node, which must be stopped

@@ -5,7 +5,7 @@ use anyhow::{Context as _, bail};
 use dhow_cli_core::members;
 use std::path::{Path, PathBuf};
 
-/// What to do with the control nodes of the cluster that was replaced.
+/// Advice about the control nodes of the replaced cluster.
 pub(super) const OLD_MEMBERS: &str = "delete the data directories of the old control nodes before they start again, then add them with `dhow member add`";
 
 /// From what, and into what.

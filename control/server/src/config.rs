@@ -36,7 +36,7 @@ pub struct Config {
     pub witness: bool,
     /// Backups on this member's own disk.
     pub backups: BackupConfig,
-    /// Where automatic backups are uploaded to.
+    /// The destination of automatic backup uploads.
     pub backup_bucket: Option<Bucket>,
     /// How long certificates are valid that this member issues. They are renewed after two thirds of it.
     pub certificate_life: Duration,

@@ -63,7 +63,7 @@ pub(crate) struct App {
     pub(crate) is_starting: AtomicBool,
 }
 
-/// What routing finds out about a request, for its metrics.
+/// The metric labels that routing determines for a request.
 #[derive(Default)]
 struct Observed {
     kind: OnceLock<RequestKind>,

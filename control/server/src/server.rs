@@ -79,7 +79,7 @@ impl Server {
         }
     }
 
-    /// Why this control node cannot serve current data, if it cannot.
+    /// The reason, if this control node cannot serve current data.
     pub fn outage(&self) -> Option<String> {
         self.app.store.health.outage.borrow().clone()
     }

@@ -200,7 +200,7 @@ impl Log {
         lock(&self.shared.full).clone()
     }
 
-    /// Why the log cannot get another segment, if so.
+    /// The reason, if the log cannot get another segment.
     pub(crate) fn why_full(&self) -> Option<String> {
         lock(&self.shared.full).clone()
     }

@@ -124,7 +124,7 @@ pub struct Status {
 #[derive(Clone, Debug, Default)]
 pub struct DiskStatus {
     pub free_bytes: u64,
-    /// Why the log cannot grow, if it cannot.
+    /// The reason, if the log cannot grow.
     pub why_full: Option<String>,
     /// The durations of the log's writes with their syncs, in seconds.
     pub syncs: Histogram,

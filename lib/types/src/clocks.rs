@@ -30,7 +30,7 @@ impl Steps {
     }
 }
 
-/// How a member's clock compares with those of the other members. An offset is positive if it is ahead.
+/// The result of comparing a member's clock with the others. An offset is positive if it is ahead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// A majority agrees with it, or no member disagrees.

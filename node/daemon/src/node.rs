@@ -70,7 +70,7 @@ use crate::volumes::tokens::Tokens;
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(30);
 /// Added to the grace period: a container gets two seconds even if its hook has used up all of it.
 const KILL_WAIT: Duration = Duration::from_secs(3);
-/// How long a stopping node waits for its last statuses to be written. No control node may be reachable.
+/// Timeout for a stopping node's last status writes, in case no control node is reachable.
 const STATUS_WAIT: Duration = Duration::from_secs(2);
 /// How long the tasks of one group may take to end.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);

@@ -51,7 +51,7 @@ pub(crate) enum Waiting {
     Call(u64),
 }
 
-/// Whom a read is for.
+/// The requester of a read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reader {
     Client(usize),

@@ -48,7 +48,7 @@ enum Host {
     Agent(usize),
 }
 
-/// What the only container of a Pod does.
+/// The behavior of a Pod's only container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Workload {
     Server,
@@ -61,7 +61,7 @@ enum Workload {
 struct PodRecord {
     agent: usize,
     workload: Workload,
-    /// When the agent must know the Pod.
+    /// The deadline for the agent to learn of the Pod.
     deadline: Option<Time>,
     is_completed: bool,
 }

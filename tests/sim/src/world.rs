@@ -26,7 +26,7 @@ const CALM_MS: i64 = 40_000;
 
 const WATCHERS: usize = 2;
 
-/// What uses the members.
+/// The kind of load on the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
     /// Clients, watchers and an operator.

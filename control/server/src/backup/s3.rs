@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 /// The size of a part, which is held in memory. S3 takes 10,000 parts, so a backup can have 80 GiB.
 const PART_BYTES: usize = 8 << 20;
 
-/// How long one request may take, and how long its signature is valid: a part at 15 kB/s.
+/// Timeout of a request and lifetime of its signature, enough for one part at 15 kB/s.
 const REQUEST_MAX: Duration = Duration::from_secs(600);
 
 /// The largest response. A page of a listing has up to 1,000 keys.

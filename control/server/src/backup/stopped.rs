@@ -23,7 +23,7 @@ pub struct Recovered {
     pub objects: usize,
     /// The last revision of the old cluster that this member had.
     pub revision: Revision,
-    /// Where the old store is now.
+    /// The new location of the old store.
     pub set_aside: PathBuf,
 }
 

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// An older reading of a member's clock does not count: that clock may have been set since.
 const READING_AGE_MAX: Duration = Duration::from_secs(20);
 
-/// How long after a step the clock may still be set back. Nothing is deleted for its age meanwhile.
+/// Period after a clock step in which no object expires, because the step may be reverted.
 const SETTLING: Duration = Duration::from_secs(600);
 
 pub(crate) struct ClockMonitor {
@@ -54,7 +54,7 @@ impl ClockMonitor {
         }
     }
 
-    /// How far this clock is ahead of each member's, in milliseconds.
+    /// This clock's offset from each member's, in milliseconds; positive if it is ahead.
     pub(crate) fn offsets(&self) -> Vec<(u64, i64)> {
         let inner = self.lock();
         let fresh = inner.readings.iter().filter(|(_, (_, at))| at.elapsed() < READING_AGE_MAX);
@@ -66,7 +66,7 @@ impl ClockMonitor {
         if offsets.is_empty() { Verdict::Right } else { clocks::judge(&offsets, self.lock().members) }
     }
 
-    /// Why the clock is certainly wrong, if it is.
+    /// The reason, if the clock is certainly wrong.
     pub(crate) fn fault(&self) -> Option<String> {
         if now() < self.earliest {
             return Some(format!("this control node's clock is not set (it shows {}): set it", now()));
@@ -78,7 +78,7 @@ impl ClockMonitor {
         ))
     }
 
-    /// Why the clock is or may be wrong, if so.
+    /// The reason, if the clock is wrong or disputed.
     pub(crate) fn doubt(&self) -> Option<String> {
         let Verdict::Disputed { offset_ms } = self.verdict() else { return self.fault() };
         Some(format!(
@@ -87,7 +87,7 @@ impl ClockMonitor {
         ))
     }
 
-    /// When the latest step of the clock was noticed.
+    /// The time at which the latest clock step was detected.
     pub(crate) fn last_step(&self) -> Option<Instant> {
         let mut inner = self.lock();
         if inner.steps.observe(now(), ms(self.began.elapsed())).is_some() {

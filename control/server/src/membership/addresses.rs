@@ -12,10 +12,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the members without a link are looked for.
+/// Interval between searches for members without a link.
 const SEARCH_EVERY: Duration = Duration::from_secs(2);
 
-/// How long a DNS lookup or a request may take.
+/// Timeout of a DNS lookup or a request.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum candidates for one member. All of them are dialed.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-/// How often a member of several checks itself.
+/// Interval between health checks in a cluster of several members.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The same for a single member, which checks only its clock.
@@ -16,7 +16,7 @@ const CHECK_ALONE_EVERY: Duration = Duration::from_secs(5);
 /// The same during an outage, so that watches are accepted again soon after it.
 const CHECK_OUTAGE_EVERY: Duration = Duration::from_millis(200);
 
-/// How long a member may be out of touch before that is an outage: an election takes up to two seconds.
+/// Time without contact that counts as an outage: an election takes up to two seconds.
 const STALE_AFTER: Duration = Duration::from_secs(3);
 
 pub(crate) const NO_QUORUM: &str = "this control node cannot reach a majority of the control nodes";
@@ -61,7 +61,7 @@ pub(crate) async fn monitor(membership: Arc<Membership>) {
     store.background_stop.or(monitoring).await;
 }
 
-/// Why this member cannot catch up with the leader now, if it cannot.
+/// The reason, if this member cannot catch up with the leader now.
 async fn lag(membership: &Membership) -> Option<String> {
     match tokio::time::timeout(STALE_AFTER, membership.store.replica.barrier()).await {
         Ok(Ok(_)) => None,

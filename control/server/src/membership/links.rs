@@ -84,7 +84,7 @@ struct Peer {
     id: u64,
     /// Where it listens; `None` for one that is not, or no longer, in the list of members.
     address: Mutex<Option<SocketAddr>>,
-    /// Where else it may listen, if it has moved.
+    /// Other addresses to try, in case it has moved.
     candidates: Mutex<Vec<SocketAddr>>,
     /// The key in its record.
     key: Mutex<Option<KeyId>>,

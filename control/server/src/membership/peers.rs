@@ -15,7 +15,7 @@ use tracing::{error, warn};
 
 const POLL_EVERY: Duration = Duration::from_secs(5);
 
-/// How long a member may take to respond. It bounds the error of a reading.
+/// Timeout of a member's response. It bounds the error of a reading.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Polls until told to stop.

@@ -129,7 +129,7 @@ impl Ranges {
             .collect()
     }
 
-    /// What a joining member must share. The IPv6 ranges may differ, and earlier releases know none.
+    /// The settings that a joining member must share. The IPv6 ranges may differ, and earlier releases know none.
     pub(crate) fn settings(&self) -> ClusterSettings {
         let ipv4 = |ranges: &str| {
             ranges.split(',').map(str::trim).filter(|range| !range.contains(':')).collect::<Vec<_>>().join(",")

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use std::time::Duration;
 
-/// How long a member may take to tell of itself before it is listed without.
+/// Timeout of a member's report. After it, the member is listed without one.
 const ASK: Duration = Duration::from_secs(2);
 
 /// Less free space is reported. The object database is not flushed below 32 MiB, and the log then grows until it fails.
@@ -27,12 +27,12 @@ pub(crate) struct BackupStatus {
     pub(crate) targets: Vec<(&'static str, Option<Time>)>,
 }
 
-/// How many entries a member lacks. Unknown until it has responded to this leader.
+/// The number of entries that a member lacks. Unknown until it has responded to this leader.
 pub(crate) fn lag_of(progress: &Progress, status: &Status) -> Option<u64> {
     (progress.matched > 0).then(|| status.last.index.saturating_sub(progress.matched))
 }
 
-/// What is wrong with this member, each with what to do.
+/// This member's problems, each with its fix.
 pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<String> {
     let (store, mut problems) = (&membership.store, Vec::new());
     let disk =
@@ -53,7 +53,7 @@ pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<
     problems
 }
 
-/// What a member tells of itself, for the leader's list.
+/// A member's report for the leader's list.
 pub(crate) async fn about_self(membership: &Membership) -> Tree {
     let mut about = json!({
         "id": membership.member.id, "name": membership.member.name, "version": env!("CARGO_PKG_VERSION"),

@@ -21,7 +21,7 @@ const CONFIDENTIAL: &[&str] = &["secrets", CLUSTERS];
 /// What stands at the top, for whoever finds the file.
 const TITLE: &str = "# Encrypts what this control node stores. Without it, neither the data nor backups made with `--encryption-key-file` can be read.\n";
 
-/// What the line of a retired key begins with.
+/// The prefix of a retired key's line.
 const RETIRED: &str = "# retired: ";
 
 /// A file of keys, and what encrypts with them.

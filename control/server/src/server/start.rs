@@ -65,10 +65,10 @@ const WAIT_FOR_OTHERS: Duration = Duration::from_secs(20);
 /// How long the certificate is good with which a member that lost its data asks to be taken in again.
 const FORMER_VALID_MS: u64 = 3600 * 1000;
 
-/// How often an unset clock is read again.
+/// Interval between readings of an unset clock.
 const CLOCK_POLL: Duration = Duration::from_millis(500);
 
-/// How long a start waits for the others before it serves its status and the list of members, which they may need to
+/// Delay before a starting member serves its status and the list of members, which they may need to
 /// find each other.
 const ACCEPT_AFTER: Duration = Duration::from_secs(3);
 

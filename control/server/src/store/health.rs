@@ -1,4 +1,4 @@
-//! What is wrong with this control node, for its handlers and its status.
+//! Records this control node's problems, for its handlers and its status.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 #[derive(Default)]
 pub(crate) struct Health {
-    /// Why this member cannot serve current data, if it cannot. Its watches end meanwhile.
+    /// The reason, if this member cannot serve current data. Its watches end meanwhile.
     pub(crate) outage: watch::Sender<Option<String>>,
     /// Signals that the clock has stepped, or that its verdict has changed.
     pub(crate) clock_changed: watch::Sender<()>,

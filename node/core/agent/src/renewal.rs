@@ -2,7 +2,7 @@
 
 use dhow_types::{Backoff, Time};
 
-/// How often the clock is looked at: it may be set, and it does not stand still while the machine sleeps.
+/// Maximum wait before the clock is read again: it may be set, and it advances while the machine sleeps.
 const LOOK_EVERY_MS: u64 = 3_600_000;
 /// The pauses after failures: there is a third of a certificate's life for attempts, and everybody's come together after
 /// an outage.
@@ -11,7 +11,7 @@ const RETRY: Backoff = Backoff::from_ms(5_000, 3_600_000);
 /// shorter: then it was made for a test.
 const RENEWED_REST_MS: u64 = 6 * 3_600_000;
 
-/// What the schedule needs to know of a certificate.
+/// The times of a certificate that determine its renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lifetime {
     pub renew_after: Time,
@@ -27,8 +27,8 @@ pub struct RenewalPlan {
 }
 
 impl RenewalPlan {
-    /// How long to wait before the next look; zero: ask now. `refused`: the API does not believe the certificate, so
-    /// that it may be over whatever our clock says.
+    /// The delay before the next check; zero means renew now. `refused`: the API rejects the certificate, so
+    /// it may have expired regardless of this node's clock.
     pub fn wait_ms(&self, now: Time, facts: &Lifetime, refused: bool) -> u64 {
         let due = if refused { now } else { facts.renew_after };
         // A delay that seems longer than it was began on a clock that was ahead.

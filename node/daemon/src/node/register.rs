@@ -438,7 +438,7 @@ struct Since {
     memory: Time,
     disk: Time,
     clock: Time,
-    /// How far this node's clock was ahead of the control node's when the difference appeared.
+    /// The offset from the control node's clock when the difference appeared; positive if ahead.
     skew_ms: Option<i64>,
     pressure: Pressure,
     /// Whether the control plane can reach the node.

@@ -10,7 +10,7 @@ use dhow_types::NodeName;
 
 use crate::node::control_nodes::ControlNodes;
 
-/// How often a node that is not on its preferred control node tries to move there.
+/// Interval between attempts to move to the preferred control node.
 const REBALANCE_EVERY: Duration = Duration::from_secs(30);
 
 /// Checks the current server on request, and returns to the preferred one when it is ready.

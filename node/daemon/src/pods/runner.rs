@@ -64,7 +64,7 @@ struct Limits {
     probes: Semaphore,
 }
 
-/// How far the loop has come in stopping the node's containers.
+/// The progress of stopping the node's containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Drain {
     Running,
@@ -88,7 +88,7 @@ pub(crate) struct Runner {
     news: Vec<(PodRef, String)>,
     clock: PodClock,
     listed: bool,
-    /// How containers ended under an earlier agent, until their Pod is adopted.
+    /// The exits that an earlier agent saved, until their Pod is adopted.
     exits: BTreeMap<Uid, Vec<SavedExit>>,
     /// Since when Pods are being set up whose first container has not started.
     starting: BTreeMap<Uid, Instant>,

@@ -19,7 +19,7 @@ use crate::clock::now;
 /// Requests that are under way at the same time; other pods wait.
 const REQUESTS_MAX: usize = 32;
 
-/// How soon a token is replaced that was issued in the future.
+/// Delay before replacing a token that was issued in the future.
 const WRONG_CLOCK_RETRY_MS: u64 = 60_000;
 
 /// Why there is no token.

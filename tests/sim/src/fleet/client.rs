@@ -58,7 +58,7 @@ pub(super) enum Request {
     StatusAfterBarrier(Uid, Value),
 }
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Done,

@@ -81,7 +81,7 @@ impl World {
         if self.bug == Bug::IgnoredClock { Verdict::Right } else { judge(&offsets, self.nodes.len()) }
     }
 
-    /// What the other members' clocks show now, according to recent readings.
+    /// The other members' current times, estimated from recent readings.
     pub(super) fn peer_times(&mut self, id: u64) -> Vec<Time> {
         let now = self.now;
         let fresh = self.monitor(id).readings.values().filter(|(_, at)| now.ms_since(*at) < READING_AGE_MAX_MS);

@@ -43,7 +43,7 @@ pub(super) struct Process {
 pub(super) struct Container {
     pub(super) attempt: u32,
     started_at: Time,
-    /// When it exits by itself, and with which code.
+    /// The time and code of its own exit.
     exit: Option<(Time, i32)>,
     pub(super) probed_at: Option<Time>,
 }

@@ -17,7 +17,7 @@ impl PodRun {
         }
     }
 
-    /// Why the Pod is not ready while its containers are still stopping, so that Services drop it first.
+    /// Marks the Pod as not ready while its containers are still stopping, so that Services drop it first.
     pub(crate) fn shutdown_reason(&self) -> Option<ConditionReason> {
         self.shutdown_grace_ms
             .map(|_| ConditionReason { reason: REASON, message: "the node agent is stopping".to_owned() })

@@ -34,7 +34,7 @@ impl TokenRequest {
         }
     }
 
-    /// When a token that is valid until `ends` was issued, by the issuer's clock.
+    /// The issue time of a token that is valid until `ends`, by the issuer's clock.
     fn issued_at(&self, ends: Time) -> Time {
         ends - self.life_ms()
     }
