@@ -77,7 +77,10 @@ impl Ranges {
                 )));
             }
         }
-        let service_cidr = wanted.services.map_or(base.service_cidr, str::to_owned);
+        // Admission compares only IPv4, so a member whose flag names just that range gets the cluster's IPv6 range.
+        let is_recorded = |text: &str| stored.is_some() && base.service_cidr.split(',').next() == Some(text.trim());
+        let services = wanted.services.filter(|text| !is_recorded(text));
+        let service_cidr = services.map_or(base.service_cidr, str::to_owned);
         let ranges = Ranges { service_cidr, cluster_cidr: wanted.pods.map_or(base.cluster_cidr, str::to_owned) };
         let (services, pods) = (ranges.services()?, ranges.pods()?);
         for service in services.cidrs().iter().filter_map(|text| text.parse::<Cidr>().ok()) {
@@ -163,8 +166,9 @@ mod tests {
             let found = found.map_or_else(|error| error.to_string(), |ranges| ranges.cluster_cidr);
             assert!(found.starts_with(want), "{services:?} {pods:?}: {found}");
         }
-        for services in ["10.43.0.0/16,fd99::/112", "10.43.0.0/16"].map(Some) {
-            assert!(Ranges::resolve(Some(&Ranges::default()), Wanted { services, pods: None, address }).is_err());
+        for (services, want) in [("10.43.0.0/16,fd99::/112", None), ("10.43.0.0/16", Some(Ranges::default()))] {
+            let wanted = Wanted { services: Some(services), pods: None, address };
+            assert_eq!(Ranges::resolve(Some(&Ranges::default()), wanted).ok(), want, "{services}");
         }
     }
 }
