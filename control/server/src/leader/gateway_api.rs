@@ -1,149 +1,184 @@
-//! The Gateway API's CustomResourceDefinitions that every cluster starts with, with minimal schemas that catch
-//! mistakes.
+//! The Gateway API's CustomResourceDefinitions that every cluster starts with.
+//!
+//! This file has the table of kinds and decides about upgrades. [`gateways`], [`routes`], [`filters`] and [`policies`]
+//! describe the specs and [`status`] the statuses, with the shared parts in [`common`] and the builder in [`schema`].
 //!
 //! Users may apply the upstream definitions over them with `kubectl`. These use the same field manager, so that causes
 //! no conflict.
+//!
+//! Invariant: a version or a field that a release honoured stays, because older agents watch those versions and reading
+//! an object prunes its unknown fields.
 
-use dhow_api::Tree;
+mod common;
+mod filters;
+mod gateways;
+mod policies;
+mod routes;
+mod schema;
+mod status;
+
+use dhow_api::{Tree, meta};
 use dhow_routes::gateway::GROUP;
+use schema::{Schema, object, string};
 use serde_json::json;
 
-/// By whom the definitions are applied.
+/// The field manager that applies the definitions.
 pub(crate) const MANAGER: &str = "kubectl";
-/// The release whose objects are understood.
-const BUNDLE: &str = "v1.4.0";
-/// Where the project was allowed to use a group of Kubernetes.
-const APPROVAL: &str = "https://github.com/kubernetes-sigs/gateway-api/pull/3328";
+/// The release of the Gateway API that the definitions describe.
+const BUNDLE: &str = "v1.6.3";
+/// `retry`, `sessionPersistence`, the `ExternalAuth` filter and the alpha versions are not in the standard channel.
+const CHANNEL: &str = "experimental";
+/// The review that allowed the project to use a group of Kubernetes.
+const APPROVAL: &str = "https://github.com/kubernetes-sigs/gateway-api/pull/4530";
+/// Increase this with every change of a definition: a leader replaces the stored ones of lower revisions.
+const REVISION: u32 = 2;
+/// The title of each schema, before the revision. Unlike an annotation, it is lost when a user replaces the schema.
+const TITLE: &str = "Built into Dhow, revision ";
 
 /// One kind.
 struct Definition {
     kind: &'static str,
     plural: &'static str,
     short: &'static [&'static str],
-    /// The stored version first.
-    versions: &'static [&'static str],
-    is_experimental: bool,
+    description: &'static str,
     is_namespaced: bool,
-    has_status: bool,
+    /// The name and the spec of each version, the stored one first.
+    versions: &'static [(&'static str, fn() -> Schema)],
+    status: Option<fn() -> Schema>,
+    /// The name and the JSONPath of each column before the age.
     columns: &'static [(&'static str, &'static str)],
-    spec: fn() -> Tree,
 }
+
+const ACCEPTED: (&str, &str) = ("Accepted", ".status.conditions[?(@.type==\"Accepted\")].status");
+const PROGRAMMED: (&str, &str) = ("Programmed", ".status.conditions[?(@.type==\"Programmed\")].status");
+const HOSTNAMES: (&str, &str) = ("Hostnames", ".spec.hostnames");
 
 const ROUTE: Definition = Definition {
     kind: "",
     plural: "",
     short: &[],
-    versions: &["v1"],
-    is_experimental: false,
+    description: "",
     is_namespaced: true,
-    has_status: true,
-    columns: &[("Hostnames", ".spec.hostnames")],
-    spec: || json!({}),
+    versions: &[],
+    status: Some(status::route),
+    columns: &[],
 };
 
-const DEFINITIONS: [Definition; 7] = [
+const DEFINITIONS: [Definition; 10] = [
     Definition {
         kind: "GatewayClass",
         plural: "gatewayclasses",
         short: &["gc"],
-        versions: &["v1", "v1beta1"],
+        description: "A GatewayClass names the controller that serves a set of Gateways.",
         is_namespaced: false,
-        columns: &[
-            ("Controller", ".spec.controllerName"),
-            ("Accepted", ".status.conditions[?(@.type==\"Accepted\")].status"),
-        ],
-        spec: || {
-            object(
-                json!({"controllerName": text(), "description": text(), "parametersRef": any()}),
-                &["controllerName"],
-            )
-        },
-        ..ROUTE
+        versions: &[("v1", gateways::class), ("v1beta1", gateways::class)],
+        status: Some(status::class),
+        columns: &[("Controller", ".spec.controllerName"), ACCEPTED],
     },
     Definition {
         kind: "Gateway",
         plural: "gateways",
         short: &["gtw"],
-        versions: &["v1", "v1beta1"],
-        columns: &[
-            ("Class", ".spec.gatewayClassName"),
-            ("Address", ".status.addresses[*].value"),
-            ("Programmed", ".status.conditions[?(@.type==\"Programmed\")].status"),
-        ],
-        spec: gateway,
+        description: "A Gateway accepts traffic on its listeners and passes it to the attached routes.",
+        is_namespaced: true,
+        versions: &[("v1", gateways::gateway), ("v1beta1", gateways::gateway)],
+        status: Some(status::gateway),
+        columns: &[("Class", ".spec.gatewayClassName"), ("Address", ".status.addresses[*].value"), PROGRAMMED],
+    },
+    Definition {
+        kind: "ListenerSet",
+        plural: "listenersets",
+        short: &["lset"],
+        description: "A ListenerSet adds listeners to a Gateway that allows it.",
+        is_namespaced: true,
+        versions: &[("v1", gateways::listener_set)],
+        status: Some(status::listener_set),
+        columns: &[ACCEPTED, PROGRAMMED],
+    },
+    Definition {
+        kind: "HTTPRoute",
+        plural: "httproutes",
+        description: "An HTTPRoute sends HTTP requests to backends by their host, path, headers and query.",
+        versions: &[("v1", routes::http), ("v1beta1", routes::http)],
+        columns: &[HOSTNAMES],
         ..ROUTE
     },
-    Definition { kind: "HTTPRoute", plural: "httproutes", versions: &["v1", "v1beta1"], spec: http_route, ..ROUTE },
-    Definition { kind: "GRPCRoute", plural: "grpcroutes", spec: grpc_route, ..ROUTE },
     Definition {
-        kind: "ReferenceGrant",
-        plural: "referencegrants",
-        short: &["refgrant"],
-        versions: &["v1beta1"],
-        has_status: false,
-        columns: &[],
-        spec: || {
-            let from =
-                object(json!({"group": text(), "kind": text(), "namespace": text()}), &["group", "kind", "namespace"]);
-            let to = object(json!({"group": text(), "kind": text(), "name": text()}), &["group", "kind"]);
-            object(json!({"from": list(from), "to": list(to)}), &["from", "to"])
-        },
+        kind: "GRPCRoute",
+        plural: "grpcroutes",
+        description: "A GRPCRoute sends gRPC calls to backends by their host, service, method and metadata.",
+        versions: &[("v1", routes::grpc)],
+        columns: &[HOSTNAMES],
         ..ROUTE
     },
     Definition {
         kind: "TLSRoute",
         plural: "tlsroutes",
-        versions: &["v1alpha3", "v1alpha2"],
-        is_experimental: true,
-        columns: &[],
-        spec: || route(object(json!({"name": text(), "backendRefs": list(backend())}), &[])),
+        description: "A TLSRoute sends TLS connections to backends by their server name.",
+        versions: &[("v1", routes::tls), ("v1alpha3", routes::tls), ("v1alpha2", routes::tls_v1alpha2)],
         ..ROUTE
     },
     Definition {
         kind: "TCPRoute",
         plural: "tcproutes",
-        versions: &["v1alpha2"],
-        is_experimental: true,
-        columns: &[],
-        spec: || route(object(json!({"name": text(), "backendRefs": list(backend())}), &[])),
+        description: "A TCPRoute sends the connections of a listener to backends.",
+        versions: &[("v1", routes::stream), ("v1alpha2", routes::stream_v1alpha2)],
         ..ROUTE
+    },
+    Definition {
+        kind: "UDPRoute",
+        plural: "udproutes",
+        description: "A UDPRoute sends the datagrams of a listener to backends.",
+        versions: &[("v1", routes::stream), ("v1alpha2", routes::stream_v1alpha2)],
+        ..ROUTE
+    },
+    Definition {
+        kind: "ReferenceGrant",
+        plural: "referencegrants",
+        short: &["refgrant"],
+        description: "A ReferenceGrant lets objects in other namespaces refer to objects in its own.",
+        is_namespaced: true,
+        versions: &[("v1beta1", policies::reference_grant), ("v1", policies::reference_grant)],
+        status: None,
+        columns: &[],
+    },
+    Definition {
+        kind: "BackendTLSPolicy",
+        plural: "backendtlspolicies",
+        short: &["btlspolicy"],
+        description: "A BackendTLSPolicy makes Gateways use TLS for a Service and verify its certificate.",
+        is_namespaced: true,
+        versions: &[("v1", policies::backend_tls)],
+        status: Some(status::policy),
+        columns: &[],
     },
 ];
 
-/// The definitions, each a CustomResourceDefinition.
+/// Builds the CustomResourceDefinitions.
 pub(crate) fn definitions() -> impl Iterator<Item = Tree> {
     DEFINITIONS.iter().map(Definition::tree)
 }
 
+/// Whether a stored CustomResourceDefinition is a built-in one of an earlier release, and not one of the user's.
+pub(crate) fn is_outdated(stored: &Tree) -> bool {
+    let is_older = |version: &Tree| {
+        let title = meta::text(version, "schema.openAPIV3Schema.title");
+        match title.strip_prefix(TITLE) {
+            Some(revision) => revision.parse().is_ok_and(|revision: u32| revision < REVISION),
+            // Revision 1 had no title. It kept unknown fields at the root, which upstream's definitions never do.
+            None => {
+                meta::annotation(stored, &format!("{GROUP}/bundle-version")) == Some("v1.4.0")
+                    && meta::truth(version, "schema.openAPIV3Schema.x-kubernetes-preserve-unknown-fields")
+            }
+        }
+    };
+    let versions = meta::list(stored, "spec.versions");
+    !versions.is_empty() && versions.iter().all(is_older)
+}
+
 impl Definition {
     fn tree(&self) -> Tree {
-        let columns = self.columns.iter().map(|(name, path)| json!({"name": name, "type": "string", "jsonPath": path}));
-        let age = json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"});
-        let columns: Vec<Tree> = columns.chain([age]).collect();
-        let mut schema =
-            object(json!({"apiVersion": text(), "kind": text(), "metadata": {"type": "object"}}), &["spec"]);
-        schema["properties"]["spec"] = (self.spec)();
-        if self.has_status {
-            schema["properties"]["status"] = any();
-        }
-        let version = |(at, name): (usize, &&str)| {
-            let mut version = json!({
-                "name": name, "served": true, "storage": at == 0, "additionalPrinterColumns": columns,
-                "schema": {"openAPIV3Schema": schema},
-            });
-            if self.has_status {
-                version["subresources"] = json!({"status": {}});
-            }
-            version
-        };
-        let mut names = json!({
-            "kind": self.kind, "listKind": format!("{}List", self.kind), "plural": self.plural,
-            "singular": self.kind.to_lowercase(), "categories": ["gateway-api"],
-        });
-        if !self.short.is_empty() {
-            names["shortNames"] = json!(self.short);
-        }
-        json!({
+        let mut tree = json!({
             "apiVersion": "apiextensions.k8s.io/v1",
             "kind": "CustomResourceDefinition",
             "metadata": {
@@ -151,129 +186,50 @@ impl Definition {
                 "annotations": {
                     "api-approved.kubernetes.io": APPROVAL,
                     "gateway.networking.k8s.io/bundle-version": BUNDLE,
-                    "gateway.networking.k8s.io/channel": if self.is_experimental { "experimental" } else { "standard" },
+                    "gateway.networking.k8s.io/channel": CHANNEL,
                 },
             },
             "spec": {
                 "group": GROUP,
-                "names": names,
+                "names": {
+                    "kind": self.kind, "listKind": format!("{}List", self.kind), "plural": self.plural,
+                    "singular": self.kind.to_lowercase(), "categories": ["gateway-api"],
+                },
                 "scope": if self.is_namespaced { "Namespaced" } else { "Cluster" },
-                "versions": self.versions.iter().enumerate().map(version).collect::<Vec<_>>(),
             },
-        })
+        });
+        if !self.short.is_empty() {
+            tree["spec"]["names"]["shortNames"] = self.short.into();
+        }
+        if self.kind.ends_with("Policy") {
+            // Tools such as gwctl find policies by this label.
+            tree["metadata"]["labels"] = json!({"gateway.networking.k8s.io/policy": "Direct"});
+        }
+        tree["spec"]["versions"] = self.versions.iter().map(|(name, spec)| self.version(name, spec())).collect();
+        tree
     }
-}
 
-fn text() -> Tree {
-    json!({"type": "string"})
-}
-
-fn one_of(values: &[&str]) -> Tree {
-    json!({"type": "string", "enum": values})
-}
-
-fn number(least: i64, most: i64) -> Tree {
-    json!({"type": "integer", "format": "int32", "minimum": least, "maximum": most})
-}
-
-fn port() -> Tree {
-    number(1, 65_535)
-}
-
-/// An object with whatever fields.
-fn any() -> Tree {
-    json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
-}
-
-fn list(items: Tree) -> Tree {
-    json!({"type": "array", "items": items})
-}
-
-/// An object whose other fields are kept: later releases have more of them.
-fn object(properties: Tree, required: &[&str]) -> Tree {
-    let mut schema = any();
-    schema["properties"] = properties;
-    if !required.is_empty() {
-        schema["required"] = json!(required);
+    fn version(&self, name: &str, spec: Schema) -> Tree {
+        let columns = self.columns.iter().map(|(name, path)| json!({"name": name, "type": "string", "jsonPath": path}));
+        let age = json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"});
+        let mut version = json!({"name": name, "served": true, "storage": name == self.versions[0].0});
+        version["additionalPrinterColumns"] = columns.chain([age]).collect();
+        if name.contains("alpha") {
+            version["deprecated"] = true.into();
+        }
+        let mut root = object()
+            .with("title", format!("{TITLE}{REVISION}"))
+            .with("description", self.description)
+            .field("apiVersion", string(), "API group and version.")
+            .field("kind", string(), "Kind of the object.")
+            .required("spec", spec, "The desired state.");
+        // Kubernetes allows no description here.
+        root.0["properties"]["metadata"] = object().0;
+        if let Some(status) = self.status {
+            root = root.field("status", status(), "The state that controllers report.");
+            version["subresources"] = json!({"status": {}});
+        }
+        version["schema"]["openAPIV3Schema"] = root.0;
+        version
     }
-    schema
-}
-
-fn gateway() -> Tree {
-    let reference = object(json!({"group": text(), "kind": text(), "name": text(), "namespace": text()}), &["name"]);
-    let tls = object(
-        json!({"mode": one_of(&["Terminate", "Passthrough"]), "certificateRefs": list(reference), "options": any()}),
-        &[],
-    );
-    let namespaces = object(json!({"from": one_of(&["All", "Selector", "Same", "None"]), "selector": any()}), &[]);
-    let kind = object(json!({"group": text(), "kind": text()}), &["kind"]);
-    let allowed = object(json!({"namespaces": namespaces, "kinds": list(kind)}), &[]);
-    let listener = object(
-        json!({"name": text(), "hostname": text(), "port": port(), "protocol": text(), "tls": tls, "allowedRoutes": allowed}),
-        &["name", "port", "protocol"],
-    );
-    let mut listeners = list(listener);
-    listeners["minItems"] = json!(1);
-    listeners["maxItems"] = json!(64);
-    listeners["x-kubernetes-list-type"] = json!("map");
-    listeners["x-kubernetes-list-map-keys"] = json!(["name"]);
-    let address = object(json!({"type": text(), "value": text()}), &[]);
-    object(
-        json!({"gatewayClassName": text(), "listeners": listeners, "addresses": list(address)}),
-        &["gatewayClassName", "listeners"],
-    )
-}
-
-/// The spec of a route with such rules.
-fn route(rule: Tree) -> Tree {
-    let parent = object(
-        json!({"group": text(), "kind": text(), "namespace": text(), "name": text(), "sectionName": text(), "port": port()}),
-        &["name"],
-    );
-    object(json!({"parentRefs": list(parent), "hostnames": list(text()), "rules": list(rule)}), &[])
-}
-
-fn backend() -> Tree {
-    let fields = json!({"group": text(), "kind": text(), "name": text(), "namespace": text(), "port": port(),
-        "weight": number(0, 1_000_000), "filters": list(filter())});
-    object(fields, &["name"])
-}
-
-fn filter() -> Tree {
-    object(json!({"type": text()}), &["type"])
-}
-
-fn value(types: &[&str]) -> Tree {
-    object(json!({"type": one_of(types), "name": text(), "value": text()}), &["name", "value"])
-}
-
-fn http_route() -> Tree {
-    const TEXTS: &[&str] = &["Exact", "RegularExpression"];
-    let path = object(
-        json!({"type": one_of(&["Exact", "PathPrefix", "RegularExpression"]), "value": {"type": "string", "maxLength": 1024}}),
-        &[],
-    );
-    let methods = one_of(&["GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"]);
-    let matching = object(
-        json!({"path": path, "headers": list(value(TEXTS)), "queryParams": list(value(TEXTS)), "method": methods}),
-        &[],
-    );
-    let times = object(json!({"request": text(), "backendRequest": text()}), &[]);
-    let retry =
-        object(json!({"codes": list(number(400, 599)), "attempts": {"type": "integer"}, "backoff": text()}), &[]);
-    route(object(
-        json!({"name": text(), "matches": list(matching), "filters": list(filter()), "backendRefs": list(backend()),
-            "timeouts": times, "retry": retry}),
-        &[],
-    ))
-}
-
-fn grpc_route() -> Tree {
-    const TEXTS: &[&str] = &["Exact", "RegularExpression"];
-    let method = object(json!({"type": one_of(TEXTS), "service": text(), "method": text()}), &[]);
-    let matching = object(json!({"method": method, "headers": list(value(TEXTS))}), &[]);
-    route(object(
-        json!({"name": text(), "matches": list(matching), "filters": list(filter()), "backendRefs": list(backend())}),
-        &[],
-    ))
 }
