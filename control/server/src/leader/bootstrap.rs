@@ -269,21 +269,19 @@ fn api_slices(members: &[(Member, bool)]) -> Vec<Tree> {
     slices.collect()
 }
 
-/// Defines the kinds of the Gateway API and SpinApp, unless they exist already, and upgrades those of an earlier release.
+/// Defines the kinds of the Gateway API and SpinApp, unless they exist already.
 async fn define_kinds(leader: Arc<Leader>) -> Result<(), ApiError> {
     let name = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let Some(kind) = Kinds::built_in().by_kind(name.0, name.1) else { return Ok(()) };
     let define = async |tree: Tree| {
         let name = Name { namespace: "", name: meta::name(&tree) };
-        let stored = leader.store.replica.state().get(&Key::new(kind.resource(), "", name.name)).cloned();
-        if stored.is_some_and(|stored| !gateway_api::is_outdated(&stored.tree())) {
+        if leader.store.replica.state().get(&Key::new(kind.resource(), "", name.name)).is_some() {
             return Ok(());
         }
         let apply = plan::Apply { config: &tree, manager: gateway_api::MANAGER, force: true, of: plan::Part::Main };
-        leader.admission.write(kind, false, |ctx| plan::apply(&ctx.unasked(), kind, name, apply)).await.map(drop)
+        leader.admission.write(kind, false, |ctx| plan::apply(ctx, kind, name, apply)).await.map(drop)
     };
-    let definitions = gateway_api::definitions().chain([dhow_controllers::spin_app_definition()]);
-    try_join_all(definitions.map(define)).await.map(drop)
+    try_join!(gateway_api::install(&leader, kind), define(dhow_controllers::spin_app_definition())).map(drop)
 }
 
 /// The class of Ingresses that nodes serve, and of those that name none. Deleted, it comes back with the next leader.

@@ -1,6 +1,6 @@
 //! The Gateway API's CustomResourceDefinitions that every cluster starts with.
 //!
-//! This file has the table of kinds and decides about upgrades. [`gateways`], [`routes`], [`filters`] and [`policies`]
+//! This file has the table of kinds, and [`install`] stores them. [`gateways`], [`routes`], [`filters`] and [`policies`]
 //! describe the specs and [`status`] the statuses, with the shared parts in [`common`] and the builder in [`schema`].
 //!
 //! Users may apply the upstream definitions over them with `kubectl`. These use the same field manager, so that causes
@@ -12,15 +12,18 @@
 mod common;
 mod filters;
 mod gateways;
+mod install;
 mod policies;
 mod routes;
 mod schema;
 mod status;
 
-use dhow_api::{Tree, meta};
+use dhow_api::Tree;
 use dhow_routes::gateway::GROUP;
 use schema::{Schema, object, string};
 use serde_json::json;
+
+pub(crate) use install::install;
 
 /// The field manager that applies the definitions.
 pub(crate) const MANAGER: &str = "kubectl";
@@ -154,35 +157,18 @@ const DEFINITIONS: [Definition; 10] = [
     },
 ];
 
-/// Builds the CustomResourceDefinitions.
-pub(crate) fn definitions() -> impl Iterator<Item = Tree> {
-    DEFINITIONS.iter().map(Definition::tree)
-}
-
-/// Whether a stored CustomResourceDefinition is a built-in one of an earlier release, and not one of the user's.
-pub(crate) fn is_outdated(stored: &Tree) -> bool {
-    let is_older = |version: &Tree| {
-        let title = meta::text(version, "schema.openAPIV3Schema.title");
-        match title.strip_prefix(TITLE) {
-            Some(revision) => revision.parse().is_ok_and(|revision: u32| revision < REVISION),
-            // Revision 1 had no title. It kept unknown fields at the root, which upstream's definitions never do.
-            None => {
-                meta::annotation(stored, &format!("{GROUP}/bundle-version")) == Some("v1.4.0")
-                    && meta::truth(version, "schema.openAPIV3Schema.x-kubernetes-preserve-unknown-fields")
-            }
-        }
-    };
-    let versions = meta::list(stored, "spec.versions");
-    !versions.is_empty() && versions.iter().all(is_older)
-}
-
 impl Definition {
-    fn tree(&self) -> Tree {
+    fn name(&self) -> String {
+        format!("{}.{GROUP}", self.plural)
+    }
+
+    /// Builds the CustomResourceDefinition with empty schemas.
+    fn outline(&self) -> Tree {
         let mut tree = json!({
             "apiVersion": "apiextensions.k8s.io/v1",
             "kind": "CustomResourceDefinition",
             "metadata": {
-                "name": format!("{}.{GROUP}", self.plural),
+                "name": self.name(),
                 "annotations": {
                     "api-approved.kubernetes.io": APPROVAL,
                     "gateway.networking.k8s.io/bundle-version": BUNDLE,
@@ -205,31 +191,56 @@ impl Definition {
             // Tools such as gwctl find policies by this label.
             tree["metadata"]["labels"] = json!({"gateway.networking.k8s.io/policy": "Direct"});
         }
-        tree["spec"]["versions"] = self.versions.iter().map(|(name, spec)| self.version(name, spec())).collect();
+        tree["spec"]["versions"] = self.versions.iter().map(|(name, _)| self.version(name)).collect();
         tree
     }
 
-    fn version(&self, name: &str, spec: Schema) -> Tree {
+    fn version(&self, name: &str) -> Tree {
         let columns = self.columns.iter().map(|(name, path)| json!({"name": name, "type": "string", "jsonPath": path}));
         let age = json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"});
         let mut version = json!({"name": name, "served": true, "storage": name == self.versions[0].0});
+        version["schema"]["openAPIV3Schema"] = object().0;
         version["additionalPrinterColumns"] = columns.chain([age]).collect();
         if name.contains("alpha") {
             version["deprecated"] = true.into();
         }
-        let mut root = object()
-            .with("title", format!("{TITLE}{REVISION}"))
-            .with("description", self.description)
-            .field("apiVersion", string(), "API group and version.")
-            .field("kind", string(), "Kind of the object.")
-            .required("spec", spec, "The desired state.");
-        // Kubernetes allows no description here.
-        root.0["properties"]["metadata"] = object().0;
-        if let Some(status) = self.status {
-            root = root.field("status", status(), "The state that controllers report.");
+        if self.status.is_some() {
             version["subresources"] = json!({"status": {}});
         }
-        version["schema"]["openAPIV3Schema"] = root.0;
         version
+    }
+
+    /// Builds the schema of each version.
+    fn schemas(&self) -> impl Iterator<Item = Tree> {
+        self.versions.iter().map(|(_, spec)| {
+            let mut root = object()
+                .with("title", format!("{TITLE}{REVISION}"))
+                .with("description", self.description)
+                .field("apiVersion", string(), "API group and version.")
+                .field("kind", string(), "Kind of the object.")
+                .required("spec", spec(), "The desired state.");
+            if let Some(status) = self.status {
+                root = root.field("status", status(), "The state that controllers report.");
+            }
+            // Kubernetes allows no description here.
+            root.0["properties"]["metadata"] = object().0;
+            root.0
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_changed_definition_has_a_new_revision() {
+        let parts = DEFINITIONS.iter().flat_map(|definition| definition.schemas().chain([definition.outline()]));
+        let checksum = crc32c::crc32c(parts.collect::<Tree>().to_string().as_bytes());
+        assert_eq!(
+            (REVISION, checksum),
+            (2, 0x1402_392b),
+            "increase REVISION, so that existing clusters get the change"
+        );
     }
 }

@@ -9,6 +9,7 @@ mod backups;
 mod certificates;
 mod compiled;
 mod conversion;
+mod gateway_api;
 mod identity;
 mod layers;
 mod members;
