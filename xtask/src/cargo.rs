@@ -32,7 +32,7 @@ pub(crate) fn check(command: &mut Command) -> anyhow::Result<()> {
 
 /// Cargo, without the variables that it has set for this program: build scripts that watch them, such as that of `ring`,
 /// would run again now, and once more at the next `cargo build` from a shell.
-fn cargo() -> anyhow::Result<Command> {
+pub(crate) fn cargo() -> anyhow::Result<Command> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root()?);
     for (name, _) in std::env::vars_os() {

@@ -2,8 +2,8 @@
 //!
 //! [`schema`] generates the table of Kubernetes types that drives the `api` crate. It is in a library so that an
 //! ordinary test can compare the committed table with a fresh one. [`docs`] and [`dist`] get the reference, manual
-//! pages and completions from the built binary. [`conformance`] runs the Kubernetes conformance tests.
-//! [`chaos`] runs a cluster under random faults.
+//! pages and completions from the built binary. [`conformance`] runs the Kubernetes conformance tests,
+//! and [`gateway`] those of the Gateway API. [`chaos`] runs a cluster under random faults.
 
 mod cargo;
 pub mod chaos;
@@ -12,5 +12,6 @@ pub mod conformance;
 pub mod demo;
 pub mod dist;
 pub mod docs;
+pub mod gateway;
 pub mod samples;
 pub mod schema;

@@ -44,6 +44,8 @@ enum Task {
     },
     /// Runs the Kubernetes conformance tests and compares the results with the recorded ones.
     Conformance(xtask::conformance::Options),
+    /// Runs the Gateway API conformance tests and compares the results with the recorded ones.
+    GatewayConformance(xtask::gateway::Options),
     /// Runs a cluster in network namespaces under random faults, and checks that it loses no write and recovers.
     Chaos(xtask::chaos::Options),
     /// Builds Dhow, starts a cluster, deploys a sample and prints its response.
@@ -64,6 +66,7 @@ fn main() -> ExitCode {
         Task::Man { dir } => xtask::docs::manual(&dir),
         Task::Dist { binary } => xtask::dist::run(binary, say),
         Task::Conformance(options) => xtask::conformance::run(&options, say),
+        Task::GatewayConformance(options) => xtask::gateway::run(&options, say),
         Task::Chaos(options) => xtask::chaos::run(&options, say),
         Task::Demo { once } => xtask::demo::run(once, say),
     };
