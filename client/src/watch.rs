@@ -71,10 +71,26 @@ impl<T: DeserializeOwned> Watcher<T> {
     /// event is either returned or kept.
     pub async fn next(&mut self) -> Event<T> {
         loop {
-            if let Some(event) = self.ready.pop_front() {
+            if let Some(event) = self.next_unless(|_| false).await {
                 return event;
             }
+        }
+    }
+
+    /// Like [`Watcher::next`], but returns `None` if the server does not serve the resource.
+    pub async fn next_if_served(&mut self) -> Option<Event<T>> {
+        self.next_unless(|err| err.is(404)).await
+    }
+
+    async fn next_unless(&mut self, ends: fn(&ClientError) -> bool) -> Option<Event<T>> {
+        loop {
+            if let Some(event) = self.ready.pop_front() {
+                return Some(event);
+            }
             if let Err(err) = self.advance().await {
+                if ends(&err) {
+                    return None;
+                }
                 tracing::warn!(path = %self.path, err = %dhow_types::Chain(&err), "watch failed, retrying");
                 self.stream = None;
                 if err.is(410) {
