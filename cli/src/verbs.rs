@@ -46,6 +46,8 @@ pub(crate) mod member;
 #[cfg(feature = "control")]
 pub(crate) mod node;
 #[cfg(feature = "control")]
+pub(crate) mod pools;
+#[cfg(feature = "control")]
 pub(crate) mod port_forward;
 #[cfg(feature = "control")]
 pub(crate) mod push;

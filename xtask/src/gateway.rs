@@ -125,7 +125,7 @@ fn start_cluster(
     say: &impl Fn(&str),
 ) -> anyhow::Result<Cluster> {
     check(Command::new("ip").args(["link", "set", "lo", "up"]))?;
-    let cluster = Cluster::start(dhow, data, &["--load-balancer-pool", POOL], say)?;
+    let cluster = Cluster::start(dhow, data, &["--gateway-address-pool", POOL], say)?;
     cluster.client(&["push", &programs.echo().to_string_lossy(), "echo:1"])?;
     cluster.client(&["apply", "-f", &format!("{DIR}/images.yaml")])?;
     if let Some(definitions) = &options.definitions {

@@ -46,11 +46,8 @@ pub(crate) struct Args {
     /// Run as a witness, which votes but stores no objects; for a third site in addition to two full control nodes
     #[arg(long)]
     witness: bool,
-    /// Addresses to assign to LoadBalancer Services instead of the nodes' addresses: a CIDR, a range
-    /// (192.0.2.10-192.0.2.20) or a single address, IPv4 or IPv6; can be repeated. Use the same value on every control
-    /// node
-    #[arg(long = "load-balancer-pool", value_name = "ADDRESSES", value_parser = dhow_server::parse_pool)]
-    load_balancer_pool: Vec<String>,
+    #[command(flatten)]
+    pools: super::pools::Args,
     /// Hours between automatic backups to the data directory; 0 disables them
     #[arg(long, default_value_t = 24, value_name = "HOURS")]
     backup_hours: u32,
@@ -87,14 +84,14 @@ pub(crate) enum SchedulerProfile {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let Args { data_dir, bind, tls_sans, join, token, name, witness, backup_hours, backups_kept, .. } = args;
-    let Args { certificate_seconds, load_balancer_pool, scheduler_profile, acme, access, spans, .. } = args;
+    let Args { certificate_seconds, pools, scheduler_profile, acme, access, spans, .. } = args;
     let spans = spans.start()?;
     let data_dir = data_dir.map_or_else(paths::data_dir, Ok)?;
     let kubeconfig = kubeconfig::checked_path(global.kubeconfig.as_ref(), &data_dir)?;
     let mut config = Config::new(state_dir(&data_dir), bind);
     config.name = name;
     config.tls_sans = tls_sans;
-    config.load_balancer_pool = load_balancer_pool;
+    pools.configure(&mut config)?;
     args.ranges.configure(&mut config);
     if let Some(url) = &args.backup_s3_url {
         anyhow::ensure!(backup_hours > 0, "--backup-s3-url needs automatic backups: set --backup-hours above 0");

@@ -39,10 +39,8 @@ pub(crate) struct Args {
     /// HTTPS port for Ingresses [default: 443, falling back to 8443]
     #[arg(long, value_name = "PORT")]
     ingress_https_port: Option<u16>,
-    /// Addresses to assign to LoadBalancer Services instead of the node port address: a CIDR, a range
-    /// (192.0.2.10-192.0.2.20) or a single address, IPv4 or IPv6; can be repeated
-    #[arg(long = "load-balancer-pool", value_name = "ADDRESSES", value_parser = dhow_server::parse_pool)]
-    load_balancer_pool: Vec<String>,
+    #[command(flatten)]
+    pools: super::pools::Args,
     /// An additional name or address for the API server's certificate; can be repeated
     #[arg(long = "tls-san", value_name = "NAME")]
     tls_sans: Vec<String>,
@@ -95,7 +93,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let mut config = dhow_server::Config::new(server::state_dir(&data_dir), args.bind);
     config.spans = spans.tracer.clone();
     config.tls_sans.clone_from(&args.tls_sans);
-    config.load_balancer_pool.clone_from(&args.load_balancer_pool);
+    args.pools.configure(&mut config)?;
     config.packs_pods = args.scheduler_profile == SchedulerProfile::Pack;
     args.ranges.configure(&mut config);
     args.acme.configure(&mut config);

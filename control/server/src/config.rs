@@ -46,6 +46,8 @@ pub struct Config {
     /// The addresses for Services of type LoadBalancer: networks, ranges (`192.0.2.10-192.0.2.20`) or single ones; those of the
     /// nodes if there are none. That of the leader counts.
     pub load_balancer_pool: Vec<String>,
+    /// Addresses for Gateways, in the same forms. Without any, Gateways share the nodes' addresses.
+    pub gateway_address_pool: Vec<String>,
     /// Who issues certificates for Ingresses and Gateways that ask for them; nobody is asked if nothing is said.
     pub acme: Option<AcmeConfig>,
     /// Let pods fill few nodes instead of spreading them.
@@ -79,6 +81,7 @@ impl Config {
             certificate_life: Duration::from_millis(pki::VALID_MS),
             tls_sans: Vec::new(),
             load_balancer_pool: Vec::new(),
+            gateway_address_pool: Vec::new(),
             acme: None,
             packs_pods: false,
             encryption_key_file: None,
@@ -93,7 +96,9 @@ impl Config {
 /// The values of [`Config::node_mask`].
 pub use dhow_net_types::NODE_PREFIXES;
 
-/// Checks one entry of [`Config::load_balancer_pool`].
+pub use dhow_controllers::pools_overlap;
+
+/// Checks one entry of [`Config::load_balancer_pool`] or [`Config::gateway_address_pool`].
 pub fn parse_pool(text: &str) -> Result<String, String> {
     match dhow_controllers::is_pool(text) {
         true => Ok(text.to_owned()),

@@ -93,7 +93,7 @@ pub use backup::BackupConfig;
 pub use backup::restore::{Restored, restore, unfinished};
 pub use backup::s3::Bucket;
 pub use backup::stopped::{Recovered, StoppedNode};
-pub use config::{Config, NODE_PREFIXES, parse_pool};
+pub use config::{Config, NODE_PREFIXES, parse_pool, pools_overlap};
 pub use error::{Rebuild, ServerError};
 pub use images::compiled::{Compile, CompileJob, CompileRefusal};
 pub use membership::join::Join;

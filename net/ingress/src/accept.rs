@@ -1,13 +1,13 @@
 //! Accepts connections on one host socket.
 
-use crate::client::{ClientOrigin, ClientProtocol, serve_connection};
-use crate::keys::{Key, KeyFinder};
+use crate::client::{ClientOrigin, ClientProtocol, Via, serve_connection};
+use crate::handshake::{HTTP_ALPN, Handshakes, Session};
 use crate::mirror::Copies;
 use crate::proxy::Routing;
 use crate::stream;
+use dhow_routes::Frontend;
 use dhow_spans::Tracer;
 use dhow_switch::Switch;
-use rustls::ServerConfig;
 use socket2::SockRef;
 use std::convert::Infallible;
 use std::io;
@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 /// The kernel's queue of a listener.
 const BACKLOG: u32 = 4096;
@@ -26,8 +26,6 @@ const BACKLOG: u32 = 4096;
 const ACCEPT_REST: Duration = Duration::from_millis(50);
 /// How long a client may take to agree on keys.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// TLS sessions that clients may go on with, by ticket.
-const TICKETS: usize = 2;
 
 /// A socket, and what its connections need.
 pub(crate) struct Acceptor {
@@ -35,11 +33,11 @@ pub(crate) struct Acceptor {
     pub(crate) switch: Switch,
     pub(crate) routing: watch::Receiver<Arc<Routing>>,
     /// The port that the routes speak of.
-    pub(crate) port: u16,
+    pub(crate) port: Frontend,
     /// The port that it is.
     pub(crate) real_port: u16,
     /// For when the routes ask for TLS here: that can change.
-    pub(crate) tls: TlsAcceptor,
+    pub(crate) tls: Arc<Handshakes>,
     /// Connections of all doors together. Beyond, new ones wait in the kernel's queue.
     pub(crate) limit: Arc<Semaphore>,
     pub(crate) copies: Arc<Copies>,
@@ -62,18 +60,6 @@ pub(crate) fn listen(ip: IpAddr, port: u16) -> io::Result<TcpListener> {
     listener.map_err(|error| io::Error::new(error.kind(), format!("port {port}: {error}")))
 }
 
-/// What a port with TLS says to its clients.
-pub(crate) fn tls(routing: watch::Receiver<Arc<Routing>>, port: u16) -> io::Result<TlsAcceptor> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let versions = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = versions.map_err(io::Error::other)?.with_no_client_auth();
-    let mut config = builder.with_cert_resolver(Arc::new(KeyFinder { routing, port, unknown: Key::unknown() }));
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    config.ticketer = rustls::crypto::ring::Ticketer::new().map_err(io::Error::other)?;
-    config.send_tls13_tickets = TICKETS;
-    Ok(TlsAcceptor::from(Arc::new(config)))
-}
-
 impl Acceptor {
     /// Accepts until clients are to go, and waits until they have gone.
     pub(crate) async fn keep(mut self) {
@@ -92,7 +78,8 @@ impl Acceptor {
             match accepted {
                 Ok((socket, addr)) => {
                     failing = false;
-                    let (arrival, tls, leaves) = (self.arrival(addr), self.tls.clone(), self.leaves.clone());
+                    let Some(arrival) = self.arrival(&socket, addr) else { continue };
+                    let (tls, leaves) = (self.tls.clone(), self.leaves.clone());
                     clients.spawn(async move {
                         welcome(arrival, socket, tls, leaves).await;
                         drop(permit);
@@ -111,25 +98,34 @@ impl Acceptor {
         while clients.join_next().await.is_some() {}
     }
 
-    fn arrival(&self, addr: SocketAddr) -> ClientOrigin {
-        let is_tls = {
+    /// `None` if the port is open only for other addresses than the one that the client has called.
+    fn arrival(&self, socket: &TcpStream, addr: SocketAddr) -> Option<ClientOrigin> {
+        let (port, is_tls) = {
             let routing = self.routing.borrow();
-            routing.routes.table.listeners.get(&self.port).is_some_and(|listener| listener.is_tls)
+            let listeners = &routing.routes.table.listeners;
+            // A socket on all addresses also serves the dedicated ones, which sort last.
+            let has_dedicated = listeners.last_key_value().is_some_and(|(last, _)| last.address.is_some());
+            let called = has_dedicated.then(|| socket.local_addr().ok()).flatten().map(|called| called.ip());
+            let dedicated = listeners.get_key_value(&Frontend { address: called, ..self.port });
+            dedicated
+                .or_else(|| listeners.get_key_value(&self.port))
+                .map(|(port, listener)| (*port, listener.is_tls))?
         };
-        ClientOrigin {
+        Some(ClientOrigin {
             switch: self.switch.clone(),
             routing: self.routing.clone(),
             addr,
-            port: self.port,
+            port,
+            via: Via::Plain,
             real_port: self.real_port,
             is_tls,
             copies: self.copies.clone(),
             spans: self.spans.clone(),
-        }
+        })
     }
 }
 
-async fn welcome(arrival: ClientOrigin, socket: TcpStream, tls: TlsAcceptor, leaves: watch::Receiver<bool>) {
+async fn welcome(mut arrival: ClientOrigin, socket: TcpStream, tls: Arc<Handshakes>, leaves: watch::Receiver<bool>) {
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "setting TCP_NODELAY failed");
     }
@@ -141,29 +137,46 @@ async fn welcome(arrival: ClientOrigin, socket: TcpStream, tls: TlsAcceptor, lea
         listener.map(|listener| (listener.is_raw, listener.is_passthrough, listener.has_streams())).unwrap_or_default()
     };
     if is_raw {
-        // Without a route the client is turned away.
-        drop(stream::pass_on(&arrival, socket, "").await);
+        if let Some(route) = stream::Route::find(&arrival, "") {
+            route.pass_on(&arrival, socket).await;
+        }
         return;
     }
     if !arrival.is_tls {
         return serve_connection(arrival, socket, None, leaves).await;
     }
-    let socket = if is_passthrough || has_streams {
+    if is_passthrough || has_streams {
         let Ok(Ok(host)) = timeout(HANDSHAKE_MAX, stream::server_name(&socket)).await else { return };
-        match stream::pass_on(&arrival, socket, &host).await {
-            Err(socket) if !is_passthrough => socket,
-            _ => return,
+        match stream::Route::find(&arrival, &host) {
+            Some(route) if route.rule.policy.terminates_tls => {
+                let Some((stream, session)) = handshake(&tls, &arrival, socket, &[]).await else { return };
+                let required = &route.rule.policy.client_check;
+                if required.is_none() || *required == session.check {
+                    route.pass_on(&arrival, stream).await;
+                }
+                return;
+            }
+            Some(route) => return route.pass_on(&arrival, socket).await,
+            None if is_passthrough => return,
+            None => {}
         }
-    } else {
-        socket
-    };
-    match timeout(HANDSHAKE_MAX, tls.accept(socket)).await {
-        Ok(Ok(stream)) => {
-            let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-            let speaks = if is_http2 { ClientProtocol::Http2 } else { ClientProtocol::Http1 };
-            serve_connection(arrival, stream, Some(speaks), leaves).await;
-        }
-        Ok(Err(error)) => tracing::debug!(%error, client = %arrival.addr, "TLS handshake with a client failed"),
-        Err(_) => tracing::debug!(client = %arrival.addr, "TLS handshake with a client timed out"),
     }
+    let Some((stream, session)) = handshake(&tls, &arrival, socket, &HTTP_ALPN).await else { return };
+    let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+    let speaks = if is_http2 { ClientProtocol::Http2 } else { ClientProtocol::Http1 };
+    arrival.via = Via::Tls(Box::new(session));
+    serve_connection(arrival, stream, Some(speaks), leaves).await;
+}
+
+async fn handshake(
+    tls: &Handshakes,
+    arrival: &ClientOrigin,
+    socket: TcpStream,
+    alpn: &[&[u8]],
+) -> Option<(TlsStream<TcpStream>, Session)> {
+    let accepted = timeout(HANDSHAKE_MAX, tls.accept(arrival, socket, alpn)).await;
+    let accepted = accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    accepted
+        .inspect_err(|error| tracing::debug!(%error, client = %arrival.addr, "TLS handshake with a client failed"))
+        .ok()
 }

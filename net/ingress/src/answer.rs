@@ -4,19 +4,21 @@ use crate::body::{RequestBody, ResponseBody};
 use crate::client::Client;
 use crate::hashing::Busy;
 use crate::headers;
+use crate::mesh::Routed;
 use crate::mirror::send_copies;
 use crate::pages::{self, RequestTarget};
 use crate::proxied::{ProxiedRequest, TOO_LONG};
 use crate::proxy::Routing;
 use crate::upstream::AttemptTimeouts;
 use dhow_mesh::TrafficPolicy;
-use dhow_routes::{BasicAuth, Https, Policy, Refusal, Rule, TARGET_BYTES_MAX, Target};
+use dhow_routes::{BasicAuth, CorsDialect, Https, Policy, Refusal, Rule, TARGET_BYTES_MAX, Target};
 use dhow_spans::{Owner, Span};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version, header};
 use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -26,27 +28,25 @@ const CONNECT_MAX: Duration = Duration::from_secs(5);
 const HEAD_MAX: Duration = Duration::from_secs(60);
 
 const CLOSED: &str = "this route is closed because its configuration cannot be enforced\n";
+const MISDIRECTED: &str = "this host needs a TLS connection with its own server name\n";
 const TOO_COSTLY: &str = "the request is too long for the regular expressions of this host\n";
 const REWRITE_TOO_LONG: &str = "the rewritten address is too long\n";
 
 /// Answers one request of a client.
 pub(crate) async fn answer(client: &Client, mut request: Request<Incoming>) -> Response<ResponseBody> {
     let mut span = client.spans.begin(&mut request);
+    let is_grpc = pages::is_grpc(request.headers());
     let response = respond(client, request, &mut span).await;
     if let Some(mut span) = span {
         span.note("client.address", client.addr.ip().to_canonical().to_string());
         span.end(Owner::of_cluster("dhow-ingress"), response.status().as_u16());
     }
-    response
+    if is_grpc { pages::for_grpc(response) } else { response }
 }
 
 async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Option<Span>) -> Response<ResponseBody> {
     let Some(host) = take_host(&mut request) else {
         return pages::error(StatusCode::BAD_REQUEST, "the request has no host\n");
-    };
-    let routing = client.routing();
-    let Some(listener) = routing.routes.table.listeners.get(&client.port) else {
-        return pages::error(StatusCode::NOT_FOUND, "this port is no longer served\n");
     };
     let target = Target {
         host: host.to_str().unwrap_or(""),
@@ -55,8 +55,9 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
         method: request.method(),
         headers: request.headers(),
     };
-    let Some(rule) = listener.find(&target).cloned() else {
-        return pages::error(StatusCode::NOT_FOUND, "no route matches this host and path\n");
+    let (routing, rule) = match find_rule(client, &target) {
+        Ok(found) => found,
+        Err((status, words)) => return pages::error(status, words),
     };
     if let Some(span) = span {
         span.name(format!("{} {}", request.method(), rule.path.text()));
@@ -71,11 +72,12 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
         Some((cors, cors.allowed_origin(origin)?))
     });
     // Browsers send no password with a preflight. Only this answer is exempt: nothing reaches the backend.
-    if let Some((cors, origin)) = &origin
+    if let Some(cors) = policy.cors.as_ref().filter(|cors| origin.is_some() || cors.dialect == CorsDialect::GatewayApi)
+        && request.headers().contains_key(header::ORIGIN)
         && request.method() == Method::OPTIONS
         && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
     {
-        return pages::preflight(cors, origin.clone());
+        return pages::preflight(cors, origin.map(|(_, origin)| origin), request.headers());
     }
     if let Some(auth) = &policy.auth
         && let Some(refused) = Box::pin(authenticate(&routing, auth, request.headers())).await
@@ -121,6 +123,24 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
     response
 }
 
+/// The rule for a request, and the version of the routes that it is part of.
+fn find_rule(client: &Client, target: &Target<'_>) -> Result<(Arc<Routing>, Arc<Rule>), (StatusCode, &'static str)> {
+    const NO_ROUTE: (StatusCode, &str) = (StatusCode::NOT_FOUND, "no route matches this host and path\n");
+    let routing = client.routing();
+    if let Some(Routed { routing, scopes }) = client.caller().map(|caller| caller.routed(&routing)) {
+        let rule = routing.routes.table.find_in(&scopes, target).ok_or(NO_ROUTE)?.clone();
+        return Ok((routing, rule));
+    }
+    let listener = routing.routes.table.listeners.get(&client.port);
+    let listener = listener.ok_or((StatusCode::NOT_FOUND, "this port is no longer served\n"))?;
+    let server_name = client.session().map(|session| &*session.server_name).filter(|name| !name.is_empty());
+    if server_name.is_some_and(|name| listener.is_misdirected(name, target.host)) {
+        return Err((StatusCode::MISDIRECTED_REQUEST, MISDIRECTED));
+    }
+    let rule = listener.find(target).ok_or(NO_ROUTE)?.clone();
+    Ok((routing, rule))
+}
+
 /// The host that a request is for. What stands in its address counts more than the header.
 fn take_host(request: &mut Request<Incoming>) -> Option<HeaderValue> {
     if let Some(authority) = request.uri().authority() {
@@ -159,7 +179,14 @@ fn refuse(
         let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
         return Some(pages::moved(StatusCode::PERMANENT_REDIRECT, &format!("https://{host}{port}{path}")));
     }
-    None
+    // The handshake has verified the client for its server name, which can differ from the request's host.
+    match (&policy.client_check, client.session()) {
+        (Some(_), None) => Some(pages::error(StatusCode::FORBIDDEN, "a client certificate is required: use HTTPS\n")),
+        (Some(check), Some(session)) if session.check.as_ref() != Some(check) => {
+            Some(pages::error(StatusCode::MISDIRECTED_REQUEST, MISDIRECTED))
+        }
+        _ => None,
+    }
 }
 
 fn place<'a>(client: &Client, host: &'a HeaderValue, request: &'a Request<Incoming>) -> RequestTarget<'a> {
@@ -238,7 +265,13 @@ fn prepare(client: &Client, rule: &Rule, host: HeaderValue, request: &mut Reques
         headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
         headers.insert(header::UPGRADE, protocol);
     }
-    client.forwarded.tell(headers, host);
+    // A Pod's request arrives as it would without a route.
+    if client.caller().is_none() {
+        client.forwarded.tell(headers, host);
+    }
+    if let Some(session) = client.session().filter(|_| policy.client_check.is_some()) {
+        session.describe(headers);
+    }
     if let Some(host) = &policy.host {
         headers.insert(header::HOST, host.clone());
     }

@@ -2,11 +2,14 @@
 
 use crate::answer::answer;
 use crate::body::{BodyError, ResponseBody};
+use crate::handshake::Session;
 use crate::headers::Forwarded;
+use crate::mesh::Caller;
 use crate::mirror::Copies;
 use crate::proxy::Routing;
-use crate::upstream::Upstream;
+use crate::upstream::{Peer, Upstream};
 use bytes::Bytes;
+use dhow_routes::Frontend;
 use dhow_spans::Tracer;
 use dhow_switch::{ServiceWatch, Switch};
 use dhow_types::Rng;
@@ -49,10 +52,12 @@ pub(crate) struct Client {
     pub(crate) switch: Switch,
     pub(crate) addr: SocketAddr,
     /// The port that the routes speak of.
-    pub(crate) port: u16,
+    pub(crate) port: Frontend,
     /// The port that the client came to.
     pub(crate) real_port: u16,
     pub(crate) is_tls: bool,
+    pub(crate) via: Via,
+    is_http2: bool,
     pub(crate) forwarded: Forwarded,
     routing: Mutex<CachedRouting>,
     chance: AtomicU64,
@@ -76,14 +81,44 @@ pub(crate) struct ClientOrigin {
     pub(crate) switch: Switch,
     pub(crate) routing: watch::Receiver<Arc<Routing>>,
     pub(crate) addr: SocketAddr,
-    pub(crate) port: u16,
+    pub(crate) port: Frontend,
     pub(crate) real_port: u16,
     pub(crate) is_tls: bool,
+    pub(crate) via: Via,
     pub(crate) copies: Arc<Copies>,
     pub(crate) spans: Tracer,
 }
 
+/// The kind of a client's connection.
+pub(crate) enum Via {
+    /// To a socket of the host, without TLS.
+    Plain,
+    Tls(Box<Session>),
+    /// From a Pod to a Service that has routes.
+    Pod(Box<Caller>),
+}
+
 impl Client {
+    pub(crate) fn caller(&self) -> Option<&Caller> {
+        if let Via::Pod(caller) = &self.via { Some(caller) } else { None }
+    }
+
+    pub(crate) fn session(&self) -> Option<&Session> {
+        if let Via::Tls(session) = &self.via { Some(session) } else { None }
+    }
+
+    /// The pool to use in place of an endpoint's shared one, for a Pod.
+    pub(crate) fn own_peer(&self, shared: &Peer) -> Option<Arc<Peer>> {
+        Some(self.caller()?.peer(shared, self.is_http2))
+    }
+
+    /// Ends when a Pod's Service has no routes any more, so that the Pod reconnects directly.
+    async fn unrouted(&self) {
+        let Some(caller) = self.caller() else { return std::future::pending().await };
+        let latest = self.routing.lock().latest.clone();
+        caller.unrouted(latest).await;
+    }
+
     /// Waits for the first pod of a service, see [`Routing::wake`].
     pub(crate) async fn wake(
         &self,
@@ -96,7 +131,7 @@ impl Client {
     }
 
     pub(crate) fn new(arrival: ClientOrigin) -> Self {
-        let ClientOrigin { switch, routing: mut latest, addr, port, real_port, is_tls, copies, spans } = arrival;
+        let ClientOrigin { switch, routing: mut latest, addr, port, real_port, is_tls, via, copies, spans } = arrival;
         let text = |text: String| HeaderValue::try_from(text).expect("addresses and numbers are ASCII");
         let forwarded = Forwarded {
             address: text(addr.ip().to_canonical().to_string()),
@@ -111,6 +146,8 @@ impl Client {
             port,
             real_port,
             is_tls,
+            via,
+            is_http2: false,
             forwarded,
             routing: Mutex::new(CachedRouting { latest, routing }),
             chance,
@@ -210,7 +247,7 @@ pub(crate) async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 
             Ok(Err(_)) | Err(_) => return,
         },
     };
-    let client = Arc::new(Client::new(arrival));
+    let client = Arc::new(Client { is_http2: speaks == ClientProtocol::Http2, ..Client::new(arrival) });
     let service = {
         let client = client.clone();
         service_fn(move |request| client.clone().serve(request))
@@ -218,6 +255,7 @@ pub(crate) async fn serve_connection<S: AsyncRead + AsyncWrite + Unpin + Send + 
     let leaving = async {
         tokio::select! {
             () = client.idle() => {}
+            () = client.unrouted() => {}
             _ = leaves.wait_for(|leaves| *leaves) => {}
         }
     };
@@ -350,7 +388,8 @@ mod tests {
             switch: Switch::new(Config::new(NodeName::new("n"), [127, 0, 0, 1].into())),
             routing,
             addr: "192.0.2.1:1".parse().unwrap(),
-            port: 80,
+            port: Frontend::tcp(80),
+            via: Via::Plain,
             real_port: 80,
             is_tls: false,
             copies: Arc::default(),

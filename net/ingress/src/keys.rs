@@ -1,14 +1,18 @@
 //! TLS certificates and keys, selected by server name.
 
-use crate::proxy::Routing;
-use rustls::crypto::ring::default_provider;
-use rustls::server::{ClientHello, ResolvesServerCert};
+use crate::proxy::Routes;
+use dhow_routes::ObjectName;
+use rustls::client::verify_server_name;
+use rustls::crypto::CryptoProvider;
+use rustls::server::ParsedCertificate;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use std::fmt;
-use std::sync::Arc;
-use tokio::sync::watch;
+use std::sync::{Arc, LazyLock};
+
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
+    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
 
 /// A key with its certificates.
 #[derive(Clone)]
@@ -40,34 +44,33 @@ impl Key {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(certificates).collect();
         let chain = chain.ok().filter(|chain| !chain.is_empty()).ok_or(KeyError::NoCertificate)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| KeyError::NoKey)?;
-        let made = CertifiedKey::from_der(chain, key, &default_provider());
+        let made = CertifiedKey::from_der(chain, key, &PROVIDER);
         made.map(|key| Self(Arc::new(key))).map_err(|error| KeyError::Mismatch(error.to_string()))
+    }
+
+    /// The key of the first Secret that exists, unless a later one of the same namespace fits the server name better.
+    pub(crate) fn choose<'a>(routes: &'a Routes, secrets: &[&ObjectName], name: &str) -> Option<&'a Self> {
+        let mut found = secrets.iter().filter_map(|secret| Some((&secret.namespace, routes.keys.get(secret)?)));
+        let (namespace, first) = found.next()?;
+        let mut others = found.filter(|(of, _)| *of == namespace).map(|(_, key)| key).peekable();
+        if others.peek().is_none() || first.covers(name) {
+            return Some(first);
+        }
+        others.find(|key| key.covers(name)).or(Some(first))
+    }
+
+    fn covers(&self, name: &str) -> bool {
+        let certificate = self.0.cert.first().and_then(|first| ParsedCertificate::try_from(first).ok());
+        certificate
+            .zip(ServerName::try_from(name).ok())
+            .is_some_and(|(one, name)| verify_server_name(&one, &name).is_ok())
     }
 
     /// A key that nobody vouches for, for hosts without one.
     pub(crate) fn unknown() -> Option<Self> {
         let made = rcgen::generate_simple_self_signed(vec!["ingress.dhow.invalid".to_owned()]).ok()?;
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
-        let key = CertifiedKey::from_der(vec![made.cert.der().clone()], key, &default_provider()).ok()?;
+        let key = CertifiedKey::from_der(vec![made.cert.der().clone()], key, &PROVIDER).ok()?;
         Some(Self(Arc::new(key)))
-    }
-}
-
-/// Finds the key for the host that a client names.
-#[derive(Debug)]
-pub(crate) struct KeyFinder {
-    pub(crate) routing: watch::Receiver<Arc<Routing>>,
-    pub(crate) port: u16,
-    pub(crate) unknown: Option<Key>,
-}
-
-impl ResolvesServerCert for KeyFinder {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let name = hello.server_name().unwrap_or("").to_ascii_lowercase();
-        let routing = self.routing.borrow();
-        let secrets = routing.routes.table.listeners.get(&self.port).map(|port| port.certificates(&name));
-        let found = secrets.into_iter().flatten().find_map(|secret| routing.routes.keys.get(secret));
-        let found = found.map(|key| key.0.clone());
-        found.or_else(|| self.unknown.as_ref().map(|key| key.0.clone()))
     }
 }

@@ -10,7 +10,9 @@
 //! | `answer` | one request, from its head to the response head |
 //! | `proxied` | forwarding to an endpoint, and retries |
 //! | `passwords`, `hashing` | basic authentication, and the threads for its hashes |
-//! | `stream` | TCP and TLS passthrough |
+//! | `handshake`, `backend_tls` | TLS with clients; TLS with endpoints |
+//! | `stream`, `datagrams` | TCP and TLS routes; UDP routes |
+//! | `mesh` | connections from Pods to Services that have routes |
 //! | `upstream` | the endpoints of a Service and their idle connections |
 //! | `link`, `http1`, `http2` | one connection to an endpoint |
 //!
@@ -22,14 +24,19 @@
 
 mod accept;
 mod answer;
+mod authorities;
+mod backend_tls;
 mod body;
 mod client;
+mod datagrams;
+mod handshake;
 mod hashing;
 mod headers;
 mod http1;
 mod http2;
 mod keys;
 mod link;
+mod mesh;
 mod mirror;
 mod pages;
 mod passwords;
@@ -38,6 +45,7 @@ mod proxy;
 mod stream;
 mod upstream;
 
+pub use authorities::{Authorities, AuthorityError};
 pub use keys::{Key, KeyError};
 pub use passwords::Passwords;
 pub use proxy::{Config, Event, Proxy, Routes};

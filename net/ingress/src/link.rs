@@ -1,14 +1,10 @@
 //! The transport between the proxy and an endpoint: plain or TLS.
 
-use dhow_pki::{Trust, foreign_client_config};
 use dhow_switch::Stream;
-use rustls_pki_types::ServerName;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// A connection to an endpoint, with TLS or without.
@@ -19,16 +15,6 @@ pub(crate) enum Link {
 }
 
 impl Link {
-    /// Begins to speak TLS. Whoever answers is believed, as by ingress-nginx: that it is the endpoint follows from its
-    /// address, and no certificate of a pod names that.
-    pub(crate) async fn secure(stream: Stream, host: &str) -> io::Result<Self> {
-        static CONNECTOR: LazyLock<Option<TlsConnector>> = LazyLock::new(connector);
-        let connector = CONNECTOR.as_ref().ok_or_else(|| io::Error::other("initializing TLS failed"))?;
-        let name = ServerName::try_from(host.to_owned())
-            .unwrap_or_else(|_| ServerName::try_from("localhost").expect("`localhost` is a valid server name"));
-        Ok(Self::Tls(Box::new(connector.connect(name, stream).await?)))
-    }
-
     /// Whether both sides have agreed on HTTP/2.
     pub(crate) fn is_http2(&self) -> bool {
         match self {
@@ -36,11 +22,6 @@ impl Link {
             Self::Tls(stream) => stream.get_ref().1.alpn_protocol() == Some(b"h2"),
         }
     }
-}
-
-fn connector() -> Option<TlsConnector> {
-    let config = foreign_client_config(Trust::Anybody, None, &["h2", "http/1.1"]).ok()?;
-    Some(TlsConnector::from(Arc::new(config)))
 }
 
 impl AsyncRead for Link {

@@ -64,10 +64,12 @@ pub(crate) fn send_copies<'a>(
         copy.uri_mut().clone_from(request.uri());
         copy.headers_mut().clone_from(request.headers());
         let (switch, address, upstream) = (client.switch.clone(), client.addr.ip(), upstream.clone());
+        let pod = client.caller().map(|caller| caller.pod.clone());
         tasks.spawn(async move {
             let _place = place;
             let Some(chosen) = upstream.choose(&switch, address, None, &[]) else { return };
-            let Ok(mut response) = chosen.send(&switch, copy, times).await else { return };
+            let own = pod.map(|pod| Arc::new(chosen.peer.for_pod(pod, chosen.peer.protocol)));
+            let Ok(mut response) = chosen.through(own.as_ref()).send(&switch, copy, times).await else { return };
             let mut body = std::pin::Pin::new(response.body_mut());
             let read =
                 async { while let Some(Ok(_)) = std::future::poll_fn(|cx| body.as_mut().poll_frame(cx)).await {} };
@@ -108,7 +110,8 @@ mod tests {
             switch,
             routing: tokio::sync::watch::channel(Arc::default()).1,
             addr: "192.0.2.1:1".parse().unwrap(),
-            port: 80,
+            port: dhow_routes::Frontend::tcp(80),
+            via: crate::client::Via::Plain,
             real_port: 80,
             is_tls: false,
             copies: Arc::default(),

@@ -2,7 +2,7 @@
 
 use crate::body::ResponseBody;
 use bytes::Bytes;
-use dhow_routes::{Cors, Path, Redirect, TARGET_BYTES_MAX};
+use dhow_routes::{Cors, CorsDialect, Path, Redirect, TARGET_BYTES_MAX};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
 
 /// An error, in words.
@@ -91,9 +91,11 @@ pub(crate) fn add_cors_headers(cors: &Cors, origin: HeaderValue, headers: &mut H
 }
 
 /// Answers the question of a browser before it lets a script send a request.
-pub(crate) fn preflight(cors: &Cors, origin: HeaderValue) -> Response<ResponseBody> {
+/// Without an allowed `origin`, the answer allows nothing.
+pub(crate) fn preflight(cors: &Cors, origin: Option<HeaderValue>, asked: &HeaderMap) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::Own(None));
     *response.status_mut() = StatusCode::NO_CONTENT;
+    let Some(origin) = origin else { return response };
     let headers = response.headers_mut();
     add_cors_headers(cors, origin, headers);
     for (name, text) in [
@@ -105,6 +107,45 @@ pub(crate) fn preflight(cors: &Cors, origin: HeaderValue) -> Response<ResponseBo
             headers.insert(name, value);
         }
     }
+    // With credentials, browsers take a star literally.
+    for (name, question) in [
+        (header::ACCESS_CONTROL_ALLOW_METHODS, header::ACCESS_CONTROL_REQUEST_METHOD),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, header::ACCESS_CONTROL_REQUEST_HEADERS),
+    ] {
+        if cors.dialect == CorsDialect::GatewayApi && headers.get(&name).is_some_and(|value| value == "*") {
+            headers.remove(&name);
+            headers.extend(asked.get_all(&question).iter().map(|value| (name.clone(), value.clone())));
+            headers.append(header::VARY, question.into());
+        }
+    }
+    response
+}
+
+/// Whether a request is a gRPC call.
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+    let rest = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
+    matches!(rest, Some([] | [b'+' | b';', ..]))
+}
+
+/// Turns an error of the proxy into a gRPC status.
+pub(crate) fn for_grpc(mut response: Response<ResponseBody>) -> Response<ResponseBody> {
+    let ResponseBody::Own(Some(words)) = response.body() else { return response };
+    let code: u16 = match response.status().as_u16() {
+        0..=399 => return response,
+        401 => 16,
+        403 => 7,
+        404 => 12,
+        413 => 8,
+        504 => 4,
+        429 | 500.. => 14,
+        _ => 13,
+    };
+    let message = HeaderValue::from_bytes(words.trim_ascii_end()).ok();
+    (*response.status_mut(), *response.body_mut()) = (StatusCode::OK, ResponseBody::Own(None));
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert("grpc-status", code.into());
+    headers.extend(message.map(|message| (header::HeaderName::from_static("grpc-message"), message)));
     response
 }
 

@@ -75,7 +75,8 @@ impl ProxiedRequest<'_> {
             let peer = chosen.peer.clone();
             // One that cannot be followed by another may take all the time that there is.
             let times_now = times.of_attempt(kept.as_ref().map(|(rule, _)| *rule));
-            let sent = chosen.send(switch, request, times_now).await;
+            let own = self.client.own_peer(&peer);
+            let sent = chosen.through(own.as_ref()).send(switch, request, times_now).await;
             let (outcome, answer) = match sent {
                 Ok(mut response) => {
                     self.mark(&peer.mark, response.headers_mut());
@@ -99,6 +100,13 @@ impl ProxiedRequest<'_> {
                         return Err(answer);
                     }
                     (Outcome::Broken, Err(answer))
+                }
+                // These say nothing about the endpoint to other routes and callers.
+                Err(UpstreamError::Untrusted) => {
+                    return Err((StatusCode::BAD_GATEWAY, "the endpoint's certificate is not trusted\n"));
+                }
+                Err(UpstreamError::Denied) => {
+                    return Err((StatusCode::FORBIDDEN, "this Pod may not connect to the endpoint\n"));
                 }
                 // The client's fault, which says nothing about the endpoint.
                 Err(UpstreamError::Stalled) => return Err(STALLED),

@@ -1,27 +1,31 @@
 //! Reconciles the proxy's listeners and routes with the desired state.
 
 use crate::accept::{self, Acceptor};
+use crate::authorities::Authorities;
+use crate::backend_tls::{Connector, Connectors};
+use crate::datagrams::Datagrams;
+use crate::handshake::Handshakes;
 use crate::hashing::Hashing;
 use crate::keys::Key;
+use crate::mesh::{Mesh, MeshTasks};
 use crate::mirror::Copies;
 use crate::passwords::Passwords;
 use crate::upstream::{Peer, Upstream};
-use dhow_mesh::Backends;
-use dhow_routes::{ObjectName, PortRef, Protocol, Table};
+use dhow_mesh::{Backends, Proto};
+use dhow_routes::{Frontend, ObjectName, PortRef, Protocol, Source, Table};
 use dhow_spans::Tracer;
 use dhow_switch::{ServiceWatch, Switch, VacantPort};
 use dhow_types::IpPair;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
-use tokio_rustls::TlsAcceptor;
 
 /// Connections of clients. Beyond it new ones wait in the kernel's queue, and the host keeps descriptors for itself.
 const CLIENTS_MAX: usize = 16_384;
@@ -36,7 +40,7 @@ const STOP_MAX: Duration = Duration::from_secs(3);
 /// What is added to a port that needs rights which the process has not: 80 becomes 8080, 443 becomes 8443.
 const UNPRIVILEGED: u16 = 8000;
 /// The ports for which Ingresses and Gateways come before Services.
-const WEB_PORTS: [u16; 2] = [80, 443];
+const WEB_PORTS: [Frontend; 2] = [Frontend::tcp(80), Frontend::tcp(443)];
 
 /// Where the proxy listens.
 #[derive(Clone, Debug)]
@@ -50,6 +54,29 @@ pub struct Config {
     pub spans: Tracer,
 }
 
+impl Config {
+    /// The ports of the host that are tried for a frontend, in order.
+    pub(crate) fn candidates(&self, frontend: Frontend) -> Vec<u16> {
+        match self.ports.get(&frontend.port).filter(|_| frontend == Frontend::tcp(frontend.port)) {
+            Some(chosen) => vec![*chosen],
+            None if frontend.port < 1024 => vec![frontend.port, frontend.port + UNPRIVILEGED],
+            None => vec![frontend.port],
+        }
+    }
+
+    pub(crate) fn ips_of(&self, frontend: Frontend) -> IpPair {
+        frontend.address.map_or(self.ips, IpPair::from)
+    }
+
+    /// The frontend whose socket accepts the clients of a TCP frontend. Linux cannot listen on one address beside a
+    /// socket on all addresses, so the latter serves both.
+    fn socket_of(&self, frontend: Frontend) -> Frontend {
+        let is_covered =
+            |own: std::net::IpAddr| self.ips.iter().any(|ip| ip.is_unspecified() && ip.is_ipv6() == own.is_ipv6());
+        Frontend { address: frontend.address.filter(|own| !is_covered(*own)), ..frontend }
+    }
+}
+
 /// What the proxy serves.
 #[derive(Debug, Default)]
 pub struct Routes {
@@ -59,6 +86,8 @@ pub struct Routes {
     pub keys: BTreeMap<ObjectName, Key>,
     /// The passwords, by their Secrets.
     pub passwords: BTreeMap<ObjectName, Arc<Passwords>>,
+    /// The CAs that verify clients and endpoints.
+    pub authorities: BTreeMap<Source, Arc<Authorities>>,
 }
 
 /// A port that the routes ask for, and what became of it.
@@ -129,7 +158,7 @@ impl std::fmt::Debug for Routing {
 /// The proxy of one node. Dropping it ends it at once.
 pub struct Proxy {
     routes: watch::Sender<Arc<Routes>>,
-    ports: watch::Receiver<BTreeMap<u16, Event>>,
+    ports: watch::Receiver<BTreeMap<Frontend, Event>>,
     stop: watch::Sender<bool>,
     keeper: Option<JoinHandle<()>>,
 }
@@ -152,6 +181,10 @@ impl Proxy {
             tasks: JoinSet::new(),
             limit: Arc::new(Semaphore::new(CLIENTS_MAX)),
             copies: Arc::default(),
+            handshakes: None,
+            connectors: Connectors::default(),
+            datagrams: Datagrams::default(),
+            mesh_tasks: MeshTasks::default(),
         };
         Self { routes, ports, stop, keeper: Some(tokio::spawn(keeper.run(stopped))) }
     }
@@ -162,7 +195,7 @@ impl Proxy {
     }
 
     /// What became of the ports that the routes ask for.
-    pub fn ports(&self) -> watch::Receiver<BTreeMap<u16, Event>> {
+    pub fn ports(&self) -> watch::Receiver<BTreeMap<Frontend, Event>> {
         self.ports.clone()
     }
 
@@ -190,18 +223,33 @@ struct Keeper {
     switch: Switch,
     config: Config,
     wanted: watch::Receiver<Arc<Routes>>,
-    opened: watch::Sender<BTreeMap<u16, Event>>,
+    opened: watch::Sender<BTreeMap<Frontend, Event>>,
     routing: watch::Sender<Arc<Routing>>,
     /// The endpoints that some upstream has.
-    peers: BTreeMap<(SocketAddr, Protocol, Arc<str>), Weak<Peer>>,
+    peers: BTreeMap<PeerKey, Weak<Peer>>,
     /// What tells the clients of an open port to go; dropping it does, too.
-    doors: BTreeMap<u16, Opened>,
+    doors: BTreeMap<Frontend, Opened>,
     /// The endpoints of services that are not there.
     nobody: Arc<Backends>,
     /// One task a socket; its end closes it.
     tasks: JoinSet<()>,
     limit: Arc<Semaphore>,
     copies: Arc<Copies>,
+    /// Made for the first socket.
+    handshakes: Option<Arc<Handshakes>>,
+    connectors: Connectors,
+    datagrams: Datagrams,
+    mesh_tasks: MeshTasks,
+}
+
+/// An endpoint, its protocol, the namespace of its Services and the ID of its [`Connector`].
+type PeerKey = (SocketAddr, Protocol, Arc<str>, Option<u64>);
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        self.switch.set_interceptor(None);
+        self.mesh_tasks.lock().abort_all();
+    }
 }
 
 /// An open port.
@@ -209,7 +257,7 @@ struct Opened {
     ips: IpPair,
     /// Its number on this host.
     real: u16,
-    tls: TlsAcceptor,
+    tls: Arc<Handshakes>,
     leave: watch::Sender<bool>,
     /// Ends when all sockets are closed.
     closed: mpsc::Receiver<Infallible>,
@@ -236,14 +284,16 @@ impl Keeper {
             let routes = self.wanted.borrow_and_update().clone();
             self.close_unwanted(&routes).await;
             let events = self.open_wanted(&routes).await;
+            let has_mesh = routes.table.has_mesh();
             self.route(routes);
+            self.switch.set_interceptor(has_mesh.then(|| Arc::new(self.mesh(&stopped)) as _));
             // Not before: whoever hears of a port may come at once.
             let is_whole = self.tell(events);
             let is_used = !self.peers.is_empty();
             tokio::select! {
                 _ = stopped.changed() => break,
                 changed = self.wanted.changed() => if changed.is_err() { break },
-                changed = changes.changed(), if is_used || !self.doors.is_empty() => {
+                changed = changes.changed(), if is_used || has_mesh || !self.doors.is_empty() || !self.datagrams.is_empty() => {
                     if changed.is_err() { break }
                     sleep(GATHER).await;
                 }
@@ -269,16 +319,33 @@ impl Keeper {
         }
     }
 
+    fn mesh(&self, stopped: &watch::Receiver<bool>) -> Mesh {
+        Mesh {
+            routing: self.routing.subscribe(),
+            copies: self.copies.clone(),
+            spans: self.config.spans.clone(),
+            leaves: stopped.clone(),
+            tasks: self.mesh_tasks.clone(),
+            runtime: tokio::runtime::Handle::current(),
+        }
+    }
+
+    /// The TCP sockets that the routes need.
+    fn sockets(&self, routes: &Routes) -> BTreeSet<Frontend> {
+        let all = routes.table.listeners.keys().filter(|frontend| frontend.proto == Proto::Tcp);
+        all.map(|frontend| self.config.socket_of(*frontend)).collect()
+    }
+
     /// Closes what is open and not wanted. The sockets are closed then, so that they can be opened again.
     async fn close_unwanted(&mut self, routes: &Routes) {
-        let unwanted: Vec<u16> =
-            self.doors.keys().filter(|port| !routes.table.listeners.contains_key(port)).copied().collect();
+        let wanted = self.sockets(routes);
+        let unwanted: Vec<Frontend> = self.doors.keys().filter(|port| !wanted.contains(port)).copied().collect();
         for port in unwanted {
             self.close(port).await;
         }
     }
 
-    async fn close(&mut self, port: u16) {
+    async fn close(&mut self, port: Frontend) {
         if let Some(mut acceptor) = self.doors.remove(&port) {
             acceptor.leave.send_replace(true);
             let None = acceptor.closed.recv().await;
@@ -286,10 +353,9 @@ impl Keeper {
     }
 
     /// Opens what is wanted and not open.
-    async fn open_wanted(&mut self, routes: &Routes) -> BTreeMap<u16, Event> {
-        let listeners = &routes.table.listeners;
-        let mut events = BTreeMap::new();
-        for port in listeners.keys() {
+    async fn open_wanted(&mut self, routes: &Routes) -> BTreeMap<Frontend, Event> {
+        let mut sockets = BTreeMap::new();
+        for port in &self.sockets(routes) {
             let opened = match self.doors.remove(port) {
                 Some(opened) => Ok(opened),
                 None => self.open(*port).await,
@@ -303,14 +369,30 @@ impl Keeper {
                 }
                 Err(error) => Event::Failed(error.to_string()),
             };
-            events.insert(*port, event);
+            sockets.insert(*port, event);
+        }
+        let mut events =
+            self.datagrams.reconcile(&routes.table, (&self.switch, &self.config), &self.routing.subscribe());
+        for &frontend in routes.table.listeners.keys() {
+            let event = match (sockets.get(&self.config.socket_of(frontend)), frontend.address) {
+                (None, _) => continue,
+                // Binding fails if the host lacks the address.
+                (Some(Event::Open { port, .. }), Some(ip)) => match UdpSocket::bind((ip, 0)) {
+                    Ok(_) => Event::Open { ips: ip.into(), port: *port },
+                    Err(error) => Event::Failed(error.to_string()),
+                },
+                (Some(event), _) => event.clone(),
+            };
+            events.insert(frontend, event);
         }
         events
     }
 
     /// Says what became of the ports. Returns whether all are open on all addresses.
-    fn tell(&self, events: BTreeMap<u16, Event>) -> bool {
-        let is_whole = events.values().all(|event| matches!(event, Event::Open { ips, .. } if *ips == self.config.ips));
+    fn tell(&self, events: BTreeMap<Frontend, Event>) -> bool {
+        let is_whole = events.iter().all(|(port, event)| {
+            matches!(event, Event::Open { ips, .. } if *ips == self.config.ips_of(*port) || port.proto == Proto::Udp)
+        });
         self.opened.send_if_modified(|known| {
             let changed = *known != events;
             *known = events;
@@ -320,16 +402,14 @@ impl Keeper {
     }
 
     /// Opens a port on the first address.
-    async fn open(&mut self, port: u16) -> io::Result<Opened> {
-        let candidates = match self.config.ports.get(&port) {
-            Some(chosen) => vec![*chosen],
-            None if port < 1024 => vec![port, port + UNPRIVILEGED],
-            None => vec![port],
-        };
-        let ips = self.config.ips.first.into();
-        let (listener, vacant) = self.listen(port, &candidates).await?;
+    async fn open(&mut self, port: Frontend) -> io::Result<Opened> {
+        let ips = self.config.ips_of(port).first.into();
+        let (listener, vacant) = self.listen(port, &self.config.candidates(port)).await?;
         let real = listener.local_addr()?.port();
-        let tls = accept::tls(self.routing.subscribe(), port)?;
+        let tls = match &self.handshakes {
+            Some(known) => known.clone(),
+            None => self.handshakes.insert(Arc::new(Handshakes::new()?)).clone(),
+        };
         let (leave, (closes, closed)) = (watch::Sender::new(false), mpsc::channel(1));
         let (weak, tasks) = (closes.downgrade(), Vec::new());
         let mut opened = Opened { ips, real, tls, leave, closed, closes: weak, is_told: false, tasks };
@@ -343,18 +423,19 @@ impl Keeper {
 
     /// Listens on the first candidate that the host gives. For HTTP and HTTPS, a Service or another listener that has
     /// it must give way.
-    async fn listen(&mut self, port: u16, candidates: &[u16]) -> io::Result<(TcpListener, Option<VacantPort>)> {
+    async fn listen(&mut self, port: Frontend, candidates: &[u16]) -> io::Result<(TcpListener, Option<VacantPort>)> {
         let mut result = Err(io::Error::other("no port to listen on"));
         for real in candidates {
             let mut vacant = None;
             if WEB_PORTS.contains(&port) {
-                let mut others = self.doors.iter().filter(|(other, _)| !WEB_PORTS.contains(other));
+                let mut others =
+                    self.doors.iter().filter(|(other, _)| other.address.is_none() && !WEB_PORTS.contains(other));
                 if let Some(other) = others.find(|(_, opened)| opened.real == *real).map(|(other, _)| *other) {
                     self.close(other).await;
                 }
                 vacant = self.switch.vacate_port(self.config.ips, *real).await;
             }
-            result = accept::listen(self.config.ips.first, *real).map(|listener| (listener, vacant));
+            result = accept::listen(self.config.ips_of(port).first, *real).map(|listener| (listener, vacant));
             if result.is_ok() {
                 break;
             }
@@ -363,8 +444,8 @@ impl Keeper {
     }
 
     /// Opens a port on the second address too, unless somebody else has it there now.
-    fn open_second(&mut self, port: u16, opened: &mut Opened) {
-        let missing = self.config.ips.second.filter(|_| opened.ips.second.is_none());
+    fn open_second(&mut self, port: Frontend, opened: &mut Opened) {
+        let missing = self.config.ips_of(port).second.filter(|_| opened.ips.second.is_none());
         let Some((ip, closes)) = missing.zip(opened.closes.upgrade()) else { return };
         match accept::listen(ip, opened.real) {
             Ok(listener) => {
@@ -379,7 +460,7 @@ impl Keeper {
         }
     }
 
-    fn serve(&mut self, port: u16, opened: &mut Opened, listener: TcpListener, closed: mpsc::Sender<Infallible>) {
+    fn serve(&mut self, port: Frontend, opened: &mut Opened, listener: TcpListener, closed: mpsc::Sender<Infallible>) {
         let acceptor = Acceptor {
             listener,
             switch: self.switch.clone(),
@@ -400,7 +481,7 @@ impl Keeper {
     fn route(&mut self, routes: Arc<Routes>) {
         let old = self.routing.borrow().clone();
         let is_same = Arc::ptr_eq(&old.routes, &routes);
-        let https_port = self.doors.get(&443).map_or(443, |acceptor| acceptor.real);
+        let https_port = self.doors.get(&Frontend::tcp(443)).map_or(443, |acceptor| acceptor.real);
         let mut changed = !is_same || https_port != old.https_port;
         let upstreams: Vec<Arc<Upstream>> = routes
             .table
@@ -409,11 +490,14 @@ impl Keeper {
             .enumerate()
             .map(|(at, wanted)| {
                 let ports = self.switch.service_ports(&wanted.service);
-                let found = ports.into_iter().find(|(port, _)| match &wanted.port {
-                    PortRef::Name(name) => port.name == *name,
-                    PortRef::Number(number) => port.port == *number,
-                });
+                let found = ports.into_iter().filter(|(port, _)| port.proto == wanted.protocol.transport()).find(
+                    |(port, _)| match &wanted.port {
+                        PortRef::Name(name) => port.name == *name,
+                        PortRef::Number(number) => port.port == *number,
+                    },
+                );
                 let known = old.upstreams.get(at).filter(|_| is_same);
+                let check = found.as_ref().and_then(|(port, _)| wanted.tls.check(&port.name)).cloned();
                 let (protocol, backends) =
                     found.map_or_else(|| (None, self.nobody.clone()), |(port, backends)| (port.app_protocol, backends));
                 if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.backends, &backends)) {
@@ -424,7 +508,11 @@ impl Keeper {
                     Protocol::Declared => protocol.map_or(Protocol::Http, |name| Protocol::declared(&name)),
                     protocol => protocol,
                 };
-                Arc::new(Upstream::new(backends, |addr| self.peer(addr, protocol, &wanted.service.namespace)))
+                let is_tls = check.is_some() || protocol == Protocol::Https;
+                let tls = is_tls.then(|| self.connectors.get(&routes, (check, wanted.tls.client_key.clone())));
+                Arc::new(Upstream::new(backends, |addr| {
+                    self.peer(addr, protocol, &wanted.service.namespace, tls.clone())
+                }))
             })
             .collect();
         if changed {
@@ -435,13 +523,20 @@ impl Keeper {
                 hashing: old.hashing.clone(),
             }));
             self.peers.retain(|_, peer| peer.strong_count() > 0);
+            self.connectors.forget_unused();
         }
     }
 
-    fn peer(&mut self, addr: SocketAddr, protocol: Protocol, namespace: &Arc<str>) -> Arc<Peer> {
-        let slot = self.peers.entry((addr, protocol, namespace.clone())).or_default();
+    fn peer(
+        &mut self,
+        addr: SocketAddr,
+        protocol: Protocol,
+        namespace: &Arc<str>,
+        tls: Option<Arc<Connector>>,
+    ) -> Arc<Peer> {
+        let slot = self.peers.entry((addr, protocol, namespace.clone(), tls.as_ref().map(|tls| tls.id))).or_default();
         slot.upgrade().unwrap_or_else(|| {
-            let peer = Arc::new(Peer::new(addr, protocol, namespace.clone()));
+            let peer = Arc::new(Peer::new(addr, protocol, namespace.clone()).with_tls(tls));
             *slot = Arc::downgrade(&peer);
             peer
         })

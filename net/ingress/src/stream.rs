@@ -1,13 +1,19 @@
-//! Passthrough connections: plain TCP, or TLS that the Service terminates.
+//! Routes of whole connections: plain TCP, and TLS that the Service or the node terminates.
 
+use crate::backend_tls::Connector;
 use crate::client::ClientOrigin;
-use dhow_switch::{ServiceWatch, close_on_drop, reset_on_drop, splice};
+use crate::proxy::Routing;
+use dhow_routes::Rule;
+use dhow_switch::{ServiceWatch, Stream, close_on_drop, reset_on_drop, splice};
 use rustls::server::Acceptor;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
+use tokio_rustls::server::TlsStream;
 
 /// The first message of a client of TLS: it fits into one record, as a rule into one packet.
 const HELLO_BYTES_MAX: usize = 16 << 10;
@@ -40,46 +46,80 @@ pub(crate) async fn server_name(socket: &TcpStream) -> io::Result<String> {
     }
 }
 
-/// Carries a connection to an endpoint of the route for its host. `Err` gives it back: there is no such route.
-pub(crate) async fn pass_on(arrival: &ClientOrigin, mut socket: TcpStream, host: &str) -> Result<(), TcpStream> {
-    let routing = arrival.routing.borrow().clone();
-    let rule = routing.routes.table.listeners.get(&arrival.port).and_then(|listener| listener.find_stream(host));
-    let Some(rule) = rule else { return Err(socket) };
-    // Whoever is turned away, or cut off later, must not take it for an orderly end.
-    reset_on_drop(&socket);
-    let draw = (arrival.switch.rng().next_u64() >> 32) as u32;
-    let Some(at) = rule.choose(&http::HeaderMap::new(), draw).map(|one| one.upstream) else { return Ok(()) };
-    let (mut upstream, mut tried) = (routing.upstreams[at].clone(), Vec::<SocketAddr>::new());
-    let mut vigil = ServiceWatch::default();
-    loop {
-        let Some(chosen) = upstream.choose(&arrival.switch, arrival.addr.ip(), None, &tried) else {
-            match routing.wake(&arrival.switch, arrival.routing.clone(), (at, &upstream), &mut vigil).await {
-                Some(woken) => (upstream, tried) = (woken, Vec::new()),
-                None => break,
-            }
-            continue;
+/// A client's connection, before or after TLS is terminated.
+pub(crate) trait Inbound: AsyncRead + AsyncWrite + Send + Unpin {
+    fn socket(&self) -> &TcpStream;
+}
+
+impl Inbound for TcpStream {
+    fn socket(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl Inbound for TlsStream<TcpStream> {
+    fn socket(&self) -> &TcpStream {
+        self.get_ref().0
+    }
+}
+
+/// The rule for a whole connection.
+pub(crate) struct Route {
+    routing: Arc<Routing>,
+    pub(crate) rule: Arc<Rule>,
+}
+
+impl Route {
+    pub(crate) fn find(arrival: &ClientOrigin, host: &str) -> Option<Self> {
+        let routing = arrival.routing.borrow().clone();
+        let rule = routing.routes.table.listeners.get(&arrival.port)?.find_stream(host)?.clone();
+        Some(Self { routing, rule })
+    }
+
+    /// Carries a connection to an endpoint.
+    pub(crate) async fn pass_on(self, arrival: &ClientOrigin, mut client: impl Inbound) {
+        // A client that is turned away, or cut off later, must not take it for an orderly end.
+        reset_on_drop(client.socket());
+        let Some((stream, tls)) = self.connect(arrival).await else {
+            return tracing::debug!(route = %self.rule.origin, "no endpoint accepted the connection");
         };
-        let addr = chosen.peer.addr();
-        let dial = async {
-            chosen.peer.check_namespace(&arrival.switch).await?;
-            arrival.switch.dial_for_client(addr).await
+        let carried = match tls {
+            None => splice(stream, &mut client).await,
+            Some(tls) => match timeout(CONNECT_MAX, tls.connect(stream, "", &[])).await {
+                Ok(Ok(mut stream)) => copy_bidirectional(&mut stream, &mut client).await.map(drop),
+                Ok(Err(error)) => Err(error),
+                Err(_) => Err(io::ErrorKind::TimedOut.into()),
+            },
         };
-        match timeout(CONNECT_MAX, dial).await {
-            Ok(Ok(stream)) => {
-                arrival.switch.note_connection(&upstream.backends, addr);
-                drop(vigil);
-                match splice(stream, &mut socket).await {
-                    Ok(()) => close_on_drop(&socket),
-                    Err(error) => tracing::trace!(%error, client = %arrival.addr, "connection failed"),
-                }
-                return Ok(());
-            }
-            _ => {
-                arrival.switch.note_refusal(&upstream.backends, addr);
-                tried.push(addr);
-            }
+        match carried {
+            Ok(()) => close_on_drop(client.socket()),
+            Err(error) => tracing::trace!(%error, client = %arrival.addr, "connection failed"),
         }
     }
-    tracing::debug!(route = %rule.origin, "no endpoint accepted the connection");
-    Ok(())
+
+    /// Connects to an endpoint, and returns the TLS settings that it needs.
+    async fn connect(&self, arrival: &ClientOrigin) -> Option<(Stream, Option<Arc<Connector>>)> {
+        let draw = (arrival.switch.rng().next_u64() >> 32) as u32;
+        let at = self.rule.choose(&http::HeaderMap::new(), draw)?.upstream;
+        let (mut upstream, mut tried) = (self.routing.upstreams[at].clone(), Vec::<SocketAddr>::new());
+        let mut vigil = ServiceWatch::default();
+        loop {
+            let Some(chosen) = upstream.choose(&arrival.switch, arrival.addr.ip(), None, &tried) else {
+                let woken = self.routing.wake(&arrival.switch, arrival.routing.clone(), (at, &upstream), &mut vigil);
+                (upstream, tried) = (woken.await?, Vec::new());
+                continue;
+            };
+            let addr = chosen.peer.addr();
+            let dial = async {
+                chosen.peer.check_namespace(&arrival.switch).await?;
+                arrival.switch.dial_for_client(addr).await
+            };
+            if let Ok(Ok(stream)) = timeout(CONNECT_MAX, dial).await {
+                arrival.switch.note_connection(&upstream.backends, addr);
+                return Some((stream, chosen.peer.tls.clone()));
+            }
+            arrival.switch.note_refusal(&upstream.backends, addr);
+            tried.push(addr);
+        }
+    }
 }

@@ -1,13 +1,15 @@
 //! The endpoints of one Service port and their pools of idle connections.
 
+use crate::backend_tls::{Connector, is_untrusted};
 use crate::body::{BodyTimeouts, Progress, RequestBody, ResponseBody, Source};
+use crate::handshake::HTTP_ALPN;
 use crate::http1::{Failure, Http1};
 use crate::http2::Http2;
 use crate::link::Link;
 use crossbeam_queue::ArrayQueue;
 use dhow_mesh::{Backends, LoadGuard, RetryRule};
 use dhow_routes::Protocol;
-use dhow_switch::{NetError, Switch};
+use dhow_switch::{NetError, PodNet, Switch};
 use dhow_types::Rng;
 use http::{Request, Response, Uri, Version, header, uri};
 use parking_lot::Mutex;
@@ -19,6 +21,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// Free connections of one endpoint that are kept. More are closed: they are opened again in microseconds.
 const FREE_MAX: usize = 256;
+/// The same for one connection of a Pod, which has one request at a time unless it uses HTTP/2.
+const POD_FREE_MAX: usize = 4;
 /// How long a free connection is kept: less than the five seconds after which Node.js, among others, closes it. A request that is
 /// sent at that moment would be lost.
 const FREE_TIME_MAX: Duration = Duration::from_secs(4);
@@ -38,9 +42,13 @@ pub(crate) struct Upstream {
 /// One endpoint. All Services of one namespace that have it share it.
 pub(crate) struct Peer {
     addr: SocketAddr,
-    protocol: Protocol,
+    pub(crate) protocol: Protocol,
     /// The namespace of these Services.
-    namespace: Arc<str>,
+    pub(crate) namespace: Arc<str>,
+    /// Set if it speaks TLS.
+    pub(crate) tls: Option<Arc<Connector>>,
+    /// The Pod in whose name connections are made; otherwise they are the node's.
+    caller: Option<PodNet>,
     /// When the address was last found to be in that namespace.
     checked: Mutex<Option<Instant>>,
     /// What stands for it in cookies.
@@ -86,6 +94,10 @@ impl AttemptTimeouts {
 pub(crate) enum UpstreamError {
     /// It was not reached. The request has not left: another endpoint may have it.
     Unreached(Box<Request<RequestBody>>, NetError),
+    /// Its certificate failed the verification.
+    Untrusted,
+    /// A network policy forbids the calling Pod to reach it.
+    Denied,
     /// It may have seen the request.
     Broken(hyper::Error),
     /// It was silent.
@@ -134,10 +146,33 @@ impl Peer {
             addr,
             protocol,
             namespace,
+            tls: None,
+            caller: None,
             checked: Mutex::new(None),
             mark: format!("{mark:016x}"),
             free: ArrayQueue::new(FREE_MAX),
             shared: ArrayQueue::new(SHARED_MAX),
+        }
+    }
+
+    pub(crate) fn with_tls(self, tls: Option<Arc<Connector>>) -> Self {
+        Self { tls, ..self }
+    }
+
+    /// The same endpoint without its connections, for the requests of a Pod.
+    pub(crate) fn for_pod(&self, pod: PodNet, protocol: Protocol) -> Self {
+        let (free, shared) = (ArrayQueue::new(POD_FREE_MAX), ArrayQueue::new(POD_FREE_MAX));
+        let (namespace, tls, mark) = (self.namespace.clone(), self.tls.clone(), self.mark.clone());
+        Self {
+            addr: self.addr,
+            protocol,
+            namespace,
+            tls,
+            caller: Some(pod),
+            checked: Mutex::new(None),
+            mark,
+            free,
+            shared,
         }
     }
 
@@ -174,6 +209,14 @@ impl Peer {
 }
 
 impl SelectedEndpoint<'_> {
+    /// Uses another pool of connections to the same endpoint, if one is given.
+    pub(crate) fn through<'a>(self, peer: Option<&'a Arc<Peer>>) -> SelectedEndpoint<'a>
+    where
+        Self: 'a,
+    {
+        SelectedEndpoint { peer: peer.unwrap_or(self.peer), load: self.load }
+    }
+
     /// Sends a request, by a free connection if there is one.
     pub(crate) async fn send(
         self,
@@ -203,7 +246,9 @@ impl SelectedEndpoint<'_> {
         let host = host.split(':').next().unwrap_or(host).to_owned();
         let link = match timeout(times.connect, peer.connect(switch, &host)).await {
             Ok(Ok(link)) => link,
-            Ok(Err(error)) => return Err(UpstreamError::Unreached(Box::new(request), error)),
+            Ok(Err(ConnectError::Untrusted)) => return Err(UpstreamError::Untrusted),
+            Ok(Err(ConnectError::Net(NetError::Denied))) if peer.caller.is_some() => return Err(UpstreamError::Denied),
+            Ok(Err(ConnectError::Net(error))) => return Err(UpstreamError::Unreached(Box::new(request), error)),
             Err(_) => return Err(UpstreamError::Unreached(Box::new(request), NetError::TimedOut)),
         };
         let sent = if peer.protocol == Protocol::Http2 || link.is_http2() {
@@ -241,16 +286,28 @@ impl Peer {
         Ok(())
     }
 
-    async fn connect(&self, switch: &Switch, host: &str) -> Result<Link, NetError> {
+    async fn connect(&self, switch: &Switch, host: &str) -> Result<Link, ConnectError> {
         self.check_namespace(switch).await?;
-        let stream = switch.dial_for_ingress(self.addr).await?;
-        match self.protocol {
-            Protocol::Https => Link::secure(stream, host).await.map_err(|error| {
-                tracing::debug!(%error, addr = %self.addr, "TLS handshake with an endpoint failed");
-                NetError::Reset
-            }),
-            _ => Ok(Link::Plain(stream)),
-        }
+        let stream = match &self.caller {
+            Some(pod) => pod.connect(self.addr).await?,
+            None => switch.dial_for_ingress(self.addr).await?,
+        };
+        let Some(tls) = &self.tls else { return Ok(Link::Plain(stream)) };
+        tls.connect(stream, host, &HTTP_ALPN).await.map(|stream| Link::Tls(Box::new(stream))).map_err(|error| {
+            tracing::debug!(%error, addr = %self.addr, "TLS handshake with an endpoint failed");
+            if is_untrusted(&error) { ConnectError::Untrusted } else { NetError::Reset.into() }
+        })
+    }
+}
+
+enum ConnectError {
+    Net(NetError),
+    Untrusted,
+}
+
+impl From<NetError> for ConnectError {
+    fn from(error: NetError) -> Self {
+        Self::Net(error)
     }
 }
 
@@ -313,7 +370,7 @@ async fn over_http2(
     let host = request.headers_mut().remove(header::HOST);
     let authority = host.as_ref().and_then(|host| uri::Authority::try_from(host.as_bytes()).ok());
     let mut parts = std::mem::take(request.uri_mut()).into_parts();
-    parts.scheme = Some(uri::Scheme::HTTP);
+    parts.scheme = Some(if peer.tls.is_some() { uri::Scheme::HTTPS } else { uri::Scheme::HTTP });
     parts.authority = authority.or_else(|| Some(uri::Authority::from_static("localhost")));
     *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
     *request.version_mut() = Version::HTTP_2;

@@ -18,6 +18,7 @@ mod egress;
 mod error;
 mod held;
 mod host_stream;
+mod intercept;
 mod listener;
 mod loopback;
 mod node_ports;
@@ -36,6 +37,7 @@ pub use edges::{Edge, EdgeReading, WorkloadName};
 pub use egress::Egress;
 pub use error::{NetError, ReadError, Reset};
 pub use held::{ServiceWatch, Waiting};
+pub use intercept::{Handler, Interceptor};
 pub use listener::Listener;
 pub use node_ports::{
     HostPort, HostPortEvent, HostPorts, NodePort, NodePortEvent, NodePorts, VacantPort, close_on_drop, listen,

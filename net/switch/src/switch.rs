@@ -5,6 +5,7 @@ use crate::dns;
 use crate::egress::{Egress, is_open};
 use crate::error::NetError;
 use crate::held::{Held, Waiting};
+use crate::intercept::{self, Interceptor};
 use crate::loopback::Loopback;
 use crate::node_ports::{NodePort, OpenPorts, PortKeeper, UdpGate};
 use crate::pod::{Pod, PodIdentity, PodNet};
@@ -114,6 +115,7 @@ struct Inner {
     tables: RwLock<Tables>,
     pods: RwLock<Pods>,
     remote: RwLock<Option<Arc<dyn Remote>>>,
+    interceptor: RwLock<Option<Arc<dyn Interceptor>>>,
     chance: AtomicU64,
     began: Instant,
     node_port: AtomicU16,
@@ -154,6 +156,7 @@ impl Switch {
             tables: RwLock::new(Tables::new(mesh)),
             pods: RwLock::default(),
             remote: RwLock::default(),
+            interceptor: RwLock::default(),
             chance: AtomicU64::new(1),
             began: Instant::now(),
             node_port: AtomicU16::new(0),
@@ -247,6 +250,15 @@ impl Switch {
     /// Sets the way to other nodes.
     pub fn set_remote(&self, remote: Arc<dyn Remote>) {
         *self.0.remote.write() = Some(remote);
+    }
+
+    /// Sets or removes the proxy for Services that have routes. It applies to new connections.
+    pub fn set_interceptor(&self, interceptor: Option<Arc<dyn Interceptor>>) {
+        *self.0.interceptor.write() = interceptor;
+    }
+
+    pub(crate) fn interceptor(&self) -> Option<Arc<dyn Interceptor>> {
+        self.0.interceptor.read().clone()
     }
 
     /// Connects from the node itself: probes, for one.
@@ -373,6 +385,9 @@ impl Switch {
             (None, Some(pod)) => SocketAddr::new(ip, pod.ephemeral(ip)),
             (None, None) => self.node_source(NODE_PORTS),
         };
+        if let Some((pod, handler)) = source.and_then(|pod| Some((pod, self.handler(pod, to)?))) {
+            return Connecting(State::Done(Some(intercept::connect(pod, from, to, handler))));
+        }
         match dial.start(from) {
             Started::Done(result) => Connecting(State::Done(Some(result))),
             Started::Waits(waiting) => {
@@ -424,7 +439,10 @@ impl Switch {
         };
         let to = SocketAddr::new(ip, port);
         match self.route(Some(pod), to, Proto::Tcp) {
-            Route::Service(backends) if !backends.policy.is_empty() => Some((to, backends)),
+            // With routes, the proxy applies the policy of the Service that it forwards to.
+            Route::Service(backends) if !backends.policy.is_empty() && self.handler(pod, to).is_none() => {
+                Some((to, backends))
+            }
             _ => None,
         }
     }

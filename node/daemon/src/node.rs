@@ -297,15 +297,10 @@ impl Node {
             refused,
         };
         let ingress = Tasks::new("ingress");
-        if let (Some(ip), Some(node_ports)) = (config.node_port_ip, &node_ports) {
-            let proxy = dhow_ingress::Config {
-                ips: both_addresses(ip),
-                ports: config.ingress_ports,
-                spans: config.spans.clone(),
-            };
-            let serving = network::ingress::serve(shared.clone(), proxy, node_ports.numbers(), ingress.stop_token());
-            ingress.spawn("ingress", serving);
-        }
+        let ips = both_addresses(config.node_port_ip.unwrap_or(std::net::Ipv4Addr::LOCALHOST.into()));
+        let settings = dhow_ingress::Config { ips, ports: config.ingress_ports, spans: config.spans.clone() };
+        let numbers = node_ports.as_ref().map(|ports| ports.numbers());
+        ingress.spawn("ingress", network::ingress::serve(shared.clone(), settings, numbers, ingress.stop_token()));
         pods.spawn("start", run((shared.clone(), changed), registration, pods.clone(), background.clone()));
         Ok(Node {
             shared,

@@ -16,6 +16,8 @@ pub struct Config {
     /// The addresses for Services of type LoadBalancer, as networks, ranges or single ones; if there are none, they get those of
     /// the nodes.
     pub load_balancer_pool: Vec<String>,
+    /// The addresses for Gateways, in the same forms. Without any, Gateways share the nodes' addresses.
+    pub gateway_address_pool: Vec<String>,
     /// The directory of the ACME authority that issues certificates for Ingresses and Gateways, if there is one.
     pub acme_directory: Option<String>,
     /// Pods of the default scheduler fill few nodes, as those of `packing-scheduler` do, instead of being spread.
@@ -33,6 +35,7 @@ impl Default for Config {
             ca_pem: None,
             node_grace_s: 50,
             load_balancer_pool: Vec::new(),
+            gateway_address_pool: Vec::new(),
             acme_directory: None,
             packs: false,
             finished_pods_max: 12_500,

@@ -13,7 +13,7 @@ mod storage;
 mod workloads;
 
 pub use network::acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
-pub use network::address_pool::is_pool;
+pub use network::address_pool::{is_pool, pools_overlap};
 pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
 pub(crate) use scaling::node_groups::NodeGroupMemory;
 pub use workloads::spin_app::spin_app_definition;

@@ -18,6 +18,7 @@ mod pod;
 mod quota;
 mod resources;
 mod revision;
+mod secret;
 mod service;
 mod statefulset;
 mod storage;
@@ -36,6 +37,7 @@ pub(crate) use pod::{Phase, Pod, TRACKING_FINALIZER};
 pub(crate) use quota::Quota;
 pub(crate) use resources::Resources;
 pub(crate) use revision::{Revision, revision_data};
+pub(crate) use secret::Secret;
 pub(crate) use service::{FAMILIES, Service, Target, Traffic};
 pub(crate) use statefulset::{DaemonSet, StatefulSet};
 pub(crate) use storage::{
@@ -144,6 +146,7 @@ views! {
     Volume: VOLUMES,
     Class: CLASSES,
     Ingress: INGRESSES,
+    Secret: SECRETS,
 }
 
 /// The same where an object of its name has a view. Kinds that change often share with their former view what is the same.

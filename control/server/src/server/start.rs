@@ -123,7 +123,17 @@ async fn serve(
     let issuers = Issuers::open(&config.authentication)?;
     let acme_directory = config.acme.as_ref().map(|acme| acme.directory.clone());
     let authority = config.acme.clone().map(Authority::open).transpose()?;
-    let Config { data_dir, backups, compile, tls_sans, load_balancer_pool, packs_pods, spans, .. } = config;
+    let Config {
+        data_dir,
+        backups,
+        compile,
+        tls_sans,
+        load_balancer_pool,
+        gateway_address_pool,
+        packs_pods,
+        spans,
+        ..
+    } = config;
     let Config { node_mask, backup_bucket, join, .. } = config;
     let extra = tls_sans.iter().map(|name| pki::read_san(name)).collect::<Result<Vec<_>, _>>()?;
     if member.witness && !extra.is_empty() {
@@ -240,6 +250,7 @@ async fn serve(
         node_mask,
         seed: seed()?,
         load_balancer_pool,
+        gateway_address_pool,
         acme_directory,
         packs: packs_pods,
         ..dhow_controllers::Config::default()

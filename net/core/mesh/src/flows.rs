@@ -19,6 +19,8 @@ const MASKS: std::ops::RangeInclusive<u16> = 32_768..=60_999;
 pub struct Caller {
     /// The node port.
     pub port: u16,
+    /// The address of the socket, for a Gateway's. Several of these can have the same port.
+    pub socket: Option<IpAddr>,
     /// The client's own address.
     pub addr: SocketAddr,
 }
@@ -138,8 +140,9 @@ impl Flows {
     }
 
     /// Forgets all flows through a node port.
-    pub fn close_port(&mut self, port: u16) {
-        let callers: Vec<_> = self.callers.keys().filter(|caller| caller.port == port).copied().collect();
+    pub fn close_port(&mut self, port: u16, socket: Option<IpAddr>) {
+        let callers: Vec<_> =
+            self.callers.keys().filter(|caller| (caller.port, caller.socket) == (port, socket)).copied().collect();
         callers.into_iter().for_each(|caller| self.close(caller));
     }
 
@@ -173,7 +176,8 @@ impl Flows {
 }
 
 /// Sorts before all others.
-const FIRST: Caller = Caller { port: 0, addr: SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0) };
+const FIRST: Caller =
+    Caller { port: 0, socket: None, addr: SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0) };
 
 fn touch(ages: &mut BTreeSet<(bool, Time, Caller)>, entry: &mut Entry, caller: Caller, now: Time) {
     ages.remove(&(entry.answered, entry.last, caller));
@@ -193,7 +197,7 @@ mod tests {
     }
 
     fn caller(last: u16) -> Caller {
-        Caller { port: 30_053, addr: SocketAddr::new([192, 0, 2, 9].into(), last) }
+        Caller { port: 30_053, socket: None, addr: SocketAddr::new([192, 0, 2, 9].into(), last) }
     }
 
     fn pick(load: &Load) -> Pick {
@@ -224,7 +228,7 @@ mod tests {
         let other = Caller { port: 30_054, ..caller(1) };
         let flow = flows.open(at(1), other, ("a", &pick(&load)), mask(true)).unwrap();
         assert_ne!(flow.seen_as, caller(1).addr);
-        flows.close_port(30_053);
+        flows.close_port(30_053, None);
         assert_eq!((flows.asked(at(2), caller(1)), flows.asked(at(2), other)), (None, Some(flow)));
         assert_eq!(load.open(), 1);
     }

@@ -241,6 +241,11 @@ impl Tables {
         self.services.values().filter_map(check).collect()
     }
 
+    /// The Service and its TCP port at a cluster IP.
+    pub fn cluster_port(&self, at: SocketAddr) -> Option<(ServiceId, ServicePort)> {
+        self.fronts.get(&(at, Proto::Tcp)).map(|port| (port.service.id.clone(), port.spec().clone()))
+    }
+
     /// The ports of a service, and who answers on each.
     pub fn service_ports(&self, id: &ServiceId) -> Vec<(ServicePort, Arc<Backends>)> {
         let service = self.services.get(id);

@@ -3,6 +3,7 @@
 use crate::guards::{self, Closes};
 use crate::pattern::{Extent, PatternError, Patterns};
 use crate::policy::HeaderEdits;
+use crate::tls_annotations::TlsAnnotations;
 use crate::{
     Affinity, Backend, BasicAuth, Canary, Cors, CorsDialect, ObjectName, Path, PathRewrite, Policy, Problem, Protocol,
     Redirect, Refusal,
@@ -39,7 +40,6 @@ const NEEDLESS: &[&str] = &[
     "proxy-request-buffering",
     "proxy-send-timeout",
     "proxy-ssl-server-name",
-    "proxy-ssl-verify",
     "service-upstream",
     "websocket-services",
 ];
@@ -49,6 +49,7 @@ const NEEDLESS: &[&str] = &[
 pub(crate) struct Annotations {
     pub(crate) policy: Policy,
     pub(crate) protocol: Protocol,
+    pub(crate) tls: TlsAnnotations,
     pub(crate) affinity: Option<Affinity>,
     /// Without an upstream: each of its paths has its own.
     pub(crate) canary: Option<Canary<()>>,
@@ -90,11 +91,13 @@ impl Annotations {
         let client_check = meta::annotation(tree, &format!("{PREFIX}auth-tls-verify-client")).unwrap_or("").trim();
         for (name, value) in given {
             let understood = all.take(&mut parts, name, value).or_else(|| parts.take(name, value));
+            let understood = understood.or_else(|| all.tls.take(meta::namespace(tree), name, value));
             let closes = match understood {
                 None => guards::closes(name, value, client_check),
                 // Skipping an entry would admit the clients that it was meant for.
                 Some(false) if name == "denylist-source-range" => Closes::Paths,
-                Some(_) => Closes::Nothing,
+                Some(false) => TlsAnnotations::closes(name),
+                Some(true) => Closes::Nothing,
             };
             all.closes = all.closes.max(closes);
             all.bytes += understood.map_or(0, |_| value.len());
@@ -104,6 +107,12 @@ impl Annotations {
                 problems.insert(at, problem);
             }
         }
+        if let Some(name) = all.tls.missing().filter(|name| all.closes < TlsAnnotations::closes(name)) {
+            all.closes = TlsAnnotations::closes(name);
+            let words = format!("annotation `{PREFIX}{name}` is missing: all requests are denied");
+            problems.insert(0, Problem::new("InvalidAnnotation", words));
+        }
+        all.policy.client_check = all.tls.client_check();
         if all.closes != Closes::Nothing {
             all.policy.refusal = Some(Refusal::Closed);
         }

@@ -1,18 +1,19 @@
 //! Merges the routes of all objects into one table.
 
+use crate::frontend::Place;
 use crate::owners::Usage;
-use crate::{Canary, Claim, Draft, Host, Listener, ObjectName, Owners, Rule, Table, Upstream};
+use crate::{Canary, Claim, Draft, Frontend, Host, Listener, ObjectName, Owners, Rule, Table, Upstream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Takes drafts in any order.
 #[derive(Debug, Default)]
 pub struct Builder {
-    drafts: Vec<(u16, Draft)>,
+    drafts: Vec<(Place, Draft)>,
     /// By port, namespace, host and path: a canary only joins a route of its own namespace.
-    canaries: BTreeMap<(u16, Arc<str>, Claim), Vec<Canary<Upstream>>>,
-    streams: Vec<(u16, Draft)>,
-    listeners: BTreeMap<u16, Listener>,
+    canaries: BTreeMap<(Place, Arc<str>, Claim), Vec<Canary<Upstream>>>,
+    streams: Vec<(Frontend, Draft)>,
+    listeners: BTreeMap<Frontend, Listener>,
     owners: Arc<Owners>,
 }
 
@@ -36,7 +37,7 @@ impl Builder {
     }
 
     /// Opens a port.
-    pub fn listen(&mut self, port: u16, is_tls: bool) -> &mut Listener {
+    pub fn listen(&mut self, port: Frontend, is_tls: bool) -> &mut Listener {
         let listener = self.listeners.entry(port).or_default();
         listener.is_tls = is_tls;
         listener
@@ -44,33 +45,40 @@ impl Builder {
 
     /// Adds a route behind some ports. One with canaries and no backends is for the route of the same host and path.
     pub fn add(&mut self, ports: &[u16], draft: &Draft) {
+        ports.iter().for_each(|port| self.add_at(Place::Port(Frontend::tcp(*port)), draft.clone()));
+    }
+
+    pub(crate) fn add_at(&mut self, place: Place, draft: Draft) {
         if self.owners.check(&draft.host, draft.user(), Usage::Path).is_err() {
             return;
         }
-        for port in ports {
-            if draft.rule.backends.is_empty() && !draft.rule.canaries.is_empty() {
-                let key = (*port, draft.rule.origin.namespace.clone(), Claim::of(draft));
-                self.canaries.entry(key).or_default().extend(draft.rule.canaries.iter().cloned());
-            } else {
-                self.drafts.push((*port, draft.clone()));
-            }
+        if draft.rule.backends.is_empty() && !draft.rule.canaries.is_empty() {
+            let key = (place, draft.rule.origin.namespace.clone(), Claim::of(&draft));
+            self.canaries.entry(key).or_default().extend(draft.rule.canaries);
+        } else {
+            self.drafts.push((place, draft));
         }
     }
 
     /// Adds a route for whole connections behind a port.
-    pub fn add_stream(&mut self, port: u16, draft: &Draft) {
-        self.streams.push((port, draft.clone()));
+    pub(crate) fn add_stream(&mut self, port: Frontend, draft: Draft) {
+        self.streams.push((port, draft));
     }
 
     /// The table, and the routes that others have already.
     pub fn build(self) -> (Table, Vec<Clash>) {
         let Builder { mut drafts, mut canaries, mut streams, listeners, owners } = self;
-        // A route that is attached to an open and a closed listener for the same host is closed.
-        let age = |(_, draft): &(u16, Draft)| {
-            (draft.is_default, draft.created, draft.rule.origin.clone(), draft.rule.policy.refusal.is_none())
+        // A route that is attached to an open and a guarded listener for the same host is guarded.
+        let age = |Draft { is_default, created, rule, .. }: &Draft| {
+            (
+                *is_default,
+                *created,
+                rule.origin.clone(),
+                rule.policy.refusal.is_none() && rule.policy.client_check.is_none(),
+            )
         };
-        drafts.sort_by_cached_key(age);
-        streams.sort_by_cached_key(age);
+        drafts.sort_by_cached_key(|(_, draft)| age(draft));
+        streams.sort_by_cached_key(|(_, draft)| age(draft));
         let mut table = Table { listeners, ..Table::default() };
         let mut places: BTreeMap<Upstream, usize> = BTreeMap::new();
         let mut place = |upstream: Upstream| {
@@ -78,11 +86,12 @@ impl Builder {
             *places.entry(upstream).or_insert(next)
         };
         let mut clashes = BTreeSet::new();
-        let mut winners: BTreeMap<(u16, Claim), ObjectName> = BTreeMap::new();
+        let mut winners: BTreeMap<(Place, Claim), ObjectName> = BTreeMap::new();
         for (port, mut draft) in drafts {
             let (claim, origin) = (Claim::of(&draft), draft.rule.origin.clone());
-            if draft.rule.conditions.is_empty() {
-                let key = (port, claim.clone());
+            // Routes of different listeners do not hide each other. Of equal ones, the lookup takes the oldest.
+            if draft.rule.conditions.is_empty() && draft.gateway.is_none() {
+                let key = (port.clone(), claim.clone());
                 if let Some(winner) = winners.get(&key) {
                     // Within one object, or for a default, the first is meant.
                     if origin != *winner && !draft.is_default {
@@ -92,10 +101,17 @@ impl Builder {
                     continue;
                 }
                 winners.insert(key, origin.clone());
-                draft.rule.canaries.extend(canaries.remove(&(port, origin.namespace, claim)).unwrap_or_default());
+                draft
+                    .rule
+                    .canaries
+                    .extend(canaries.remove(&(port.clone(), origin.namespace, claim)).unwrap_or_default());
             }
             let rule = Arc::new(placed(draft.rule, &mut place));
-            table.listeners.entry(port).or_default().insert(&draft.host, draft.one_label, draft.gateway, rule);
+            let listener = match port {
+                Place::Port(frontend) => table.listeners.entry(frontend).or_default(),
+                Place::Service(scope) => table.mesh.entry(scope).or_default(),
+            };
+            listener.insert(&draft.host, draft.one_label, draft.gateway, rule);
         }
         for (port, draft) in streams {
             let rule = Arc::new(placed(draft.rule, &mut place));

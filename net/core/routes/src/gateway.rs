@@ -1,28 +1,41 @@
-//! The Gateway API: Gateways and the routes that attach to them.
+//! The Gateway API: Gateways, their ListenerSets, the routes that attach to them or to Services, and BackendTLSPolicies.
 //!
 //! [`Gateways`] stores the parsed objects. [`Gateways::resolve`] joins them, and returns the input for the routing
 //! table and the status conditions of each object.
 
 mod attach;
+mod backend_tls;
+mod backends;
+mod listeners;
+mod lookup;
 mod read;
+mod references;
+mod resolve;
 mod route;
 mod status;
 
-pub use attach::{AssumeResolved, ClusterLookup, Resolved};
-pub use read::{Gateway, GatewayListener, ListenerProtocol, SecretRef};
+pub use lookup::{AssumeResolved, ClusterLookup};
+pub use read::Addresses;
+pub(crate) use read::{Gateway, ListenerProtocol};
+pub use resolve::Resolved;
 pub use route::Route;
-pub use status::{Condition, GatewayStatus, ListenerStatus, ParentStatus, Statuses, class_status, route_status};
+pub use status::{
+    Condition, GatewayStatus, ListenerStatus, ParentStatus, Statuses, class_status, policy_status, route_status,
+};
 
 use crate::{Kind, ObjectName, Problem};
+use backend_tls::TlsPolicy;
 use dhow_api::{Tree, meta};
 use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
-use read::Grant;
-use std::collections::BTreeMap;
+use read::From;
+use references::Grant;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What a GatewayClass says whose Gateways are served here.
 pub const GATEWAY_CONTROLLER: &str = "dhow.dev/gateway";
 /// The group of all these kinds.
 pub const GROUP: &str = "gateway.networking.k8s.io";
+const API_VERSION: &str = "gateway.networking.k8s.io/v1";
 
 /// A kind of route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,10 +44,12 @@ pub enum RouteKind {
     Http,
     /// Calls of gRPC.
     Grpc,
-    /// TLS that is passed through.
+    /// TLS connections.
     Tls,
     /// Streams of bytes.
     Tcp,
+    /// Datagrams.
+    Udp,
 }
 
 impl RouteKind {
@@ -45,7 +60,49 @@ impl RouteKind {
             Self::Grpc => "GRPCRoute",
             Self::Tls => "TLSRoute",
             Self::Tcp => "TCPRoute",
+            Self::Udp => "UDPRoute",
         }
+    }
+
+    fn is_http(self) -> bool {
+        matches!(self, Self::Http | Self::Grpc)
+    }
+
+    fn has_hosts(self) -> bool {
+        !matches!(self, Self::Tcp | Self::Udp)
+    }
+}
+
+/// The kind of a route's parent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ParentKind {
+    Gateway,
+    ListenerSet,
+    Service,
+    Other,
+}
+
+impl ParentKind {
+    fn read(reference: &Tree) -> Self {
+        match (reference["group"].as_str().unwrap_or(GROUP), meta::text(reference, "kind")) {
+            (GROUP, "" | "Gateway") => Self::Gateway,
+            (GROUP, "ListenerSet") => Self::ListenerSet,
+            ("" | "core", "Service") => Self::Service,
+            _ => Self::Other,
+        }
+    }
+
+    /// The kind of an object that has listeners.
+    pub(crate) fn of(kind: Kind) -> Self {
+        if kind == Kind::ListenerSet { Self::ListenerSet } else { Self::Gateway }
+    }
+
+    fn object(self) -> Kind {
+        if self == Self::ListenerSet { Kind::ListenerSet } else { Kind::Gateway }
+    }
+
+    fn name(self) -> &'static str {
+        if self == Self::ListenerSet { "ListenerSet" } else { "Gateway" }
     }
 }
 
@@ -53,46 +110,60 @@ impl RouteKind {
 #[derive(Debug, Default)]
 pub struct Gateways {
     /// The classes that are served here.
-    classes: BTreeMap<String, ()>,
-    gateways: BTreeMap<ObjectName, Gateway>,
+    classes: BTreeSet<String>,
+    /// Gateways and ListenerSets.
+    gateways: BTreeMap<(ParentKind, ObjectName), Gateway>,
     routes: BTreeMap<(RouteKind, ObjectName), Route>,
     grants: BTreeMap<ObjectName, Grant>,
+    policies: BTreeMap<ObjectName, TlsPolicy>,
     /// The labels of namespaces, as trees.
     namespaces: BTreeMap<String, Tree>,
 }
 
 impl Gateways {
-    /// A GatewayClass is there or has changed.
-    pub fn put_class(&mut self, tree: &Tree) {
-        let name = meta::name(tree);
-        match meta::text(tree, "spec.controllerName") {
-            GATEWAY_CONTROLLER => drop(self.classes.insert(name.to_owned(), ())),
-            _ => drop(self.classes.remove(name)),
+    /// Adds or replaces an object. Kinds of Ingresses are ignored.
+    pub fn put(&mut self, kind: Kind, tree: &Tree) {
+        let name = ObjectName::new(meta::namespace(tree), meta::name(tree));
+        match kind {
+            Kind::GatewayClass if meta::text(tree, "spec.controllerName") == GATEWAY_CONTROLLER => {
+                self.classes.insert(name.name.to_string());
+            }
+            Kind::GatewayClass => drop(self.classes.remove(&*name.name)),
+            Kind::Gateway | Kind::ListenerSet => {
+                self.gateways.insert((ParentKind::of(kind), name), Gateway::read(ParentKind::of(kind), tree));
+            }
+            Kind::Route(kind) => drop(self.routes.insert((kind, name), Route::read(kind, tree))),
+            Kind::ReferenceGrant => drop(self.grants.insert(name, Grant::read(tree))),
+            Kind::BackendTlsPolicy => drop(self.policies.insert(name, TlsPolicy::read(tree))),
+            Kind::Namespace => {
+                let labels = meta::at(tree, "metadata.labels").cloned().unwrap_or_default();
+                self.namespaces.insert(name.name.to_string(), labels);
+            }
+            Kind::IngressClass | Kind::Ingress => {}
         }
     }
 
-    /// A Gateway is there or has changed.
-    pub fn put_gateway(&mut self, tree: &Tree) {
-        let gateway = Gateway::read(tree);
-        self.gateways.insert(gateway.name.clone(), gateway);
+    /// Forgets the objects of a kind that do not stay.
+    pub(crate) fn retain(&mut self, kind: Kind, stays: impl Fn(&ObjectName) -> bool) {
+        match kind {
+            Kind::GatewayClass => self.classes.retain(|name| stays(&ObjectName::new("", name))),
+            Kind::Gateway | Kind::ListenerSet => {
+                self.gateways.retain(|(of, name), _| of.object() != kind || stays(name))
+            }
+            Kind::Route(kind) => self.routes.retain(|(of, name), _| *of != kind || stays(name)),
+            Kind::ReferenceGrant => self.grants.retain(|name, _| stays(name)),
+            Kind::BackendTlsPolicy => self.policies.retain(|name, _| stays(name)),
+            Kind::Namespace => self.namespaces.retain(|name, _| stays(&ObjectName::new("", name))),
+            Kind::IngressClass | Kind::Ingress => {}
+        }
     }
 
-    /// A route is there or has changed.
-    pub fn put_route(&mut self, kind: RouteKind, tree: &Tree) {
-        let route = Route::read(kind, tree);
-        self.routes.insert((kind, route.name.clone()), route);
-    }
-
-    /// A ReferenceGrant is there or has changed.
-    pub fn put_grant(&mut self, tree: &Tree) {
-        let name = ObjectName::new(meta::namespace(tree), meta::name(tree));
-        self.grants.insert(name, Grant::read(tree));
-    }
-
-    /// A Namespace is there or has changed.
-    pub fn put_namespace(&mut self, tree: &Tree) {
-        let labels = meta::at(tree, "metadata.labels").cloned().unwrap_or_default();
-        self.namespaces.insert(meta::name(tree).to_owned(), labels);
+    /// Replaces the addresses that a Gateway has in its status. `fault` explains a request that was not granted.
+    pub fn assign(&mut self, gateway: ObjectName, addresses: Addresses, fault: Option<(&'static str, String)>) {
+        if let Some(gateway) = self.gateways.get_mut(&(ParentKind::Gateway, gateway)) {
+            gateway.addresses = addresses;
+            gateway.address_fault = fault.map(|(reason, words)| Condition::bad("Programmed", reason, words));
+        }
     }
 
     /// Whether a namespace is strictly isolated.
@@ -100,51 +171,60 @@ impl Gateways {
         self.namespaces.get(namespace).is_some_and(|labels| labels[ISOLATION_LABEL] == ISOLATION_STRICT)
     }
 
-    /// The problems that a served Gateway or a route has regardless of other objects.
+    /// The problems that a served Gateway, a ListenerSet or a route has regardless of other objects.
     pub(crate) fn problems(&self, kind: Kind, name: &ObjectName) -> &[Problem] {
         match kind {
             Kind::Route(kind) => self.routes.get(&(kind, name.clone())).map_or(&[], |route| &route.problems),
-            _ => self.served(name).map_or(&[], |gateway| &gateway.problems),
+            _ => {
+                let one = self.gateways.get(&(ParentKind::of(kind), name.clone()));
+                one.filter(|one| self.gateway_of(one).is_some()).map_or(&[], |one| &one.problems)
+            }
         }
     }
 
     /// Whether the Gateways of a class are served.
-    pub(crate) fn has_class(&self, class: &str) -> bool {
-        self.classes.contains_key(class)
+    pub fn has_class(&self, class: &str) -> bool {
+        self.classes.contains(class)
     }
 
-    fn served(&self, name: &ObjectName) -> Option<&Gateway> {
-        self.gateways.get(name).filter(|gateway| self.has_class(&gateway.class))
-    }
-
-    /// Whether there is no Gateway at all, so that nothing has to be looked at.
+    /// Whether there is no Gateway and no ListenerSet.
     pub fn is_empty(&self) -> bool {
         self.gateways.is_empty()
     }
 
-    /// Forgets the classes that do not stay.
-    pub fn keep_classes(&mut self, stays: impl Fn(&ObjectName) -> bool) {
-        self.classes.retain(|name, ()| stays(&ObjectName::new("", name)));
+    /// The Gateway itself, or the one that a ListenerSet names, if its class is served.
+    fn gateway_of<'a>(&'a self, one: &'a Gateway) -> Option<&'a Gateway> {
+        let gateway = match one.kind {
+            ParentKind::Gateway => one,
+            _ => self.gateways.get(&(ParentKind::Gateway, one.parent.clone()?))?,
+        };
+        self.has_class(&gateway.class).then_some(gateway)
     }
 
-    /// Forgets the Gateways that do not stay.
-    pub fn keep_gateways(&mut self, stays: impl Fn(&ObjectName) -> bool) {
-        self.gateways.retain(|name, _| stays(name));
+    /// The same, if the Gateway allows the ListenerSet.
+    fn accepting_gateway<'a>(&'a self, one: &'a Gateway) -> Option<&'a Gateway> {
+        self.gateway_of(one).filter(|gateway| {
+            one.kind == ParentKind::Gateway || self.admits(&gateway.sets_from, &gateway.name, &one.name.namespace)
+        })
     }
 
-    /// Forgets the routes of a kind that do not stay.
-    pub fn keep_routes(&mut self, kind: RouteKind, stays: impl Fn(&ObjectName) -> bool) {
-        self.routes.retain(|(other, name), _| *other != kind || stays(name));
+    /// The served Gateways and the ListenerSets that they allow, each with its Gateway.
+    fn members(&self) -> impl Iterator<Item = (&Gateway, &Gateway)> {
+        self.gateways.values().filter_map(|one| Some((one, self.accepting_gateway(one)?)))
     }
 
-    /// Forgets the grants that do not stay.
-    pub fn keep_grants(&mut self, stays: impl Fn(&ObjectName) -> bool) {
-        self.grants.retain(|name, _| stays(name));
-    }
-
-    /// Forgets the namespaces that do not stay.
-    pub fn keep_namespaces(&mut self, stays: impl Fn(&ObjectName) -> bool) {
-        self.namespaces.retain(|name, _| stays(&ObjectName::new("", name)));
+    /// Whether a setting of the object `of` includes a namespace.
+    fn admits(&self, from: &From, of: &ObjectName, namespace: &str) -> bool {
+        match from {
+            From::Same => *of.namespace == *namespace,
+            From::All => true,
+            From::Nobody => false,
+            From::Selected(selector) => {
+                let labels = self.namespaces.get(namespace).and_then(Tree::as_object);
+                let label = |key: &str| labels.and_then(|labels| labels.get(key)).and_then(Tree::as_str);
+                labels.is_some() && selector.matches(label)
+            }
+        }
     }
 }
 

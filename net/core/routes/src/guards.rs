@@ -16,11 +16,12 @@ pub(crate) fn closes(name: &str, value: &str, client_check: &str) -> Closes {
     let is_off = ["off", "false", "f", "0"].iter().any(|off| value.eq_ignore_ascii_case(off));
     match name {
         _ if value.is_empty() => Closes::Nothing,
+        "auth-tls-error-page" => Closes::Nothing,
         _ if name.starts_with("auth-tls-") && client_check == "off" => Closes::Nothing,
         _ if name.starts_with("auth-tls-") || name == "server-snippet" => Closes::Hosts,
         // A snippet can contain any directive, such as `deny all`.
         _ if name.starts_with("auth-") || name.ends_with("-snippet") => Closes::Paths,
-        "enable-modsecurity" | "enable-owasp-core-rules" | "proxy-ssl-verify" if !is_off => Closes::Paths,
+        "enable-modsecurity" | "enable-owasp-core-rules" if !is_off => Closes::Paths,
         _ => Closes::Nothing,
     }
 }

@@ -93,6 +93,11 @@ impl HostSet {
                 .is_ok_and(|json| json.contains("\"*.") || self.0.keys().any(|key| json.contains(&**key)))
     }
 
+    /// The closest host that covers a name in lower case.
+    pub(crate) fn closest(&self, name: &str) -> Option<&Host> {
+        std::iter::once(name).chain(Host::wider_keys(name)).chain([""]).find_map(|key| self.0.get(key))
+    }
+
     pub(crate) fn contains(&self, host: &Host) -> bool {
         self.0.contains_key(host.key())
     }

@@ -1,5 +1,6 @@
 //! The externally reachable ports of a node, as recorded in its annotations.
 
+use crate::Frontend;
 use dhow_net_types::Proto;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,36 +10,31 @@ pub const INGRESS_PORTS: &str = "dhow.dev/ingress-ports";
 /// The annotation of a node with the ports of Services of type LoadBalancer.
 pub const SERVICE_PORTS: &str = "dhow.dev/service-ports";
 
-/// Ports by the numbers that objects ask for: `80=8080,443=8443,53/UDP=53`. The number 0 says that the node has none for it.
+/// Ports by the numbers that objects ask for: `80=8080,443=8443,53/UDP=53,192.0.2.1:80=80`. The number 0 says that the
+/// node has none for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HostPorts(pub BTreeMap<(u16, Proto), u16>);
+pub struct HostPorts(pub BTreeMap<Frontend, u16>);
 
 impl HostPorts {
     /// From the annotation; what is malformed is left out.
     pub fn parse(text: &str) -> Self {
         let port = |entry: &str| {
             let (wanted, real) = entry.split_once('=')?;
-            let (number, proto) = match wanted.split_once('/') {
-                Some((number, "UDP")) => (number, Proto::Udp),
-                Some(_) => return None,
-                None => (wanted, Proto::Tcp),
-            };
-            Some(((number.parse().ok()?, proto), real.parse().ok()?))
+            Some((wanted.parse().ok()?, real.parse().ok()?))
         };
         Self(text.split(',').filter_map(port).collect())
     }
 
-    /// The real number of a port; `None` if the node says nothing of it, 0 if it has none.
+    /// The real number of a port on the node's addresses; `None` if the node says nothing of it, 0 if it has none.
     pub fn get(&self, number: u16, proto: Proto) -> Option<u16> {
-        self.0.get(&(number, proto)).copied()
+        self.0.get(&Frontend { address: None, port: number, proto }).copied()
     }
 }
 
 impl fmt::Display for HostPorts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, ((number, proto), real)) in self.0.iter().enumerate() {
-            let (comma, kind) = (if at == 0 { "" } else { "," }, if *proto == Proto::Udp { "/UDP" } else { "" });
-            write!(f, "{comma}{number}{kind}={real}")?;
+        for (at, (wanted, real)) in self.0.iter().enumerate() {
+            write!(f, "{}{wanted}={real}", if at == 0 { "" } else { "," })?;
         }
         Ok(())
     }
@@ -50,7 +46,7 @@ mod tests {
 
     #[test]
     fn ports_are_read_as_they_are_written() {
-        for text in ["", "80=8080,443=0,53/UDP=53"] {
+        for text in ["", "80=8080,443=0,53/UDP=53", "192.0.2.1:80=80,[2001:db8::1]:53/UDP=53"] {
             assert_eq!(HostPorts::parse(text).to_string().len(), text.len());
         }
         let ports = HostPorts::parse("80=8080,x=1,70000=1,53/UDP=53,9/SCTP=9");

@@ -9,11 +9,13 @@ use crate::{
     Backend, Canary, Cost, Draft, Host, HostClaim, HostSet, Https, ObjectName, Owners, Path, Policy, PortRef, Problem,
     Refusal, Rule, Upstream, challenge,
 };
+use crate::{ClientCheck, Source, UpstreamTls};
 use dhow_api::{Tree, meta};
 use dhow_net_types::ServiceId;
 use dhow_types::Time;
 use http::StatusCode;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// What an IngressClass says whose Ingresses are served here.
 pub const CONTROLLER: &str = "dhow.dev/ingress";
@@ -95,6 +97,8 @@ pub struct Ingress {
     /// The resources that it needs.
     pub cost: Cost,
     closes: Closes,
+    /// The verification of clients, for all paths that its namespace has on its hosts.
+    pub(crate) client_check: Option<Arc<ClientCheck>>,
     /// The keys of the hosts that it has paths for, and of the wildcards directly above them.
     routed: BTreeSet<String>,
     pub(crate) claimant: Claimant,
@@ -136,6 +140,7 @@ impl Ingress {
             host_claims: claimed.iter().map(claim).collect(),
             cost: Cost { patterns: 0, bytes },
             closes: annotations.closes,
+            client_check: annotations.policy.client_check.clone().filter(|_| annotations.canary.is_none()),
             routed: BTreeSet::new(),
             claimant,
             problems,
@@ -162,6 +167,24 @@ impl Ingress {
             ingress.draft(&annotations, (Host::Any, Path::prefix("/"), Some(backend)), false, true);
         }
         ingress
+    }
+
+    /// The Secrets with CA certificates that it uses.
+    pub fn authorities(&self) -> impl Iterator<Item = &Source> {
+        let of_backends =
+            self.upstream_tls().flat_map(|tls| tls.checks.iter()).flat_map(|(_, check)| &check.authorities);
+        self.client_check.iter().flat_map(|check| &check.authorities).chain(of_backends)
+    }
+
+    /// The Secrets with the certificates that backends are shown.
+    pub fn client_keys(&self) -> impl Iterator<Item = &ObjectName> {
+        self.upstream_tls().filter_map(|tls| tls.client_key.as_ref())
+    }
+
+    fn upstream_tls(&self) -> impl Iterator<Item = &UpstreamTls> {
+        let rules = self.drafts.iter().map(|draft| &draft.rule);
+        let backends = rules.flat_map(|rule| rule.backends.iter().chain(rule.canaries.iter().map(|one| &one.backend)));
+        backends.map(|backend| &backend.upstream.tls)
     }
 
     /// The requests of a guarded path must not fall through to an open one.
@@ -201,8 +224,10 @@ impl Ingress {
             ("", number) => PortRef::Number(number.and_then(|number| u16::try_from(number).ok()).unwrap_or(0)),
             (name, _) => PortRef::Name(name.to_owned()),
         };
+        let id = ServiceId { namespace: self.name.namespace.clone(), name: meta::text(service, "name").into() };
         let upstream = Upstream {
-            service: ServiceId { namespace: self.name.namespace.clone(), name: meta::text(service, "name").into() },
+            tls: annotations.tls.upstream(&id, annotations.protocol),
+            service: id,
             port,
             protocol: annotations.protocol,
         };

@@ -16,6 +16,7 @@ mod budget;
 mod builder;
 mod challenge;
 mod conditions;
+mod frontend;
 pub mod gateway;
 mod guards;
 mod host;
@@ -28,12 +29,15 @@ mod policy;
 mod review;
 mod rule;
 mod table;
+mod tls;
+mod tls_annotations;
 
 pub use bcrypt::{BCRYPT_COST_MAX, bcrypt_cost};
 pub use budget::{Budgets, Cost};
 pub use builder::{Builder, Clash};
 pub use challenge::challenge_backend;
 pub use conditions::{Conditions, Target, Text};
+pub use frontend::{Frontend, MeshCall, MeshScope};
 pub use host::{Host, HostSet};
 pub use host_ports::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 pub use ingress::{CONTROLLER, Certificate, Claim, Ingress, IngressClasses};
@@ -44,6 +48,7 @@ pub use policy::{BasicAuth, Cors, CorsDialect, HeaderEdits, Https, PathRewrite, 
 pub use review::Summary;
 pub use rule::{Affinity, Backend, Canary, Draft, Path, PortRef, Protocol, Rule, TARGET_BYTES_MAX, Upstream};
 pub use table::{Listener, Table};
+pub use tls::{AltName, ClientCheck, ClientMode, ServerCheck, Source, SourceKind, UpstreamTls};
 
 #[cfg(test)]
 mod tests;

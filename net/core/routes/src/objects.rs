@@ -1,10 +1,16 @@
 //! One node's copy of all objects that configure ingress traffic.
 
+use crate::frontend::Place;
 use crate::gateway::{ClusterLookup, Gateways, ListenerProtocol, RouteKind};
+use crate::owners::CHALLENGES;
 use crate::table::HostCertificate;
-use crate::{Budgets, Builder, Clash, Host, HostClaim, Ingress, IngressClasses, ObjectName, Owners, Path, Table};
+use crate::{
+    Budgets, Builder, Clash, ClientCheck, Draft, Frontend, Host, HostClaim, Ingress, IngressClasses, ObjectName,
+    Owners, Path, Source, Table,
+};
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -23,60 +29,72 @@ pub enum Kind {
     GatewayClass,
     /// Ports and hosts that routes attach to.
     Gateway,
+    /// Adds listeners to a Gateway.
+    ListenerSet,
     /// Routes.
     Route(RouteKind),
     /// Who may refer to objects of other namespaces.
     ReferenceGrant,
+    /// Turns on TLS between Gateways and a Service.
+    BackendTlsPolicy,
     /// Has the labels that Gateways select, and the one for strict isolation.
     Namespace,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Kind; 10] = [
+    pub const ALL: [Kind; 13] = [
         Kind::IngressClass,
         Kind::Ingress,
         Kind::GatewayClass,
         Kind::Gateway,
+        Kind::ListenerSet,
         Kind::Route(RouteKind::Http),
         Kind::Route(RouteKind::Grpc),
         Kind::Route(RouteKind::Tls),
         Kind::Route(RouteKind::Tcp),
+        Kind::Route(RouteKind::Udp),
         Kind::ReferenceGrant,
+        Kind::BackendTlsPolicy,
         Kind::Namespace,
     ];
 
     /// The kinds of the Gateway API that name hosts.
-    pub const OF_GATEWAYS: [Kind; 5] = [
+    pub const OF_GATEWAYS: [Kind; 7] = [
         Kind::Gateway,
+        Kind::ListenerSet,
         Kind::Route(RouteKind::Http),
         Kind::Route(RouteKind::Grpc),
         Kind::Route(RouteKind::Tls),
         Kind::Route(RouteKind::Tcp),
+        Kind::Route(RouteKind::Udp),
     ];
 
     /// The name under which its objects are stored.
     pub fn stored(self) -> String {
         match self.resource() {
-            ("", _, plural) => plural.to_owned(),
-            (group, _, plural) => format!("{plural}.{group}"),
+            ("", plural) => plural.to_owned(),
+            (group, plural) => format!("{plural}.{group}"),
         }
     }
 
-    /// Its group, version and plural.
-    pub fn resource(self) -> (&'static str, &'static str, &'static str) {
+    /// Its group and plural.
+    pub fn resource(self) -> (&'static str, &'static str) {
         const GROUP: &str = crate::gateway::GROUP;
         match self {
-            Kind::IngressClass => ("networking.k8s.io", "v1", "ingressclasses"),
-            Kind::Ingress => ("networking.k8s.io", "v1", "ingresses"),
-            Kind::GatewayClass => (GROUP, "v1", "gatewayclasses"),
-            Kind::Gateway => (GROUP, "v1", "gateways"),
-            Kind::Route(RouteKind::Http) => (GROUP, "v1", "httproutes"),
-            Kind::Route(RouteKind::Grpc) => (GROUP, "v1", "grpcroutes"),
-            Kind::Route(RouteKind::Tls) => (GROUP, "v1alpha2", "tlsroutes"),
-            Kind::Route(RouteKind::Tcp) => (GROUP, "v1alpha2", "tcproutes"),
-            Kind::ReferenceGrant => (GROUP, "v1beta1", "referencegrants"),
-            Kind::Namespace => ("", "v1", "namespaces"),
+            Kind::IngressClass => ("networking.k8s.io", "ingressclasses"),
+            Kind::Ingress => ("networking.k8s.io", "ingresses"),
+            Kind::GatewayClass => (GROUP, "gatewayclasses"),
+            Kind::Gateway => (GROUP, "gateways"),
+            Kind::ListenerSet => (GROUP, "listenersets"),
+            Kind::Route(RouteKind::Http) => (GROUP, "httproutes"),
+            Kind::Route(RouteKind::Grpc) => (GROUP, "grpcroutes"),
+            Kind::Route(RouteKind::Tls) => (GROUP, "tlsroutes"),
+            Kind::Route(RouteKind::Tcp) => (GROUP, "tcproutes"),
+            Kind::Route(RouteKind::Udp) => (GROUP, "udproutes"),
+            Kind::ReferenceGrant => (GROUP, "referencegrants"),
+            Kind::BackendTlsPolicy => (GROUP, "backendtlspolicies"),
+            Kind::Namespace => ("", "namespaces"),
         }
     }
 }
@@ -97,10 +115,11 @@ pub struct Owner {
 /// A Secret that an object names for a host.
 #[derive(Debug)]
 pub(crate) struct KeyUse {
-    pub(crate) port: u16,
+    pub(crate) port: Frontend,
     pub(crate) host: Host,
     pub(crate) since: Time,
-    pub(crate) secret: ObjectName,
+    pub(crate) secret: Option<ObjectName>,
+    pub(crate) client_check: Option<Arc<ClientCheck>>,
     pub(crate) owner: Owner,
 }
 
@@ -128,6 +147,8 @@ pub struct Built {
     pub keys: BTreeMap<ObjectName, Owner>,
     /// The Secrets with passwords.
     pub passwords: BTreeMap<ObjectName, Owner>,
+    /// The objects with CA certificates.
+    pub authorities: BTreeMap<Source, Owner>,
     /// Routes that do not count.
     pub clashes: Vec<Clash>,
 }
@@ -141,11 +162,7 @@ impl Objects {
                 let ingress = Ingress::read(tree);
                 self.ingresses.insert(ingress.name.clone(), ingress);
             }
-            Kind::GatewayClass => self.gateways.put_class(tree),
-            Kind::Gateway => self.gateways.put_gateway(tree),
-            Kind::Route(kind) => self.gateways.put_route(kind, tree),
-            Kind::ReferenceGrant => self.gateways.put_grant(tree),
-            Kind::Namespace => self.gateways.put_namespace(tree),
+            _ => self.gateways.put(kind, tree),
         }
     }
 
@@ -163,11 +180,7 @@ impl Objects {
         match kind {
             Kind::IngressClass => self.classes.retain(|name, _| stays(&ObjectName::new("", name))),
             Kind::Ingress => self.ingresses.retain(|name, _| stays(name)),
-            Kind::GatewayClass => self.gateways.keep_classes(stays),
-            Kind::Gateway => self.gateways.keep_gateways(stays),
-            Kind::Route(kind) => self.gateways.keep_routes(kind, stays),
-            Kind::ReferenceGrant => self.gateways.keep_grants(stays),
-            Kind::Namespace => self.gateways.keep_namespaces(stays),
+            _ => self.gateways.retain(kind, stays),
         }
     }
 
@@ -176,18 +189,29 @@ impl Objects {
         let owners = Arc::new(self.owners());
         let mut parts = Parts { builder: Builder::new(owners.clone()), built: Built::default(), keys: Vec::new() };
         self.add_ingresses(&mut parts, &owners);
-        if !self.gateways.is_empty() {
-            self.add_gateways(&mut parts, &owners, facts);
-        }
+        self.add_gateways(&mut parts, &owners, facts);
         let Parts { mut builder, mut built, mut keys } = parts;
         keys.sort_by(|one, other| (one.since, &one.owner.name).cmp(&(other.since, &other.owner.name)));
-        for KeyUse { port, host, secret, owner, .. } in keys {
-            let certificate = HostCertificate { host, secret: secret.clone(), by: owner.name.clone() };
+        for KeyUse { port, host, secret, client_check, owner, .. } in keys {
+            let (one_label, by) = (owner.kind == "Ingress", owner.name.clone());
+            let certificate = HostCertificate { host, one_label, secret: secret.clone(), client_check, by };
             builder.listen(port, true).certificates.push(certificate);
-            built.keys.entry(secret).or_insert(owner);
+            if let Some(secret) = secret {
+                built.keys.entry(secret).or_insert(owner);
+            }
         }
         (built.table, built.clashes) = builder.build();
         built
+    }
+
+    /// Only the routes whose parent is a Service, for a node that serves no external clients.
+    pub fn build_mesh(&self, facts: &dyn ClusterLookup) -> Built {
+        let mut builder = Builder::default();
+        let drafts = self.gateways.resolve(facts, &Owners::default()).drafts.into_iter();
+        drafts
+            .filter(|(place, _)| matches!(place, Place::Service(_)))
+            .for_each(|(at, draft)| builder.add_at(at, draft));
+        Built { table: builder.build().0, ..Built::default() }
     }
 
     /// The owners of the hosts that the served objects name.
@@ -213,10 +237,15 @@ impl Objects {
         let closing = served.iter().filter(|ingress| ingress.closes_hosts());
         let closed: BTreeSet<(&str, &Host)> =
             closing.flat_map(|ingress| ingress.hosts.iter().map(|host| (&*ingress.name.namespace, host))).collect();
+        // The oldest check of a host applies to all paths that the namespace has there.
+        let mut checks: BTreeMap<(&str, &Host), &Arc<ClientCheck>> = BTreeMap::new();
+        for (ingress, check) in served.iter().rev().filter_map(|one| Some((one, one.client_check.as_ref()?))) {
+            checks.extend(ingress.drafts.iter().map(|draft| ((&*ingress.name.namespace, &draft.host), check)));
+        }
         let mut budgets = Budgets::default();
         for ingress in &served {
-            builder.listen(HTTP, false);
-            builder.listen(HTTPS, true);
+            builder.listen(Frontend::tcp(HTTP), false);
+            builder.listen(Frontend::tcp(HTTPS), true);
             let namespace = &*ingress.name.namespace;
             if budgets.charge(namespace, ingress.cost).is_err() {
                 add_over_budget(builder, ingress);
@@ -228,33 +257,72 @@ impl Objects {
                 let is_usable =
                     |host: &&Host| ingress.certificate_problem(host, owners).is_none_or(|why| !why.is_refusal);
                 for host in hosts.iter().filter(is_usable) {
-                    let (since, secret) = (ingress.claimant.since(host), certificate.secret.clone());
-                    keys.push(KeyUse { port: HTTPS, host: host.clone(), since, secret, owner: owner(ingress) });
+                    let (since, secret) = (ingress.claimant.since(host), Some(certificate.secret.clone()));
+                    keys.push(KeyUse {
+                        port: Frontend::tcp(HTTPS),
+                        host: host.clone(),
+                        since,
+                        secret,
+                        client_check: None,
+                        owner: owner(ingress),
+                    });
                 }
             }
+            built.authorities.extend(ingress.authorities().map(|source| (source.clone(), owner(ingress))));
+            built.keys.extend(ingress.client_keys().map(|secret| (secret.clone(), owner(ingress))));
             for draft in &ingress.drafts {
+                let mut draft = Cow::Borrowed(draft);
+                if let Some(check) = checks.get(&(namespace, &draft.host)).copied() {
+                    // A path that asks for another check than its host's is never served.
+                    draft.to_mut().rule.policy.client_check.get_or_insert_with(|| check.clone());
+                    let (host, since, client_check) = (draft.host.clone(), draft.created, Some(check.clone()));
+                    keys.push(KeyUse {
+                        port: Frontend::tcp(HTTPS),
+                        host,
+                        since,
+                        secret: None,
+                        client_check,
+                        owner: owner(ingress),
+                    });
+                }
                 if let Some(auth) = draft.rule.policy.auth.as_ref().filter(|auth| !auth.secret.name.is_empty()) {
                     built.passwords.entry(auth.secret.clone()).or_insert_with(|| owner(ingress));
                 }
                 match draft.rule.canaries.is_empty() && closed.contains(&(namespace, &draft.host)) {
                     true => builder.add(&[HTTP, HTTPS], &draft.closed()),
-                    false => builder.add(&[HTTP, HTTPS], draft),
+                    false => builder.add(&[HTTP, HTTPS], &draft),
                 }
             }
         }
     }
 
-    fn add_gateways(&self, Parts { builder, keys, .. }: &mut Parts, owners: &Owners, facts: &dyn ClusterLookup) {
+    fn add_gateways(&self, Parts { builder, built, keys }: &mut Parts, owners: &Owners, facts: &dyn ClusterLookup) {
         let resolved = self.gateways.resolve(facts, owners);
-        for (port, protocol) in &resolved.ports {
-            let listener = builder.listen(*port, !matches!(protocol, ListenerProtocol::Http | ListenerProtocol::Tcp));
-            listener.is_raw = *protocol == ListenerProtocol::Tcp;
+        for (port, all) in resolved.ports {
+            let has = |protocol| all.iter().any(|(of, _)| *of == protocol);
+            let is_tls = all.iter().any(|(protocol, _)| protocol.family() == ListenerProtocol::Https);
+            let listener = builder.listen(port, is_tls);
+            listener.is_raw = has(ListenerProtocol::Tcp);
             // That one is the port of Ingresses too.
-            listener.is_passthrough = *protocol == ListenerProtocol::Tls && *port != HTTPS;
+            listener.is_passthrough = is_tls && !has(ListenerProtocol::Https) && port != Frontend::tcp(HTTPS);
+            if port.address.is_some() && port.port == HTTP && has(ListenerProtocol::Http) {
+                self.add_challenges(builder, port);
+            }
+            builder.listen(port, is_tls).tls_hosts = all.into_iter().filter(|_| is_tls).map(|(_, host)| host).collect();
         }
         keys.extend(resolved.keys);
-        resolved.drafts.iter().for_each(|(port, draft)| builder.add(&[*port], draft));
-        resolved.streams.iter().for_each(|(port, draft)| builder.add_stream(*port, draft));
+        built.keys.extend(resolved.client_keys);
+        built.authorities.extend(resolved.authorities);
+        resolved.drafts.into_iter().for_each(|(place, draft)| builder.add_at(place, draft));
+        resolved.streams.into_iter().for_each(|(port, draft)| builder.add_stream(port, draft));
+    }
+
+    /// Answers ACME challenges on a Gateway's own address too, because its hosts resolve to that address.
+    fn add_challenges(&self, builder: &mut Builder, port: Frontend) {
+        let attempts = self.served_ingresses().into_iter().flat_map(|ingress| &ingress.drafts);
+        let is_challenge =
+            |draft: &&Draft| draft.rule.policy.challenge.is_some() && draft.rule.path.text().starts_with(CHALLENGES);
+        attempts.filter(is_challenge).for_each(|draft| builder.add_at(Place::Port(port), draft.clone()));
     }
 }
 

@@ -1,9 +1,10 @@
 //! Per-route policy: request and response modifications, and access control.
 
-use crate::{ObjectName, Path};
+use crate::{ClientCheck, ObjectName, Path};
 use dhow_net_types::{Cidr, RetryRule};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// Everything that a rule says besides where requests go.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +41,10 @@ pub struct Policy {
     pub redirect: Option<Redirect>,
     /// The text that an ACME authority is to find here, whatever else the policy says.
     pub challenge: Option<String>,
+    /// The verification that the client's connection must have passed.
+    pub client_check: Option<Arc<ClientCheck>>,
+    /// Whether the node terminates the TLS of a connection that it passes on.
+    pub terminates_tls: bool,
     /// The reason that no request is served.
     pub refusal: Option<Refusal>,
 }
@@ -211,7 +216,11 @@ impl Policy {
 
     /// Whether it keeps some clients out.
     pub(crate) fn is_guarded(&self) -> bool {
-        self.refusal.is_some() || self.auth.is_some() || !self.allow.is_empty() || !self.deny.is_empty()
+        self.refusal.is_some()
+            || self.client_check.is_some()
+            || self.auth.is_some()
+            || !self.allow.is_empty()
+            || !self.deny.is_empty()
     }
 
     /// Whether a client may come.

@@ -1,6 +1,6 @@
 //! Judges an object that is about to be stored, against the stored objects that name the same hosts.
 
-use crate::gateway::{AssumeResolved, Gateway, Route};
+use crate::gateway::{AssumeResolved, Gateway, ParentKind, Route};
 use crate::owners::{Claimant, HOSTS_SINCE};
 use crate::{Cost, Host, HostSet, Ingress, IngressClasses, Kind, ObjectName, Objects, Problem};
 use dhow_api::{Tree, meta};
@@ -27,8 +27,8 @@ impl Summary {
                 let Ingress { hosts, host_claims, cost, class, .. } = Ingress::read(tree);
                 return Self { hosts, cost, claimed: host_claims.into_iter().map(|claim| claim.host).collect(), class };
             }
-            Kind::Gateway => {
-                let Gateway { listeners, cost, class, .. } = Gateway::read(tree);
+            Kind::Gateway | Kind::ListenerSet => {
+                let Gateway { listeners, cost, class, .. } = Gateway::read(ParentKind::of(kind), tree);
                 (listeners.into_iter().map(|listener| listener.host).collect(), cost, Some(class))
             }
             Kind::Route(kind) => {

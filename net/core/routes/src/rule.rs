@@ -1,8 +1,8 @@
 //! One routing rule: the requests that it matches and the Services that handle them.
 
 use crate::owners::User;
-use crate::{Conditions, HeaderEdits, Host, ObjectName, Pattern, Policy, Refusal};
-use dhow_net_types::ServiceId;
+use crate::{Conditions, HeaderEdits, Host, HostSet, ObjectName, Pattern, Policy, Refusal, UpstreamTls};
+use dhow_net_types::{Proto, ServiceId};
 use dhow_types::Time;
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use std::sync::Arc;
@@ -20,6 +20,8 @@ pub struct Upstream {
     pub port: PortRef,
     /// What is spoken there.
     pub protocol: Protocol,
+    /// The TLS settings of its connections.
+    pub tls: UpstreamTls,
 }
 
 /// How an object names a port of a service.
@@ -52,9 +54,18 @@ pub enum Protocol {
     Https,
     /// HTTP/2 in plain text.
     Http2,
+    /// Any stream of bytes.
+    Tcp,
+    /// Datagrams.
+    Udp,
 }
 
 impl Protocol {
+    /// The protocol of the Service's port.
+    pub fn transport(self) -> Proto {
+        if self == Self::Udp { Proto::Udp } else { Proto::Tcp }
+    }
+
     /// What an `appProtocol` means.
     pub fn declared(text: &str) -> Self {
         match text.to_ascii_lowercase().as_str() {
@@ -224,17 +235,34 @@ pub struct Draft {
     pub one_label: bool,
     /// Since when its object has named the host: the older one wins.
     pub created: Time,
-    /// For a route of the Gateway API, the namespace of its Gateway.
-    pub gateway: Option<Arc<str>>,
+    /// For a route of the Gateway API, its listener.
+    pub(crate) gateway: Option<Arc<Attachment>>,
     /// It answers only if no other does.
     pub is_default: bool,
     /// The route.
     pub rule: Rule<Upstream>,
 }
 
+/// The listener that a route is attached to.
+#[derive(Debug)]
+pub(crate) struct Attachment {
+    /// The namespace of its Gateway or ListenerSet.
+    pub(crate) namespace: Arc<str>,
+    pub(crate) host: Host,
+    /// The hosts of all listeners that the Gateway has on the port.
+    pub(crate) siblings: Arc<HostSet>,
+}
+
+impl Attachment {
+    /// Whether this is the Gateway's closest listener for a host name. Only that one gets its requests.
+    pub(crate) fn is_closest(&self, name: &str) -> bool {
+        self.siblings.closest(name).is_none_or(|closest| *closest == self.host)
+    }
+}
+
 impl Draft {
     pub(crate) fn user(&self) -> User<'_> {
-        User { namespace: &self.rule.origin.namespace, gateway: self.gateway.as_deref() }
+        User { namespace: &self.rule.origin.namespace, gateway: self.gateway.as_ref().map(|via| &*via.namespace) }
     }
 
     /// A copy that takes at least the same requests and serves none of them. ACME challenges stay open.

@@ -2,7 +2,11 @@
 
 use crate::owners::{CHALLENGES, HostOwner, User};
 use crate::pattern::Work;
-use crate::{Conditions, Host, ObjectName, Owners, Path, Policy, Refusal, Rule, Target, Upstream};
+use crate::rule::Attachment;
+use crate::{
+    ClientCheck, Conditions, Frontend, Host, HostSet, MeshCall, MeshScope, ObjectName, Owners, Path, Policy, Refusal,
+    Rule, Target, Upstream,
+};
 use http::{HeaderMap, Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
@@ -19,9 +23,29 @@ static TOO_COSTLY: LazyLock<Arc<Rule>> = LazyLock::new(|| {
 #[derive(Debug, Default)]
 pub struct Table {
     /// By the port that clients are to use.
-    pub listeners: BTreeMap<u16, Listener>,
+    pub listeners: BTreeMap<Frontend, Listener>,
+    /// The routes whose parent is a Service.
+    pub(crate) mesh: BTreeMap<MeshScope, Listener>,
     /// The services that rules refer to by their places here.
     pub upstreams: Vec<Upstream>,
+}
+
+impl Table {
+    /// Whether any route has a Service as its parent.
+    pub fn has_mesh(&self) -> bool {
+        !self.mesh.is_empty()
+    }
+
+    /// The scopes with routes for a Pod's call, the narrowest first. Routes of the Pod's own namespace replace the others.
+    pub fn mesh_scopes(&self, call: &MeshCall<'_>) -> Vec<MeshScope> {
+        let of = |consumer| call.scopes(consumer).filter(|scope| self.mesh.contains_key(scope)).collect::<Vec<_>>();
+        Some(of(Some(call.namespace))).filter(|own| !own.is_empty()).unwrap_or_else(|| of(None))
+    }
+
+    /// The rule for a request within the first of these scopes that has one.
+    pub fn find_in(&self, scopes: &[MeshScope], target: &Target<'_>) -> Option<&Arc<Rule>> {
+        scopes.iter().find_map(|scope| self.mesh.get(scope)?.find(target))
+    }
 }
 
 /// The routes behind one port.
@@ -29,12 +53,14 @@ pub struct Table {
 pub struct Listener {
     /// The certificates of its hosts, if it speaks TLS, the oldest first.
     pub(crate) certificates: Vec<HostCertificate>,
+    /// The hosts of the Gateway listeners that use TLS.
+    pub(crate) tls_hosts: HostSet,
     pub(crate) owners: Arc<Owners>,
     /// Whether it speaks TLS.
     pub is_tls: bool,
     /// Whether it passes on all that comes, whatever that is.
     pub is_raw: bool,
-    /// Whether TLS never ends here: a client for whose host there is no route is turned away.
+    /// Whether it serves no HTTPS: a client for whose host there is no route is turned away.
     pub is_passthrough: bool,
     streams: Option<Box<Listener>>,
     exact: BTreeMap<Box<str>, Paths>,
@@ -47,13 +73,19 @@ pub struct Listener {
 #[derive(Debug)]
 pub(crate) struct HostCertificate {
     pub(crate) host: Host,
-    pub(crate) secret: ObjectName,
+    /// Whether a wildcard stands for one label, as in Ingresses.
+    pub(crate) one_label: bool,
+    /// `None` for a host that only verifies its clients.
+    pub(crate) secret: Option<ObjectName>,
+    pub(crate) client_check: Option<Arc<ClientCheck>>,
     pub(crate) by: ObjectName,
 }
 
 /// One search for a rule.
 struct Lookup<'a> {
     target: &'a Target<'a>,
+    /// The host without its port, in lower case.
+    host: &'a str,
     /// The path in its plain form.
     path: &'a str,
     /// If set, only rules that this owner permits apply.
@@ -74,7 +106,7 @@ struct Paths {
 #[derive(Clone, Debug)]
 struct Entry {
     one_label: bool,
-    gateway: Option<Arc<str>>,
+    gateway: Option<Arc<Attachment>>,
     rule: Arc<Rule>,
 }
 
@@ -86,19 +118,44 @@ impl Listener {
         let host = bare(host);
         // On a port that also terminates TLS, passthrough would replace the certificate and all routes of the host.
         let owner = self.owners.of(&host).filter(|owner| owner.is_strict || !self.is_passthrough);
-        self.streams.as_ref()?.search(&host, &Lookup { target: &target, path: "/", owner, work: Work::default() })
+        self.streams
+            .as_ref()?
+            .search(&host, &Lookup { target: &target, host: &host, path: "/", owner, work: Work::default() })
     }
 
     /// The Secrets with a certificate for a server name in lower case, the best first: the owner's before others, then
     /// that of the closest host, then the oldest. Among the others, a wildcard comes before the host itself: the owner may
     /// rely on it, and a namespace that adds a path must not replace it.
     pub fn certificates(&self, name: &str) -> Vec<&ObjectName> {
+        self.tls_entries(name).into_iter().filter_map(|one| one.secret.as_ref()).collect()
+    }
+
+    /// The verification of the clients that ask for a server name in lower case. Only the host's owner can require one.
+    pub fn client_check(&self, name: &str) -> Option<&Arc<ClientCheck>> {
+        if self.certificates.iter().all(|one| one.client_check.is_none()) {
+            return None;
+        }
+        let (owner, entries) = (self.owners.of(name.trim_end_matches('.')), self.tls_entries(name));
+        let best = entries.first().filter(|best| owner.is_none_or(|owner| owner.permits(User::of(&best.by))))?;
+        let mut equals = entries.iter().filter(|one| one.host == best.host && one.by.namespace == best.by.namespace);
+        equals.find_map(|one| one.client_check.as_ref())
+    }
+
+    /// Whether a request's host belongs to another Gateway listener than the server name of its connection.
+    pub fn is_misdirected(&self, server_name: &str, host: &str) -> bool {
+        let host = bare(host);
+        host != server_name
+            && self.tls_hosts.closest(&host).is_some_and(|own| self.tls_hosts.closest(server_name) != Some(own))
+    }
+
+    fn tls_entries(&self, name: &str) -> Vec<&HostCertificate> {
         let name = name.trim_end_matches('.');
         let owner = self.owners.of(name);
         let is_foreign = |one: &HostCertificate| owner.is_some_and(|owner| !owner.permits(User::of(&one.by)));
         let fitting = self.certificates.iter().filter(|one| match &one.host {
-            // The star of a certificate stands for one label.
-            Host::Suffix(suffix) => name.strip_suffix(&**suffix).is_some_and(|first| !first.contains('.')),
+            Host::Suffix(suffix) if one.one_label => {
+                name.strip_suffix(&**suffix).is_some_and(|first| !first.contains('.'))
+            }
             host => host.covers(name),
         });
         let is_strict = owner.is_some_and(|owner| owner.is_strict);
@@ -108,7 +165,7 @@ impl Listener {
             let is_foreign = is_foreign(one);
             (is_foreign, is_foreign && !matches!(one.host, Host::Suffix(_)), &one.host)
         });
-        fitting.into_iter().map(|one| &one.secret).collect()
+        fitting
     }
 
     /// Whether some connections are passed on as they are.
@@ -127,7 +184,7 @@ impl Listener {
         let is_challenge = path.starts_with(CHALLENGES);
         let owner = if is_challenge || self.owners.has_strict { self.owners.of(&host) } else { None };
         let owner = owner.filter(|owner| owner.is_strict || is_challenge);
-        let lookup = Lookup { target, path: &path, owner, work: Work::default() };
+        let lookup = Lookup { target, host: &host, path: &path, owner, work: Work::default() };
         let found = self.search(&host, &lookup);
         if lookup.work.is_exceeded() { Some(&TOO_COSTLY) } else { found }
     }
@@ -149,7 +206,7 @@ impl Listener {
         self.any.find(lookup, true)
     }
 
-    pub(crate) fn insert(&mut self, host: &Host, one_label: bool, gateway: Option<Arc<str>>, rule: Arc<Rule>) {
+    pub(crate) fn insert(&mut self, host: &Host, one_label: bool, gateway: Option<Arc<Attachment>>, rule: Arc<Rule>) {
         let paths = match host {
             Host::Exact(name) => self.exact.entry(name.clone()).or_default(),
             Host::Suffix(suffix) => self.suffixes.entry(suffix.clone()).or_default(),
@@ -182,10 +239,13 @@ fn rank(conditions: &Conditions) -> (bool, usize, usize) {
 
 impl Paths {
     fn find(&self, lookup: &Lookup<'_>, is_one_label: bool) -> Option<&Arc<Rule>> {
-        let Lookup { target, path, owner, ref work } = *lookup;
+        let Lookup { target, host, path, owner, ref work } = *lookup;
         let is_permitted = |entry: &Entry| {
-            let user = User { namespace: &entry.rule.origin.namespace, gateway: entry.gateway.as_deref() };
-            (is_one_label || !entry.one_label) && owner.is_none_or(|owner| owner.permits(user))
+            let via = entry.gateway.as_deref();
+            let user = User { namespace: &entry.rule.origin.namespace, gateway: via.map(|via| &*via.namespace) };
+            (is_one_label || !entry.one_label)
+                && owner.is_none_or(|owner| owner.permits(user))
+                && via.is_none_or(|via| via.is_closest(host))
         };
         let applies = |entry: &&Entry| is_permitted(entry) && entry.rule.conditions.hold(target, work);
         let of = |entries: &'_ Vec<Entry>| entries.iter().position(|entry| applies(&entry));

@@ -2,7 +2,7 @@
 
 mod tenants;
 
-use crate::{Builder, Https, Ingress, IngressClasses, Table, Target, challenge_backend};
+use crate::{Builder, Frontend, Https, Ingress, IngressClasses, Table, Target, challenge_backend};
 use dhow_api::Tree;
 use http::{HeaderMap, HeaderName, Method};
 use serde_json::json;
@@ -24,7 +24,7 @@ fn ingress(name: &str, annotations: Tree, rules: &[(&str, &str, &str, &str)]) ->
 
 fn table(ingresses: &[Tree]) -> Table {
     let mut builder = Builder::default();
-    builder.listen(80, false);
+    builder.listen(Frontend::tcp(80), false);
     for ingress in ingresses {
         Ingress::read(ingress).drafts.iter().for_each(|draft| builder.add(&[80], draft));
     }
@@ -39,7 +39,7 @@ fn headers(pairs: &[(&str, &str)]) -> HeaderMap {
 fn answer(table: &Table, host: &str, path: &str, with: &[(&str, &str)], draw: u32) -> String {
     let headers = headers(with);
     let target = Target { host, path, query: None, method: &Method::GET, headers: &headers };
-    let Some(rule) = table.listeners[&80].find(&target) else { return "nobody".to_owned() };
+    let Some(rule) = table.listeners[&Frontend::tcp(80)].find(&target) else { return "nobody".to_owned() };
     let Some(chosen) = rule.choose(&headers, draw) else { return "refused".to_owned() };
     let path = rule.policy.path.apply(&rule.path, path).map_or_else(String::new, |path| format!(" {path}"));
     format!("{}{path}", table.upstreams[chosen.upstream].service.name)
@@ -193,7 +193,7 @@ fn an_acme_authority_finds_its_answer_before_all_routes_of_the_host() {
         ("other.y", "/.well-known/acme-challenge/t", None),
     ] {
         let target = Target { host, path, query: None, method: &Method::GET, headers: &HeaderMap::new() };
-        let found = table.listeners[&80].find(&target).unwrap();
+        let found = table.listeners[&Frontend::tcp(80)].find(&target).unwrap();
         assert_eq!(found.policy.challenge.as_deref(), expected, "{host}{path}");
     }
 }

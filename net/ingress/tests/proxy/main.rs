@@ -1,6 +1,7 @@
 //! Tests external requests through the proxy to Pods on a switch.
 #![allow(missing_docs, clippy::unwrap_used)]
 
+mod gateways;
 mod guards;
 mod world;
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use dhow_ingress::{Config, Event, Key, Passwords, Proxy, Routes};
 use dhow_mesh::Update;
 use dhow_routes::gateway::{AssumeResolved, GATEWAY_CONTROLLER, RouteKind};
-use dhow_routes::{Kind, ObjectName, Objects};
+use dhow_routes::{Frontend, Kind, ObjectName, Objects};
 use dhow_spans::Tracer;
 use dhow_switch::{PodIdentity, PodNet, Switch};
 use dhow_types::{IpPair, NodeName, Uid};
@@ -68,11 +68,8 @@ impl World {
         }
         // A machine may have no IPv6.
         let second = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok().then_some(Ipv6Addr::LOCALHOST.into());
-        let config = Config {
-            ips: IpPair { first: Ipv4Addr::LOCALHOST.into(), second },
-            ports: [(80, http_port), (443, 0), (7000, 0)].into(),
-            spans: Tracer::default(),
-        };
+        let ips = IpPair { first: Ipv4Addr::LOCALHOST.into(), second };
+        let config = Config { ports: [(80, http_port), (443, 0), (7000, 0)].into(), ..config(ips) };
         let proxy = Proxy::start(&switch, config);
         Self { switch, proxy, pods, keys: Mutex::default(), passwords: Mutex::default() }
     }
@@ -128,7 +125,7 @@ impl World {
         objects.put(Kind::IngressClass, &class);
         ingresses.iter().for_each(|tree| objects.put(Kind::Ingress, tree));
         let (keys, passwords) = (self.keys.lock().clone(), self.passwords.lock().clone());
-        self.proxy.serve(Routes { table: objects.build(&AssumeResolved).table, keys, passwords });
+        self.proxy.serve(Routes { table: objects.build(&AssumeResolved).table, keys, passwords, ..Routes::default() });
         self.port(80).await
     }
 
@@ -152,8 +149,9 @@ impl World {
     /// Where the proxy listens for a port.
     pub(crate) async fn addresses(&self, port: u16) -> Vec<SocketAddr> {
         let mut ports = self.proxy.ports();
-        let ports = ports.wait_for(|ports| matches!(ports.get(&port), Some(Event::Open { .. }))).await.unwrap();
-        let Some(Event::Open { ips, port }) = ports.get(&port) else { unreachable!() };
+        let ports =
+            ports.wait_for(|ports| matches!(ports.get(&Frontend::tcp(port)), Some(Event::Open { .. }))).await.unwrap();
+        let Some(Event::Open { ips, port }) = ports.get(&Frontend::tcp(port)) else { unreachable!() };
         ips.iter().map(|ip| SocketAddr::new(ip, *port)).collect()
     }
 
@@ -168,6 +166,10 @@ impl World {
         let counts = &self.pods[pod];
         (counts.connections.load(Ordering::SeqCst), counts.requests.load(Ordering::SeqCst))
     }
+}
+
+pub(crate) fn config(ips: IpPair) -> Config {
+    Config { ips, ports: BTreeMap::new(), spans: Tracer::default() }
 }
 
 fn service(name: &str, annotations: &Tree) -> Update {

@@ -35,12 +35,15 @@ const SWEEP: Duration = Duration::from_secs(10);
 /// How long a failing receive rests.
 const RECEIVE_REST: Duration = Duration::from_millis(50);
 
-/// A port, and whether it is one of IPv6: each family has a socket of its own.
-type PortKey = (u16, bool);
+/// A port, and whether it is one of IPv6: each family has a socket of its own. A Gateway's socket also has its address.
+type PortKey = (u16, bool, Option<IpAddr>);
+
+/// Chooses the endpoints for a client of a port that is not a Service's.
+type Chooser = Arc<dyn Fn(SocketAddr) -> Option<Arc<Backends>> + Send + Sync>;
 
 /// The one that a client has come through.
 fn door(caller: Caller) -> PortKey {
-    (caller.port, caller.addr.is_ipv6())
+    (caller.port, caller.addr.is_ipv6(), caller.socket)
 }
 
 /// Where the datagrams of clients outside and those of pods meet.
@@ -50,8 +53,8 @@ pub(crate) struct UdpGate {
     /// Whether there is any flow: pods' datagrams need not look otherwise.
     used: AtomicBool,
     sockets: RwLock<BTreeMap<PortKey, Arc<UdpSocket>>>,
-    /// Who answers on the ports that single pods have.
-    of_pods: RwLock<BTreeMap<PortKey, Arc<Backends>>>,
+    /// For the ports of single Pods and of Gateways.
+    choosers: RwLock<BTreeMap<PortKey, Chooser>>,
 }
 
 impl UdpGate {
@@ -61,7 +64,7 @@ impl UdpGate {
             flows: Mutex::new(Flows::new(FLOWS_MAX)),
             used: AtomicBool::new(false),
             sockets: RwLock::default(),
-            of_pods: RwLock::default(),
+            choosers: RwLock::default(),
         }
     }
 
@@ -105,14 +108,18 @@ impl Drop for Open {
     fn drop(&mut self) {
         let gate = self.switch.udp_gate();
         gate.sockets.write().remove(&self.door);
-        gate.of_pods.write().remove(&self.door);
-        gate.with(|flows, _| flows.close_port(self.door.0));
+        gate.choosers.write().remove(&self.door);
+        gate.with(|flows, _| flows.close_port(self.door.0, self.door.2));
     }
 }
 
 /// Opens a socket for the port that services know as `number`. Answers find their socket by that number, so that no two may have
 /// one, on whichever addresses.
 pub(super) fn open(switch: &Switch, addr: SocketAddr, number: u16) -> io::Result<Open> {
+    bind(switch, addr, (number, addr.is_ipv6(), None))
+}
+
+fn bind(switch: &Switch, addr: SocketAddr, door: PortKey) -> io::Result<Open> {
     let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, None)?;
     if addr.is_ipv6() {
         socket.set_only_v6(true)?;
@@ -120,7 +127,6 @@ pub(super) fn open(switch: &Switch, addr: SocketAddr, number: u16) -> io::Result
     socket.bind(&addr.into())?;
     socket.set_nonblocking(true)?;
     let socket = Arc::new(UdpSocket::from_std(socket.into())?);
-    let door = (number, addr.is_ipv6());
     match switch.udp_gate().sockets.write().entry(door) {
         Entry::Occupied(_) => return Err(io::ErrorKind::AddrInUse.into()),
         Entry::Vacant(place) => {
@@ -133,8 +139,22 @@ pub(super) fn open(switch: &Switch, addr: SocketAddr, number: u16) -> io::Result
 /// Opens a port that one pod has.
 pub(super) fn open_for_pod(switch: &Switch, addr: SocketAddr, backends: Backends) -> io::Result<Open> {
     let open = open(switch, addr, addr.port())?;
-    switch.udp_gate().of_pods.write().insert(open.door, Arc::new(backends));
+    let backends = Arc::new(backends);
+    switch.udp_gate().choosers.write().insert(open.door, Arc::new(move |_| Some(backends.clone())));
     Ok(open)
+}
+
+impl Switch {
+    /// Opens a UDP socket of the host, and returns the task that forwards its datagrams like those of a node port.
+    /// `choose` must return the same Service for all datagrams of a client.
+    pub fn serve_udp<F>(&self, addr: SocketAddr, choose: F) -> io::Result<impl Future<Output = ()> + use<F>>
+    where
+        F: Fn(SocketAddr) -> Option<Arc<Backends>> + Send + Sync + 'static,
+    {
+        let open = bind(self, addr, (addr.port(), addr.is_ipv6(), Some(addr.ip())))?;
+        self.udp_gate().choosers.write().insert(open.door, Arc::new(choose));
+        Ok(receive(self.clone(), open, addr.port()))
+    }
 }
 
 /// Takes a port's datagrams in until it is aborted.
@@ -157,7 +177,7 @@ pub(super) async fn receive(switch: Switch, open: Open, port: u16) {
         match received {
             Ok((len, addr)) => {
                 failing = false;
-                forward(&switch, Caller { port, addr }, Bytes::copy_from_slice(&buffer[..len]));
+                forward(&switch, Caller { port, socket: open.door.2, addr }, Bytes::copy_from_slice(&buffer[..len]));
             }
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {
@@ -202,10 +222,12 @@ fn forward(switch: &Switch, caller: Caller, payload: Bytes) {
 
 /// Who answers on the port that a client uses, if they let it in.
 fn called(switch: &Switch, caller: Caller) -> Option<Arc<Backends>> {
-    let of_pod = switch.udp_gate().of_pods.read().get(&door(caller)).cloned();
+    let chooser = switch.udp_gate().choosers.read().get(&door(caller)).cloned();
     let of_service = || switch.node_port(NodePort { proto: Proto::Udp, number: caller.port }, caller.addr.ip());
-    let backends = of_pod.or_else(of_service)?;
-    backends.allows_client(caller.addr.ip()).then_some(backends)
+    match chooser {
+        Some(choose) => choose(caller.addr),
+        None => of_service().filter(|backends| caller.socket.is_none() && backends.allows_client(caller.addr.ip())),
+    }
 }
 
 /// The client's flow and where its endpoint is: the one that it has, or a new one if that endpoint does not answer for

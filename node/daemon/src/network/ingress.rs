@@ -10,9 +10,8 @@ use std::time::Duration;
 use dhow_api::Tree;
 use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_ingress::{Config, Event as PortEvent, Proxy, Routes};
-use dhow_mesh::Proto;
-use dhow_routes::gateway::{AssumeResolved, GROUP};
-use dhow_routes::{Built, HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
+use dhow_routes::gateway::{AssumeResolved, GROUP, RouteKind};
+use dhow_routes::{Frontend, HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
 use dhow_switch::{NodePort, Switch};
 use dhow_tasks::Stop;
 use dhow_types::Chain;
@@ -32,19 +31,24 @@ const GATHER: Duration = Duration::from_millis(20);
 const LOOK_AGAIN: Duration = Duration::from_secs(30);
 /// When the API is asked again to note the ports.
 const RETRY: Duration = Duration::from_secs(5);
+/// The kinds that the routes between Pods are made of.
+const MESH_KINDS: [Kind; 3] = [Kind::Route(RouteKind::Http), Kind::Route(RouteKind::Grpc), Kind::ReferenceGrant];
 
-/// Serves until told to stop.
+/// Serves until told to stop. Without `node_ports`, the node opens no socket and routes only the calls of its Pods.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     config: Config,
-    mut of_services: watch::Receiver<BTreeMap<NodePort, u16>>,
+    node_ports: Option<watch::Receiver<BTreeMap<NodePort, u16>>>,
     stop: Stop,
 ) {
+    let is_reachable = node_ports.is_some();
+    let kinds: &[Kind] = if is_reachable { &Kind::ALL } else { &MESH_KINDS };
+    let mut of_services = node_ports.unwrap_or_else(|| watch::channel(BTreeMap::new()).1);
     let proxy = Proxy::start(&shared.switch, config);
     // Dropping it ends the watches.
     let mut watches = JoinSet::new();
     let (changed, mut changes) = mpsc::channel(CHANGES_MAX);
-    for kind in Kind::ALL {
+    for &kind in kinds {
         watches.spawn(follow(shared.client.clone(), kind, changed.clone()));
     }
     let mut objects = Objects::default();
@@ -74,17 +78,16 @@ pub(crate) async fn serve(
             Ok(()) = selection.changed() => {
                 due.get_or_insert_with(|| Instant::now() + GATHER);
             }
-            // Without the Namespaces, no host would be strictly isolated.
-            () = at(due), if lists.contains(&Kind::Namespace) => {
+            // Without all kinds, guards would be missing: strict isolation, or the TLS of a backend.
+            () = at(due), if lists.len() == kinds.len() => {
                 due = None;
                 let Some(serves) = selection.borrow_and_update().serves() else { continue };
-                let built = if serves { objects.build(&AssumeResolved) } else { Built::default() };
+                let built = if serves && is_reachable { objects.build(&AssumeResolved) } else { objects.build_mesh(&AssumeResolved) };
                 secrets.want(&built);
-                let (keys, passwords) = secrets.found();
-                if WebPorts::PORTS.iter().all(|port| !built.table.listeners.contains_key(port)) && lists.is_superset(&WebPorts::LISTS.into()) {
+                if WebPorts::PORTS.iter().all(|port| !built.table.listeners.contains_key(port)) {
                     web_ports.release(&shared.switch);
                 }
-                proxy.serve(Routes { table: built.table, keys, passwords });
+                proxy.serve(Routes { table: built.table, ..secrets.found() });
             }
             Ok(()) = opened.changed() => {
                 let ports = opened.borrow_and_update().clone();
@@ -116,9 +119,7 @@ struct WebPorts {
 }
 
 impl WebPorts {
-    const PORTS: [u16; 2] = [80, 443];
-    /// What has to be known.
-    const LISTS: [Kind; 2] = [Kind::IngressClass, Kind::Ingress];
+    const PORTS: [Frontend; 2] = [Frontend::tcp(80), Frontend::tcp(443)];
 
     fn release(&mut self, switch: &Switch) {
         if std::mem::replace(&mut self.held, false) {
@@ -129,14 +130,27 @@ impl WebPorts {
 
 type Change = (Kind, Event);
 
+/// Watches a kind in the newest version that is served, which changes when its definition is replaced.
 async fn follow(client: Client, kind: Kind, changed: mpsc::Sender<Change>) {
-    let (group, version, plural) = kind.resource();
-    // A cluster may do without the kinds of the Gateway API.
-    while group == GROUP && client.get(&format!("/apis/{group}/{version}")).await.is_err_and(|error| error.is(404)) {
-        sleep(LOOK_AGAIN).await;
+    let (group, plural) = kind.resource();
+    let versions: &[&str] = if group == GROUP { &["v1", "v1beta1", "v1alpha3", "v1alpha2"] } else { &["v1"] };
+    loop {
+        let mut was_served = false;
+        for version in versions {
+            let mut objects = client.watch(&resource_path(group, version, plural, None, None));
+            while let Some(event) = objects.next_if_served().await {
+                was_served = true;
+                if changed.send((kind, event)).await.is_err() {
+                    return;
+                }
+            }
+        }
+        // A cluster may do without the kinds of the Gateway API.
+        if !was_served && changed.send((kind, Event::Restarted(Vec::new()))).await.is_err() {
+            return;
+        }
+        sleep(if was_served { GATHER } else { LOOK_AGAIN }).await;
     }
-    let mut objects = client.watch(&resource_path(group, version, plural, None, None));
-    while changed.send((kind, objects.next().await)).await.is_ok() {}
 }
 
 fn take(objects: &mut Objects, kind: Kind, event: Event) {
@@ -152,28 +166,41 @@ fn take(objects: &mut Objects, kind: Kind, event: Event) {
 }
 
 /// Says what is new about the ports.
-fn tell(ports: &BTreeMap<u16, PortEvent>, told: &BTreeMap<u16, PortEvent>) {
+fn tell(ports: &BTreeMap<Frontend, PortEvent>, told: &BTreeMap<Frontend, PortEvent>) {
     for (port, event) in ports.iter().filter(|(port, event)| told.get(*port) != Some(*event)) {
         match event {
-            PortEvent::Open { ips, port: real } if real == port => tracing::info!(%ips, port, "Ingress is listening"),
-            PortEvent::Open { ips, port: real } => {
-                tracing::warn!(%ips, port = real, instead_of = port, "Ingress is listening on a different port than clients expect");
+            PortEvent::Open { ips, port: real } if *real == port.port => {
+                tracing::info!(%ips, %port, "Ingress is listening")
             }
-            PortEvent::Failed(error) => tracing::warn!(port, error, "opening an Ingress port failed"),
+            PortEvent::Open { ips, port: real } => {
+                tracing::warn!(%ips, port = real, instead_of = %port, "Ingress is listening on a different port than clients expect");
+            }
+            PortEvent::Failed(error) => tracing::warn!(%port, error, "opening an Ingress port failed"),
         }
     }
 }
 
 fn of_service(ports: &BTreeMap<NodePort, u16>) -> HostPorts {
-    HostPorts(ports.iter().map(|(port, real)| ((port.number, port.proto), *real)).collect())
+    HostPorts(
+        ports
+            .iter()
+            .map(|(port, real)| (Frontend { address: None, port: port.number, proto: port.proto }, *real))
+            .collect(),
+    )
 }
 
-fn shown(ports: &BTreeMap<u16, PortEvent>) -> HostPorts {
+fn shown(ports: &BTreeMap<Frontend, PortEvent>) -> HostPorts {
     let real = |event: &PortEvent| match event {
         PortEvent::Open { port, .. } => *port,
         PortEvent::Failed(_) => 0,
     };
-    HostPorts(ports.iter().map(|(port, event)| ((*port, Proto::Tcp), real(event))).collect())
+    HostPorts(
+        ports
+            .iter()
+            .map(|(port, event)| (*port, real(event)))
+            .filter(|(port, real)| port.address.is_none() || *real != 0)
+            .collect(),
+    )
 }
 
 /// Notes the ports at the node's object, for the status of Ingresses.

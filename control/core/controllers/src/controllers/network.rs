@@ -6,6 +6,7 @@ pub(super) mod endpoints;
 pub(super) mod endpointslice;
 pub(super) mod endpointslice_mirroring;
 pub(super) mod gateway;
+mod gateway_addresses;
 mod hosts;
 pub(super) mod ingress;
 mod ingress_nodes;

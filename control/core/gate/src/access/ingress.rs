@@ -1,4 +1,4 @@
-//! Authorizes the nodes that serve Ingresses and Gateways to read their TLS keys and password files.
+//! Authorizes the nodes that serve Ingresses and Gateways to read their TLS keys, CA certificates and password files.
 
 use super::authorize::contains;
 use crate::view::{Name, View};
@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use dhow_api::{Tree, meta};
 use dhow_net_types::{INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node};
 use dhow_routes::gateway::Gateways;
-use dhow_routes::{Ingress, IngressClasses, Kind, ObjectName};
+use dhow_routes::{Ingress, IngressClasses, Kind, ObjectName, Source, SourceKind};
 use dhow_state::{Key, Object};
 
 const INGRESSES: &str = "ingresses.networking.k8s.io";
@@ -22,6 +22,7 @@ const HASHES: [&str; 11] =
 struct Fitness {
     key: bool,
     passwords: bool,
+    authority: bool,
 }
 
 /// Whether the node serves an Ingress or a Gateway that uses the Secret. One that does not exist yet may be watched.
@@ -29,9 +30,22 @@ pub(super) fn may_read(node: &str, name: Name<'_>, secret: Option<&Object>, view
     if name.name.is_empty() || name.namespace.is_empty() || !serves(node, view) {
         return false;
     }
-    let fit = secret.map_or(Fitness { key: true, passwords: true }, |secret| fitness(&secret.tree()));
+    let fit = secret.map_or(Fitness { key: true, passwords: true, authority: true }, |secret| fitness(&secret.tree()));
     let quoted = Tree::from(name.name).to_string();
-    ingress_names(name, &quoted, fit, view) || (fit.key && gateway_names(name, &quoted, view))
+    ingress_names(name, &quoted, fit, view) || gateway_names(&source(SourceKind::Secret, name), fit, view)
+}
+
+/// The same for a ConfigMap with CA certificates.
+pub(super) fn may_read_config_map(node: &str, name: Name<'_>, map: Option<&Object>, view: &dyn View) -> bool {
+    if name.name.is_empty() || name.namespace.is_empty() || !serves(node, view) {
+        return false;
+    }
+    let authority = map.is_none_or(|map| map.part("data").get("ca.crt").is_some());
+    gateway_names(&source(SourceKind::ConfigMap, name), Fitness { key: false, passwords: false, authority }, view)
+}
+
+fn source(kind: SourceKind, Name { namespace, name }: Name<'_>) -> Source {
+    Source { kind, name: ObjectName::new(namespace, name) }
 }
 
 fn serves(node: &str, view: &dyn View) -> bool {
@@ -49,32 +63,40 @@ fn fitness(secret: &Tree) -> Fitness {
         HASHES.iter().any(|prefix| value.trim_ascii_start().starts_with(prefix.as_bytes()))
     };
     match meta::text(secret, "type") {
-        "kubernetes.io/tls" => Fitness { key: true, passwords: false },
-        built_in if built_in.contains("kubernetes.io/") => Fitness { key: false, passwords: false },
+        "kubernetes.io/tls" => Fitness { key: true, passwords: false, authority: true },
+        built_in if built_in.contains("kubernetes.io/") => Fitness { key: false, passwords: false, authority: false },
         _ => Fitness {
             key: has("tls.crt") && has("tls.key"),
             passwords: has("auth") || meta::texts(secret, "data").all(is_hash),
+            authority: has("ca.crt"),
         },
     }
 }
 
-fn gateway_names(Name { namespace, name }: Name<'_>, quoted: &str, view: &dyn View) -> bool {
-    let mut gateways = Gateways::default();
-    let all = view.list(&stored(Kind::Gateway));
-    let naming = all.iter().filter(|gateway| contains(gateway.json(), quoted.as_bytes()));
-    naming.for_each(|gateway| gateways.put_gateway(&gateway.tree()));
-    if gateways.is_empty() {
-        return false;
+fn gateway_names(source: &Source, fit: Fitness, view: &dyn View) -> bool {
+    let (mut gateways, quoted) = (Gateways::default(), Tree::from(&*source.name.name).to_string());
+    let mut is_named = false;
+    for kind in [Kind::Gateway, Kind::ListenerSet, Kind::BackendTlsPolicy] {
+        for object in view.list(&kind.stored()).iter().filter(|one| contains(one.json(), quoted.as_bytes())) {
+            let tree = object.tree();
+            gateways.put(kind, &tree);
+            is_named = true;
+            if kind == Kind::ListenerSet {
+                let own = meta::namespace(&tree);
+                let namespace = meta::at(&tree, "spec.parentRef.namespace").and_then(Tree::as_str).unwrap_or(own);
+                let parent =
+                    view.get(&Key::new(Kind::Gateway.stored(), namespace, meta::text(&tree, "spec.parentRef.name")));
+                parent.iter().for_each(|parent| gateways.put(Kind::Gateway, &parent.tree()));
+                view.get(&Key::new("namespaces", "", own))
+                    .iter()
+                    .for_each(|one| gateways.put(Kind::Namespace, &one.metadata()));
+            }
+        }
     }
-    view.list(&stored(Kind::GatewayClass)).iter().for_each(|class| gateways.put_class(&class.tree()));
-    view.list(&stored(Kind::ReferenceGrant)).iter().for_each(|grant| gateways.put_grant(&grant.tree()));
-    gateways.use_key(&ObjectName::new(namespace, name))
-}
-
-/// The name under which objects of a kind are stored.
-fn stored(kind: Kind) -> String {
-    let (group, _, plural) = kind.resource();
-    format!("{plural}.{group}")
+    for kind in [Kind::GatewayClass, Kind::ReferenceGrant].into_iter().filter(|_| is_named) {
+        view.list(&kind.stored()).iter().for_each(|object| gateways.put(kind, &object.tree()));
+    }
+    (fit.key && gateways.uses_key(&source.name)) || (fit.authority && gateways.uses_authority(source))
 }
 
 fn ingress_names(Name { namespace, name }: Name<'_>, quoted: &str, fit: Fitness, view: &dyn View) -> bool {
@@ -85,7 +107,12 @@ fn ingress_names(Name { namespace, name }: Name<'_>, quoted: &str, fit: Fitness,
         let keys = ingress.certificates.iter().map(|certificate| &certificate.secret);
         let rules = ingress.drafts.iter().map(|draft| &draft.rule.policy);
         let passwords = rules.filter_map(|policy| policy.auth.as_ref()).map(|auth| &auth.secret);
-        keys.filter(|_| fit.key).chain(passwords.filter(|_| fit.passwords)).any(|secret| *secret.name == *name)
+        let authorities = ingress.authorities().map(|source| &source.name).filter(|_| fit.authority);
+        keys.chain(ingress.client_keys())
+            .filter(|_| fit.key)
+            .chain(authorities)
+            .chain(passwords.filter(|_| fit.passwords))
+            .any(|secret| *secret.name == *name)
     });
     let Some(first) = naming.next() else { return false };
     let classes: Vec<Tree> = view.list(CLASSES).iter().map(|class| class.tree()).collect();
@@ -131,6 +158,16 @@ mod tests {
             gateway("g", "dhow", json!({"name": "gate"})),
             gateway("h", "dhow", json!({"name": "far", "namespace": "b"})),
             gateway("i", "else", json!({"name": "theirs"})),
+            gateway("j", "dhow", json!({"kind": "ConfigMap", "name": "plain"})),
+            (
+                "backendtlspolicies.gateway.networking.k8s.io",
+                "a",
+                "p".to_owned(),
+                json!({"validation": {"caCertificateRefs": [
+                    {"kind": "ConfigMap", "name": "ca"}, {"kind": "ConfigMap", "name": "settings"},
+                    {"kind": "Secret", "namespace": "b", "name": "foreign"}]}}),
+            ),
+            ("configmaps", "a", "settings".to_owned(), json!({})),
         ];
         for (at, (resource, namespace, name, spec)) in objects.into_iter().enumerate() {
             let annotations = json!({"nginx.ingress.kubernetes.io/auth-type": "basic",
@@ -153,6 +190,11 @@ mod tests {
             ("GET", "namespaces/b/secrets/key", false),
             ("GET", "namespaces/a/secrets/ke", false),
             ("GET", "namespaces/a/configmaps/key", false),
+            ("GET", "namespaces/a/configmaps/ca", true),
+            ("GET", "namespaces/a/configmaps/plain", false),
+            ("GET", "namespaces/a/configmaps/settings", false),
+            ("GET", "namespaces/a/secrets/ca", false),
+            ("GET", "namespaces/b/secrets/foreign", false),
             ("GET", "namespaces/a/secrets", false),
             ("DELETE", "namespaces/a/secrets/key", false),
         ] {

@@ -22,7 +22,11 @@ pub(super) fn may_read(node: &str, verb: Verb, request: &ResourceRequest, view: 
         // A watch by name would go on with the next Pod of that name, wherever it runs.
         ("", "pods") => !node.is_empty() && request.node == node,
         ("", "secrets") => may_read_secret(node, object, stored().as_deref(), view),
-        ("", "configmaps" | "persistentvolumeclaims" | "serviceaccounts") => is_named(node, resource, object, view),
+        ("", "configmaps") => {
+            is_named(node, resource, object, view)
+                || ingress::may_read_config_map(node, object, stored().as_deref(), view)
+        }
+        ("", "persistentvolumeclaims" | "serviceaccounts") => is_named(node, resource, object, view),
         ("coordination.k8s.io", "leases") => request.namespace == NODE_LEASES && name == node,
         // Agents find the volumes of their own disk by watching all of them.
         ("", "services" | "nodes" | "namespaces" | "persistentvolumes")

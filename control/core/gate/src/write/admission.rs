@@ -86,7 +86,6 @@ const ADMISSION: &[Plugin] = &[
     },
     Plugin { resources: &["ingresses.networking.k8s.io"], admit: super::passwords::admit_ingress, ..NOTHING },
     Plugin { resources: &["secrets"], admit: super::passwords::admit_secret, ..NOTHING },
-    Plugin { resources: super::routes::POLICIES, admit: super::routes::warn_of_policy, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], claim: accept_names, ..NOTHING },
     Plugin { resources: &["services"], admit: super::external_ips::admit, ..NOTHING },
     Plugin {

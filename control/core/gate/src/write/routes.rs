@@ -17,13 +17,13 @@ use std::collections::BTreeSet;
 pub(super) const RESOURCES: &[&str] = &[
     "ingresses.networking.k8s.io",
     "gateways.gateway.networking.k8s.io",
+    "listenersets.gateway.networking.k8s.io",
     "httproutes.gateway.networking.k8s.io",
     "grpcroutes.gateway.networking.k8s.io",
     "tlsroutes.gateway.networking.k8s.io",
     "tcproutes.gateway.networking.k8s.io",
+    "udproutes.gateway.networking.k8s.io",
 ];
-/// Policies that exist if the Gateway API's own definitions are installed.
-pub(super) const POLICIES: &[&str] = &["backendtlspolicies.gateway.networking.k8s.io"];
 
 /// Records since when the object has named each host that another namespace named first.
 pub(super) fn date_hosts(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
@@ -63,11 +63,6 @@ pub(super) fn keep_annotations(attributes: &Attributes<'_>, tree: &mut Tree) {
     for (key, value) in meta::annotations(old).filter(|(key, _)| Ingress::is_admitted_annotation(key)) {
         meta::set_annotation(tree, key, value);
     }
-}
-
-/// Warns that a policy has no effect.
-pub(super) fn warn_of_policy(_: &Attributes<'_>, _: &Tree) -> Result<Vec<String>, ApiError> {
-    Ok(vec!["Gateways of Dhow ignore BackendTLSPolicy and do not verify the certificates of backends".to_owned()])
 }
 
 fn kind_of(attributes: &Attributes<'_>) -> Option<Kind> {

@@ -1,105 +1,41 @@
-//! Attaches routes to Gateway listeners.
+//! Attaches routes to listeners and to Services.
 
-use super::read::{From, Gateway, GatewayListener, ListenerProtocol, NO_CLIENT_CERTIFICATES};
-use super::route::{BackendRef, Parent, Route, RouteRule, UNSUPPORTED};
-use super::status::{Condition, GatewayStatus, ListenerStatus, ParentStatus, Statuses};
-use super::{Gateways, RouteKind};
-use crate::objects::{HTTP, HTTPS, KeyUse};
+use super::listeners::{Member, Served};
+use super::read::{Gateway, GatewayListener, ListenerProtocol};
+use super::resolve::{Members, Resolver};
+use super::route::{Parent, Route, UNSUPPORTED};
+use super::status::{Condition, ParentStatus};
+use super::{Gateways, ParentKind};
+use crate::frontend::{MeshScope, Place};
+use crate::objects::HTTPS;
 use crate::owners::{Usage, User};
-use crate::{
-    Backend, Budgets, Draft, Host, HostClaim, Kind, ObjectName, Owner, Owners, PortRef, Problem, Protocol, Rule,
-    Upstream,
-};
-use dhow_api::Tree;
-use dhow_net_types::ServiceId;
-use http::StatusCode;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::rule::Attachment;
+use crate::{Draft, Frontend, Host, HostClaim, Kind, PortRef, Problem};
+use dhow_net_types::{Proto, ServiceId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-/// What else of the cluster the answers depend on.
-pub trait ClusterLookup {
-    /// Whether a service has a port.
-    fn has_port(&self, service: &ObjectName, port: u16) -> bool;
-    /// Whether a Secret has a key with its certificate.
-    fn has_key(&self, secret: &ObjectName) -> bool;
-    /// Whether the nodes listen on a port.
-    fn is_open(&self, port: u16) -> bool;
-}
-
-/// Believes that all is there: the proxy sees for itself what is not.
-pub struct AssumeResolved;
-
-impl ClusterLookup for AssumeResolved {
-    fn has_port(&self, _: &ObjectName, _: u16) -> bool {
-        true
-    }
-
-    fn has_key(&self, _: &ObjectName) -> bool {
-        true
-    }
-
-    fn is_open(&self, _: u16) -> bool {
-        true
-    }
-}
-
-/// What follows from all objects of the Gateway API.
-#[derive(Debug, Default)]
-pub struct Resolved {
-    /// The ports that are needed, and what is spoken there.
-    pub ports: BTreeMap<u16, ListenerProtocol>,
-    /// Routes of requests, by port.
-    pub drafts: Vec<(u16, Draft)>,
-    /// Routes of streams, by port.
-    pub streams: Vec<(u16, Draft)>,
-    /// Keys of hosts.
-    pub(crate) keys: Vec<KeyUse>,
-    /// The hosts that objects name and may not use.
-    pub(crate) conflicts: Vec<(Kind, ObjectName, Problem)>,
-    /// What the objects are told.
-    pub statuses: Statuses,
-}
-
-/// A listener with what was found out about it.
-struct Attachable<'a> {
-    gateway: &'a Gateway,
-    listener: &'a GatewayListener,
-    conditions: Vec<Condition>,
-    /// Whether it has a port and routes. Those of a closed listener deny all requests.
-    is_served: bool,
-    /// The reason that it may not serve its host, or not with its own certificate.
-    conflict: Option<Problem>,
-    attached: usize,
-}
-
-/// The inputs from outside the Gateway API.
-#[derive(Clone, Copy)]
-struct World<'a> {
-    facts: &'a dyn ClusterLookup,
-    owners: &'a Owners,
-}
-
-/// Protocols that can share a port.
-fn family(protocol: ListenerProtocol) -> ListenerProtocol {
-    match protocol {
-        ListenerProtocol::Tls => ListenerProtocol::Https,
-        other => other,
-    }
-}
+/// Either the host that an accepted route does not get, if any, or the `Accepted` condition of a refused one.
+type Attached = Result<Option<Problem>, Condition>;
 
 impl Gateways {
     /// The hosts that served listeners name, and those of the routes that they admit.
     pub fn claims(&self) -> Vec<HostClaim> {
         let mut claims = Vec::new();
-        for gateway in self.gateways.keys().filter_map(|name| self.served(name)) {
-            claims.extend(gateway.listeners.iter().map(|listener| gateway.claimant.claim(&listener.host)));
+        for (one, gateway) in self.members() {
+            let gateway = Some(gateway.name.namespace.clone()).filter(|_| one.kind == ParentKind::ListenerSet);
+            let claim = |host| HostClaim { gateway: gateway.clone(), ..one.claimant.claim(host) };
+            claims.extend(one.listeners.iter().map(|listener| claim(&listener.host)));
         }
-        for route in self.routes.values().filter(|route| route.kind != RouteKind::Tcp && route.cost.check().is_ok()) {
+        for route in self.routes.values().filter(|route| route.kind.has_hosts() && route.cost.check().is_ok()) {
             let mut admitted = BTreeSet::new();
-            for (parent, gateway) in route.parents.iter().filter_map(|one| Some((one, self.served(&one.gateway)?))) {
-                let meant = gateway.listeners.iter().filter(|listener| is_meant(parent, gateway, listener));
-                for listener in meant.filter(|listener| self.lets_in((gateway, listener), route)) {
+            for parent in &route.parents {
+                let object = self.gateways.get(&(parent.kind, parent.name.clone()));
+                let Some(object) = object.filter(|one| self.accepting_gateway(one).is_some()) else { continue };
+                let meant = object.listeners.iter().filter(|listener| parent.selects(listener));
+                for listener in meant.filter(|listener| self.lets_in((object, listener), route)) {
                     let within = |host: &&Host| listener.host == **host || listener.host.covers(host.key());
-                    admitted.extend(route.hosts.iter().filter(within).map(|host| (host, &gateway.name.namespace)));
+                    admitted.extend(route.hosts.iter().filter(within).map(|host| (host, &object.name.namespace)));
                 }
             }
             for (host, gateway) in admitted {
@@ -109,170 +45,69 @@ impl Gateways {
         claims
     }
 
-    /// Joins all objects.
-    pub fn resolve(&self, facts: &dyn ClusterLookup, owners: &Owners) -> Resolved {
-        let (world, mut resolved, mut budgets) = (World { facts, owners }, Resolved::default(), Budgets::default());
-        let mut gateways: Vec<&Gateway> = self.gateways.keys().filter_map(|name| self.served(name)).collect();
-        gateways.sort_by_key(|gateway| gateway.created);
-        // These are what Ingresses have.
-        let mut families = BTreeMap::from([(HTTP, ListenerProtocol::Http), (HTTPS, ListenerProtocol::Https)]);
-        let mut all: Vec<Attachable<'_>> = Vec::new();
-        for gateway in gateways {
-            let charged = budgets.charge(&gateway.name.namespace, gateway.cost);
-            for listener in &gateway.listeners {
-                let one = self.examine((gateway, listener), charged.as_ref().err(), &mut families, world);
-                resolved.open(&one);
-                all.push(one);
-            }
-        }
-        let mut routes: Vec<&Route> = self.routes.values().collect();
-        routes.sort_by_key(|route| route.created);
-        for route in routes {
-            let meant = |parent| all.iter().filter(|one| is_meant(parent, one.gateway, one.listener)).count();
-            let listeners = route.parents.iter().map(meant).sum();
-            let charged = budgets.charge(&route.name.namespace, route.cost.times(listeners));
-            let parents: Vec<ParentStatus> = route
-                .parents
-                .iter()
-                .filter_map(|parent| {
-                    self.attach((route, parent), charged.as_ref().err(), &mut all, world, &mut resolved)
-                })
-                .collect();
-            resolved.statuses.routes.push((route.kind, route.name.clone(), parents));
-        }
-        resolved.statuses.gateways = gateway_statuses(all, facts);
-        resolved
+    fn lets_in(&self, (object, listener): (&Gateway, &GatewayListener), route: &Route) -> bool {
+        listener.kinds.contains(&route.kind) && self.admits(&listener.from, &object.name, &route.name.namespace)
     }
+}
 
-    /// Finds out whether a listener can be served.
-    fn examine<'a>(
-        &self,
-        (gateway, listener): (&'a Gateway, &'a GatewayListener),
-        over_budget: Option<&Problem>,
-        families: &mut BTreeMap<u16, ListenerProtocol>,
-        World { facts, owners }: World<'_>,
-    ) -> Attachable<'a> {
-        let mut accepted = Condition::good("Accepted");
-        let mut conflicted = Condition::bad("Conflicted", "NoConflicts", "");
-        match (listener.protocol, over_budget) {
-            (_, Some(problem)) => accepted = Condition::bad("Accepted", problem.reason, &problem.message),
-            (None, _) => accepted = Condition::bad("Accepted", "UnsupportedProtocol", "the protocol is not supported"),
-            (Some(protocol), _) => {
-                let known = *families.entry(listener.port).or_insert(family(protocol));
-                let others =
-                    gateway.listeners.iter().filter(|other| other.port == listener.port && other.name != listener.name);
-                let mut others = others.filter(|other| other.protocol.is_some());
-                if let Some(other) = others.clone().find(|o| o.protocol.map(family) != Some(family(protocol))) {
-                    let words = format!("listener `{}` uses another protocol on this port", other.name);
-                    conflicted = Condition { holds: true, ..Condition::bad("Conflicted", "ProtocolConflict", words) };
-                } else if let Some(other) = others.find(|other| other.host == listener.host) {
-                    let words = format!("listener `{}` has the same host and port", other.name);
-                    conflicted = Condition { holds: true, ..Condition::bad("Conflicted", "HostnameConflict", words) };
-                } else if known != family(protocol) {
-                    let words = format!("port {} already uses another protocol", listener.port);
-                    accepted = Condition::bad("Accepted", "PortUnavailable", words);
-                }
+impl Parent {
+    fn selects(&self, listener: &GatewayListener) -> bool {
+        self.section.as_ref().is_none_or(|name| *name == listener.name)
+            && self.port.is_none_or(|port| port == listener.port)
+    }
+}
+
+impl<'a> Resolver<'a> {
+    /// Attaches a route to its parents, and returns its status for each one that is served here.
+    pub(super) fn attach(&mut self, route: &'a Route, members: &mut Members<'a>) -> Vec<ParentStatus> {
+        let copies = |parent: &'a Parent| match members.get(&(parent.kind, &parent.name)) {
+            Some(member) => {
+                let listeners = member.object.listeners.iter().filter(|listener| parent.selects(listener));
+                listeners.count() * member.gateway.addresses.each().len()
             }
-        }
-        let mut resolved = self.resolve_keys(gateway, listener, facts);
-        let has_keys = resolved.holds || resolved.reason == "InvalidRouteKinds";
-        let check = |usage| owners.check(&listener.host, User::of(&gateway.name), usage).err();
-        let mut conflict = check(Usage::Path);
-        if let Some(problem) = &conflict {
-            conflicted =
-                Condition { holds: true, ..Condition::bad("Conflicted", "HostnameConflict", &problem.message) };
-        } else if let Some(problem) = check(Usage::Certificate).filter(|_| !listener.certificates.is_empty()) {
-            // Its routes are still served, with the owner's certificate.
-            resolved = Condition::bad("ResolvedRefs", "RefNotPermitted", &problem.message);
-            conflict = Some(problem);
-        }
-        let is_served = accepted.holds && !conflicted.holds && has_keys;
-        if listener.is_closed && accepted.holds {
-            accepted = Condition::bad("Accepted", UNSUPPORTED, NO_CLIENT_CERTIFICATES);
-        }
-        let programmed = match (is_served && !listener.is_closed, facts.is_open(listener.port)) {
-            (true, true) => Condition::good("Programmed"),
-            (true, false) => Condition::bad("Programmed", "Pending", "no node is listening on the port yet"),
-            (false, _) => Condition::bad("Programmed", "Invalid", "see the other conditions"),
+            None => usize::from(parent.kind == ParentKind::Service),
         };
-        let conditions = vec![accepted, programmed, resolved, conflicted];
-        Attachable { gateway, listener, conditions, is_served, conflict, attached: 0 }
-    }
-
-    fn resolve_keys(&self, gateway: &Gateway, listener: &GatewayListener, facts: &dyn ClusterLookup) -> Condition {
-        if listener.protocol == Some(ListenerProtocol::Https) {
-            let invalid = |words: String| Condition::bad("ResolvedRefs", "InvalidCertificateRef", words);
-            if listener.certificates.is_empty() {
-                return invalid("the listener has no certificate reference".to_owned());
-            }
-            for key in &listener.certificates {
-                let from = ("Gateway", &*gateway.name.namespace);
-                if key.name.namespace != gateway.name.namespace && !self.permits(from, ("Secret", &key.name)) {
-                    let words = format!("no ReferenceGrant allows Gateways to use Secret `{}`", key.name);
-                    return Condition::bad("ResolvedRefs", "RefNotPermitted", words);
+        let copies = route.parents.iter().map(copies).sum();
+        let charged = self.budgets.charge(&route.name.namespace, route.cost.times(copies));
+        let mut statuses = Vec::new();
+        for parent in &route.parents {
+            let member = members.get_mut(&(parent.kind, &parent.name));
+            let is_refused_set = || {
+                let set = self.all.gateways.get(&(parent.kind, parent.name.clone()));
+                set.is_some_and(|set| self.all.gateway_of(set).is_some())
+            };
+            let attached = match (member, &charged) {
+                (None, _) if parent.kind != ParentKind::Service && !is_refused_set() => continue,
+                (_, Err(problem)) => Err(Condition::bad("Accepted", problem.reason, &problem.message)),
+                (Some(member), _) => self.attach_to_listeners(route, parent, member),
+                (None, _) if parent.kind == ParentKind::Service => self.attach_to_service(route, parent),
+                (None, _) => {
+                    Err(Condition::bad("Accepted", "NoMatchingParent", "the Gateway does not allow the ListenerSet"))
                 }
-                if !key.is_secret {
-                    return invalid("a certificate reference must be to a Secret".to_owned());
-                }
-                if !facts.has_key(&key.name) {
-                    return invalid(format!("Secret `{}` does not exist or lacks a certificate and key", key.name));
-                }
-            }
+            };
+            let mut conditions = conditions(route, attached);
+            conditions.insert(1, self.resolve_backends(route, parent));
+            statuses.push(ParentStatus { reference: parent.reference.clone(), conditions });
         }
-        match listener.has_invalid_kinds {
-            true => {
-                Condition::bad("ResolvedRefs", "InvalidRouteKinds", "a route kind is not supported for this protocol")
-            }
-            false => Condition::good("ResolvedRefs"),
-        }
+        statuses
     }
 
-    /// Whether a Gateway that is served here may use a Secret, and does.
-    pub fn use_key(&self, secret: &ObjectName) -> bool {
-        let mut ours = self.gateways.values().filter(|gateway| self.classes.contains_key(&gateway.class));
-        ours.any(|gateway| {
-            let mut keys = gateway.listeners.iter().flat_map(|listener| &listener.certificates);
-            let from = ("Gateway", &*gateway.name.namespace);
-            keys.any(|key| key.name == *secret)
-                && (secret.namespace == gateway.name.namespace || self.permits(from, ("Secret", secret)))
-        })
-    }
-
-    fn permits(&self, from: (&str, &str), to: (&str, &ObjectName)) -> bool {
-        self.grants.values().any(|grant| grant.allows(from, to))
-    }
-
-    /// Attaches a route to the listeners of one parent. `None`: the parent is nobody here.
-    fn attach(
-        &self,
-        (route, parent): (&Route, &Parent),
-        over_budget: Option<&Problem>,
-        all: &mut [Attachable<'_>],
-        World { facts, owners }: World<'_>,
-        resolved: &mut Resolved,
-    ) -> Option<ParentStatus> {
-        if !all.iter().any(|one| parent.is_gateway && one.gateway.name == parent.gateway) {
-            return None;
-        }
-        let status = |conditions| Some(ParentStatus { reference: parent.reference.clone(), conditions });
-        if let Some(problem) = over_budget {
-            return status(vec![Condition::bad("Accepted", problem.reason, &problem.message)]);
-        }
+    fn attach_to_listeners(&mut self, route: &'a Route, parent: &Parent, member: &mut Member<'a>) -> Attached {
         let refuse = |reason, words: &str| Some(Condition::bad("Accepted", reason, words));
-        let mut refusal = refuse("NoMatchingParent", "the Gateway has no such listener");
+        let mut refusal = refuse("NoMatchingParent", "the parent has no such listener");
         let mut taken: Option<Problem> = None;
-        for one in all.iter_mut().filter(|one| is_meant(parent, one.gateway, one.listener)) {
-            if !self.lets_in((one.gateway, one.listener), route) {
+        let object = member.object;
+        for (at, listener) in object.listeners.iter().enumerate().filter(|(_, listener)| parent.selects(listener)) {
+            if !self.all.lets_in((object, listener), route) {
                 if refusal.as_ref().is_some_and(|refusal| refusal.reason == "NoMatchingParent") {
                     refusal = refuse("NotAllowedByListeners", "no listener allows this route kind from this namespace");
                 }
                 continue;
             }
-            let (hosts, conflicts) = resolved.usable_hosts(route, one, owners);
+            let (hosts, conflicts) = self.usable_hosts(route, member, listener);
             taken = taken.or_else(|| conflicts.first().cloned());
-            resolved
-                .conflicts
-                .extend(conflicts.into_iter().map(|one| (Kind::Route(route.kind), route.name.clone(), one)));
+            let conflicts = conflicts.into_iter().map(|one| (Kind::Route(route.kind), route.name.clone(), one));
+            self.resolved.conflicts.extend(conflicts);
             if hosts.is_empty() {
                 refusal = refusal.and_then(|_| match &taken {
                     Some(problem) => refuse(problem.reason, &problem.message),
@@ -281,198 +116,110 @@ impl Gateways {
                 continue;
             }
             refusal = None;
-            one.attached += 1;
-            if one.is_served {
-                let list = match route.kind {
-                    RouteKind::Http | RouteKind::Grpc => &mut resolved.drafts,
-                    RouteKind::Tls | RouteKind::Tcp => &mut resolved.streams,
-                };
-                let drafts = hosts.iter().flat_map(|host| self.drafts(route, host, one.gateway));
-                let drafts = drafts.map(|draft| if one.listener.is_closed { draft.closed() } else { draft });
-                list.extend(drafts.map(|draft| (one.listener.port, draft)));
-            }
+            member.status.listeners[at].attached += 1;
+            self.add_drafts((route, parent), &hosts, member, (listener, &member.listeners[at]));
         }
-        let is_all_closed = route.rules.iter().all(|rule| rule.policy.refusal.is_some());
-        let fault = route.problems.first();
-        let refusal = refusal.or_else(|| refuse(UNSUPPORTED, &fault.filter(|_| is_all_closed)?.message));
-        let partly = fault.or(taken.as_ref()).filter(|_| refusal.is_none()).map(|problem| Condition {
-            holds: true,
-            ..Condition::bad("PartiallyInvalid", problem.reason, &problem.message)
-        });
-        let accepted = refusal.unwrap_or_else(|| Condition::good("Accepted"));
-        status([accepted, self.resolve_backends(route, facts)].into_iter().chain(partly).collect())
+        refusal.map_or(Ok(taken), Err)
     }
 
-    fn lets_in(&self, (gateway, listener): (&Gateway, &GatewayListener), route: &Route) -> bool {
-        match &listener.from {
-            _ if !listener.kinds.contains(&route.kind) => false,
-            From::Same => gateway.name.namespace == route.name.namespace,
-            From::All => true,
-            From::Nobody => false,
-            From::Selected(selector) => {
-                let labels = self.namespaces.get(&*route.name.namespace).and_then(Tree::as_object);
-                let label = |key: &str| labels.and_then(|labels| labels.get(key)).and_then(Tree::as_str);
-                labels.is_some() && selector.matches(label)
-            }
-        }
-    }
-
-    /// Whether all services of a route are there and may be used.
-    fn resolve_backends(&self, route: &Route, facts: &dyn ClusterLookup) -> Condition {
-        for backend in route.rules.iter().flat_map(|rule| rule.backends.iter().chain(&rule.mirrors)) {
-            let name = &backend.service;
-            let bad = |reason, words: String| Condition::bad("ResolvedRefs", reason, words);
-            if !backend.is_service {
-                return bad("InvalidKind", format!("backend `{}` is not a Service", name.name));
-            }
-            if !self.may_use(route, backend) {
-                return bad("RefNotPermitted", format!("no ReferenceGrant allows the route to use Service `{name}`"));
-            }
-            if !facts.has_port(name, backend.port) {
-                return bad(
-                    "BackendNotFound",
-                    format!("Service `{name}` does not exist or has no port {}", backend.port),
-                );
-            }
-        }
-        Condition::good("ResolvedRefs")
-    }
-
-    fn may_use(&self, route: &Route, backend: &BackendRef) -> bool {
-        let from = (route.kind.name(), &*route.name.namespace);
-        backend.service.namespace == route.name.namespace || self.permits(from, ("Service", &backend.service))
-    }
-
-    fn drafts(&self, route: &Route, host: &Host, gateway: &Gateway) -> Vec<Draft> {
-        let draft = |rule: &RouteRule, (path, conditions): &(_, _)| Draft {
-            host: host.clone(),
-            one_label: false,
-            created: route.claimant.since(host),
-            gateway: Some(gateway.name.namespace.clone()),
-            is_default: false,
-            rule: Rule {
-                origin: route.name.clone(),
-                path: Clone::clone(path),
-                conditions: Clone::clone(conditions),
-                policy: rule.policy.clone(),
-                backends: rule.backends.iter().map(|backend| self.backend(route, backend)).collect(),
-                canaries: Vec::new(),
-                mirrors: rule.mirrors.iter().map(|backend| self.backend(route, backend)).collect(),
-                missing: StatusCode::INTERNAL_SERVER_ERROR,
-                affinity: None,
-            },
-        };
-        route.rules.iter().flat_map(|rule| rule.matches.iter().map(|one| draft(rule, one))).collect()
-    }
-
-    /// A service that may not be used becomes one that nobody has: its share of the requests gets an error.
-    fn backend(&self, route: &Route, backend: &BackendRef) -> Backend<Upstream> {
-        let is_good = backend.is_service && self.may_use(route, backend);
-        let service = match is_good {
-            true => ServiceId::new(&backend.service.namespace, &backend.service.name),
-            false => ServiceId::new("", ""),
-        };
-        let protocol = if route.kind == RouteKind::Grpc { Protocol::Http2 } else { Protocol::Declared };
-        Backend {
-            upstream: Upstream { service, port: PortRef::Number(backend.port), protocol },
-            weight: backend.weight,
-            request: backend.request.clone(),
-            response: backend.response.clone(),
-        }
-    }
-}
-
-impl Resolved {
-    /// Adds the port and the certificates of a listener.
-    fn open(&mut self, Attachable { gateway, listener, is_served, conflict, .. }: &Attachable<'_>) {
-        self.conflicts.extend(conflict.iter().map(|problem| (Kind::Gateway, gateway.name.clone(), problem.clone())));
-        let Some(protocol) = listener.protocol.filter(|_| *is_served) else { return };
-        // A port of HTTPS and TLS has to end the one and pass on the other.
-        let spoken = self.ports.entry(listener.port).or_insert(protocol);
-        *spoken = (*spoken).min(protocol);
-        // Only the references of HTTPS listeners have been checked for a ReferenceGrant.
-        let usable = listener.certificates.iter().filter(|_| protocol == ListenerProtocol::Https && conflict.is_none());
-        self.keys.extend(usable.map(|key| KeyUse {
-            port: listener.port,
+    fn add_drafts(
+        &mut self,
+        (route, parent): (&'a Route, &Parent),
+        hosts: &[Host],
+        member: &Member<'a>,
+        (listener, served): (&GatewayListener, &Served),
+    ) {
+        let attachment = Arc::new(Attachment {
+            namespace: member.object.name.namespace.clone(),
             host: listener.host.clone(),
-            since: gateway.claimant.since(&listener.host),
-            secret: key.name.clone(),
-            owner: Owner {
-                api_version: "gateway.networking.k8s.io/v1",
-                kind: "Gateway",
-                name: gateway.name.clone(),
-                uid: gateway.uid.clone(),
-            },
-        }));
+            siblings: served.siblings.clone(),
+        });
+        let terminates_tls = listener.protocol == Some(ListenerProtocol::TlsTerminate);
+        let through = Some(member).filter(|_| route.kind.is_http() || terminates_tls);
+        for mut rule in self.rules((route, parent), through) {
+            (rule.policy.client_check, rule.policy.terminates_tls) = (served.client_check.clone(), terminates_tls);
+            for (host, frontend) in hosts.iter().flat_map(|host| served.frontends.iter().map(move |at| (host, *at))) {
+                let draft = Draft {
+                    host: host.clone(),
+                    one_label: false,
+                    created: route.claimant.since(host),
+                    gateway: Some(attachment.clone()),
+                    is_default: false,
+                    rule: rule.clone(),
+                };
+                match route.kind.is_http() {
+                    true => self.resolved.drafts.push((Place::Port(frontend), draft)),
+                    false => self.resolved.streams.push((frontend, draft)),
+                }
+            }
+        }
     }
 
     /// The hosts that a route serves on a listener, and the reasons that it may not serve the others.
-    fn usable_hosts(&self, route: &Route, one: &Attachable<'_>, owners: &Owners) -> (Vec<Host>, Vec<Problem>) {
-        let port = one.listener.port;
-        let terminates = port == HTTPS || self.ports.get(&port) == Some(&ListenerProtocol::Https);
-        let usage = if route.kind == RouteKind::Tls && terminates { Usage::Passthrough } else { Usage::Path };
-        let user = User { namespace: &route.name.namespace, gateway: Some(&one.gateway.name.namespace) };
-        let (mut hosts, mut conflicts) = (common_hosts(route, one.listener), Vec::new());
-        hosts.retain(|host| owners.check(host, user, usage).map_err(|problem| conflicts.push(problem)).is_ok());
+    fn usable_hosts(
+        &self,
+        route: &Route,
+        member: &Member<'_>,
+        listener: &GatewayListener,
+    ) -> (Vec<Host>, Vec<Problem>) {
+        let others = self.resolved.ports.get(&Frontend::tcp(listener.port)).map_or(&[][..], Vec::as_slice);
+        let has_https =
+            listener.port == HTTPS || others.iter().any(|(protocol, _)| *protocol == ListenerProtocol::Https);
+        let usage = if route.kind == super::RouteKind::Tls && has_https { Usage::Passthrough } else { Usage::Path };
+        let user = User { namespace: &route.name.namespace, gateway: Some(&member.object.name.namespace) };
+        let mut hosts = match route.hosts.is_empty() || !route.kind.has_hosts() {
+            true => vec![listener.host.clone()],
+            false => route.hosts.iter().filter_map(|host| host.intersect(&listener.host)).collect(),
+        };
+        let check = |host: &Host| {
+            self.owners.check(host, user, usage)?;
+            self.shared.check((member.gateway, listener), (host, route.claimant.since(host)), user, self.owners)
+        };
+        let mut conflicts = Vec::new();
+        hosts.retain(|host| check(host).map_err(|problem| conflicts.push(problem)).is_ok());
         (hosts, conflicts)
     }
-}
 
-/// Whether a parent reference selects a listener.
-fn is_meant(parent: &Parent, gateway: &Gateway, listener: &GatewayListener) -> bool {
-    parent.is_gateway
-        && gateway.name == parent.gateway
-        && parent.section.as_ref().is_none_or(|name| *name == listener.name)
-        && parent.port.is_none_or(|port| port == listener.port)
-}
-
-/// The hosts that both a route and a listener are for.
-fn common_hosts(route: &Route, listener: &GatewayListener) -> Vec<Host> {
-    if route.hosts.is_empty() || route.kind == RouteKind::Tcp {
-        return vec![listener.host.clone()];
-    }
-    route.hosts.iter().filter_map(|host| host.intersect(&listener.host)).collect()
-}
-
-fn gateway_statuses(all: Vec<Attachable<'_>>, facts: &dyn ClusterLookup) -> Vec<(ObjectName, GatewayStatus)> {
-    let mut statuses: Vec<(ObjectName, GatewayStatus)> = Vec::new();
-    for one in all {
-        let Attachable { gateway, listener, conditions, is_served, attached, .. } = one;
-        let status = match statuses.last_mut() {
-            Some((name, status)) if *name == gateway.name => status,
-            _ => {
-                let status = GatewayStatus { conditions: Vec::new(), listeners: Vec::new(), ports: Vec::new() };
-                statuses.push((gateway.name.clone(), status));
-                &mut statuses.last_mut().expect("a status was just pushed").1
-            }
-        };
-        if is_served && !listener.is_closed {
-            status.ports.push(listener.port);
+    fn attach_to_service(&mut self, route: &'a Route, parent: &Parent) -> Attached {
+        if !route.kind.is_http() {
+            return Err(Condition::bad(
+                "Accepted",
+                UNSUPPORTED,
+                "only HTTPRoutes and GRPCRoutes can attach to a Service",
+            ));
         }
-        let (name, kinds) = (listener.name.clone(), listener.kinds.clone());
-        status.listeners.push(ListenerStatus { name, kinds, attached, conditions });
-        let is_open = status.ports.iter().any(|port| facts.is_open(*port));
-        let is_whole = status.ports.len() == status.listeners.len();
-        let accepted = match (status.ports.is_empty(), is_whole) {
-            (true, _) => Condition::bad("Accepted", "ListenersNotValid", "no listener is valid"),
-            (false, true) => Condition::good("Accepted"),
-            (false, false) => Condition {
-                reason: "ListenersNotValid",
-                message: "some listeners are not valid".to_owned(),
-                ..Condition::good("Accepted")
-            },
-        };
-        let programmed = match (gateway.has_addresses, is_open, status.ports.is_empty()) {
-            (true, ..) => Condition::bad(
-                "Programmed",
-                "AddressNotUsable",
-                "Gateways use the nodes' addresses; other addresses are not supported",
-            ),
-            (_, true, _) => Condition::good("Programmed"),
-            (_, false, false) => Condition::bad("Programmed", "Pending", "no node is listening yet"),
-            (_, false, true) => Condition::bad("Programmed", "Invalid", "no listener is valid"),
-        };
-        status.conditions = vec![accepted, programmed];
+        let port = parent.port.map(PortRef::Number).or_else(|| parent.section.clone().map(PortRef::Name));
+        if !self.facts.has_port(&parent.name, port.as_ref(), Proto::Tcp) || !self.facts.has_cluster_ip(&parent.name) {
+            let words = format!("Service `{}` does not exist, has no cluster IP or lacks the port", parent.name);
+            return Err(Condition::bad("Accepted", "NoMatchingParent", words));
+        }
+        let consumer = route.is_consumer_of(parent).then(|| route.name.namespace.clone());
+        let scope = MeshScope { service: ServiceId::new(&parent.name.namespace, &parent.name.name), consumer, port };
+        for rule in self.rules((route, parent), None) {
+            let draft = Draft {
+                host: Host::Any,
+                one_label: false,
+                created: route.created,
+                gateway: None,
+                is_default: false,
+                rule,
+            };
+            self.resolved.drafts.push((Place::Service(scope.clone()), draft));
+        }
+        Ok(None)
     }
-    statuses
+}
+
+/// The conditions `Accepted` and, if it holds, `PartiallyInvalid`.
+fn conditions(route: &Route, attached: Attached) -> Vec<Condition> {
+    let is_all_closed = route.rules.iter().all(|rule| rule.policy.refusal.is_some());
+    match (attached, route.problems.first()) {
+        (Err(refusal), _) => vec![refusal],
+        (Ok(_), Some(fault)) if is_all_closed => vec![Condition::bad("Accepted", UNSUPPORTED, &fault.message)],
+        (Ok(taken), fault) => {
+            let partly =
+                fault.or(taken.as_ref()).map(|why| Condition::holding("PartiallyInvalid", why.reason, &why.message));
+            [Condition::good("Accepted")].into_iter().chain(partly).collect()
+        }
+    }
 }

@@ -1,12 +1,12 @@
 //! Parses Gateway API routes: matches, filters and backends.
 
-use super::RouteKind;
-use super::read::target;
+use super::references::target;
+use super::{ParentKind, RouteKind};
 use crate::budget::ENTRY_BYTES;
 use crate::owners::Claimant;
 use crate::pattern::{Extent, Pattern, PatternError, Patterns};
 use crate::policy::{Cors, CorsDialect, HeaderEdits, PathRewrite, Policy, Redirect, Refusal};
-use crate::{Conditions, Cost, Host, ObjectName, Path, Problem, Text};
+use crate::{Affinity, Conditions, Cost, Host, ObjectName, Path, Problem, Text};
 use dhow_api::{Tree, meta};
 use dhow_net_types::{BACKOFF_MS, RETRIES_MAX, RetryRule};
 use dhow_types::{Time, duration_ms};
@@ -19,6 +19,8 @@ const PARENTS_MAX: usize = 32;
 /// Header and query conditions of a match, and header changes of a rule or backend. A rule with more is closed. The
 /// Gateway API's definitions allow 16 in each list.
 const HEADERS_MAX: usize = 128;
+/// Stands for a timeout of zero, which turns the limit off: a year.
+const NO_TIMEOUT_MS: u64 = 365 * 24 * 3_600_000;
 
 /// The reason of conditions and problems about a part that cannot be served.
 pub(super) const UNSUPPORTED: &str = "UnsupportedValue";
@@ -42,12 +44,11 @@ pub struct Route {
     pub(super) problems: Vec<Problem>,
 }
 
-/// The listeners that a route wants to attach to.
+/// The listeners or the Service that a route attaches to.
 #[derive(Clone, Debug)]
 pub(super) struct Parent {
-    pub(super) gateway: ObjectName,
-    /// Whether it is a Gateway at all.
-    pub(super) is_gateway: bool,
+    pub(super) name: ObjectName,
+    pub(super) kind: ParentKind,
     pub(super) section: Option<String>,
     pub(super) port: Option<u16>,
     /// As it is written: the status names it so.
@@ -60,6 +61,7 @@ pub(super) struct RouteRule {
     pub(super) policy: Policy,
     pub(super) backends: Vec<BackendRef>,
     pub(super) mirrors: Vec<BackendRef>,
+    pub(super) affinity: Option<Affinity>,
 }
 
 /// A reference to a service.
@@ -77,14 +79,15 @@ impl Route {
     pub(crate) fn read(kind: RouteKind, tree: &Tree) -> Self {
         let name = ObjectName::new(meta::namespace(tree), meta::name(tree));
         let parent = |one: &Tree| Parent {
-            gateway: target(&name.namespace, one),
-            is_gateway: matches!(meta::text(one, "kind"), "" | "Gateway")
-                && matches!(meta::at(one, "group").and_then(Tree::as_str), None | Some(super::GROUP)),
+            name: target(&name.namespace, one),
+            kind: ParentKind::read(one),
             section: Some(meta::text(one, "sectionName").to_owned()).filter(|name| !name.is_empty()),
             port: meta::int(one, "port").and_then(|port| u16::try_from(port).ok()),
             reference: one.clone(),
         };
         let (parents, given) = (meta::list(tree, "spec.parentRefs"), meta::list(tree, "spec.rules"));
+        // Without rules, all requests match and get an error.
+        let given = if given.is_empty() { std::slice::from_ref(&Tree::Null) } else { given };
         let mut reader = Reader { kind, route: &name, patterns: Patterns::default(), faults: Vec::new() };
         let (mut rules, mut problems) = (Vec::new(), Vec::new());
         for (at, one) in given.iter().enumerate() {
@@ -106,6 +109,12 @@ impl Route {
         }
         let hosts: Vec<Host> =
             meta::list(tree, "spec.hostnames").iter().filter_map(Tree::as_str).map(Host::parse).collect();
+        if !hosts.is_empty()
+            && !parents.is_empty()
+            && parents.iter().all(|one| ParentKind::read(one) == ParentKind::Service)
+        {
+            problems.push(Problem::new(UNSUPPORTED, "spec.hostnames are ignored for a Service as the parent"));
+        }
         let bytes = given.iter().map(rule_bytes).fold(ENTRY_BYTES, usize::saturating_add);
         Self {
             kind,
@@ -118,6 +127,11 @@ impl Route {
             problems,
             name,
         }
+    }
+
+    /// Whether the parent is a Service of another namespace, so that the route applies only to its own namespace's calls.
+    pub(super) fn is_consumer_of(&self, parent: &Parent) -> bool {
+        parent.kind == ParentKind::Service && parent.name.namespace != self.name.namespace
     }
 
     pub(crate) fn parent_count(&self) -> usize {
@@ -144,7 +158,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn rule(&mut self, tree: &Tree) -> RouteRule {
         let (mut policy, mirrors) = self.filters(tree);
-        let time = |path: &str| duration_ms(meta::text(tree, path)).filter(|ms| *ms > 0);
+        let time = |path: &str| duration_ms(meta::text(tree, path)).map(|ms| if ms == 0 { NO_TIMEOUT_MS } else { ms });
         policy.total_ms = time("timeouts.request");
         policy.read_ms = time("timeouts.backendRequest");
         policy.retry = meta::at(tree, "retry").filter(|tree| tree.is_object()).map(retry);
@@ -153,10 +167,20 @@ impl Reader<'_> {
             matches.push((Path::prefix("/"), Conditions::default()));
         }
         let backend = |one| {
+            let mut kinds = meta::list(one, "filters").iter().map(|filter| meta::text(filter, "type"));
+            if let Some(kind) =
+                kinds.find(|kind| matches!(*kind, "URLRewrite" | "RequestRedirect" | "RequestMirror" | "CORS"))
+            {
+                let words = format!("a backend cannot have a filter of type {kind}; move it to the rule");
+                self.faults.push(Problem::new(UNSUPPORTED, words));
+            }
             let (Policy { request, response, .. }, _) = self.filters(one);
             BackendRef { request, response, ..backend(self.route, one) }
         };
-        RouteRule { matches, policy, backends: meta::list(tree, "backendRefs").iter().map(backend).collect(), mirrors }
+        let backends = meta::list(tree, "backendRefs").iter().map(backend).collect();
+        let affinity = meta::at(tree, "sessionPersistence").filter(|tree| tree.is_object()).map(affinity).transpose();
+        let affinity = affinity.map_err(|why| self.faults.push(Problem::new(UNSUPPORTED, why))).ok().flatten();
+        RouteRule { matches, policy, backends, mirrors, affinity }
     }
 
     fn filters(&mut self, tree: &Tree) -> (Policy, Vec<BackendRef>) {
@@ -346,6 +370,23 @@ fn cors(tree: &Tree) -> Cors {
         max_age: meta::int(tree, "maxAge").and_then(|age| u64::try_from(age).ok()).unwrap_or(5),
         dialect: CorsDialect::GatewayApi,
     }
+}
+
+fn affinity(tree: &Tree) -> Result<Affinity, &'static str> {
+    let name = Some(meta::text(tree, "sessionName")).filter(|name| !name.is_empty()).unwrap_or("dhow-session");
+    if !matches!(meta::text(tree, "type"), "" | "Cookie") || tree.get("idleTimeout").is_some() {
+        return Err("session persistence supports only cookies, without `idleTimeout`");
+    }
+    if HeaderName::from_bytes(name.as_bytes()).is_err() {
+        return Err("`sessionName` is not a valid cookie name");
+    }
+    let lifetime = duration_ms(meta::text(tree, "absoluteTimeout"));
+    let max_age = match (meta::text(tree, "cookieConfig.lifetimeType"), lifetime) {
+        (_, None) => String::new(),
+        ("Permanent", Some(ms)) => format!("; Max-Age={}", ms.div_ceil(1000)),
+        _ => return Err("`absoluteTimeout` needs `cookieConfig.lifetimeType: Permanent`"),
+    };
+    Ok(Affinity { cookie: name.to_owned(), attributes: format!("Path=/{max_age}; HttpOnly") })
 }
 
 fn retry(tree: &Tree) -> RetryRule {

@@ -1,10 +1,31 @@
 //! Statuses of Gateway API objects.
 
 use super::RouteKind;
-use crate::ObjectName;
+use super::read::ADDRESSES_MAX;
+use crate::{Frontend, Kind, ObjectName};
 use dhow_api::Tree;
 use dhow_types::Time;
 use serde_json::json;
+use std::net::IpAddr;
+
+/// The condition of a Gateway whose `status.addresses` are its own, and not those of the nodes.
+pub(super) const DEDICATED: &str = "dhow.dev/DedicatedAddresses";
+
+/// The Gateway API's names of the features that a GatewayClass reports, sorted as the API requires.
+const FEATURES: &str = "BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway \
+    GatewayAddressEmpty GatewayBackendClientCertificate GatewayFrontendClientCertificateValidation \
+    GatewayFrontendClientCertificateValidationInsecureFallback GatewayHTTPListenerIsolation \
+    GatewayHTTPSListenerDetectMisdirectedRequests GatewayPort8080 GatewayStaticAddresses HTTPRoute \
+    HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode \
+    HTTPRouteBackendProtocolH2C HTTPRouteBackendProtocolWebSocket \
+    HTTPRouteBackendRequestHeaderModification HTTPRouteBackendTimeout HTTPRouteCORS \
+    HTTPRouteDestinationPortMatching HTTPRouteHostRewrite HTTPRouteMethodMatching \
+    HTTPRouteNamedRouteRule HTTPRouteParentRefPort HTTPRoutePathRedirect HTTPRoutePathRewrite \
+    HTTPRoutePortRedirect HTTPRouteQueryParamMatching HTTPRouteRequestMirror \
+    HTTPRouteRequestMultipleMirrors HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout \
+    HTTPRouteResponseHeaderModification HTTPRouteRetry HTTPRouteRetryBackendTimeout \
+    HTTPRouteRetryConnectionError HTTPRouteSchemeRedirect ListenerSet ReferenceGrant TCPRoute \
+    TLSRoute TLSRouteModeMixed TLSRouteModeTerminate UDPRoute";
 
 /// One condition, without its time: that is the time since when it is so.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +46,10 @@ impl Condition {
         Self { kind, holds: true, reason: kind, message: String::new() }
     }
 
+    pub(super) fn holding(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
+        Self { kind, holds: true, reason, message: message.into() }
+    }
+
     pub(super) fn bad(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
         Self { kind, holds: false, reason, message: message.into() }
     }
@@ -43,15 +68,19 @@ pub struct ListenerStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// What became of a Gateway.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The status of a Gateway or a ListenerSet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayStatus {
     /// Its conditions.
     pub conditions: Vec<Condition>,
     /// Its listeners.
     pub listeners: Vec<ListenerStatus>,
     /// The ports that it needs.
-    pub ports: Vec<u16>,
+    pub ports: Vec<Frontend>,
+    /// The number of a Gateway's accepted ListenerSets; `None` for a ListenerSet.
+    pub sets: Option<usize>,
+    /// The Gateway's own addresses, unless it uses those of the nodes.
+    pub dedicated: Option<Vec<IpAddr>>,
 }
 
 /// What became of a route at one of the Gateways that it names.
@@ -66,8 +95,10 @@ pub struct ParentStatus {
 /// The statuses of all objects that are served here.
 #[derive(Clone, Debug, Default)]
 pub struct Statuses {
-    /// Of Gateways.
-    pub gateways: Vec<(ObjectName, GatewayStatus)>,
+    /// Of Gateways and ListenerSets.
+    pub gateways: Vec<(Kind, ObjectName, GatewayStatus)>,
+    /// Of BackendTLSPolicies, for each Gateway that uses them.
+    pub policies: Vec<(ObjectName, Vec<ParentStatus>)>,
     /// Of routes.
     pub routes: Vec<(RouteKind, ObjectName, Vec<ParentStatus>)>,
 }
@@ -102,35 +133,48 @@ impl GatewayStatus {
                 "conditions": written(&status.conditions, &known, generation, now),
             })
         };
-        let addresses = addresses.iter().map(|address| json!({"type": "IPAddress", "value": address}));
-        json!({
-            "addresses": addresses.collect::<Vec<_>>(),
+        let mut status = json!({
             "conditions": written(&self.conditions, &list(old, "conditions"), generation, now),
             "listeners": self.listeners.iter().map(listener).collect::<Vec<_>>(),
-        })
+        });
+        if let Some(sets) = self.sets {
+            let addresses = addresses.iter().take(ADDRESSES_MAX);
+            status["addresses"] = addresses.map(|address| json!({"type": "IPAddress", "value": address})).collect();
+            status["attachedListenerSets"] = sets.into();
+        }
+        status
     }
 }
 
 /// The `status` of a route that had `old`. What other controllers say in it stays.
 pub fn route_status(parents: &[ParentStatus], old: &Tree, generation: i64, now: Time) -> Tree {
-    let known = old.get("parents").and_then(Tree::as_array).cloned().unwrap_or_default();
-    let is_ours = |parent: &Tree| parent["controllerName"] == super::GATEWAY_CONTROLLER;
-    let mut all: Vec<Tree> = known.iter().filter(|parent| !is_ours(parent)).cloned().collect();
-    all.extend(parents.iter().map(|parent| {
-        let mut own = known.iter().filter(|known| is_ours(known));
-        let old = own.find(|known| known["parentRef"] == parent.reference);
-        let old = old.and_then(|old| old["conditions"].as_array().cloned()).unwrap_or_default();
+    json!({ "parents": entries(parents, ("parentRef", &old["parents"]), generation, now) })
+}
+
+/// The same for a BackendTLSPolicy.
+pub fn policy_status(ancestors: &[ParentStatus], old: &Tree, generation: i64, now: Time) -> Tree {
+    json!({ "ancestors": entries(ancestors, ("ancestorRef", &old["ancestors"]), generation, now) })
+}
+
+/// Replaces this controller's entries in a list whose items have their reference in `field`.
+fn entries(own: &[ParentStatus], (field, old): (&str, &Tree), generation: i64, now: Time) -> Vec<Tree> {
+    let known = old.as_array().map_or(&[][..], Vec::as_slice);
+    let is_ours = |entry: &Tree| entry["controllerName"] == super::GATEWAY_CONTROLLER;
+    let own = own.iter().map(|one| {
+        let old = known.iter().find(|known| is_ours(known) && known[field] == one.reference);
+        let old = old.and_then(|old| old["conditions"].as_array()).map_or(&[][..], Vec::as_slice);
         json!({
-            "parentRef": parent.reference,
+            field: one.reference,
             "controllerName": super::GATEWAY_CONTROLLER,
-            "conditions": written(&parent.conditions, &old, generation, now),
+            "conditions": written(&one.conditions, old, generation, now),
         })
-    }));
-    json!({ "parents": all })
+    });
+    known.iter().filter(|entry| !is_ours(entry)).cloned().chain(own).collect()
 }
 
 /// The `status` of a GatewayClass that is served here.
 pub fn class_status(old: &Tree, generation: i64, now: Time) -> Tree {
     let known = old.get("conditions").and_then(Tree::as_array).cloned().unwrap_or_default();
-    json!({ "conditions": written(&[Condition::good("Accepted")], &known, generation, now) })
+    let features: Vec<Tree> = FEATURES.split(' ').map(|name| json!({ "name": name })).collect();
+    json!({"conditions": written(&[Condition::good("Accepted")], &known, generation, now), "supportedFeatures": features})
 }

@@ -2,8 +2,9 @@
 
 use crate::gateway::{AssumeResolved, ClusterLookup};
 use crate::gateway::{GATEWAY_CONTROLLER, Gateways, RouteKind};
-use crate::{Kind, ObjectName, Objects, Owners, Table, Target};
+use crate::{Frontend, Kind, ObjectName, Objects, Owners, PortRef, Source, Table, Target};
 use dhow_api::Tree;
+use dhow_net_types::Proto;
 use http::{HeaderMap, HeaderName, Method};
 use serde_json::json;
 
@@ -41,7 +42,7 @@ fn answer(table: &Table, port: u16, url: &str, with: &[(&str, &str)]) -> String 
     let (path, query) = path.split_once('?').map_or((path, None), |(path, query)| (path, Some(query)));
     let method = Method::from_bytes(method.as_bytes()).unwrap();
     let target = Target { host, path, query, method: &method, headers: &headers };
-    let Some(rule) = table.listeners.get(&port).and_then(|listener| listener.find(&target)) else {
+    let Some(rule) = table.listeners.get(&Frontend::tcp(port)).and_then(|listener| listener.find(&target)) else {
         return "nobody".to_owned();
     };
     let path = rule.policy.path.apply(&rule.path, path).map_or_else(String::new, |path| format!(" {path}"));
@@ -93,7 +94,7 @@ fn a_route_says_which_requests_are_sent_again() {
         let table = table(json!([{"name": "web", "port": 80, "protocol": "HTTP"}]), rules);
         let (method, headers) = (Method::GET, HeaderMap::new());
         let target = Target { host: "x", path: "/", query: None, method: &method, headers: &headers };
-        let rule = table.listeners[&80].find(&target).unwrap().policy.retry.clone();
+        let rule = table.listeners[&Frontend::tcp(80)].find(&target).unwrap().policy.retry.clone();
         assert!(rule.iter().all(|rule| rule.after_break && rule.after_silence));
         assert_eq!(rule.map(|rule| (rule.statuses, rule.retries_max, rule.backoff_ms)), expected, "{retry}");
     }
@@ -102,7 +103,7 @@ fn a_route_says_which_requests_are_sent_again() {
 struct Few;
 
 impl ClusterLookup for Few {
-    fn has_port(&self, service: &ObjectName, _: u16) -> bool {
+    fn has_port(&self, service: &ObjectName, _: Option<&PortRef>, _: Proto) -> bool {
         &*service.name != "gone"
     }
 
@@ -110,8 +111,8 @@ impl ClusterLookup for Few {
         &*secret.name != "gone"
     }
 
-    fn is_open(&self, _: u16) -> bool {
-        true
+    fn has_authority(&self, source: &Source) -> bool {
+        &*source.name.name != "gone"
     }
 }
 
@@ -127,7 +128,7 @@ fn listeners_are_told_what_is_wrong_with_them() {
     for (listeners, expected) in [
         (json!([{"name": "a", "port": 80, "protocol": "HTTP"}]), vec![""]),
         (
-            json!([{"name": "a", "port": 80, "protocol": "UDP"}]),
+            json!([{"name": "a", "port": 80, "protocol": "SCTP"}]),
             vec!["Accepted=UnsupportedProtocol Programmed=Invalid"],
         ),
         (json!([{"name": "a", "port": 443, "protocol": "HTTPS", "tls": key("k", "a")}]), vec![""]),
@@ -145,7 +146,7 @@ fn listeners_are_told_what_is_wrong_with_them() {
         ),
         (
             json!([{"name": "a", "port": 80, "protocol": "HTTP"}, {"name": "b", "port": 80, "protocol": "HTTP"}]),
-            vec!["Programmed=Invalid Conflicted=HostnameConflict"; 2],
+            vec!["Accepted=HostnameConflict Programmed=HostnameConflict Conflicted=HostnameConflict"; 2],
         ),
         (
             json!([{"name": "a", "port": 80, "protocol": "HTTP", "hostname": "a.x"},
@@ -155,9 +156,9 @@ fn listeners_are_told_what_is_wrong_with_them() {
         (json!([{"name": "a", "port": 443, "protocol": "HTTP"}]), vec!["Accepted=PortUnavailable Programmed=Invalid"]),
     ] {
         let mut gateways = Gateways::default();
-        gateways.put_class(&class());
-        gateways.put_gateway(&gateway(listeners.clone()));
-        let (_, status) = gateways.resolve(&Few, &Owners::default()).statuses.gateways.remove(0);
+        gateways.put(Kind::GatewayClass, &class());
+        gateways.put(Kind::Gateway, &gateway(listeners.clone()));
+        let (_, _, status) = gateways.resolve(&Few, &Owners::default()).statuses.gateways.remove(0);
         let found: Vec<String> = status.listeners.iter().map(|listener| bad(&listener.conditions)).collect();
         assert_eq!(found, expected, "{listeners}");
     }
@@ -177,16 +178,16 @@ fn closed_parts_and_taken_hosts_are_in_the_status() {
     let owners = Owners::new(&[older("theirs"), older("strict")].concat(), |namespace| namespace == "strict");
     let rules = json!([{"backendRefs": to("s")}, {"filters": [{"type": "ExtensionRef"}]}]);
     let mut gateways = Gateways::default();
-    gateways.put_class(&class());
-    gateways.put_gateway(&tree);
-    gateways.put_route(RouteKind::Http, &route("a", json!({"hostnames": ["theirs.test"], "rules": rules})));
-    gateways.put_route(RouteKind::Grpc, &route("a", json!({"hostnames": ["strict.test"], "rules": rules})));
+    gateways.put(Kind::GatewayClass, &class());
+    gateways.put(Kind::Gateway, &tree);
+    gateways.put(Kind::Route(RouteKind::Http), &route("a", json!({"hostnames": ["theirs.test"], "rules": rules})));
+    gateways.put(Kind::Route(RouteKind::Grpc), &route("a", json!({"hostnames": ["strict.test"], "rules": rules})));
     let statuses = gateways.resolve(&Few, &owners).statuses;
-    let listeners: Vec<String> = statuses.gateways[0].1.listeners.iter().map(|one| bad(&one.conditions)).collect();
+    let listeners: Vec<String> = statuses.gateways[0].2.listeners.iter().map(|one| bad(&one.conditions)).collect();
     let expected = [
-        "Accepted=UnsupportedValue Programmed=Invalid",
+        "Accepted=NoValidCACertificate Programmed=Invalid",
         "ResolvedRefs=RefNotPermitted",
-        "Programmed=Invalid Conflicted=HostnameConflict",
+        "Accepted=HostnameConflict Programmed=HostnameConflict Conflicted=HostnameConflict",
     ];
     assert_eq!(listeners, expected);
     let [shared, taken] = [0, 1].map(|at| &statuses.routes[at].2[0].conditions);
@@ -230,18 +231,144 @@ fn routes_are_told_where_they_attach() {
         ),
     ] {
         let mut gateways = Gateways::default();
-        gateways.put_class(&class());
-        gateways.put_gateway(&gateway(listeners.clone()));
-        gateways.put_namespace(&json!({"metadata": {"name": "c", "labels": {"team": "c"}}}));
-        gateways.put_grant(&json!({"metadata": {"namespace": "e", "name": "grant"}, "spec": {
+        gateways.put(Kind::GatewayClass, &class());
+        gateways.put(Kind::Gateway, &gateway(listeners.clone()));
+        gateways.put(Kind::Namespace, &json!({"metadata": {"name": "c", "labels": {"team": "c"}}}));
+        gateways.put(
+            Kind::ReferenceGrant,
+            &json!({"metadata": {"namespace": "e", "name": "grant"}, "spec": {
             "from": [{"group": "gateway.networking.k8s.io", "kind": "HTTPRoute", "namespace": "a"}],
-            "to": [{"group": "", "kind": "Service"}]}}));
+            "to": [{"group": "", "kind": "Service"}]}}),
+        );
         let mut route = route(namespace, spec.clone());
         for (field, value) in parent.as_object().unwrap() {
             route["spec"]["parentRefs"][0][field] = value.clone();
         }
-        gateways.put_route(RouteKind::Http, &route);
+        gateways.put(Kind::Route(RouteKind::Http), &route);
         let (_, _, parents) = gateways.resolve(&Few, &Owners::default()).statuses.routes.remove(0);
         assert_eq!(bad(&parents[0].conditions), expected, "{namespace} {parent} {spec}");
+    }
+}
+
+#[test]
+fn a_listener_set_adds_listeners_where_the_gateway_allows_it() {
+    let listener =
+        |protocol: &str, host: &str| json!({"name": "l", "port": 80, "protocol": protocol, "hostname": host});
+    let conflict = |reason: &str| format!("Accepted={reason} Programmed={reason} Conflicted={reason}");
+    for (from, own, of_set, of_listener, answer_of_set) in [
+        ("Same", listener("HTTP", "set.x"), "", String::new(), "s"),
+        ("None", listener("HTTP", "set.x"), "Accepted=NotAllowed Programmed=NotAllowed", String::new(), "nobody"),
+        (
+            "All",
+            listener("HTTP", "own.x"),
+            "Accepted=ListenersNotValid Programmed=ListenersNotValid",
+            conflict("HostnameConflict"),
+            "nobody",
+        ),
+        (
+            "All",
+            listener("TCP", ""),
+            "Accepted=ListenersNotValid Programmed=ListenersNotValid",
+            conflict("ProtocolConflict"),
+            "nobody",
+        ),
+    ] {
+        let mut objects = Objects::default();
+        let mut parent = gateway(json!([listener("HTTP", "own.x")]));
+        parent["spec"]["allowedListeners"] = json!({"namespaces": {"from": from}});
+        let set = json!({"metadata": {"namespace": "a", "name": "g"}, "spec": {"parentRef": {"name": "g"}, "listeners": [own]}});
+        let mut route = route("a", json!({"rules": [{"backendRefs": to("s")}]}));
+        route["spec"]["parentRefs"][0]["kind"] = json!("ListenerSet");
+        for (kind, tree) in [
+            (Kind::GatewayClass, class()),
+            (Kind::Gateway, parent),
+            (Kind::ListenerSet, set),
+            (Kind::Route(RouteKind::Http), route),
+        ] {
+            objects.put(kind, &tree);
+        }
+        let statuses = objects.gateways.resolve(&Few, &Owners::default()).statuses.gateways;
+        let (parent, set) = (&statuses[0].2, &statuses[1].2);
+        assert_eq!(
+            (&*bad(&parent.conditions), parent.sets),
+            ("", Some(usize::from(of_set.is_empty()))),
+            "{from} {own}"
+        );
+        assert_eq!(bad(&set.conditions), of_set, "{from} {own}");
+        assert_eq!(set.listeners.first().map(|one| bad(&one.conditions)).unwrap_or_default(), of_listener);
+        let table = objects.build(&Few).table;
+        assert_eq!(
+            ["set.x/", "own.x/"].map(|url| answer(&table, 80, url, &[])),
+            [answer_of_set, "nobody"],
+            "{from} {own}"
+        );
+    }
+}
+
+#[test]
+fn the_oldest_backend_tls_policy_of_a_port_applies() {
+    let mut objects = Objects::default();
+    objects.put(Kind::GatewayClass, &class());
+    objects.put(Kind::Gateway, &gateway(json!([{"name": "web", "port": 80, "protocol": "HTTP"}])));
+    objects.put(Kind::Route(RouteKind::Http), &route("a", json!({"rules": [{"backendRefs": to("s")}]})));
+    let policies = [("a", "", "ca"), ("b", "", "ca"), ("c", "https", "gone")];
+    for (name, port, authority) in policies {
+        let validation = json!({"hostname": name, "caCertificateRefs": [{"kind": "ConfigMap", "name": authority}]});
+        let spec =
+            json!({"targetRefs": [{"kind": "Service", "name": "s", "sectionName": port}], "validation": validation});
+        objects.put(Kind::BackendTlsPolicy, &json!({"metadata": {"namespace": "a", "name": name}, "spec": spec}));
+    }
+    let statuses = objects.gateways.resolve(&Few, &Owners::default()).statuses.policies;
+    let found: Vec<String> = statuses.iter().map(|(_, ancestors)| bad(&ancestors[0].conditions)).collect();
+    assert_eq!(
+        found,
+        ["", "Accepted=Conflicted", "Accepted=NoValidCACertificate ResolvedRefs=InvalidCACertificateRef"]
+    );
+    let tls = &objects.build(&Few).table.upstreams[0].tls;
+    assert_eq!(["http", "https"].map(|port| &*tls.check(port).unwrap().name), ["a", "c"]);
+}
+
+#[test]
+fn parts_of_a_rule_are_honoured_or_close_it() {
+    let rewrite =
+        json!([{"name": "s", "port": 80, "filters": [{"type": "URLRewrite", "urlRewrite": {"hostname": "x"}}]}]);
+    let permanent = json!({"sessionName": "s", "absoluteTimeout": "1h", "cookieConfig": {"lifetimeType": "Permanent"}});
+    for (rule, expected) in [
+        (json!({"backendRefs": rewrite}), "closed"),
+        (json!({"sessionPersistence": {"type": "Header"}}), "closed"),
+        (json!({"sessionPersistence": {"absoluteTimeout": "1h"}}), "closed"),
+        (json!({"sessionPersistence": permanent}), "s Path=/; Max-Age=3600; HttpOnly"),
+        (json!({"timeouts": {"request": "0s"}}), "8760 h"),
+    ] {
+        let table = table(json!([{"name": "web", "port": 80, "protocol": "HTTP"}]), json!([rule]));
+        let target = Target { host: "x", path: "/", query: None, method: &Method::GET, headers: &HeaderMap::new() };
+        let found = table.listeners[&Frontend::tcp(80)].find(&target).unwrap();
+        let shown = match (&found.affinity, found.policy.total_ms) {
+            _ if found.policy.refusal.is_some() => "closed".to_owned(),
+            (Some(affinity), _) => format!("{} {}", affinity.cookie, affinity.attributes),
+            (None, total) => format!("{} h", total.unwrap() / 3_600_000),
+        };
+        assert_eq!(shown, expected, "{rule}");
+    }
+}
+
+#[test]
+fn a_route_of_a_service_without_a_port_takes_only_http_ports() {
+    let service = dhow_net_types::ServiceId::new("a", "s");
+    for (parent_port, port, port_name, app_protocol, expected) in [
+        (None, 80, "", None, true),
+        (None, 443, "", None, false),
+        (None, 9000, "tcp-store", None, false),
+        (None, 9000, "tcp-store", Some("kubernetes.io/h2c"), true),
+        (None, 5432, "", Some("postgresql"), false),
+        (Some(9000), 9000, "tcp-store", None, true),
+        (Some(9000), 80, "", None, false),
+    ] {
+        let (mut objects, mut route) = (Objects::default(), route("a", json!({"rules": [{"backendRefs": to("s")}]})));
+        route["spec"]["parentRefs"] = json!([{"group": "", "kind": "Service", "name": "s", "port": parent_port}]);
+        objects.put(Kind::Route(RouteKind::Http), &route);
+        let call = crate::MeshCall { namespace: "b", service: &service, port, port_name, app_protocol };
+        let scopes = objects.build_mesh(&AssumeResolved).table.mesh_scopes(&call);
+        assert_eq!(!scopes.is_empty(), expected, "{parent_port:?} {call:?}");
     }
 }

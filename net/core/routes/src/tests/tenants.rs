@@ -1,7 +1,7 @@
 //! Table tests of guards, budgets and the owners of hosts, in a cluster that several namespaces share.
 
 use crate::gateway::{AssumeResolved, RouteKind};
-use crate::{Kind, Objects, Table, Target};
+use crate::{Frontend, Kind, Objects, Table, Target};
 use dhow_api::{Tree, meta};
 use http::{HeaderMap, Method};
 use serde_json::json;
@@ -69,9 +69,12 @@ fn answer(table: &Table, url: &str) -> String {
     let (host, path) = url.split_at(url.find('/').unwrap());
     let headers = HeaderMap::new();
     let target = Target { host, path, query: None, method: &Method::GET, headers: &headers };
-    let Some(rule) = table.listeners[&443].find(&target) else { return "nobody".to_owned() };
+    let Some(rule) = table.listeners[&Frontend::tcp(443)].find(&target) else { return "nobody".to_owned() };
     match rule.policy.refusal {
         Some(refusal) => format!("{refusal:?}"),
+        None if rule.policy.client_check.as_ref().is_some_and(|check| check.mode == crate::ClientMode::Required) => {
+            "Verified".to_owned()
+        }
         None => table.upstreams[rule.choose(&headers, 0).unwrap().upstream].service.name.to_string(),
     }
 }
@@ -87,7 +90,10 @@ fn an_annotation_that_cannot_be_enforced_closes_its_routes() {
         (&[("proxy-ssl-verify", "on")], "Closed", "a"),
         (&[("denylist-source-range", "10.0.0.0/8,192.0.2.0/33")], "Closed", "a"),
         (&[("auth-tls-verify-client", "on")], "Closed", "Closed"),
-        (&[("auth-tls-secret", "a/ca")], "Closed", "Closed"),
+        (&[("auth-tls-secret", "a/ca")], "Verified", "Verified"),
+        (&[("auth-tls-secret", "b/ca")], "Closed", "Closed"),
+        (&[("auth-tls-secret", "a/ca"), ("auth-tls-match-cn", "CN=ann")], "Closed", "Closed"),
+        (&[("auth-tls-secret", "a/ca"), ("auth-tls-verify-client", "yes")], "Closed", "Closed"),
         (&[("server-snippet", "deny all;")], "Closed", "Closed"),
         (&[("auth-tls-secret", "a/ca"), ("auth-tls-verify-client", "off")], "a", "a"),
         (&[("auth-url", ""), ("proxy-ssl-verify", "off"), ("enable-modsecurity", "false")], "a", "a"),
@@ -135,8 +141,8 @@ fn a_rule_or_listener_that_cannot_be_enforced_is_closed() {
     }
     let validation = json!({"validation": {"caCertificateRefs": [{"name": "ca"}]}});
     for (frontend, expected) in [
-        (json!({"default": validation}), "Closed"),
-        (json!({"default": {}, "perPort": [{"port": 443, "tls": validation}]}), "Closed"),
+        (json!({"default": validation}), "Verified"),
+        (json!({"default": {}, "perPort": [{"port": 443, "tls": validation}]}), "Verified"),
         (json!({"default": validation, "perPort": [{"port": 443, "tls": {}}]}), "b"),
         (json!({"default": {}, "perPort": [{"port": 8443, "tls": validation}]}), "b"),
         (json!({"default": {"validation": {"mode": "AllowInsecureFallback"}}}), "b"),
@@ -215,7 +221,8 @@ fn the_certificate_of_the_owner_of_a_host_comes_first() {
         (vec![gateway("infra", "HTTPS", "*.y"), route("strict", "infra", "x.y/"), tls("aaa", &["x.y"])], "infra"),
     ] {
         let table = table(&objects);
-        let found: Vec<&str> = table.listeners[&443].certificates("x.y").iter().map(|one| &*one.namespace).collect();
+        let found: Vec<&str> =
+            table.listeners[&Frontend::tcp(443)].certificates("x.y").iter().map(|one| &*one.namespace).collect();
         assert_eq!(found.join(" "), expected, "{objects:?}");
     }
 }
@@ -225,8 +232,8 @@ fn passthrough_does_not_take_the_host_of_another_namespace() {
     for url in ["x.y/", "*.y/", "/"] {
         let passthrough = (Kind::Route(RouteKind::Tls), route("b", "b", url).1);
         let table = table(&[ingress("a", "x.y/", &[]), gateway("b", "TLS", ""), passthrough]);
-        assert!(table.listeners[&443].find_stream("x.y").is_none(), "{url}");
-        assert_eq!(table.listeners[&443].find_stream("z.y").is_some(), url != "x.y/", "{url}");
+        assert!(table.listeners[&Frontend::tcp(443)].find_stream("x.y").is_none(), "{url}");
+        assert_eq!(table.listeners[&Frontend::tcp(443)].find_stream("z.y").is_some(), url != "x.y/", "{url}");
     }
 }
 
@@ -278,5 +285,51 @@ fn a_star_does_not_give_every_site_the_cookies() {
 fn a_certificate_on_a_plain_listener_does_not_turn_its_port_to_tls() {
     let table =
         table(&[ingress("a", "x.y/", &[]), with(gateway("b", "HTTP", ""), "/spec/listeners/0", "port", json!(80))]);
-    assert!(!table.listeners[&80].is_tls);
+    assert!(!table.listeners[&Frontend::tcp(80)].is_tls);
+}
+
+#[test]
+fn only_the_closest_listener_gets_a_request() {
+    let (kind, mut tree) = gateway("a", "HTTPS", "*.x.y");
+    let own = with(gateway("a", "HTTPS", "own.x.y"), "/spec/listeners/0", "name", json!("own")).1["spec"]["listeners"]
+        [0]
+    .clone();
+    tree["spec"]["listeners"].as_array_mut().unwrap().push(own);
+    let on = |section: &str, route: Object| with(route, "/spec/parentRefs/0", "sectionName", json!(section));
+    let routes = [
+        on("own", route("a", "a", "own.x.y/app")),
+        on("l", route("b", "a", "/")),
+        on("l", route("c", "a", "own.x.y/app/login")),
+    ];
+    let table = table(&[&[(kind, tree)], &routes[..]].concat());
+    assert_eq!(["own.x.y/other", "own.x.y/app/login", "new.x.y/"].map(|url| answer(&table, url)), ["nobody", "a", "b"]);
+}
+
+#[test]
+fn a_gateway_cannot_add_routes_to_the_listener_of_another_namespace() {
+    let shared = |(kind, mut tree): Object| {
+        meta::set_annotation(&mut tree, "dhow.dev/share-hosts-with", "b");
+        (kind, tree)
+    };
+    for (first, second_host, expected) in [
+        (gateway("a", "HTTPS", "*.x.y"), "", "a"),
+        (gateway("a", "HTTPS", "*.x.y"), "*.y", "a"),
+        (gateway("a", "HTTPS", "*.x.y"), "*.x.y", "a"),
+        (gateway("a", "HTTPS", "www.x.y"), "www.x.y", "a"),
+        (shared(gateway("a", "HTTPS", "*.x.y")), "", "b"),
+        // A new host below a wildcard is free, unless its owner is strictly isolated.
+        (gateway("a", "HTTPS", "*.x.y"), "www.x.y", "b"),
+    ] {
+        let all = [first, route("a", "a", "/"), gateway("b", "HTTPS", second_host), route("b", "b", "www.x.y/login")];
+        assert_eq!(answer(&table(&all), "www.x.y/login"), expected, "{} {second_host}", all[0].1);
+    }
+}
+
+#[test]
+fn the_wildcard_of_a_listener_has_its_certificate_for_several_labels() {
+    let table = table(&[gateway("a", "HTTPS", "*.x.y"), with_tls(ingress("b", "z.y/", &[]), &["*.z.y"])]);
+    assert_eq!(
+        ["a.b.x.y", "a.b.z.y"].map(|name| table.listeners[&Frontend::tcp(443)].certificates(name).len()),
+        [1, 0]
+    );
 }

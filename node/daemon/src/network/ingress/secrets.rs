@@ -1,4 +1,4 @@
-//! Watches the Secrets with TLS keys and passwords that routes refer to.
+//! Watches the Secrets and ConfigMaps with TLS keys, CA certificates and passwords that routes refer to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::Tree;
 use dhow_client::{Client, resource_path};
-use dhow_ingress::{Key, Passwords};
-use dhow_routes::{Built, ObjectName, Owner};
+use dhow_ingress::{Authorities, Key, Passwords, Routes};
+use dhow_routes::{Built, ObjectName, Owner, Source, SourceKind};
 use dhow_types::{Chain, Time, is_within_share};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -32,21 +32,29 @@ const NEWS_MAX: usize = 64;
 /// Follows the Secrets that are wanted.
 pub(super) struct Secrets {
     shared: Arc<Shared>,
-    known: BTreeMap<ObjectName, Known>,
+    known: BTreeMap<Source, Known>,
     watches: JoinSet<()>,
-    tell: mpsc::Sender<(ObjectName, Option<Tree>)>,
-    news: mpsc::Receiver<(ObjectName, Option<Tree>)>,
+    tell: mpsc::Sender<(Source, Option<Tree>)>,
+    news: mpsc::Receiver<(Source, Option<Tree>)>,
 }
 
 struct Known {
     task: AbortHandle,
     is_watched: bool,
-    for_keys: Option<Owner>,
-    for_passwords: Option<Owner>,
+    uses: Uses,
     /// `None`: nobody knows yet.
     found: Option<Option<Tree>>,
     key: Option<Key>,
     passwords: Option<Arc<Passwords>>,
+    authorities: Option<Arc<Authorities>>,
+}
+
+/// The object that asks for each part of a Secret or a ConfigMap.
+#[derive(Clone, Default, PartialEq)]
+struct Uses {
+    key: Option<Owner>,
+    passwords: Option<Owner>,
+    authorities: Option<Owner>,
 }
 
 impl Secrets {
@@ -72,31 +80,48 @@ impl Secrets {
 
     /// From now on these are followed, and no others.
     pub(super) fn want(&mut self, built: &Built) {
+        let mut wanted: BTreeMap<Source, Uses> = BTreeMap::new();
+        for (name, owner) in &built.keys {
+            wanted.entry(Source::secret(name.clone())).or_default().key = Some(owner.clone());
+        }
+        for (name, owner) in &built.passwords {
+            wanted.entry(Source::secret(name.clone())).or_default().passwords = Some(owner.clone());
+        }
+        for (source, owner) in &built.authorities {
+            wanted.entry(source.clone()).or_default().authorities = Some(owner.clone());
+        }
         self.known.retain(|name, known| {
-            let stays = built.keys.contains_key(name) || built.passwords.contains_key(name);
+            let stays = wanted.contains_key(name);
             if !stays {
                 known.task.abort();
             }
             stays
         });
         let mut faults = Vec::new();
-        for name in built.keys.keys().chain(built.passwords.keys()) {
-            let (for_keys, for_passwords) = (built.keys.get(name).cloned(), built.passwords.get(name).cloned());
+        for (name, uses) in &wanted {
             if let Some(known) = self.known.get_mut(name) {
-                if (&known.for_keys, &known.for_passwords) != (&for_keys, &for_passwords) {
-                    (known.for_keys, known.for_passwords) = (for_keys, for_passwords);
+                if known.uses != *uses {
+                    known.uses = uses.clone();
                     faults.extend(read(name, known));
                 }
                 continue;
             }
-            let watched = self.known.iter().filter(|(_, known)| known.is_watched).map(|(name, _)| name);
-            let is_watched = has_room(watched, name);
+            let watched = self.known.iter().filter(|(_, known)| known.is_watched).map(|(source, _)| &source.name);
+            let is_watched = has_room(watched, &name.name);
             let (client, tell) = (self.shared.client.clone(), self.tell.clone());
             let task = match is_watched {
                 true => self.watches.spawn(watch(client, name.clone(), tell)),
                 false => self.watches.spawn(look(client, name.clone(), tell)),
             };
-            let known = Known { task, is_watched, for_keys, for_passwords, found: None, key: None, passwords: None };
+            let known = Known {
+                task,
+                is_watched,
+                uses: uses.clone(),
+                found: None,
+                key: None,
+                passwords: None,
+                authorities: None,
+            };
             self.known.insert(name.clone(), known);
         }
         self.tell_owners(faults);
@@ -119,13 +144,19 @@ impl Secrets {
         }
     }
 
-    /// The keys and passwords that are in them.
-    pub(super) fn found(&self) -> (BTreeMap<ObjectName, Key>, BTreeMap<ObjectName, Arc<Passwords>>) {
+    /// Their contents, with an empty table.
+    pub(super) fn found(&self) -> Routes {
         let all = || self.known.iter();
-        (
-            all().filter_map(|(name, known)| Some((name.clone(), known.key.clone()?))).collect(),
-            all().filter_map(|(name, known)| Some((name.clone(), known.passwords.clone()?))).collect(),
-        )
+        Routes {
+            keys: all().filter_map(|(source, known)| Some((source.name.clone(), known.key.clone()?))).collect(),
+            passwords: all()
+                .filter_map(|(source, known)| Some((source.name.clone(), known.passwords.clone()?)))
+                .collect(),
+            authorities: all()
+                .filter_map(|(source, known)| Some((source.clone(), known.authorities.clone()?)))
+                .collect(),
+            ..Routes::default()
+        }
     }
 }
 
@@ -143,23 +174,34 @@ struct Fault {
 }
 
 /// Takes keys and passwords out of what was found. A key that was good stays until there is a better one.
-fn read(name: &ObjectName, known: &mut Known) -> Vec<Fault> {
+fn read(name: &Source, known: &mut Known) -> Vec<Fault> {
     let Some(found) = &known.found else { return Vec::new() };
     let mut faults = Vec::new();
     let mut fault = |owner: &Owner, reason, message| faults.push(Fault { owner: owner.clone(), reason, message });
     let data = |key: &str| -> Vec<u8> {
         let encoded = found.as_ref().and_then(|secret| secret.get("data")?.get(key)?.as_str());
-        encoded.and_then(|encoded| STANDARD.decode(encoded).ok()).unwrap_or_default()
+        match name.kind {
+            SourceKind::Secret => encoded.and_then(|encoded| STANDARD.decode(encoded).ok()).unwrap_or_default(),
+            SourceKind::ConfigMap => encoded.unwrap_or("").into(),
+        }
     };
-    if let Some(owner) = &known.for_keys {
+    // Unlike a key, a CA is not trusted any longer once it is removed.
+    known.authorities = known.uses.authorities.as_ref().and_then(|owner| {
+        let parsed = Authorities::parse(&data("ca.crt"), &data("ca.crl")).map(Arc::new);
+        let why = |error| if found.is_some() { format!("{name}: {error}") } else { format!("{name} not found") };
+        parsed.map_err(|error| fault(owner, "InvalidCACertificate", why(error) + ": no certificate is trusted")).ok()
+    });
+    if let Some(owner) = &known.uses.key {
         match (found, Key::parse(&data("tls.crt"), &data("tls.key"))) {
             (Some(_), Ok(key)) => known.key = Some(key),
-            (Some(_), Err(error)) => fault(owner, "InvalidCertificate", format!("Secret `{name}`: {error}")),
+            // The Secret of `proxy-ssl-secret` can have only a CA.
+            (Some(_), Err(_)) if known.authorities.is_some() && data("tls.crt").is_empty() => {}
+            (Some(_), Err(error)) => fault(owner, "InvalidCertificate", format!("{name}: {error}")),
             // It may be on its way: control nodes know.
             (None, _) => {}
         }
     }
-    if let Some(owner) = &known.for_passwords {
+    if let Some(owner) = &known.uses.passwords {
         known.passwords = found.as_ref().map(|secret| {
             let file = String::from_utf8_lossy(&data("auth")).into_owned();
             let keys = secret.get("data").and_then(Tree::as_object).into_iter().flat_map(|data| data.keys());
@@ -168,10 +210,10 @@ fn read(name: &ObjectName, known: &mut Known) -> Vec<Fault> {
             Arc::new(if is_file { Passwords::from_file(&file) } else { Passwords::from_users(users) })
         });
         if let Some(why) = known.passwords.as_ref().and_then(|passwords| passwords.fault()) {
-            fault(owner, "InvalidPasswords", format!("Secret `{name}`: {why}"));
+            fault(owner, "InvalidPasswords", format!("{name}: {why}"));
         }
         if known.passwords.is_none() {
-            fault(owner, "MissingPasswords", format!("Secret `{name}` not found: all requests are denied"));
+            fault(owner, "MissingPasswords", format!("{name} not found: all requests are denied"));
         }
     }
     faults
@@ -203,28 +245,30 @@ impl Fault {
     }
 }
 
-async fn watch(client: Client, name: ObjectName, tell: mpsc::Sender<(ObjectName, Option<Tree>)>) {
+async fn watch(client: Client, source: Source, tell: mpsc::Sender<(Source, Option<Tree>)>) {
+    let (name, plural) = (&source.name, source.kind.plural());
     // Nodes may not read a Secret of the wrong type or keys. It counts as empty, so that its owner gets an event.
-    let one = resource_path("", "v1", "secrets", Some(&name.namespace), Some(&name.name));
+    let one = resource_path("", "v1", plural, Some(&name.namespace), Some(&name.name));
     while client.get(&one).await.is_err_and(|error| error.is(403)) {
-        if tell.send((name.clone(), Some(json!({})))).await.is_err() {
+        if tell.send((source.clone(), Some(json!({})))).await.is_err() {
             return;
         }
         sleep(REFUSED_RETRY).await;
     }
     let selected = dhow_client::escape(&format!("metadata.name={}", name.name));
-    let path = format!("/api/v1/namespaces/{}/secrets?fieldSelector={selected}", name.namespace);
+    let path = format!("/api/v1/namespaces/{}/{plural}?fieldSelector={selected}", name.namespace);
     let mut changes = client.watch(&path);
     loop {
         let found = changes.next().await.into_object();
-        if tell.send((name.clone(), found)).await.is_err() {
+        if tell.send((source.clone(), found)).await.is_err() {
             return;
         }
     }
 }
 
-async fn look(client: Client, name: ObjectName, tell: mpsc::Sender<(ObjectName, Option<Tree>)>) {
-    let path = resource_path("", "v1", "secrets", Some(&name.namespace), Some(&name.name));
+async fn look(client: Client, source: Source, tell: mpsc::Sender<(Source, Option<Tree>)>) {
+    let (name, plural) = (&source.name, source.kind.plural());
+    let path = resource_path("", "v1", plural, Some(&name.namespace), Some(&name.name));
     loop {
         let found = match client.get(&path).await {
             Ok(tree) => Some(Some(tree)),
@@ -236,7 +280,7 @@ async fn look(client: Client, name: ObjectName, tell: mpsc::Sender<(ObjectName, 
             }
         };
         if let Some(found) = found
-            && tell.send((name.clone(), found)).await.is_err()
+            && tell.send((source.clone(), found)).await.is_err()
         {
             return;
         }

@@ -1,4 +1,4 @@
-//! The address pool for Services of type LoadBalancer, used instead of the nodes' addresses.
+//! The address pools for Services of type LoadBalancer and for Gateways, used instead of the nodes' addresses.
 
 use dhow_net_types::Cidr;
 use std::collections::BTreeSet;
@@ -57,6 +57,12 @@ impl Range {
 /// Whether a text is a part of a pool.
 pub fn is_pool(text: &str) -> bool {
     Range::parse(text).is_some()
+}
+
+/// Whether two pools have an address in common.
+pub fn pools_overlap(one: &[String], other: &[String]) -> bool {
+    let ranges = |pool: &[String]| pool.iter().filter_map(|text| Range::parse(text)).collect::<Vec<_>>();
+    ranges(one).iter().any(|one| ranges(other).iter().any(|other| one.first <= other.last && other.first <= one.last))
 }
 
 /// The addresses, and which are given out.
@@ -125,6 +131,17 @@ impl Pool {
             given.addresses.extend(free);
         }
         given
+    }
+
+    /// Takes an address, if it is in the pool and free.
+    pub(super) fn take(&mut self, ip: IpAddr) -> bool {
+        self.has(ip) && self.used.insert(ip)
+    }
+
+    /// Takes the first free address, preferably of the pool's first family.
+    pub(super) fn take_any(&mut self) -> Option<IpAddr> {
+        let first = self.ranges[0].is_ipv6();
+        self.first_free(first).or_else(|| self.first_free(!first)).filter(|ip| self.take(*ip))
     }
 
     fn has(&self, ip: IpAddr) -> bool {

@@ -20,16 +20,20 @@ pub(super) fn served(cache: &Cache) -> impl Iterator<Item = &dhow_routes::Ingres
 pub(super) fn related<'a>(cache: &'a Cache, hosts: &HostSet) -> (Vec<&'a dhow_routes::Ingress>, Owners) {
     let ingresses: Vec<_> = served(cache).filter(|ingress| ingress.hosts.overlaps(hosts)).collect();
     let mut gateways = Gateways::default();
-    cache.everywhere_of(resource::GATEWAYS).for_each(|gateway| gateways.put_gateway(&gateway.tree()));
+    cache.everywhere_of(resource::GATEWAYS).for_each(|gateway| gateways.put(Kind::Gateway, &gateway.tree()));
     if !gateways.is_empty() {
-        cache.everywhere_of(resource::GATEWAY_CLASSES).for_each(|class| gateways.put_class(&class.tree()));
-        for kind in Kind::OF_GATEWAYS {
-            let Kind::Route(route_kind) = kind else { continue };
-            for route in cache.everywhere_of(&kind.stored()).filter(|route| hosts.may_overlap(route.json())) {
-                gateways.put_route(route_kind, &route.tree());
+        cache
+            .everywhere_of(resource::GATEWAY_CLASSES)
+            .for_each(|class| gateways.put(Kind::GatewayClass, &class.tree()));
+        for kind in Kind::OF_GATEWAYS.into_iter().filter(|kind| *kind != Kind::Gateway) {
+            for route in cache
+                .everywhere_of(&kind.stored())
+                .filter(|one| kind == Kind::ListenerSet || hosts.may_overlap(one.json()))
+            {
+                gateways.put(kind, &route.tree());
                 namespace(cache, &route.key.namespace)
                     .into_iter()
-                    .for_each(|one| gateways.put_namespace(&one.metadata()));
+                    .for_each(|one| gateways.put(Kind::Namespace, &one.metadata()));
             }
         }
     }

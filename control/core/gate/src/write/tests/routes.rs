@@ -94,7 +94,7 @@ fn the_writer_hears_of_closed_routes_and_is_refused_what_belongs_to_others() {
         (with(new("a.test/", &[("auth-url", "http://sso")]), "spec.ingressClassName", json!("other")), "ok", ""),
         (new("a.test/", &[("limit-rps", "5")]), "ok", "is not supported and is ignored"),
         (route("a.test", json!({"filters": [{"type": "ExtensionRef"}]})), "ok", "its requests are denied"),
-        (with(gateway("a.test"), "spec.tls.frontend.default.validation", json!({})), "ok", "requests are denied"),
+        (with(gateway("a.test"), "spec.infrastructure.parametersRef", json!({"name": "p"})), "ok", "is not supported"),
         (new("a.test/1(a{400}){400}", &[("use-regex", "true")]), "403", "is too large"),
         (route("a.test", large), "403", "is too large"),
         (new("a.test/(.*)", &[("rewrite-target", &"$1".repeat(10_000))]), "403", "more than 64 variables"),

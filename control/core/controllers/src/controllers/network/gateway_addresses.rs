@@ -1,0 +1,106 @@
+//! Assigns addresses from a pool to Gateways.
+
+use super::address_pool::Pool;
+use dhow_api::{Tree, meta};
+use dhow_routes::gateway::Addresses;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// The addresses of a Gateway, with the reason and the message if it lacks one that it has asked for.
+pub(super) type Assignment = (Addresses, Option<(&'static str, String)>);
+
+/// Returns the assignment of each Gateway. A Gateway keeps the addresses that it has, unless it asks for others.
+pub(super) fn assign(ranges: &[String], gateways: &[&Tree]) -> Vec<Assignment> {
+    let Some(mut pool) = Pool::new(ranges, std::iter::empty()) else {
+        let words = "the Gateway is served on the nodes' addresses; others need the flag `--gateway-address-pool`";
+        let asks = |gateway: &Tree| Addresses::requested(gateway).any(|value| !value.is_empty());
+        return gateways
+            .iter()
+            .map(|one| (Addresses::Nodes, asks(one).then(|| ("AddressNotUsable", words.to_owned()))))
+            .collect();
+    };
+    // All addresses in use are reserved first. One that is given up becomes free after the status says so.
+    let mut reserve = |gateway: &&Tree| match Addresses::of(gateway) {
+        Addresses::Dedicated(current) => current.into_iter().filter(|ip| pool.take(*ip)).collect(),
+        _ => Vec::new(),
+    };
+    let held: Vec<Vec<IpAddr>> = gateways.iter().map(&mut reserve).collect();
+    let mut order: Vec<usize> = (0..gateways.len()).collect();
+    // Requests for a certain address come before the others, and older Gateways before newer ones.
+    order.sort_by_cached_key(|at| {
+        (Addresses::requested(gateways[*at]).all(str::is_empty), meta::creation_timestamp(gateways[*at]))
+    });
+    let mut all = vec![(Addresses::Pending, None); gateways.len()];
+    for at in order {
+        all[at] = grant(&mut pool, gateways[at], &held[at]);
+    }
+    all
+}
+
+fn grant(pool: &mut Pool, gateway: &Tree, held: &[IpAddr]) -> Assignment {
+    let named: BTreeSet<&str> = Addresses::requested(gateway).filter(|value| !value.is_empty()).collect();
+    let unnamed =
+        Addresses::requested(gateway).filter(|value| value.is_empty()).count().max(usize::from(named.is_empty()));
+    let (mut granted, mut fault) = (Vec::new(), None);
+    for value in named {
+        match value.parse().ok().filter(|ip| held.contains(ip) || pool.take(*ip)) {
+            Some(ip) => granted.push(ip),
+            None => {
+                fault =
+                    Some(("AddressNotUsable", format!("address `{value}` is not in the pool, or is already in use")))
+            }
+        }
+    }
+    for _ in 0..unnamed {
+        match held.iter().copied().find(|ip| !granted.contains(ip)).or_else(|| pool.take_any()) {
+            Some(ip) => granted.push(ip),
+            None => fault = Some(("AddressNotAssigned", "the pool has no free address".to_owned())),
+        }
+    }
+    granted.sort_unstable();
+    granted.dedup();
+    (Addresses::Dedicated(granted), fault)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Each Gateway is `requested/current`, as lists of last bytes. An `x` asks for any address.
+    fn outcome(pool: &[&str], gateways: &[&str]) -> String {
+        let gateway = |text: &&str| {
+            let (asked, current) = text.split_once('/').unwrap();
+            let address =
+                |last: char| if last == 'x' { json!({}) } else { json!({"value": format!("192.0.2.{last}")}) };
+            let list = |text: &str| text.chars().map(address).collect::<Tree>();
+            json!({"spec": {"addresses": list(asked)}, "status": {"addresses": list(current),
+                "conditions": [{"type": "dhow.dev/DedicatedAddresses", "status": "True"}]}})
+        };
+        let trees: Vec<Tree> = gateways.iter().map(gateway).collect();
+        let pool: Vec<String> = pool.iter().map(|range| (*range).to_owned()).collect();
+        let shown = |(addresses, fault): Assignment| match addresses {
+            Addresses::Dedicated(all) => all.iter().map(|ip| ip.to_string().replace("192.0.2.", "")).collect(),
+            other => format!("{other:?}"),
+        } + fault.map_or("", |(reason, _)| reason);
+        assign(&pool, &trees.iter().collect::<Vec<_>>()).into_iter().map(shown).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn each_gateway_gets_addresses_of_its_own() {
+        for (gateways, expected) in [
+            (&["/", "x/"][..], "1 2"),
+            (&["/", "/1"], "2 1"),
+            (&["/", "1/"], "2 1"),
+            (&["1/", "/1"], "AddressNotUsable 1"),
+            (&["2/1", "/"], "2 3"),
+            (&["/1", "/1"], "1 2"),
+            (&["/9"], "1"),
+            (&["93/"], "3AddressNotUsable"),
+            (&["xx2/", "/"], "123 AddressNotAssigned"),
+        ] {
+            assert_eq!(outcome(&["192.0.2.1-192.0.2.3"], gateways), expected, "{gateways:?}");
+        }
+        assert_eq!(outcome(&[], &["/1", "x/", "1/"]), "Nodes Nodes NodesAddressNotUsable");
+    }
+}

@@ -1,0 +1,96 @@
+//! CA certificates from ConfigMaps and Secrets.
+
+use dhow_routes::Source;
+use rustls::RootCertStore;
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Certificates in one `ca.crt`: more than a system's bundle has. An object with more is not used.
+const CERTIFICATES_MAX: usize = 256;
+
+/// The CAs of one object, with their revocation lists.
+#[derive(Debug)]
+pub struct Authorities {
+    roots: RootCertStore,
+    pub(crate) revoked: Vec<CertificateRevocationListDer<'static>>,
+}
+
+/// The reason that an object's CAs cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AuthorityError {
+    /// No CA at all.
+    #[error("`ca.crt` contains no valid PEM certificate")]
+    NoCertificate,
+    /// Too many.
+    #[error("`ca.crt` has more than {CERTIFICATES_MAX} certificates")]
+    TooMany,
+    /// A revocation list that cannot be read. Skipping it would admit revoked certificates.
+    #[error("`ca.crl` is not a PEM revocation list")]
+    InvalidRevocations,
+}
+
+impl Authorities {
+    /// Parses `ca.crt`, and `ca.crl`, which can be empty.
+    pub fn parse(certificates: &[u8], revocations: &[u8]) -> Result<Self, AuthorityError> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(
+            CertificateDer::pem_slice_iter(certificates).flatten().take(CERTIFICATES_MAX + 1),
+        );
+        let revoked: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(revocations).collect();
+        let revoked = revoked.ok().filter(|lists| lists.is_empty() == revocations.trim_ascii().is_empty());
+        match roots.len() {
+            0 => Err(AuthorityError::NoCertificate),
+            1..=CERTIFICATES_MAX => Ok(Self { roots, revoked: revoked.ok_or(AuthorityError::InvalidRevocations)? }),
+            _ => Err(AuthorityError::TooMany),
+        }
+    }
+}
+
+/// The CAs of those sources that exist.
+pub(crate) fn find(all: &BTreeMap<Source, Arc<Authorities>>, sources: &[Source]) -> Vec<Arc<Authorities>> {
+    sources.iter().filter_map(|source| all.get(source).cloned()).collect()
+}
+
+pub(crate) fn merged(all: &[Arc<Authorities>]) -> RootCertStore {
+    all.iter().flat_map(|one| one.roots.roots.iter().cloned()).collect()
+}
+
+/// Implements the methods that rustls' two verifier traits share, which check the signatures of the handshake.
+macro_rules! verify_handshake_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            rustls::crypto::verify_tls12_signature(
+                message,
+                certificate,
+                signed,
+                &PROVIDER.signature_verification_algorithms,
+            )
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            rustls::crypto::verify_tls13_signature(
+                message,
+                certificate,
+                signed,
+                &PROVIDER.signature_verification_algorithms,
+            )
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+            PROVIDER.signature_verification_algorithms.supported_schemes()
+        }
+    };
+}
+pub(crate) use verify_handshake_signatures;

@@ -1,0 +1,70 @@
+//! Keeps the sockets of UDP listeners in line with the routes.
+
+use crate::proxy::{Config, Event, Routing};
+use dhow_mesh::{Backends, Proto};
+use dhow_routes::{Frontend, Table};
+use dhow_switch::Switch;
+use dhow_types::IpPair;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+/// The open UDP ports. Dropping a port's tasks closes its sockets.
+#[derive(Default)]
+pub(crate) struct Datagrams(BTreeMap<Frontend, (Event, JoinSet<()>)>);
+
+impl Datagrams {
+    /// Opens and closes sockets, and returns the state of each UDP frontend of the table.
+    pub(crate) fn reconcile(
+        &mut self,
+        table: &Table,
+        (switch, config): (&Switch, &Config),
+        routing: &watch::Receiver<Arc<Routing>>,
+    ) -> BTreeMap<Frontend, Event> {
+        self.0.retain(|frontend, (event, _)| {
+            table.listeners.contains_key(frontend) && matches!(event, Event::Open { .. })
+        });
+        for &frontend in table.listeners.keys().filter(|frontend| frontend.proto == Proto::Udp) {
+            self.0.entry(frontend).or_insert_with(|| {
+                let mut result = Err(io::Error::other("no port to listen on"));
+                for real in config.candidates(frontend) {
+                    result = result.or_else(|_| open(switch, frontend, (config.ips_of(frontend), real), routing));
+                }
+                result.unwrap_or_else(|error| (Event::Failed(error.to_string()), JoinSet::new()))
+            });
+        }
+        self.0.iter().map(|(frontend, (event, _))| (*frontend, event.clone())).collect()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// Opens a port on the first address, and on the second one if that is possible.
+fn open(
+    switch: &Switch,
+    frontend: Frontend,
+    (mut ips, port): (IpPair, u16),
+    routing: &watch::Receiver<Arc<Routing>>,
+) -> io::Result<(Event, JoinSet<()>)> {
+    let serve = |ip| {
+        let routing = routing.clone();
+        switch.serve_udp(SocketAddr::new(ip, port), move |client| choose(&routing.borrow(), frontend, client))
+    };
+    let mut tasks = JoinSet::new();
+    tasks.spawn(serve(ips.first)?);
+    ips.second = ips.second.filter(|ip| serve(*ip).map(|task| tasks.spawn(task)).is_ok());
+    Ok((Event::Open { ips, port }, tasks))
+}
+
+/// Chooses a backend by a hash of the client's address, so that all of its datagrams reach the same one.
+fn choose(routing: &Routing, frontend: Frontend, client: SocketAddr) -> Option<Arc<Backends>> {
+    let rule = routing.routes.table.listeners.get(&frontend)?.find_stream("")?;
+    let draw = (BuildHasherDefault::<DefaultHasher>::default().hash_one(client) >> 32) as u32;
+    Some(routing.upstreams[rule.choose(&http::HeaderMap::new(), draw)?.upstream].backends.clone())
+}
