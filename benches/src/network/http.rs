@@ -1,4 +1,4 @@
-//! Measures requests per second between Pods, directly and through a Service, on one node and across nodes.
+//! Measures requests per second between Pods, directly, through a Service and through a route of one, on one node and across nodes.
 
 use super::{NODES, Nodes, ROUNDS, median};
 use crate::cluster::post;
@@ -44,11 +44,17 @@ pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
             let ratio = rate / rates[0];
             figure(&format!("  {what}"), format!("{rate:.0} requests/s, {ratio:.2} times that"));
         }
+        let ratio = rates[3] / rates[1];
+        figure(
+            "  through an HTTPRoute of a Service",
+            format!("{:.0} requests/s, {ratio:.2} times a plain Service", rates[3]),
+        );
     }
     Ok(())
 }
 
-/// Starts a server on each node. Gives the address of the first, that of a Service for it, and that of the second.
+/// Starts a server on each node. Gives the address of the first, that of a Service for it, that of the second, and
+/// that of a Service for the first with an HTTPRoute.
 async fn serve(nodes: &Nodes, number: usize, reuse: &str) -> anyhow::Result<Vec<String>> {
     let name = |node: &str| format!("{node}-{number}");
     let mut ways = Vec::new();
@@ -57,15 +63,23 @@ async fn serve(nodes: &Nodes, number: usize, reuse: &str) -> anyhow::Result<Vec<
         let ip = nodes.serve(&name(node), node, json!({"dhow.dev/http-reuse": reuse}), container).await?;
         ways.push(format!("{ip}:8080"));
     }
-    ways.insert(1, service(nodes, &name(NODES[0])).await?);
+    let (pod, routed) = (name(NODES[0]), name("routed"));
+    let spec = json!({
+        "parentRefs": [{"group": "", "kind": "Service", "name": routed}],
+        "rules": [{"backendRefs": [{"name": routed, "port": 80}]}],
+    });
+    let route = json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": routed}, "spec": spec});
+    post(&nodes.client, "/apis/gateway.networking.k8s.io/v1/namespaces/default/httproutes", &route).await?;
+    ways.insert(1, service(nodes, &pod, &pod).await?);
+    ways.push(service(nodes, &routed, &pod).await?);
     Ok(ways)
 }
 
 /// Makes a Service for a pod, and gives its address.
-async fn service(nodes: &Nodes, name: &str) -> anyhow::Result<String> {
+async fn service(nodes: &Nodes, name: &str, pod: &str) -> anyhow::Result<String> {
     let service = json!({
         "apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
-        "spec": {"selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]},
+        "spec": {"selector": {"app": pod}, "ports": [{"port": 80, "targetPort": 8080}]},
     });
     post(&nodes.client, "/api/v1/namespaces/default/services", &service).await?;
     let service = nodes.client.get(&format!("/api/v1/namespaces/default/services/{name}")).await?;
