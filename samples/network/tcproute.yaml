@@ -8,7 +8,7 @@ spec:
   listeners:
     - {name: echo, port: 7007, protocol: TCP}
 ---
-apiVersion: gateway.networking.k8s.io/v1alpha2
+apiVersion: gateway.networking.k8s.io/v1
 kind: TCPRoute
 metadata: {name: echo}
 spec:

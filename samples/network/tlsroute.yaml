@@ -8,7 +8,7 @@ spec:
   listeners:
     - {name: tls, port: 7443, protocol: TLS, tls: {mode: Passthrough}}
 ---
-apiVersion: gateway.networking.k8s.io/v1alpha2
+apiVersion: gateway.networking.k8s.io/v1
 kind: TLSRoute
 metadata: {name: api}
 spec:
