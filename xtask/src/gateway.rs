@@ -125,7 +125,8 @@ fn start_cluster(
     say: &impl Fn(&str),
 ) -> anyhow::Result<Cluster> {
     check(Command::new("ip").args(["link", "set", "lo", "up"]))?;
-    let cluster = Cluster::start(dhow, data, &["--load-balancer-pool", POOL], say)?;
+    // One test has a listener on 6443, the default port of the API.
+    let cluster = Cluster::start(dhow, data, &["--bind", "127.0.0.1:0", "--load-balancer-pool", POOL], say)?;
     cluster.client(&["push", &programs.echo().to_string_lossy(), "echo:1"])?;
     cluster.client(&["apply", "-f", &format!("{DIR}/images.yaml")])?;
     if let Some(definitions) = &options.definitions {
