@@ -38,6 +38,7 @@ pub(crate) mod get;
 #[cfg(feature = "control")]
 pub(crate) mod images;
 #[cfg(feature = "control")]
+mod ingress;
 pub(crate) mod inspect;
 #[cfg(feature = "control")]
 pub(crate) mod logs;

@@ -34,8 +34,11 @@ fn an_ingress_with_tls_leads_to_the_sample() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("access.log");
     let ports = ["--ingress-http-port", "0", "--ingress-https-port", "0"];
-    let cluster = Cluster::start_on(Ipv4Addr::LOCALHOST.into(), dir.path(), &ports);
+    let settings = ["--ingress-hsts=max-age=60", "--ingress-trusted-proxies=127.0.0.0/8,::1/128"];
+    let flags = [&ports[..], &settings, &["--ingress-access-log", log.to_str().unwrap()]].concat();
+    let cluster = Cluster::start_on(Ipv4Addr::LOCALHOST.into(), dir.path(), &flags);
     cluster.push_samples();
     cluster.ok(&kubectl, &["apply", "-f", &cluster.sample("samples/hello-http/hello-http.yaml")]);
     let file = |name: &str| dir.path().join(name).display().to_string();
@@ -70,6 +73,20 @@ fn an_ingress_with_tls_leads_to_the_sample() {
         assert!(ask(&status).unwrap().contains("you asked for /again"));
     }
 
+    // The sample is also the authentication server, and admits every request.
+    let name = "hello-http.default.svc.cluster.local";
+    cluster.ok(&kubectl, &["create", "service", "externalname", "alias", "--external-name", name]);
+    let auth = format!("--annotation={NGINX}/auth-url=http://{name}/check");
+    cluster.ok(&kubectl, &["create", "ingress", "alias", "--rule=alias.test/*=alias:80", &auth]);
+    let at = addresses(&cluster, "ingress", "alias", 2 * families)[0];
+    let relayed = ["-fi", "-H", "X-Forwarded-For: 192.0.2.7", "-H", "X-Forwarded-Proto: https"];
+    let answer = eventually(|| ask(&[at], &relayed, &format!("http://alias.test:{}/far", at.port())));
+    assert!(answer.contains("you asked for /far") && answer.contains("security: max-age=60"), "{answer}");
+    eventually(|| {
+        let lines = std::fs::read_to_string(&log).unwrap();
+        if lines.contains(r#""client":"192.0.2.7""#) { Ok(()) } else { Err(lines) }
+    });
+
     let free = cluster.free_port();
     let spec = json!({"type": "LoadBalancer", "ipFamilyPolicy": "PreferDualStack", "selector": {"app": "hello-http"},
         "ports": [{"port": free, "targetPort": 8080}]});
@@ -103,7 +120,7 @@ fn guards_and_the_owners_of_hosts_hold_on_a_node() {
         (output.status.success(), text(&output.stderr))
     };
     cluster.ok(&kubectl, &["create", "namespace", "aaa"]);
-    let (is_created, warning) = create("default", "login", "x/*=web:80", "auth-url=http://sso.test/check");
+    let (is_created, warning) = create("default", "login", "x/*=web:80", "auth-snippet=deny all;");
     assert!(is_created && warning.contains("Warning:") && warning.contains("are denied"), "{warning}");
     let (is_created, refusal) = create("aaa", "canary", "x/*=web:80", "canary=true");
     assert!(!is_created && refusal.contains("belongs to namespace `default`"), "{refusal}");

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "compiler")]
 use crate::verbs::compile_worker;
+use crate::verbs::ingress::IngressArgs;
 use crate::verbs::spans::SpanArgs;
 use crate::{output, paths, signals};
 use anyhow::Context as _;
@@ -47,6 +48,8 @@ pub(crate) struct Args {
     /// HTTPS port for Ingresses [default: 443, falling back to 8443]
     #[arg(long, value_name = "PORT")]
     ingress_https_port: Option<u16>,
+    #[command(flatten)]
+    ingress: IngressArgs,
     /// Serve the node's metrics on this address over plain HTTP without authentication, for a local Prometheus
     #[arg(long, value_name = "IP:PORT")]
     metrics_bind_address: Option<std::net::SocketAddr>,
@@ -130,6 +133,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let mut config = dhow_node::Config::new(&name, joined, data_dir, node_ip);
     config.node_port_ip = Some(node_ip);
     config.ingress_ports = ingress_ports(args.ingress_http_port, args.ingress_https_port);
+    config.ingress = args.ingress.settings()?;
     config.host_port_ip = Some(node_ip);
     config.metrics_address = args.metrics_bind_address;
     config.proxy_address = args.proxy_bind_address;

@@ -1,6 +1,7 @@
 //! `dhow up`: runs a whole cluster in this process.
 
 use crate::kube::{Global, items};
+use crate::verbs::ingress::IngressArgs;
 use crate::verbs::server::SchedulerProfile;
 use crate::verbs::spans::SpanArgs;
 use crate::verbs::{access, acme, agent, apply, background, compile_worker, ranges, server};
@@ -39,6 +40,8 @@ pub(crate) struct Args {
     /// HTTPS port for Ingresses [default: 443, falling back to 8443]
     #[arg(long, value_name = "PORT")]
     ingress_https_port: Option<u16>,
+    #[command(flatten)]
+    ingress: IngressArgs,
     /// Addresses to assign to LoadBalancer Services instead of the node port address: a CIDR, a range
     /// (192.0.2.10-192.0.2.20) or a single address, IPv4 or IPv6; can be repeated
     #[arg(long = "load-balancer-pool", value_name = "ADDRESSES", value_parser = dhow_server::parse_pool)]
@@ -170,6 +173,9 @@ async fn start_node(
     // All agents of the process share its addresses: one of them opens the node ports for all.
     config.node_port_ip = first.then_some(ip);
     config.ingress_ports = agent::ingress_ports(args.ingress_http_port, args.ingress_https_port);
+    if first {
+        config.ingress = args.ingress.settings()?;
+    }
     config.host_port_ip = Some(ip);
     config.proxy_address = args.proxy_bind_address.filter(|_| first);
     config.spans = spans.clone();

@@ -1,9 +1,11 @@
 //! Accepts connections on one host socket.
 
+use crate::balancer;
 use crate::client::{ClientOrigin, ClientProtocol, serve_connection};
 use crate::keys::{Key, KeyFinder};
 use crate::mirror::Copies;
 use crate::proxy::Routing;
+use crate::settings::is_within;
 use crate::stream;
 use dhow_spans::Tracer;
 use dhow_switch::Switch;
@@ -122,6 +124,7 @@ impl Acceptor {
             addr,
             port: self.port,
             real_port: self.real_port,
+            balancer_port: None,
             is_tls,
             copies: self.copies.clone(),
             spans: self.spans.clone(),
@@ -129,12 +132,19 @@ impl Acceptor {
     }
 }
 
-async fn welcome(arrival: ClientOrigin, socket: TcpStream, tls: TlsAcceptor, leaves: watch::Receiver<bool>) {
+async fn welcome(mut arrival: ClientOrigin, mut socket: TcpStream, tls: TlsAcceptor, leaves: watch::Receiver<bool>) {
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "setting TCP_NODELAY failed");
     }
     // A client that has vanished must not hold its connection for ever.
     dhow_outbound::keep_alive(&socket);
+    if is_within(&arrival.routing.borrow().shared.settings.proxy_protocol, arrival.addr.ip()) {
+        match timeout(HANDSHAKE_MAX, balancer::read_header(&mut socket)).await.unwrap_or_else(|late| Err(late.into())) {
+            Ok(Some((addr, port))) => (arrival.addr, arrival.balancer_port) = (addr, Some(port)),
+            Ok(None) => {}
+            Err(error) => return tracing::debug!(%error, client = %arrival.addr, "reading a PROXY header failed"),
+        }
+    }
     let (is_raw, is_passthrough, has_streams) = {
         let routing = arrival.routing.borrow();
         let listener = routing.routes.table.listeners.get(&arrival.port);

@@ -2,15 +2,18 @@
 
 use crate::body::{RequestBody, ResponseBody};
 use crate::client::Client;
+use crate::exchange::Exchange;
+use crate::external_auth::{self, Check, LOOP};
 use crate::hashing::Busy;
 use crate::headers;
 use crate::mirror::send_copies;
 use crate::pages::{self, RequestTarget};
 use crate::proxied::{ProxiedRequest, TOO_LONG};
 use crate::proxy::Routing;
+use crate::remote::count_hop;
 use crate::upstream::AttemptTimeouts;
 use dhow_mesh::TrafficPolicy;
-use dhow_routes::{BasicAuth, Https, Policy, Refusal, Rule, TARGET_BYTES_MAX, Target};
+use dhow_routes::{BasicAuth, Https, PathRewrite, Policy, Refusal, Rule, TARGET_BYTES_MAX, Target, Variables};
 use dhow_spans::{Owner, Span};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version, header};
@@ -30,9 +33,13 @@ const TOO_COSTLY: &str = "the request is too long for the regular expressions of
 const REWRITE_TOO_LONG: &str = "the rewritten address is too long\n";
 
 /// Answers one request of a client.
-pub(crate) async fn answer(client: &Client, mut request: Request<Incoming>) -> Response<ResponseBody> {
+pub(crate) async fn answer(
+    client: &Client,
+    mut request: Request<Incoming>,
+    exchange: &mut Exchange,
+) -> Response<ResponseBody> {
     let mut span = client.spans.begin(&mut request);
-    let response = respond(client, request, &mut span).await;
+    let response = respond(client, request, &mut span, exchange).await;
     if let Some(mut span) = span {
         span.note("client.address", client.addr.ip().to_canonical().to_string());
         span.end(Owner::of_cluster("dhow-ingress"), response.status().as_u16());
@@ -40,7 +47,12 @@ pub(crate) async fn answer(client: &Client, mut request: Request<Incoming>) -> R
     response
 }
 
-async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Option<Span>) -> Response<ResponseBody> {
+async fn respond(
+    client: &Client,
+    mut request: Request<Incoming>,
+    span: &mut Option<Span>,
+    exchange: &mut Exchange,
+) -> Response<ResponseBody> {
     let Some(host) = take_host(&mut request) else {
         return pages::error(StatusCode::BAD_REQUEST, "the request has no host\n");
     };
@@ -62,9 +74,13 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
         span.name(format!("{} {}", request.method(), rule.path.text()));
         span.note("http.route", rule.path.text());
     }
+    exchange.route(&rule);
     let policy = &rule.policy;
     if let Some(refused) = refuse(client, &routing, &rule, &host, &request) {
         return refused;
+    }
+    if !exchange.admit(client, &rule) {
+        return pages::error(StatusCode::SERVICE_UNAVAILABLE, "your address has exceeded this route's limits\n");
     }
     let origin = policy.cors.as_ref().and_then(|cors| {
         let origin = request.headers().get(header::ORIGIN)?.to_str().ok()?;
@@ -77,25 +93,41 @@ async fn respond(client: &Client, mut request: Request<Incoming>, span: &mut Opt
     {
         return pages::preflight(cors, origin.clone());
     }
-    if let Some(auth) = &policy.auth
-        && let Some(refused) = Box::pin(authenticate(&routing, auth, request.headers())).await
+    if policy.needs_login(client.addr.ip())
+        && let Some(mut refused) = Box::pin(log_in((client, &routing), &rule, (&host, &request), exchange)).await
     {
+        if let Some((cors, origin)) = origin {
+            pages::add_cors_headers(cors, origin, refused.headers_mut());
+        }
         return refused;
     }
     if let Some(own) = answer_here(client, &rule, &host, &request) {
         return own;
     }
-    let chosen = rule.choose(request.headers(), client.draw());
+    let mark = rule.affinity.as_ref().and_then(|affinity| affinity.of(request.headers())).map(str::to_owned);
+    let sticky = mark.as_ref().and_then(|mark| {
+        rule.sticky_side(request.headers(), |backend| routing.upstreams[backend.upstream].has_mark(mark))
+    });
+    let chosen = sticky.or_else(|| rule.choose(request.headers(), client.draw()));
     let chosen = chosen.map(|backend| (backend, &routing.upstreams[backend.upstream]));
     let Some((backend, upstream)) = chosen.filter(|(_, upstream)| !upstream.backends.service.name.is_empty()) else {
         return pages::error(rule.missing, "the route has no service to forward to\n");
     };
-    let mark = rule.affinity.as_ref().and_then(|affinity| affinity.of(request.headers())).map(str::to_owned);
     if let Err((status, words)) = rewrite(&rule, &mut request) {
         return pages::error(status, words);
     }
     let upgrade = prepare(client, &rule, host, &mut request);
     backend.request.apply(request.headers_mut());
+    if let Some(auth) = &policy.external_auth {
+        external_auth::pass_identity(
+            auth,
+            exchange.approval.as_ref().map(|approval| &approval.1),
+            request.headers_mut(),
+        );
+    }
+    if upstream.is_remote() && !count_hop(request.headers_mut()) {
+        return pages::error(LOOP.0, LOOP.1);
+    }
     let mut request = request.map(|body| RequestBody::new(body, policy.body_max));
     let times = times(policy, &upstream.backends.policy);
     if !rule.mirrors.is_empty() {
@@ -154,7 +186,7 @@ fn refuse(
     if policy.https == Https::Required && !client.is_tls {
         let RequestTarget { host, port, uri, .. } = place(client, host, request);
         // Who came to another port than it named was forwarded, and will be there too.
-        let is_forwarded = port.unwrap_or(80) != client.real_port;
+        let is_forwarded = client.is_relayed || port.unwrap_or(80) != client.real_port;
         let port = if is_forwarded { String::new() } else { pages::shown_port("https", routing.https_port) };
         let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
         return Some(pages::moved(StatusCode::PERMANENT_REDIRECT, &format!("https://{host}{port}{path}")));
@@ -168,6 +200,36 @@ fn place<'a>(client: &Client, host: &'a HeaderValue, request: &'a Request<Incomi
     let port = host.get(end + 1..).and_then(|port| port.parse().ok());
     let scheme = if client.is_tls { "https" } else { "http" };
     RequestTarget { scheme, host: &host[..end], port, uri: request.uri() }
+}
+
+fn variables<'a>(client: &Client, host: &'a HeaderValue, request: &'a Request<Incoming>) -> Variables<'a> {
+    let RequestTarget { scheme, host, port, uri } = place(client, host, request);
+    Variables { scheme, host, port, uri, method: request.method(), client: client.addr.ip() }
+}
+
+/// Refuses a request that fails basic or external authentication, or with `satisfy: any` both.
+async fn log_in(
+    (client, routing): (&Client, &Routing),
+    rule: &Rule,
+    (host, request): (&HeaderValue, &Request<Incoming>),
+    exchange: &mut Exchange,
+) -> Option<Response<ResponseBody>> {
+    let policy = &rule.policy;
+    let mut prompt = None;
+    if let Some(auth) = &policy.auth {
+        prompt = authenticate(routing, auth, request.headers()).await;
+        if policy.external_auth.is_none() || prompt.is_some() != policy.satisfies_any {
+            return prompt;
+        }
+    }
+    let auth = policy.external_auth.as_ref()?;
+    let times = times(policy, &TrafficPolicy::default());
+    match (Check { client, rule, auth, request: variables(client, host, request), times }).run(request.headers()).await
+    {
+        Ok(approval) => exchange.approval = Some(Box::new((auth.clone(), approval))),
+        Err(refused) => return prompt.filter(|_| !refused.status().is_redirection()).or(Some(*refused)),
+    }
+    None
 }
 
 /// Refuses a request without the right password.
@@ -192,11 +254,17 @@ fn answer_here(
     request: &Request<Incoming>,
 ) -> Option<Response<ResponseBody>> {
     let policy = &rule.policy;
-    if let Some(redirect) = &policy.redirect {
-        let location = pages::location(redirect, &rule.path, place(client, host, request));
+    let may_redirect = policy.redirect.is_some() || matches!(policy.path, PathRewrite::Template(_));
+    let redirect = may_redirect.then(|| {
+        policy.annotated_redirect(&rule.path, &variables(client, host, request)).or_else(|| {
+            let redirect = policy.redirect.as_ref()?;
+            Some((redirect.status, pages::location(redirect, &rule.path, place(client, host, request))))
+        })
+    });
+    if let Some((status, location)) = redirect.flatten() {
         return Some(match location.len() > TARGET_BYTES_MAX {
             true => pages::error(StatusCode::URI_TOO_LONG, REWRITE_TOO_LONG),
-            false => pages::moved(redirect.status, &location),
+            false => pages::moved(status, &location),
         });
     }
     let length = request.body().size_hint().exact();
@@ -208,8 +276,7 @@ fn answer_here(
 fn rewrite(rule: &Rule, request: &mut Request<Incoming>) -> Result<(), (StatusCode, &'static str)> {
     let uri = request.uri();
     let target = match (rule.policy.path.apply(&rule.path, uri.path()), uri.query()) {
-        (Some(path), Some(query)) => format!("{path}?{query}"),
-        (Some(path), None) => path,
+        (Some(path), query) => rule.policy.path.with_query(path, query),
         (None, _) if uri.authority().is_some() => {
             *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
             return Ok(());

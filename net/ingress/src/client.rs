@@ -1,17 +1,20 @@
 //! Serves one client connection.
 
 use crate::answer::answer;
+use crate::balancer::Relayed;
 use crate::body::{BodyError, ResponseBody};
+use crate::exchange::Exchange;
 use crate::headers::Forwarded;
 use crate::mirror::Copies;
 use crate::proxy::Routing;
+use crate::settings::{Shared, is_within};
 use crate::upstream::Upstream;
 use bytes::Bytes;
 use dhow_spans::Tracer;
 use dhow_switch::{ServiceWatch, Switch};
 use dhow_types::Rng;
-use futures_util::future::BoxFuture;
-use http::{HeaderValue, Request, Response};
+use futures_util::future::{BoxFuture, FutureExt};
+use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -53,6 +56,11 @@ pub(crate) struct Client {
     /// The port that the client came to.
     pub(crate) real_port: u16,
     pub(crate) is_tls: bool,
+    /// Whether it came through a load balancer. Then the address, the real port and `is_tls` are as the balancer saw them.
+    pub(crate) is_relayed: bool,
+    /// Whether it is a load balancer whose forwarded headers are believed.
+    is_trusted: bool,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) forwarded: Forwarded,
     routing: Mutex<CachedRouting>,
     chance: AtomicU64,
@@ -78,6 +86,8 @@ pub(crate) struct ClientOrigin {
     pub(crate) addr: SocketAddr,
     pub(crate) port: u16,
     pub(crate) real_port: u16,
+    /// The port that the client connected to, according to a PROXY protocol header.
+    pub(crate) balancer_port: Option<u16>,
     pub(crate) is_tls: bool,
     pub(crate) copies: Arc<Copies>,
     pub(crate) spans: Tracer,
@@ -96,7 +106,10 @@ impl Client {
     }
 
     pub(crate) fn new(arrival: ClientOrigin) -> Self {
-        let ClientOrigin { switch, routing: mut latest, addr, port, real_port, is_tls, copies, spans } = arrival;
+        let ClientOrigin { switch, routing: mut latest, addr, port, real_port, balancer_port, is_tls, copies, spans } =
+            arrival;
+        // A balancer that relays port 443 to a plain listener has terminated TLS.
+        let (real_port, is_tls) = (balancer_port.unwrap_or(real_port), is_tls || balancer_port == Some(443));
         let text = |text: String| HeaderValue::try_from(text).expect("addresses and numbers are ASCII");
         let forwarded = Forwarded {
             address: text(addr.ip().to_canonical().to_string()),
@@ -111,6 +124,9 @@ impl Client {
             port,
             real_port,
             is_tls,
+            is_relayed: balancer_port.is_some(),
+            is_trusted: is_within(&routing.shared.settings.trusted_proxies, addr.ip()),
+            shared: routing.shared.clone(),
             forwarded,
             routing: Mutex::new(CachedRouting { latest, routing }),
             chance,
@@ -137,10 +153,41 @@ impl Client {
         (Rng::new(self.chance.fetch_add(1, Ordering::Relaxed)).next_u64() >> 32) as u32
     }
 
-    async fn serve(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Counted>, Infallible> {
+    /// A number that differs for each call and connection.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.chance.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// The client for which a trusted load balancer sends a request.
+    fn behind(&self, request: &Request<Incoming>) -> Box<Self> {
+        let own = Relayed { addr: self.addr, port: self.real_port, is_tls: self.is_tls };
+        let Relayed { addr, port, is_tls } = own.forwarded(request.headers(), &self.shared.settings.trusted_proxies);
+        let origin = ClientOrigin {
+            switch: self.switch.clone(),
+            routing: self.routing.lock().latest.clone(),
+            addr,
+            port: self.port,
+            real_port: port,
+            balancer_port: None,
+            is_tls,
+            copies: self.copies.clone(),
+            spans: self.spans.clone(),
+        };
+        Box::new(Self { is_relayed: true, ..Self::new(origin) })
+    }
+
+    async fn serve(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Counted>, Infallible> {
         let open = Open::new(&self);
-        let response = answer(&self, request).await;
-        Ok(response.map(|body| Counted { body, _open: open }))
+        let behind = self.is_trusted.then(|| self.behind(&request));
+        let client = behind.as_deref().unwrap_or(&self);
+        let mut exchange = Exchange::begin(client, &mut request);
+        let mut response = answer(client, request, &mut exchange).await;
+        exchange.respond(client, &mut response);
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            let (tunnel, exchange) = (client.tunnel.lock().take(), std::mem::take(&mut exchange));
+            *self.tunnel.lock() = tunnel.map(|tunnel| tunnel.map(move |()| drop(exchange)).boxed());
+        }
+        Ok(response.map(|body| Counted { body, exchange, _open: open }))
     }
 
     /// Ends when there has been no request for a while.
@@ -176,6 +223,7 @@ impl Drop for Open {
 /// The body of a response whose end is noted.
 struct Counted {
     body: ResponseBody,
+    exchange: Exchange,
     _open: Open,
 }
 
@@ -184,7 +232,11 @@ impl Body for Counted {
     type Error = BodyError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if let (Some(entry), Poll::Ready(Some(Ok(frame)))) = (&mut self.exchange.entry, &frame) {
+            entry.bytes += frame.data_ref().map_or(0, Bytes::len);
+        }
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
@@ -352,6 +404,7 @@ mod tests {
             addr: "192.0.2.1:1".parse().unwrap(),
             port: 80,
             real_port: 80,
+            balancer_port: None,
             is_tls: false,
             copies: Arc::default(),
             spans: Tracer::default(),

@@ -10,6 +10,9 @@
 //! | `answer` | one request, from its head to the response head |
 //! | `proxied` | forwarding to an endpoint, and retries |
 //! | `passwords`, `hashing` | basic authentication, and the threads for its hashes |
+//! | `external_auth`, `remote` | `auth-url`; connection pools for it and for `ExternalName` Services |
+//! | `exchange`, `access_log` | request IDs, limits, HSTS and the access log |
+//! | `settings`, `balancer` | the node's settings; forwarded headers and the PROXY protocol |
 //! | `stream` | TCP and TLS passthrough |
 //! | `upstream` | the endpoints of a Service and their idle connections |
 //! | `link`, `http1`, `http2` | one connection to an endpoint |
@@ -17,13 +20,18 @@
 //! Invariants: a request that may have reached a program is retried only if its route or Service enables retries and
 //! its method allows them. With HTTP/1 there is no task between a request and its endpoint: the caller that awaits the
 //! response drives the connection. The request path takes no lock that another client connection could hold, unless the
-//! Service enables retries. Changing routes closes no connection. Deliberately absent: API access; the caller supplies
+//! Service enables retries, or the route has limits or external authentication, or the node has an access log.
+//! Changing routes closes no connection. Deliberately absent: API access; the caller supplies
 //! routes and keys.
 
 mod accept;
+mod access_log;
 mod answer;
+mod balancer;
 mod body;
 mod client;
+mod exchange;
+mod external_auth;
 mod hashing;
 mod headers;
 mod http1;
@@ -35,9 +43,13 @@ mod pages;
 mod passwords;
 mod proxied;
 mod proxy;
+mod remote;
+mod settings;
 mod stream;
 mod upstream;
 
+pub use access_log::AccessLog;
 pub use keys::{Key, KeyError};
 pub use passwords::Passwords;
 pub use proxy::{Config, Event, Proxy, Routes};
+pub use settings::{Hsts, Settings};

@@ -110,6 +110,7 @@ mod tests {
             addr: "192.0.2.1:1".parse().unwrap(),
             port: 80,
             real_port: 80,
+            balancer_port: None,
             is_tls: false,
             copies: Arc::default(),
             spans: dhow_spans::Tracer::default(),

@@ -2,7 +2,7 @@
 
 use crate::body::ResponseBody;
 use bytes::Bytes;
-use dhow_routes::{Cors, Path, Redirect, TARGET_BYTES_MAX};
+use dhow_routes::{Cors, Path, Redirect};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
 
 /// An error, in words.
@@ -51,12 +51,8 @@ pub(crate) struct RequestTarget<'a> {
     pub(crate) uri: &'a Uri,
 }
 
-/// The address that a redirect leads to, or enough of it to exceed [`TARGET_BYTES_MAX`].
+/// The address that a redirect leads to.
 pub(crate) fn location(redirect: &Redirect, rule: &Path, place: RequestTarget<'_>) -> String {
-    if let Some(location) = &redirect.location {
-        let target = place.uri.path_and_query().map_or("/", |path| path.as_str());
-        return location.replacen("$request_uri", target, TARGET_BYTES_MAX / target.len().max(1) + 1);
-    }
     let scheme = redirect.scheme.as_deref().unwrap_or(place.scheme);
     // Another scheme is at its own port.
     let port = redirect.port.or(place.port.filter(|_| redirect.scheme.is_none()));

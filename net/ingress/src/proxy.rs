@@ -5,6 +5,7 @@ use crate::hashing::Hashing;
 use crate::keys::Key;
 use crate::mirror::Copies;
 use crate::passwords::Passwords;
+use crate::settings::{Settings, Shared};
 use crate::upstream::{Peer, Upstream};
 use dhow_mesh::Backends;
 use dhow_routes::{ObjectName, PortRef, Protocol, Table};
@@ -48,6 +49,8 @@ pub struct Config {
     pub ports: BTreeMap<u16, u16>,
     /// Who is told of requests.
     pub spans: Tracer,
+    /// The operator's settings.
+    pub settings: Settings,
 }
 
 /// What the proxy serves.
@@ -85,6 +88,7 @@ pub(crate) struct Routing {
     pub(crate) https_port: u16,
     /// The same for all versions of the routes.
     pub(crate) hashing: Arc<Hashing>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Routing {
@@ -140,12 +144,13 @@ impl Proxy {
         let (routes, wanted) = watch::channel(Arc::default());
         let (opened, ports) = watch::channel(BTreeMap::new());
         let (stop, stopped) = watch::channel(false);
+        let shared = Arc::new(Shared::new(config.settings.clone()));
         let keeper = Keeper {
             switch: switch.clone(),
             config,
             wanted,
             opened,
-            routing: watch::Sender::new(Arc::default()),
+            routing: watch::Sender::new(Arc::new(Routing { shared, ..Routing::default() })),
             peers: BTreeMap::new(),
             doors: BTreeMap::new(),
             nobody: Arc::new(Backends::nobody()),
@@ -248,7 +253,7 @@ impl Keeper {
                     sleep(GATHER).await;
                 }
                 () = sleep(RETRY), if !is_whole => {}
-                () = sleep_until(sweep), if is_used => {
+                () = sleep_until(sweep), if is_used || !self.doors.is_empty() => {
                     self.sweep();
                     sweep = Instant::now() + SWEEP;
                 }
@@ -414,6 +419,13 @@ impl Keeper {
                     PortRef::Number(number) => port.port == *number,
                 });
                 let known = old.upstreams.get(at).filter(|_| is_same);
+                if found.as_ref().is_none_or(|(_, backends)| backends.endpoints.is_empty())
+                    && let Some(remote) =
+                        old.shared.remotes.external_name(&self.switch, wanted, found.as_ref().map(|(port, _)| port))
+                {
+                    changed |= known.is_none_or(|known| !Arc::ptr_eq(known, &remote));
+                    return remote;
+                }
                 let (protocol, backends) =
                     found.map_or_else(|| (None, self.nobody.clone()), |(port, backends)| (port.app_protocol, backends));
                 if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.backends, &backends)) {
@@ -433,6 +445,7 @@ impl Keeper {
                 upstreams,
                 https_port,
                 hashing: old.hashing.clone(),
+                shared: old.shared.clone(),
             }));
             self.peers.retain(|_, peer| peer.strong_count() > 0);
         }
@@ -448,6 +461,7 @@ impl Keeper {
     }
 
     fn sweep(&mut self) {
+        self.routing.borrow().shared.sweep(self.switch.now());
         self.peers.retain(|_, peer| {
             peer.upgrade().is_some_and(|peer| {
                 peer.close_old();

@@ -4,6 +4,7 @@ use crate::body::{BodyTimeouts, Progress, RequestBody, ResponseBody, Source};
 use crate::http1::{Failure, Http1};
 use crate::http2::Http2;
 use crate::link::Link;
+use crate::remote::Remote;
 use crossbeam_queue::ArrayQueue;
 use dhow_mesh::{Backends, LoadGuard, RetryRule};
 use dhow_routes::Protocol;
@@ -45,6 +46,8 @@ pub(crate) struct Peer {
     checked: Mutex<Option<Instant>>,
     /// What stands for it in cookies.
     pub(crate) mark: String,
+    /// The host that is dialed instead of the address.
+    pub(crate) remote: Option<Remote>,
     free: ArrayQueue<Box<Http1>>,
     shared: ArrayQueue<Http2>,
 }
@@ -101,6 +104,16 @@ impl Upstream {
         Self { backends, peers }
     }
 
+    /// Whether it is a host name instead of endpoints.
+    pub(crate) fn is_remote(&self) -> bool {
+        matches!(&self.peers[..], [peer] if peer.remote.is_some())
+    }
+
+    /// Whether an affinity cookie names one of its endpoints.
+    pub(crate) fn has_mark(&self, mark: &str) -> bool {
+        self.peers.iter().any(|peer| peer.mark == mark)
+    }
+
     /// Chooses an endpoint: the one with that mark, or else the one that the service's rules give.
     pub(crate) fn choose(
         &self,
@@ -136,6 +149,7 @@ impl Peer {
             namespace,
             checked: Mutex::new(None),
             mark: format!("{mark:016x}"),
+            remote: None,
             free: ArrayQueue::new(FREE_MAX),
             shared: ArrayQueue::new(SHARED_MAX),
         }
@@ -242,8 +256,12 @@ impl Peer {
     }
 
     async fn connect(&self, switch: &Switch, host: &str) -> Result<Link, NetError> {
-        self.check_namespace(switch).await?;
-        let stream = switch.dial_for_ingress(self.addr).await?;
+        let stream = if let Some(Remote { namespace, host, port, .. }) = &self.remote {
+            Box::pin(switch.dial_on_behalf(namespace, host.trim_matches(['[', ']']), *port)).await?
+        } else {
+            self.check_namespace(switch).await?;
+            switch.dial_for_ingress(self.addr).await?
+        };
         match self.protocol {
             Protocol::Https => Link::secure(stream, host).await.map_err(|error| {
                 tracing::debug!(%error, addr = %self.addr, "TLS handshake with an endpoint failed");
@@ -313,7 +331,7 @@ async fn over_http2(
     let host = request.headers_mut().remove(header::HOST);
     let authority = host.as_ref().and_then(|host| uri::Authority::try_from(host.as_bytes()).ok());
     let mut parts = std::mem::take(request.uri_mut()).into_parts();
-    parts.scheme = Some(uri::Scheme::HTTP);
+    parts.scheme = Some(if peer.protocol == Protocol::Https { uri::Scheme::HTTPS } else { uri::Scheme::HTTP });
     parts.authority = authority.or_else(|| Some(uri::Authority::from_static("localhost")));
     *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
     *request.version_mut() = Version::HTTP_2;

@@ -21,6 +21,7 @@ mod host_stream;
 mod listener;
 mod loopback;
 mod node_ports;
+mod on_behalf;
 mod owner;
 mod pipe;
 mod pod;

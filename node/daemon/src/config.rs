@@ -56,6 +56,8 @@ pub struct Config {
     /// The ports that stand for 80 and 443, if they are not to be these or 8080 and 8443; 0 is any that is free. They open on
     /// the same address, when an Ingress needs them.
     pub ingress_ports: BTreeMap<u16, u16>,
+    /// Trusted load balancers, HSTS and the access log of Ingresses and Gateways.
+    pub ingress: dhow_ingress::Settings,
     /// The address on which pods get the ports of the host that they ask for (`hostPort`); `None`: they get none.
     pub host_port_ip: Option<IpAddr>,
     /// Where anybody may read the node's metrics by plain HTTP; `None`: nowhere, but through the API server.
@@ -136,6 +138,7 @@ impl Config {
             node_ip,
             node_port_ip: None,
             ingress_ports: BTreeMap::new(),
+            ingress: dhow_ingress::Settings::default(),
             host_port_ip: None,
             metrics_address: None,
             proxy_address: None,

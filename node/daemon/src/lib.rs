@@ -59,5 +59,7 @@ pub use config::{Compile, Config, address_of_node, address_towards, parse_label}
 pub use dhow_agent::eviction::Thresholds;
 pub use dhow_engine::{Code, HostInterface, Value};
 pub use dhow_image::Registries;
+pub use dhow_ingress::{AccessLog, Hsts, Settings as IngressSettings};
+pub use dhow_mesh::Cidr;
 pub use node::join::{JoinError, JoinedIdentity, join};
 pub use node::{Node, NodeError, SHUTDOWN_GRACE};

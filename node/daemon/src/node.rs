@@ -301,6 +301,7 @@ impl Node {
             let proxy = dhow_ingress::Config {
                 ips: both_addresses(ip),
                 ports: config.ingress_ports,
+                settings: config.ingress,
                 spans: config.spans.clone(),
             };
             let serving = network::ingress::serve(shared.clone(), proxy, node_ports.numbers(), ingress.stop_token());

@@ -1,11 +1,14 @@
 //! Parses the ingress-nginx annotations, which configure features that Ingress has no fields for.
 
+use crate::external_auth::AuthParts;
 use crate::guards::{self, Closes};
+use crate::host_wide::HostSettings;
 use crate::pattern::{Extent, PatternError, Patterns};
 use crate::policy::HeaderEdits;
+use crate::template::{is_absolute, unknown_variable};
 use crate::{
-    Affinity, Backend, BasicAuth, Canary, Cors, CorsDialect, ObjectName, Path, PathRewrite, Policy, Problem, Protocol,
-    Redirect, Refusal,
+    Affinity, Backend, BasicAuth, Canary, Cors, CorsDialect, Limits, ObjectName, Path, PathRewrite, Policy, Problem,
+    Protocol, Redirect, Refusal,
 };
 use dhow_api::{Tree, meta};
 use dhow_net_types::{Cidr, RETRIES_MAX, RetryRule};
@@ -25,11 +28,19 @@ const SECONDS_MAX: u64 = 604_800;
 const VARIABLES_MAX: usize = 64;
 
 /// They say how nginx does its work. Here it is done without being told, so nobody misses them.
-const NEEDLESS: &[&str] = &[
+pub(crate) const NEEDLESS: &[&str] = &[
+    "auth-cache-duration",
+    "auth-cache-key",
+    "auth-keepalive",
+    "auth-keepalive-requests",
+    "auth-keepalive-share-vars",
+    "auth-keepalive-timeout",
     "client-body-buffer-size",
-    "enable-access-log",
+    "disable-proxy-intercept-errors",
     "enable-rewrite-log",
+    "http2-push-preload",
     "load-balance",
+    "preserve-trailing-slash",
     "proxy-buffer-size",
     "proxy-buffering",
     "proxy-buffers-number",
@@ -55,6 +66,7 @@ pub(crate) struct Annotations {
     pub(crate) forces_https: bool,
     pub(crate) redirects_to_https: bool,
     pub(crate) closes: Closes,
+    pub(crate) host_settings: HostSettings,
     /// The size of the annotations, which every route of the Ingress has a copy of.
     pub(crate) bytes: usize,
     has_patterns: bool,
@@ -69,8 +81,10 @@ struct Parts {
     auth_secret: String,
     auth_is_map: bool,
     auth_realm: Option<String>,
-    redirect: Option<(String, StatusCode)>,
-    redirect_code: Option<StatusCode>,
+    external_auth: AuthParts,
+    limits: Limits,
+    /// The location and the status of the temporary redirect, then those of the permanent one.
+    redirects: [(Option<String>, Option<StatusCode>); 2],
     is_sticky: bool,
     cookie: Option<String>,
     cookie_path: Option<String>,
@@ -90,10 +104,12 @@ impl Annotations {
         let client_check = meta::annotation(tree, &format!("{PREFIX}auth-tls-verify-client")).unwrap_or("").trim();
         for (name, value) in given {
             let understood = all.take(&mut parts, name, value).or_else(|| parts.take(name, value));
+            let understood = understood.or_else(|| all.host_settings.take(name, value));
             let closes = match understood {
                 None => guards::closes(name, value, client_check),
                 // Skipping an entry would admit the clients that it was meant for.
                 Some(false) if name == "denylist-source-range" => Closes::Paths,
+                Some(false) if std::mem::take(&mut parts.external_auth.is_invalid) => Closes::Paths,
                 Some(_) => Closes::Nothing,
             };
             all.closes = all.closes.max(closes);
@@ -116,9 +132,15 @@ impl Annotations {
         let policy = &mut self.policy;
         let canary = self.canary.as_mut()?;
         match name {
-            "rewrite-target" => {
-                policy.path = PathRewrite::Template(value.to_owned());
-                self.has_patterns = true;
+            "rewrite-target" if value.is_empty() => {}
+            "rewrite-target" => policy.path = PathRewrite::Template(value.to_owned()),
+            "satisfy" if matches!(value, "any" | "all") => policy.satisfies_any = value == "any",
+            "satisfy" => return Some(false),
+            "enable-access-log" => {
+                let mut is_logged = true;
+                let understood = truth(value, &mut is_logged);
+                policy.skips_access_log = !is_logged;
+                return understood;
             }
             "use-regex" => return truth(value, &mut self.has_patterns),
             "ssl-redirect" => return truth(value, &mut self.redirects_to_https),
@@ -145,8 +167,10 @@ impl Annotations {
                 Err(_) => return Some(false),
             },
             "x-forwarded-prefix" => return edit(&mut policy.request, "x-forwarded-prefix", value),
-            "permanent-redirect" => parts.redirect = Some((value.to_owned(), StatusCode::MOVED_PERMANENTLY)),
-            "temporal-redirect" => parts.redirect = Some((value.to_owned(), StatusCode::FOUND)),
+            "permanent-redirect" | "temporal-redirect" => {
+                parts.redirects[usize::from(name == "permanent-redirect")].0 =
+                    (!value.is_empty()).then(|| value.to_owned());
+            }
             "canary-weight" => return number(value, &mut canary.backend.weight),
             "canary-weight-total" => return number(value, &mut canary.total),
             "canary-by-cookie" => canary.cookie = Some(value.to_owned()),
@@ -161,18 +185,21 @@ impl Annotations {
 
     /// Makes what needs several annotations.
     fn join(&mut self, parts: Parts, tree: &Tree, problems: &mut Vec<Problem>) {
-        let Parts { cors, is_cors, redirect, redirect_code, .. } = &parts;
+        let Parts { cors, is_cors, redirects, .. } = &parts;
+        self.has_patterns |= self.policy.path != PathRewrite::Keep;
         if *is_cors {
             self.policy.cors = Some(cors.clone().unwrap_or_else(default_cors));
         }
-        if let Some((location, status)) = redirect.clone() {
+        let mut redirects = redirects.iter().zip([StatusCode::FOUND, StatusCode::MOVED_PERMANENTLY]);
+        let redirect = redirects.find_map(|((to, code), default)| Some((to.clone()?, code.unwrap_or(default))));
+        if let Some((location, status)) = redirect {
             self.policy.redirect = Some(Redirect {
                 scheme: None,
                 host: None,
                 port: None,
                 path: PathRewrite::Keep,
                 location: Some(location),
-                status: redirect_code.unwrap_or(status),
+                status,
             });
         }
         match parts.auth_type.as_str() {
@@ -211,6 +238,9 @@ impl Annotations {
             }
         }
         self.policy.retry = parts.retry;
+        self.policy.external_auth = parts.external_auth.finish(problems);
+        self.policy.limits = parts.limits.finish();
+        self.host_settings.redirects_to_https = self.redirects_to_https;
         if parts.is_sticky {
             let path = parts.cookie_path.as_deref().unwrap_or("/");
             self.affinity = Some(Affinity {
@@ -227,12 +257,16 @@ impl Annotations {
             }
             canary => *canary = None,
         }
+        if self.canary.is_some() {
+            self.host_settings = HostSettings::default();
+        }
     }
 
     /// Drops everything of variable size. A guard is replaced with a refusal.
     pub(crate) fn reduce(&mut self) {
         self.policy = Policy { refusal: self.policy.is_guarded().then_some(Refusal::Closed), ..Policy::default() };
         self.affinity = None;
+        self.host_settings = HostSettings::default();
         if let Some(canary) = &mut self.canary {
             (canary.header, canary.cookie) = (None, None);
         }
@@ -258,11 +292,23 @@ fn problem((name, value): (&str, &str), understood: Option<bool>, closes: Closes
         Closes::Hosts => "cannot be enforced: all requests to this Ingress and its hosts are denied",
     };
     let is_template = matches!(name, "rewrite-target" | "permanent-redirect" | "temporal-redirect");
+    let unknown = match name {
+        // A path has only capture groups.
+        "rewrite-target" if !is_absolute(value) => {
+            value.split('$').skip(1).find(|after| after.starts_with(|c: char| c.is_ascii_alphabetic()))
+        }
+        _ => unknown_variable(value).filter(|_| is_template),
+    };
     match understood {
         Some(true) if is_template && value.matches('$').count() > VARIABLES_MAX => {
             Some(Problem::refusal("InvalidAnnotation", format!("{subject} has more than {VARIABLES_MAX} variables")))
         }
-        Some(true) => None,
+        Some(true) => unknown.map(|variable| {
+            Problem::new(
+                "InvalidAnnotation",
+                format!("{subject}: `${variable}` is not a supported variable and stays as written"),
+            )
+        }),
         Some(false) => Some(Problem::new("InvalidAnnotation", format!("{subject}: invalid value `{value}` {effect}"))),
         None if closes == Closes::Nothing && NEEDLESS.contains(&name) => None,
         None => Some(Problem::new("UnsupportedAnnotation", format!("{subject} is not supported and {effect}"))),
@@ -277,6 +323,9 @@ impl Parts {
         if let Some(name) = name.strip_prefix("proxy-next-upstream") {
             return take_retry(self.retry.get_or_insert_with(default_retry), name, value);
         }
+        if let Some(understood) = self.external_auth.take(name, value).or_else(|| self.limits.take(name, value)) {
+            return Some(understood);
+        }
         let token = |value: &str| value.bytes().all(|byte| byte.is_ascii_graphic() && !b";,\"=".contains(&byte));
         match name {
             "enable-cors" => return truth(value, &mut self.is_cors),
@@ -290,13 +339,15 @@ impl Parts {
             "auth-realm" => self.auth_realm = Some(value.replace(['"', '\\'], "")),
             "permanent-redirect-code" | "temporal-redirect-code" => {
                 let code = value.parse().ok().and_then(|code: u16| StatusCode::from_u16(code).ok());
-                self.redirect_code = code.filter(StatusCode::is_redirection);
-                return Some(self.redirect_code.is_some());
+                let code = code.filter(StatusCode::is_redirection);
+                self.redirects[usize::from(name == "permanent-redirect-code")].1 = code;
+                return Some(code.is_some());
             }
             "affinity" => {
                 self.is_sticky = value == "cookie";
                 return Some(self.is_sticky);
             }
+            "affinity-canary-behavior" => return Some(value == "sticky"),
             "affinity-mode" => return Some(matches!(value, "balanced" | "persistent")),
             "session-cookie-name" if token(value) && !value.is_empty() => self.cookie = Some(value.to_owned()),
             "session-cookie-path" if token(value) => self.cookie_path = Some(value.to_owned()),
@@ -314,6 +365,7 @@ impl Parts {
                 Err(_) => return Some(false),
             },
             "session-cookie-change-on-failure" => {}
+            "session-cookie-conditional-samesite-none" => return None,
             name if name.starts_with("session-cookie-") => return Some(false),
             "canary" => return truth(value, &mut self.is_canary),
             "canary-by-header-value" => self.canary_value = Some(value.to_owned()),
@@ -394,7 +446,7 @@ fn take_cors(cors: &mut Cors, name: &str, value: &str) -> Option<bool> {
     Some(true)
 }
 
-fn truth(value: &str, into: &mut bool) -> Option<bool> {
+pub(crate) fn truth(value: &str, into: &mut bool) -> Option<bool> {
     match value {
         "true" | "True" | "TRUE" | "t" | "T" | "1" => *into = true,
         "false" | "False" | "FALSE" | "f" | "F" | "0" => *into = false,
@@ -403,7 +455,7 @@ fn truth(value: &str, into: &mut bool) -> Option<bool> {
     Some(true)
 }
 
-fn number<T: std::str::FromStr>(value: &str, into: &mut T) -> Option<bool> {
+pub(crate) fn number<T: std::str::FromStr>(value: &str, into: &mut T) -> Option<bool> {
     Some(value.parse().map(|parsed| *into = parsed).is_ok())
 }
 
@@ -432,7 +484,7 @@ fn bytes(value: &str) -> Option<u64> {
 }
 
 /// Addresses and ranges behind commas. A malformed one leaves none that lets everybody in.
-fn ranges(value: &str, into: &mut Vec<Cidr>) -> Option<bool> {
+pub(crate) fn ranges(value: &str, into: &mut Vec<Cidr>) -> Option<bool> {
     let parts = value.split(',').map(str::trim).filter(|part| !part.is_empty());
     let read = |part: &str| {
         let single = part.parse::<IpAddr>().ok().and_then(|ip| Cidr::new(ip, if ip.is_ipv4() { 32 } else { 128 }));

@@ -18,6 +18,8 @@ pub(crate) fn closes(name: &str, value: &str, client_check: &str) -> Closes {
         _ if value.is_empty() => Closes::Nothing,
         _ if name.starts_with("auth-tls-") && client_check == "off" => Closes::Nothing,
         _ if name.starts_with("auth-tls-") || name == "server-snippet" => Closes::Hosts,
+        // Every request is checked, over pooled connections.
+        _ if name.starts_with("auth-cache-") || name.starts_with("auth-keepalive") => Closes::Nothing,
         // A snippet can contain any directive, such as `deny all`.
         _ if name.starts_with("auth-") || name.ends_with("-snippet") => Closes::Paths,
         "enable-modsecurity" | "enable-owasp-core-rules" | "proxy-ssl-verify" if !is_off => Closes::Paths,

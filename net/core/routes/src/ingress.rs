@@ -3,11 +3,13 @@
 use crate::annotations::{Annotations, PREFIX};
 use crate::budget::ENTRY_BYTES;
 use crate::guards::Closes;
+use crate::host_wide::HostSettings;
 use crate::owners::{CHALLENGES, Claimant, HOSTS_SINCE, Usage, User};
 use crate::pattern::{PatternError, Patterns};
+use crate::table::plain;
 use crate::{
-    Backend, Canary, Cost, Draft, Host, HostClaim, HostSet, Https, ObjectName, Owners, Path, Policy, PortRef, Problem,
-    Refusal, Rule, Upstream, challenge,
+    Backend, Canary, Cost, Draft, Host, HostClaim, HostSet, Https, ObjectName, Owners, Path, PathRewrite, Policy,
+    PortRef, Problem, Refusal, Rule, Upstream, challenge,
 };
 use dhow_api::{Tree, meta};
 use dhow_net_types::ServiceId;
@@ -69,7 +71,9 @@ pub struct Claim {
 
 impl Claim {
     pub(crate) fn of(draft: &Draft) -> Self {
-        Self { host: draft.host.clone(), path: (draft.rule.path.kind(), draft.rule.path.text().to_owned()) }
+        let path = &draft.rule.path;
+        let text = if matches!(path, Path::Pattern { .. }) { path.text().into() } else { plain(path.text()) };
+        Self { host: draft.host.clone(), path: (path.kind(), text.into_owned()) }
     }
 }
 
@@ -95,6 +99,7 @@ pub struct Ingress {
     /// The resources that it needs.
     pub cost: Cost,
     closes: Closes,
+    pub(crate) host_settings: HostSettings,
     /// The keys of the hosts that it has paths for, and of the wildcards directly above them.
     routed: BTreeSet<String>,
     pub(crate) claimant: Claimant,
@@ -118,6 +123,8 @@ impl Ingress {
         let tls_hosts: HostSet = tls.iter().flat_map(hosts_of).collect();
         let is_all_tls = tls.iter().any(|tls| meta::list(tls, "hosts").is_empty());
         let paths = 1 + rules.iter().map(|rule| meta::list(rule, "http.paths").len()).sum::<usize>();
+        let default_backend = meta::at(tree, "spec.defaultBackend");
+        let paths = paths + rules.len() * (annotations.host_settings.routes() + usize::from(default_backend.is_some()));
         let others = tls.iter().map(|tls| meta::list(tls, "hosts").len().max(1)).sum::<usize>();
         let bytes = paths.saturating_mul(ENTRY_BYTES + annotations.bytes).saturating_add(others * ENTRY_BYTES);
         let claimant = Claimant::read(tree);
@@ -136,6 +143,7 @@ impl Ingress {
             host_claims: claimed.iter().map(claim).collect(),
             cost: Cost { patterns: 0, bytes },
             closes: annotations.closes,
+            host_settings: HostSettings::default(),
             routed: BTreeSet::new(),
             claimant,
             problems,
@@ -144,9 +152,13 @@ impl Ingress {
             // It is never served, and a copy of its policy for each path would not fit in memory.
             annotations.reduce();
         }
-        let mut patterns = Patterns::default();
+        ingress.host_settings = annotations.host_settings.clone();
+        let (mut patterns, mut seen) = (Patterns::default(), BTreeSet::new());
         for (rule, host) in rules.iter().zip(rule_hosts()) {
             let has_tls = is_all_tls || tls_hosts.covers(&host);
+            if annotations.canary.is_none() && seen.insert(host.clone()) {
+                ingress.add_host(&annotations, (&host, default_backend), has_tls);
+            }
             for path in meta::list(rule, "http.paths") {
                 let text = meta::text(path, "path");
                 match annotations.path(meta::text(path, "pathType"), text, &mut patterns) {
@@ -157,11 +169,35 @@ impl Ingress {
                 }
             }
         }
+        // Hosts that both have rules would redirect to each other.
+        ingress.drafts.retain(|draft| {
+            !(draft.is_default
+                && draft.rule.backends.is_empty()
+                && draft.rule.policy.redirect.is_some()
+                && seen.contains(&draft.host))
+        });
         ingress.cost.patterns = patterns.cost;
-        if let Some(backend) = meta::at(tree, "spec.defaultBackend") {
+        if let Some(backend) = default_backend {
             ingress.draft(&annotations, (Host::Any, Path::prefix("/"), Some(backend)), false, true);
         }
         ingress
+    }
+
+    /// Adds the routes that a host has besides its paths.
+    fn add_host(&mut self, annotations: &Annotations, (host, default_backend): (&Host, Option<&Tree>), has_tls: bool) {
+        if has_tls {
+            self.host_settings.secured.insert(host.clone());
+        }
+        if let Some(policy) = self.host_settings.root_redirect() {
+            let policy = Policy { refusal: annotations.policy.refusal, ..policy };
+            self.push(host.clone(), self.rule(Path::Exact("/".to_owned()), policy), false);
+        }
+        if let Some((other, policy)) = self.host_settings.www_redirect(host) {
+            self.push(other, self.rule(Path::prefix("/"), policy), true);
+        }
+        if default_backend.is_some() && *host != Host::Any {
+            self.draft(annotations, (host.clone(), Path::prefix("/"), default_backend), has_tls, true);
+        }
     }
 
     /// The requests of a guarded path must not fall through to an open one.
@@ -205,8 +241,24 @@ impl Ingress {
             service: ServiceId { namespace: self.name.namespace.clone(), name: meta::text(service, "name").into() },
             port,
             protocol: annotations.protocol,
+            follows_external_name: true,
         };
         let mut policy = annotations.policy.clone();
+        // As in ingress-nginx, which many manifests with `rewrite-target: /` rely on.
+        if matches!(&policy.path, PathRewrite::Template(target) if target == path.text()) {
+            policy.path = PathRewrite::Keep;
+        }
+        if let Some(auth) = &policy.external_auth {
+            policy.external_auth = auth.for_host(&host);
+            if policy.external_auth.is_none() {
+                policy.refusal = Some(Refusal::Closed);
+                let words = format!(
+                    "annotation `{PREFIX}auth-url`: `$host` would let the clients of `{host}` choose the server, so all their requests are denied: name the server instead"
+                );
+                self.problems.push(Problem::new("InvalidAnnotation", words));
+                self.problems.dedup();
+            }
+        }
         if annotations.forces_https || (has_tls && annotations.redirects_to_https) {
             policy.https = Https::Required;
         }

@@ -16,27 +16,34 @@ mod budget;
 mod builder;
 mod challenge;
 mod conditions;
+mod external_auth;
 pub mod gateway;
 mod guards;
 mod host;
 mod host_ports;
+mod host_wide;
 mod ingress;
+mod limits;
 mod objects;
 mod owners;
 mod pattern;
 mod policy;
 mod review;
 mod rule;
+mod spelling;
 mod table;
+mod template;
 
 pub use bcrypt::{BCRYPT_COST_MAX, bcrypt_cost};
 pub use budget::{Budgets, Cost};
 pub use builder::{Builder, Clash};
 pub use challenge::challenge_backend;
 pub use conditions::{Conditions, Target, Text};
+pub use external_auth::ExternalAuth;
 pub use host::{Host, HostSet};
 pub use host_ports::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 pub use ingress::{CONTROLLER, Certificate, Claim, Ingress, IngressClasses};
+pub use limits::{Admission, LimitedClient, Limiter, Limits};
 pub use objects::{Built, Kind, Objects, Owner};
 pub use owners::{HOSTS_SINCE, HostClaim, Owners};
 pub use pattern::Pattern;
@@ -44,6 +51,7 @@ pub use policy::{BasicAuth, Cors, CorsDialect, HeaderEdits, Https, PathRewrite, 
 pub use review::Summary;
 pub use rule::{Affinity, Backend, Canary, Draft, Path, PortRef, Protocol, Rule, TARGET_BYTES_MAX, Upstream};
 pub use table::{Listener, Table};
+pub use template::Variables;
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! One node's copy of all objects that configure ingress traffic.
 
 use crate::gateway::{ClusterLookup, Gateways, ListenerProtocol, RouteKind};
+use crate::host_wide::HostWide;
 use crate::table::HostCertificate;
 use crate::{Budgets, Builder, Clash, Host, HostClaim, Ingress, IngressClasses, ObjectName, Owners, Path, Table};
 use dhow_api::{Tree, meta};
@@ -213,13 +214,14 @@ impl Objects {
         let closing = served.iter().filter(|ingress| ingress.closes_hosts());
         let closed: BTreeSet<(&str, &Host)> =
             closing.flat_map(|ingress| ingress.hosts.iter().map(|host| (&*ingress.name.namespace, host))).collect();
+        let host_wide = HostWide::new(&served, owners);
         let mut budgets = Budgets::default();
         for ingress in &served {
             builder.listen(HTTP, false);
             builder.listen(HTTPS, true);
             let namespace = &*ingress.name.namespace;
             if budgets.charge(namespace, ingress.cost).is_err() {
-                add_over_budget(builder, ingress);
+                add_over_budget(builder, &host_wide, ingress);
                 continue;
             }
             for certificate in &ingress.certificates {
@@ -237,8 +239,8 @@ impl Objects {
                     built.passwords.entry(auth.secret.clone()).or_insert_with(|| owner(ingress));
                 }
                 match draft.rule.canaries.is_empty() && closed.contains(&(namespace, &draft.host)) {
-                    true => builder.add(&[HTTP, HTTPS], &draft.closed()),
-                    false => builder.add(&[HTTP, HTTPS], draft),
+                    true => host_wide.add(builder, ingress, &draft.closed()),
+                    false => host_wide.add(builder, ingress, draft),
                 }
             }
         }
@@ -259,14 +261,14 @@ impl Objects {
 }
 
 /// Closes the guarded paths of an Ingress that is not served, so that their requests reach no open route.
-fn add_over_budget(builder: &mut Builder, ingress: &Ingress) {
+fn add_over_budget(builder: &mut Builder, host_wide: &HostWide<'_>, ingress: &Ingress) {
     for draft in ingress.drafts.iter().filter(|draft| draft.rule.policy.is_guarded() && draft.rule.canaries.is_empty())
     {
         let mut closed = draft.closed();
         if let Path::Pattern { text, .. } = &draft.rule.path {
             closed.rule.path = Path::superset(text);
         }
-        builder.add(&[HTTP, HTTPS], &closed);
+        host_wide.add(builder, ingress, &closed);
     }
 }
 

@@ -1,9 +1,10 @@
 //! Per-route policy: request and response modifications, and access control.
 
-use crate::{ObjectName, Path};
+use crate::{ExternalAuth, Limits, ObjectName, Path, spelling, template};
 use dhow_net_types::{Cidr, RetryRule};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// Everything that a rule says besides where requests go.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +17,14 @@ pub struct Policy {
     pub deny: Vec<Cidr>,
     /// Who has to say a password.
     pub auth: Option<BasicAuth>,
+    /// The server that decides about each request.
+    pub external_auth: Option<Arc<ExternalAuth>>,
+    /// Whether one of `allow`, `auth` and `external_auth` is enough.
+    pub satisfies_any: bool,
+    /// The limits for each client.
+    pub limits: Option<Arc<Limits>>,
+    /// Whether its requests stay out of the access log.
+    pub skips_access_log: bool,
     /// For scripts of other sites.
     pub cors: Option<Cors>,
     /// The longest body of a request.
@@ -175,9 +184,13 @@ impl PathRewrite {
         match self {
             Self::Keep => None,
             Self::Full(full) => Some(full.clone()),
-            Self::Template(template) => Some(rule.expand(template, path)),
+            Self::Template(template) => {
+                let new = template::expand(template, (rule, path), |_| None);
+                Some(if new.starts_with('/') { new } else { format!("/{new}") })
+            }
             Self::Prefix(new) => {
-                let rest = rule.behind(path).trim_start_matches('/');
+                let rest = spelling::behind(rule, path);
+                let rest = rest.trim_start_matches('/');
                 let new = new.trim_end_matches('/');
                 // The slash between them is the path's own, unless nothing would be left.
                 let slash = if rest.is_empty() && !new.is_empty() && !path.ends_with('/') { "" } else { "/" };
@@ -211,13 +224,24 @@ impl Policy {
 
     /// Whether it keeps some clients out.
     pub(crate) fn is_guarded(&self) -> bool {
-        self.refusal.is_some() || self.auth.is_some() || !self.allow.is_empty() || !self.deny.is_empty()
+        self.refusal.is_some() || self.has_login() || !self.allow.is_empty() || !self.deny.is_empty()
+    }
+
+    fn has_login(&self) -> bool {
+        self.auth.is_some() || self.external_auth.is_some()
+    }
+
+    /// Whether a client has to authenticate. With `satisfy: any`, one from the allowed ranges does not.
+    pub fn needs_login(&self, client: IpAddr) -> bool {
+        let is_listed = || self.allow.iter().any(|range| range.contains(client.to_canonical()));
+        self.has_login() && !(self.satisfies_any && is_listed())
     }
 
     /// Whether a client may come.
     pub fn allows_client(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
         let within = |ranges: &[Cidr]| ranges.iter().any(|range| range.contains(client));
-        (self.allow.is_empty() || within(&self.allow)) && !within(&self.deny)
+        (self.allow.is_empty() || within(&self.allow) || (self.satisfies_any && self.has_login()))
+            && !within(&self.deny)
     }
 }

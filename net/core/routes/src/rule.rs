@@ -20,6 +20,8 @@ pub struct Upstream {
     pub port: PortRef,
     /// What is spoken there.
     pub protocol: Protocol,
+    /// Whether a Service of type `ExternalName` is followed, as it is for Ingresses.
+    pub follows_external_name: bool,
 }
 
 /// How an object names a port of a service.
@@ -99,40 +101,6 @@ impl Path {
             Self::Prefix(text) if text.is_empty() => "/",
             Self::Prefix(text) => text,
         }
-    }
-
-    /// The part of a path that the rule says nothing about.
-    pub(crate) fn behind<'a>(&self, path: &'a str) -> &'a str {
-        match self {
-            Self::Prefix(prefix) => path.get(prefix.len()..).unwrap_or(""),
-            Self::Exact(_) => "",
-            Self::Pattern { pattern, .. } => {
-                pattern.captures(path).and_then(|found| found.get(0)).map_or("", |found| &path[found.end()..])
-            }
-        }
-    }
-
-    /// Fills what the groups have found into a template, or enough of it to exceed [`TARGET_BYTES_MAX`].
-    pub(crate) fn expand(&self, template: &str, path: &str) -> String {
-        let found = match self {
-            Self::Pattern { pattern, .. } => pattern.captures(path),
-            _ => None,
-        };
-        let mut out = String::with_capacity(template.len() + path.len());
-        let mut rest = template;
-        while let Some((before, after)) = rest.split_once('$').filter(|_| out.len() <= TARGET_BYTES_MAX) {
-            out.push_str(before);
-            let digits = after.len() - after.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-            match after[..digits].parse::<usize>() {
-                Ok(group) => {
-                    out.push_str(found.as_ref().and_then(|found| found.get(group)).map_or("", |group| group.as_str()));
-                }
-                Err(_) => out.push('$'),
-            }
-            rest = &after[digits..];
-        }
-        out.push_str(rest);
-        if out.starts_with('/') { out } else { format!("/{out}") }
     }
 
     /// The name of its type. Paths with the same type and text match the same requests.
@@ -278,25 +246,41 @@ impl Rule {
     }
 }
 
+impl Rule {
+    /// Keeps a client with an affinity cookie on its side of a canary, unless the request asks for a side. `has_endpoint`
+    /// tells whether the cookie names an endpoint of a backend.
+    pub fn sticky_side(&self, headers: &HeaderMap, has_endpoint: impl Fn(&Backend) -> bool) -> Option<&Backend> {
+        if self.canaries.is_empty() || self.canaries.iter().any(|canary| canary.is_asked_for(headers).is_some()) {
+            return None;
+        }
+        let canaries = self.canaries.iter().map(|canary| &canary.backend);
+        self.backends.iter().chain(canaries).find(|backend| has_endpoint(backend))
+    }
+}
+
 impl<U> Canary<U> {
     fn wants(&self, headers: &HeaderMap, draw: u32) -> bool {
+        // Another part of the number than the one that chooses among backends.
+        let is_drawn = u64::from(draw.rotate_left(16)) * u64::from(self.total) < u64::from(self.backend.weight) << 32;
+        self.is_asked_for(headers).unwrap_or(is_drawn)
+    }
+
+    fn is_asked_for(&self, headers: &HeaderMap) -> Option<bool> {
         if let Some((name, value)) = &self.header
             && let Some(given) = headers.get(name).and_then(|given| given.to_str().ok())
         {
             match value {
-                Some(value) if value == given => return true,
-                None if given == "always" => return true,
-                None if given == "never" => return false,
+                Some(value) if value == given => return Some(true),
+                None if given == "always" => return Some(true),
+                None if given == "never" => return Some(false),
                 _ => {}
             }
         }
         match self.cookie.as_ref().and_then(|name| cookie(headers, name)) {
-            Some("always") => return true,
-            Some("never") => return false,
-            _ => {}
+            Some("always") => Some(true),
+            Some("never") => Some(false),
+            _ => None,
         }
-        // Another part of the number than the one that chooses among backends.
-        u64::from(draw.rotate_left(16)) * u64::from(self.total) < u64::from(self.backend.weight) << 32
     }
 }
 

@@ -157,8 +157,10 @@ impl Listener {
         };
         let entry = Entry { one_label, gateway, rule };
         match &entry.rule.path {
-            Path::Exact(text) => insert(paths.exact.entry(text.as_str().into()).or_default(), entry),
-            Path::Prefix(text) => insert(paths.prefixes.entry(text.as_str().into()).or_default(), entry),
+            Path::Exact(text) => insert(paths.exact.entry(plain(text).into()).or_default(), entry),
+            Path::Prefix(text) => {
+                insert(paths.prefixes.entry(plain(text).trim_end_matches('/').into()).or_default(), entry)
+            }
             Path::Pattern { text, .. } => {
                 let weight = |entry: &Entry| (entry.rule.path.text().len(), rank(&entry.rule.conditions));
                 let own = (text.len(), rank(&entry.rule.conditions));
@@ -226,7 +228,7 @@ fn bare(host: &str) -> Cow<'_, str> {
 }
 
 /// A path as programs understand it, so that no other spelling leads around a rule.
-fn plain(path: &str) -> Cow<'_, str> {
+pub(crate) fn plain(path: &str) -> Cow<'_, str> {
     if !path.contains('%') && !path.contains("//") && !path.contains("/.") {
         return path.into();
     }

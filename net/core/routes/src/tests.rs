@@ -1,5 +1,6 @@
 //! Table tests of Ingress routing.
 
+mod nginx;
 mod tenants;
 
 use crate::{Builder, Https, Ingress, IngressClasses, Table, Target, challenge_backend};
@@ -161,6 +162,11 @@ fn annotations_say_what_is_wrong_with_them() {
         ("proxy-next-upstream", "error non_idempotent", "InvalidAnnotation"),
         ("proxy-next-upstream-tries", "many", "InvalidAnnotation"),
         ("use-regex", "true", ""),
+        ("auth-signin", "https://sso.test/start", "InvalidAnnotation"),
+        ("limit-rps", "-1", "InvalidAnnotation"),
+        ("app-root", "/", "InvalidAnnotation"),
+        ("server-alias", "~^www", "InvalidAnnotation"),
+        ("permanent-redirect", "https://new.test/$cookie_a", "InvalidAnnotation"),
     ] {
         let problems = read(name, value).problems;
         assert_eq!(problems.first().map_or("", |problem| problem.reason), reason, "{name} {value}: {problems:?}");

@@ -14,7 +14,7 @@ async fn a_refused_request_never_reaches_the_backend() {
     let locked = [("auth-type", "basic"), ("auth-secret", "users"), ("enable-cors", "true")];
     let (origin, method) = ("Origin: https://any.test\r\n", "Access-Control-Request-Method: PUT\r\n");
     let cases = [
-        (&[("auth-url", "http://sso.test/check")][..], "GET /", String::new(), "503 "),
+        (&[("auth-snippet", "deny all;")][..], "GET /", String::new(), "503 "),
         (&locked, "OPTIONS /", String::new(), "401 "),
         (&locked, "OPTIONS /", origin.to_owned(), "401 "),
         (&locked, "OPTIONS /", method.to_owned(), "401 "),

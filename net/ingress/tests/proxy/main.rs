@@ -2,6 +2,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod guards;
+mod nginx;
 mod world;
 
 use dhow_ingress::{Key, KeyError, Passwords};

@@ -1,7 +1,7 @@
 //! The test fixture: a switch with HTTP server Pods, a proxy, and clients on loopback.
 
 use bytes::Bytes;
-use dhow_ingress::{Config, Event, Key, Passwords, Proxy, Routes};
+use dhow_ingress::{Config, Event, Key, Passwords, Proxy, Routes, Settings};
 use dhow_mesh::Update;
 use dhow_routes::gateway::{AssumeResolved, GATEWAY_CONTROLLER, RouteKind};
 use dhow_routes::{Kind, ObjectName, Objects};
@@ -49,6 +49,10 @@ impl World {
 
     /// The same with this port of the host in the place of 80.
     pub(crate) async fn at(http_port: u16, services: &[&str]) -> Self {
+        Self::with(http_port, services, Settings::default()).await
+    }
+
+    pub(crate) async fn with(http_port: u16, services: &[&str], settings: Settings) -> Self {
         let switch = Switch::new(dhow_switch::Config::new(NodeName::new("n"), [127, 0, 0, 1].into()));
         let mut pods = BTreeMap::new();
         for (at, name) in services.iter().enumerate() {
@@ -72,6 +76,7 @@ impl World {
             ips: IpPair { first: Ipv4Addr::LOCALHOST.into(), second },
             ports: [(80, http_port), (443, 0), (7000, 0)].into(),
             spans: Tracer::default(),
+            settings,
         };
         let proxy = Proxy::start(&switch, config);
         Self { switch, proxy, pods, keys: Mutex::default(), passwords: Mutex::default() }
@@ -217,7 +222,8 @@ async fn answer(pod: PodNet, name: String, counts: Arc<Counts>) {
 }
 
 /// Says what was asked. `/close` ends the connection, `/die` ends it without a response, `/echo` changes the protocol, `/flaky`
-/// fails if an even number of requests has come before, `/slow` has no response.
+/// fails if an even number of requests has come before, `/slow` has no response, `/verdict` is an authentication
+/// server that answers with the status in `X-Verdict`.
 async fn tell(
     mut request: Request<Incoming>,
     name: String,
@@ -227,6 +233,14 @@ async fn tell(
     let path = request.uri().path().to_owned();
     if path == "/slow" {
         std::future::pending::<()>().await;
+    }
+    if path == "/verdict" {
+        let header = |name| request.headers().get(name).map_or("-", |value| value.to_str().unwrap());
+        let seen = ["host", "x-original-url", "x-original-method", "x-forwarded-uri", "x_groups"].map(header).join(" ");
+        let response = Response::builder().status(header("x-verdict")).header("x-user", "ann");
+        let response = response.header("x-seen", format!("{} {seen}", request.method()));
+        let response = response.header(header::SET_COOKIE, "session=1").header(header::WWW_AUTHENTICATE, "Bearer");
+        return Ok(response.body(Full::from("verdict").boxed()).unwrap());
     }
     if path == "/echo" {
         let upgrade = hyper::upgrade::on(&mut request);

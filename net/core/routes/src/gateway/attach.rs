@@ -374,7 +374,7 @@ impl Gateways {
         };
         let protocol = if route.kind == RouteKind::Grpc { Protocol::Http2 } else { Protocol::Declared };
         Backend {
-            upstream: Upstream { service, port: PortRef::Number(backend.port), protocol },
+            upstream: Upstream { service, port: PortRef::Number(backend.port), protocol, follows_external_name: false },
             weight: backend.weight,
             request: backend.request.clone(),
             response: backend.response.clone(),

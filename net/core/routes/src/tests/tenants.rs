@@ -6,10 +6,10 @@ use dhow_api::{Tree, meta};
 use http::{HeaderMap, Method};
 use serde_json::json;
 
-type Object = (Kind, Tree);
+pub(super) type Object = (Kind, Tree);
 
 /// An Ingress for `host/path` whose Service has the name of its namespace.
-fn ingress(namespace: &str, url: &str, annotations: &[(&str, &str)]) -> Object {
+pub(super) fn ingress(namespace: &str, url: &str, annotations: &[(&str, &str)]) -> Object {
     let (host, path) = url.split_at(url.find('/').unwrap());
     let backend = json!({"service": {"name": namespace, "port": {"number": 80}}});
     let rule = json!({"host": host, "http": {"paths": [{"path": path, "pathType": "Prefix", "backend": backend}]}});
@@ -21,13 +21,13 @@ fn ingress(namespace: &str, url: &str, annotations: &[(&str, &str)]) -> Object {
     (Kind::Ingress, tree)
 }
 
-fn with_tls((kind, mut tree): Object, hosts: &[&str]) -> Object {
+pub(super) fn with_tls((kind, mut tree): Object, hosts: &[&str]) -> Object {
     tree["spec"]["tls"] = json!([{"hosts": hosts, "secretName": "key"}]);
     (kind, tree)
 }
 
 /// A Gateway named `g` with one listener on port 443 that admits all routes.
-fn gateway(namespace: &str, protocol: &str, host: &str) -> Object {
+pub(super) fn gateway(namespace: &str, protocol: &str, host: &str) -> Object {
     let tls =
         if protocol == "TLS" { json!({"mode": "Passthrough"}) } else { json!({"certificateRefs": [{"name": "key"}]}) };
     let listener = json!({"name": "l", "port": 443, "protocol": protocol, "hostname": host, "tls": tls,
@@ -36,7 +36,7 @@ fn gateway(namespace: &str, protocol: &str, host: &str) -> Object {
     (Kind::Gateway, json!({"metadata": {"namespace": namespace, "name": "g"}, "spec": spec}))
 }
 
-fn route(namespace: &str, parent: &str, url: &str) -> Object {
+pub(super) fn route(namespace: &str, parent: &str, url: &str) -> Object {
     let (host, path) = url.split_at(url.find('/').unwrap());
     let rule = json!({"matches": [{"path": {"value": path}}], "backendRefs": [{"name": namespace, "port": 80}]});
     let hosts: Vec<&str> = [host].into_iter().filter(|host| !host.is_empty()).collect();
@@ -44,13 +44,13 @@ fn route(namespace: &str, parent: &str, url: &str) -> Object {
     (Kind::Route(RouteKind::Http), json!({"metadata": {"namespace": namespace}, "spec": spec}))
 }
 
-fn with((kind, mut tree): Object, pointer: &str, field: &str, value: Tree) -> Object {
+pub(super) fn with((kind, mut tree): Object, pointer: &str, field: &str, value: Tree) -> Object {
     tree.pointer_mut(pointer).unwrap()[field] = value;
     (kind, tree)
 }
 
 /// The objects are created in their order. The namespace `strict` is strictly isolated.
-fn table(all: &[Object]) -> Table {
+pub(super) fn table(all: &[Object]) -> Table {
     let mut objects = Objects::default();
     objects.put(Kind::IngressClass, &json!({"metadata": {"name": "dhow"}, "spec": {"controller": crate::CONTROLLER}}));
     let class = json!({"metadata": {"name": "dhow"}, "spec": {"controllerName": "dhow.dev/gateway"}});
@@ -65,7 +65,7 @@ fn table(all: &[Object]) -> Table {
     objects.build(&AssumeResolved).table
 }
 
-fn answer(table: &Table, url: &str) -> String {
+pub(super) fn answer(table: &Table, url: &str) -> String {
     let (host, path) = url.split_at(url.find('/').unwrap());
     let headers = HeaderMap::new();
     let target = Target { host, path, query: None, method: &Method::GET, headers: &headers };
@@ -80,7 +80,7 @@ fn answer(table: &Table, url: &str) -> String {
 fn an_annotation_that_cannot_be_enforced_closes_its_routes() {
     // The answers for its own path, and for that of another Ingress with the same host.
     for (annotations, own, other) in [
-        (&[("auth-url", "http://sso/check")][..], "Closed", "a"),
+        (&[("auth-url", "sso/check")][..], "Closed", "a"),
         (&[("auth-anything", "x")], "Closed", "a"),
         (&[("configuration-snippet", "deny all;")], "Closed", "a"),
         (&[("enable-modsecurity", "true")], "Closed", "a"),

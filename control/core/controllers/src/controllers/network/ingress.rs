@@ -39,7 +39,9 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
         all.for_each(|ingress| wake(ingress.object.key.clone()));
     } else if seen.is(resource::SERVICES) {
         let (old, new) = seen.views::<Service>();
-        if old.map(|service| &service.ports) != new.map(|service| &service.ports) {
+        if old.map(|service| (&service.ports, service.external))
+            != new.map(|service| (&service.ports, service.external))
+        {
             let named = |ingress: &&Arc<Ingress>| {
                 ingress.routes.upstreams().iter().any(|upstream| *upstream.service.name == *seen.key.name)
             };
@@ -137,6 +139,7 @@ fn missing(cache: &Cache, upstream: &Upstream) -> Option<String> {
         PortRef::Name(name) => known.name == *name,
         PortRef::Number(number) => known.number == *number,
     });
+    let has_port = has_port || (found.external && matches!(port, PortRef::Number(_)));
     let words = format!("Service `{}` has no port `{port}`: its requests get status 503", service.name);
     (!has_port).then_some(words)
 }

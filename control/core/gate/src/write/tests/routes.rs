@@ -90,9 +90,9 @@ fn the_writer_hears_of_closed_routes_and_is_refused_what_belongs_to_others() {
     plain["spec"]["listeners"][0]["protocol"] = json!("HTTP");
     for (tree, outcome, words) in [
         (plain, "403", "does not use TLS"),
-        (new("a.test/", &[("auth-url", "http://sso")]), "ok", "all requests to this Ingress are denied"),
-        (with(new("a.test/", &[("auth-url", "http://sso")]), "spec.ingressClassName", json!("other")), "ok", ""),
-        (new("a.test/", &[("limit-rps", "5")]), "ok", "is not supported and is ignored"),
+        (new("a.test/", &[("auth-snippet", "deny all;")]), "ok", "all requests to this Ingress are denied"),
+        (with(new("a.test/", &[("auth-snippet", "deny all;")]), "spec.ingressClassName", json!("other")), "ok", ""),
+        (new("a.test/", &[("limit-rate", "5")]), "ok", "is not supported and is ignored"),
         (route("a.test", json!({"filters": [{"type": "ExtensionRef"}]})), "ok", "its requests are denied"),
         (with(gateway("a.test"), "spec.tls.frontend.default.validation", json!({})), "ok", "requests are denied"),
         (new("a.test/1(a{400}){400}", &[("use-regex", "true")]), "403", "is too large"),
