@@ -1,6 +1,7 @@
 //! `dhow up`: runs a whole cluster in this process.
 
 use crate::kube::{Global, items};
+use crate::verbs::ingress::IngressArgs;
 use crate::verbs::server::SchedulerProfile;
 use crate::verbs::spans::SpanArgs;
 use crate::verbs::{access, acme, agent, apply, background, compile_worker, ranges, server};
@@ -39,6 +40,8 @@ pub(crate) struct Args {
     /// HTTPS port for Ingresses [default: 443, falling back to 8443]
     #[arg(long, value_name = "PORT")]
     ingress_https_port: Option<u16>,
+    #[command(flatten)]
+    ingress: IngressArgs,
     #[command(flatten)]
     pools: super::pools::Args,
     /// An additional name or address for the API server's certificate; can be repeated
@@ -168,6 +171,9 @@ async fn start_node(
     // All agents of the process share its addresses: one of them opens the node ports for all.
     config.node_port_ip = first.then_some(ip);
     config.ingress_ports = agent::ingress_ports(args.ingress_http_port, args.ingress_https_port);
+    if first {
+        config.ingress = args.ingress.settings()?;
+    }
     config.host_port_ip = Some(ip);
     config.proxy_address = args.proxy_bind_address.filter(|_| first);
     config.spans = spans.clone();

@@ -1,9 +1,11 @@
 //! Accepts connections on one host socket.
 
+use crate::balancer;
 use crate::client::{ClientOrigin, ClientProtocol, Via, serve_connection};
 use crate::handshake::{HTTP_ALPN, Handshakes, Session};
 use crate::mirror::Copies;
 use crate::proxy::Routing;
+use crate::settings::is_within;
 use crate::stream;
 use dhow_routes::Frontend;
 use dhow_spans::Tracer;
@@ -118,6 +120,7 @@ impl Acceptor {
             port,
             via: Via::Plain,
             real_port: self.real_port,
+            balancer_port: None,
             is_tls,
             copies: self.copies.clone(),
             spans: self.spans.clone(),
@@ -125,12 +128,24 @@ impl Acceptor {
     }
 }
 
-async fn welcome(mut arrival: ClientOrigin, socket: TcpStream, tls: Arc<Handshakes>, leaves: watch::Receiver<bool>) {
+async fn welcome(
+    mut arrival: ClientOrigin,
+    mut socket: TcpStream,
+    tls: Arc<Handshakes>,
+    leaves: watch::Receiver<bool>,
+) {
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "setting TCP_NODELAY failed");
     }
     // A client that has vanished must not hold its connection for ever.
     dhow_outbound::keep_alive(&socket);
+    if is_within(&arrival.routing.borrow().shared.settings.proxy_protocol, arrival.addr.ip()) {
+        match timeout(HANDSHAKE_MAX, balancer::read_header(&mut socket)).await.unwrap_or_else(|late| Err(late.into())) {
+            Ok(Some((addr, port))) => (arrival.addr, arrival.balancer_port) = (addr, Some(port)),
+            Ok(None) => {}
+            Err(error) => return tracing::debug!(%error, client = %arrival.addr, "reading a PROXY header failed"),
+        }
+    }
     let (is_raw, is_passthrough, has_streams) = {
         let routing = arrival.routing.borrow();
         let listener = routing.routes.table.listeners.get(&arrival.port);
@@ -164,7 +179,7 @@ async fn welcome(mut arrival: ClientOrigin, socket: TcpStream, tls: Arc<Handshak
     let Some((stream, session)) = handshake(&tls, &arrival, socket, &HTTP_ALPN).await else { return };
     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     let speaks = if is_http2 { ClientProtocol::Http2 } else { ClientProtocol::Http1 };
-    arrival.via = Via::Tls(Box::new(session));
+    arrival.via = Via::Tls(Arc::new(session));
     serve_connection(arrival, stream, Some(speaks), leaves).await;
 }
 

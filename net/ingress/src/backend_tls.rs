@@ -34,6 +34,26 @@ pub(crate) struct Connector {
     tls: OnceLock<Result<TlsConnector, rustls::Error>>,
 }
 
+impl PartialEq for Connector {
+    fn eq(&self, other: &Self) -> bool {
+        self.id == other.id
+    }
+}
+
+impl Eq for Connector {}
+
+impl PartialOrd for Connector {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Connector {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        self.id.cmp(&other.id)
+    }
+}
+
 type Settings = (Option<Arc<ServerCheck>>, Option<ObjectName>);
 
 /// The connectors that are in use.
@@ -69,6 +89,14 @@ impl Connectors {
 }
 
 impl Connector {
+    /// The one without a check and a key.
+    pub(crate) fn unverified() -> Arc<Self> {
+        static ONE: LazyLock<Arc<Connector>> = LazyLock::new(|| {
+            Arc::new(Connector { id: 0, check: None, authorities: Vec::new(), key: None, tls: OnceLock::new() })
+        });
+        ONE.clone()
+    }
+
     /// Performs the handshake. The server name is that of the check, or else `host`.
     pub(crate) async fn connect(&self, stream: Stream, host: &str, alpn: &[&[u8]]) -> io::Result<TlsStream<Stream>> {
         let name = match &self.check {

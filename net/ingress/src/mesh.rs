@@ -56,7 +56,8 @@ impl Interceptor for Mesh {
                 port: Frontend::tcp(caller.port.port),
                 real_port: caller.port.port,
                 is_tls: false,
-                via: Via::Pod(Box::new(caller)),
+                balancer_port: None,
+                via: Via::Pod(Arc::new(caller)),
                 copies,
                 spans,
             };

@@ -113,6 +113,7 @@ mod tests {
             port: dhow_routes::Frontend::tcp(80),
             via: crate::client::Via::Plain,
             real_port: 80,
+            balancer_port: None,
             is_tls: false,
             copies: Arc::default(),
             spans: dhow_spans::Tracer::default(),

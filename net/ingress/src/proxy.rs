@@ -10,6 +10,7 @@ use crate::keys::Key;
 use crate::mesh::{Mesh, MeshTasks};
 use crate::mirror::Copies;
 use crate::passwords::Passwords;
+use crate::settings::{Settings, Shared};
 use crate::upstream::{Peer, Upstream};
 use dhow_mesh::{Backends, Proto};
 use dhow_routes::{Frontend, ObjectName, PortRef, Protocol, Source, Table};
@@ -52,6 +53,8 @@ pub struct Config {
     pub ports: BTreeMap<u16, u16>,
     /// Who is told of requests.
     pub spans: Tracer,
+    /// The operator's settings.
+    pub settings: Settings,
 }
 
 impl Config {
@@ -114,6 +117,7 @@ pub(crate) struct Routing {
     pub(crate) https_port: u16,
     /// The same for all versions of the routes.
     pub(crate) hashing: Arc<Hashing>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Routing {
@@ -169,12 +173,13 @@ impl Proxy {
         let (routes, wanted) = watch::channel(Arc::default());
         let (opened, ports) = watch::channel(BTreeMap::new());
         let (stop, stopped) = watch::channel(false);
+        let shared = Arc::new(Shared::new(config.settings.clone()));
         let keeper = Keeper {
             switch: switch.clone(),
             config,
             wanted,
             opened,
-            routing: watch::Sender::new(Arc::default()),
+            routing: watch::Sender::new(Arc::new(Routing { shared, ..Routing::default() })),
             peers: BTreeMap::new(),
             doors: BTreeMap::new(),
             nobody: Arc::new(Backends::nobody()),
@@ -298,7 +303,7 @@ impl Keeper {
                     sleep(GATHER).await;
                 }
                 () = sleep(RETRY), if !is_whole => {}
-                () = sleep_until(sweep), if is_used => {
+                () = sleep_until(sweep), if is_used || !self.doors.is_empty() => {
                     self.sweep();
                     sweep = Instant::now() + SWEEP;
                 }
@@ -497,7 +502,22 @@ impl Keeper {
                     },
                 );
                 let known = old.upstreams.get(at).filter(|_| is_same);
-                let check = found.as_ref().and_then(|(port, _)| wanted.tls.check(&port.name)).cloned();
+                let check = wanted.tls.check(found.as_ref().map_or("", |(port, _)| &port.name)).cloned();
+                let mut connector = |protocol| {
+                    let is_tls = check.is_some() || protocol == Protocol::Https;
+                    is_tls.then(|| self.connectors.get(&routes, (check.clone(), wanted.tls.client_key.clone())))
+                };
+                if found.as_ref().is_none_or(|(_, backends)| backends.endpoints.is_empty())
+                    && let Some(remote) = old.shared.remotes.external_name(
+                        &self.switch,
+                        wanted,
+                        found.as_ref().map(|(port, _)| port),
+                        &mut connector,
+                    )
+                {
+                    changed |= known.is_none_or(|known| !Arc::ptr_eq(known, &remote));
+                    return remote;
+                }
                 let (protocol, backends) =
                     found.map_or_else(|| (None, self.nobody.clone()), |(port, backends)| (port.app_protocol, backends));
                 if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.backends, &backends)) {
@@ -508,8 +528,7 @@ impl Keeper {
                     Protocol::Declared => protocol.map_or(Protocol::Http, |name| Protocol::declared(&name)),
                     protocol => protocol,
                 };
-                let is_tls = check.is_some() || protocol == Protocol::Https;
-                let tls = is_tls.then(|| self.connectors.get(&routes, (check, wanted.tls.client_key.clone())));
+                let tls = connector(protocol);
                 Arc::new(Upstream::new(backends, |addr| {
                     self.peer(addr, protocol, &wanted.service.namespace, tls.clone())
                 }))
@@ -521,6 +540,7 @@ impl Keeper {
                 upstreams,
                 https_port,
                 hashing: old.hashing.clone(),
+                shared: old.shared.clone(),
             }));
             self.peers.retain(|_, peer| peer.strong_count() > 0);
             self.connectors.forget_unused();
@@ -543,6 +563,7 @@ impl Keeper {
     }
 
     fn sweep(&mut self) {
+        self.routing.borrow().shared.sweep(self.switch.now());
         self.peers.retain(|_, peer| {
             peer.upgrade().is_some_and(|peer| {
                 peer.close_old();

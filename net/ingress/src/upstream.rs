@@ -6,6 +6,7 @@ use crate::handshake::HTTP_ALPN;
 use crate::http1::{Failure, Http1};
 use crate::http2::Http2;
 use crate::link::Link;
+use crate::remote::Remote;
 use crossbeam_queue::ArrayQueue;
 use dhow_mesh::{Backends, LoadGuard, RetryRule};
 use dhow_routes::Protocol;
@@ -53,6 +54,8 @@ pub(crate) struct Peer {
     checked: Mutex<Option<Instant>>,
     /// What stands for it in cookies.
     pub(crate) mark: String,
+    /// The host that is dialed instead of the address.
+    pub(crate) remote: Option<Remote>,
     free: ArrayQueue<Box<Http1>>,
     shared: ArrayQueue<Http2>,
 }
@@ -113,6 +116,16 @@ impl Upstream {
         Self { backends, peers }
     }
 
+    /// Whether it is a host name instead of endpoints.
+    pub(crate) fn is_remote(&self) -> bool {
+        matches!(&self.peers[..], [peer] if peer.remote.is_some())
+    }
+
+    /// Whether an affinity cookie names one of its endpoints.
+    pub(crate) fn has_mark(&self, mark: &str) -> bool {
+        self.peers.iter().any(|peer| peer.mark == mark)
+    }
+
     /// Chooses an endpoint: the one with that mark, or else the one that the service's rules give.
     pub(crate) fn choose(
         &self,
@@ -150,6 +163,7 @@ impl Peer {
             caller: None,
             checked: Mutex::new(None),
             mark: format!("{mark:016x}"),
+            remote: None,
             free: ArrayQueue::new(FREE_MAX),
             shared: ArrayQueue::new(SHARED_MAX),
         }
@@ -169,6 +183,7 @@ impl Peer {
             namespace,
             tls,
             caller: Some(pod),
+            remote: None,
             checked: Mutex::new(None),
             mark,
             free,
@@ -287,10 +302,14 @@ impl Peer {
     }
 
     async fn connect(&self, switch: &Switch, host: &str) -> Result<Link, ConnectError> {
-        self.check_namespace(switch).await?;
-        let stream = match &self.caller {
-            Some(pod) => pod.connect(self.addr).await?,
-            None => switch.dial_for_ingress(self.addr).await?,
+        let stream = if let Some(Remote { namespace, host, port, .. }) = &self.remote {
+            Box::pin(switch.dial_on_behalf(namespace, host.trim_matches(['[', ']']), *port)).await?
+        } else {
+            self.check_namespace(switch).await?;
+            match &self.caller {
+                Some(pod) => pod.connect(self.addr).await?,
+                None => switch.dial_for_ingress(self.addr).await?,
+            }
         };
         let Some(tls) = &self.tls else { return Ok(Link::Plain(stream)) };
         tls.connect(stream, host, &HTTP_ALPN).await.map(|stream| Link::Tls(Box::new(stream))).map_err(|error| {

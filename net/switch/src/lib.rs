@@ -22,6 +22,7 @@ mod intercept;
 mod listener;
 mod loopback;
 mod node_ports;
+mod on_behalf;
 mod owner;
 mod pipe;
 mod pod;

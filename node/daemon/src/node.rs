@@ -298,9 +298,14 @@ impl Node {
         };
         let ingress = Tasks::new("ingress");
         let ips = both_addresses(config.node_port_ip.unwrap_or(std::net::Ipv4Addr::LOCALHOST.into()));
-        let settings = dhow_ingress::Config { ips, ports: config.ingress_ports, spans: config.spans.clone() };
+        let listening = dhow_ingress::Config {
+            ips,
+            ports: config.ingress_ports,
+            settings: config.ingress,
+            spans: config.spans.clone(),
+        };
         let numbers = node_ports.as_ref().map(|ports| ports.numbers());
-        ingress.spawn("ingress", network::ingress::serve(shared.clone(), settings, numbers, ingress.stop_token()));
+        ingress.spawn("ingress", network::ingress::serve(shared.clone(), listening, numbers, ingress.stop_token()));
         pods.spawn("start", run((shared.clone(), changed), registration, pods.clone(), background.clone()));
         Ok(Node {
             shared,

@@ -16,19 +16,24 @@ mod budget;
 mod builder;
 mod challenge;
 mod conditions;
+mod external_auth;
 mod frontend;
 pub mod gateway;
 mod guards;
 mod host;
 mod host_ports;
+mod host_wide;
 mod ingress;
+mod limits;
 mod objects;
 mod owners;
 mod pattern;
 mod policy;
 mod review;
 mod rule;
+mod spelling;
 mod table;
+mod template;
 mod tls;
 mod tls_annotations;
 
@@ -37,10 +42,12 @@ pub use budget::{Budgets, Cost};
 pub use builder::{Builder, Clash};
 pub use challenge::challenge_backend;
 pub use conditions::{Conditions, Target, Text};
+pub use external_auth::ExternalAuth;
 pub use frontend::{Frontend, MeshCall, MeshScope};
 pub use host::{Host, HostSet};
 pub use host_ports::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 pub use ingress::{CONTROLLER, Certificate, Claim, Ingress, IngressClasses};
+pub use limits::{Admission, LimitedClient, Limiter, Limits};
 pub use objects::{Built, Kind, Objects, Owner};
 pub use owners::{HOSTS_SINCE, HostClaim, Owners};
 pub use pattern::Pattern;
@@ -48,6 +55,7 @@ pub use policy::{BasicAuth, Cors, CorsDialect, HeaderEdits, Https, PathRewrite, 
 pub use review::Summary;
 pub use rule::{Affinity, Backend, Canary, Draft, Path, PortRef, Protocol, Rule, TARGET_BYTES_MAX, Upstream};
 pub use table::{Listener, Table};
+pub use template::Variables;
 pub use tls::{AltName, ClientCheck, ClientMode, ServerCheck, Source, SourceKind, UpstreamTls};
 
 #[cfg(test)]

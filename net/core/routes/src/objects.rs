@@ -2,6 +2,7 @@
 
 use crate::frontend::Place;
 use crate::gateway::{ClusterLookup, Gateways, ListenerProtocol, RouteKind};
+use crate::host_wide::HostWide;
 use crate::owners::CHALLENGES;
 use crate::table::HostCertificate;
 use crate::{
@@ -242,13 +243,14 @@ impl Objects {
         for (ingress, check) in served.iter().rev().filter_map(|one| Some((one, one.client_check.as_ref()?))) {
             checks.extend(ingress.drafts.iter().map(|draft| ((&*ingress.name.namespace, &draft.host), check)));
         }
+        let host_wide = HostWide::new(&served, owners);
         let mut budgets = Budgets::default();
         for ingress in &served {
             builder.listen(Frontend::tcp(HTTP), false);
             builder.listen(Frontend::tcp(HTTPS), true);
             let namespace = &*ingress.name.namespace;
             if budgets.charge(namespace, ingress.cost).is_err() {
-                add_over_budget(builder, ingress);
+                add_over_budget(builder, &host_wide, ingress);
                 continue;
             }
             for certificate in &ingress.certificates {
@@ -275,22 +277,21 @@ impl Objects {
                 if let Some(check) = checks.get(&(namespace, &draft.host)).copied() {
                     // A path that asks for another check than its host's is never served.
                     draft.to_mut().rule.policy.client_check.get_or_insert_with(|| check.clone());
-                    let (host, since, client_check) = (draft.host.clone(), draft.created, Some(check.clone()));
-                    keys.push(KeyUse {
+                    keys.extend(host_wide.names(namespace, &draft.host).map(|host| KeyUse {
                         port: Frontend::tcp(HTTPS),
-                        host,
-                        since,
+                        host: host.clone(),
+                        since: draft.created,
                         secret: None,
-                        client_check,
+                        client_check: Some(check.clone()),
                         owner: owner(ingress),
-                    });
+                    }));
                 }
                 if let Some(auth) = draft.rule.policy.auth.as_ref().filter(|auth| !auth.secret.name.is_empty()) {
                     built.passwords.entry(auth.secret.clone()).or_insert_with(|| owner(ingress));
                 }
                 match draft.rule.canaries.is_empty() && closed.contains(&(namespace, &draft.host)) {
-                    true => builder.add(&[HTTP, HTTPS], &draft.closed()),
-                    false => builder.add(&[HTTP, HTTPS], &draft),
+                    true => host_wide.add(builder, ingress, &draft.closed()),
+                    false => host_wide.add(builder, ingress, &draft),
                 }
             }
         }
@@ -327,14 +328,14 @@ impl Objects {
 }
 
 /// Closes the guarded paths of an Ingress that is not served, so that their requests reach no open route.
-fn add_over_budget(builder: &mut Builder, ingress: &Ingress) {
+fn add_over_budget(builder: &mut Builder, host_wide: &HostWide<'_>, ingress: &Ingress) {
     for draft in ingress.drafts.iter().filter(|draft| draft.rule.policy.is_guarded() && draft.rule.canaries.is_empty())
     {
         let mut closed = draft.closed();
         if let Path::Pattern { text, .. } = &draft.rule.path {
             closed.rule.path = Path::superset(text);
         }
-        builder.add(&[HTTP, HTTPS], &closed);
+        host_wide.add(builder, ingress, &closed);
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod gateways;
 mod guards;
+mod nginx;
 mod world;
 
 use dhow_ingress::{Key, KeyError, Passwords};

@@ -77,7 +77,7 @@ impl<'a> Resolver<'a> {
         });
         let (port, protocol) = (PortRef::Number(backend.port), protocol(route.kind));
         Backend {
-            upstream: Upstream { service, port, protocol, tls: tls.unwrap_or_default() },
+            upstream: Upstream { service, port, protocol, tls: tls.unwrap_or_default(), follows_external_name: false },
             weight: backend.weight,
             request: backend.request.clone(),
             response: backend.response.clone(),
