@@ -10,10 +10,13 @@ pub use unstored::{
 
 use std::cmp::Reverse;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, json};
+use sha2::{Digest, Sha256};
 
 use crate::Tree;
-use crate::kinds::{Kind, Kinds, Subresource, version_priority};
+use crate::kinds::{COMPONENT_STATUS, Kind, Kinds, Subresource, version_priority};
 
 /// `GET /api`
 pub fn api_versions() -> Tree {
@@ -108,6 +111,9 @@ fn resource_entries(kind: &Kind) -> Vec<Tree> {
     main.insert("kind".to_owned(), kind.kind().into());
     main.insert("verbs".to_owned(), json!(kind.verbs()));
     insert_names(&mut main, kind);
+    if *kind != COMPONENT_STATUS {
+        main.insert("storageVersionHash".to_owned(), storage_version_hash(kind).into());
+    }
     let mut entries = vec![Tree::Object(main)];
     for subresource in sorted_subresources(kind) {
         let (group, version, name) = subresource.response(kind);
@@ -124,6 +130,12 @@ fn resource_entries(kind: &Kind) -> Vec<Tree> {
         entries.push(Tree::Object(entry));
     }
     entries
+}
+
+/// Identifies the version in which objects are stored. Clients compare it with the value that Kubernetes computes.
+fn storage_version_hash(kind: &Kind) -> String {
+    let stored = kind.custom().map_or_else(|| kind.stored().clone(), |custom| Kind::Custom(custom.storage_version()));
+    BASE64.encode(&Sha256::digest(format!("{}/{}/{}", stored.group(), stored.version(), stored.kind()))[..8])
 }
 
 fn insert_names(entry: &mut Map<String, Tree>, kind: &Kind) {
@@ -225,7 +237,7 @@ mod tests {
             entries.filter(|entry| meta::text(entry, "name").starts_with("deployments")).map(Tree::to_string).collect();
         assert_eq!(
             entries[0],
-            r#"{"name":"deployments","singularName":"deployment","namespaced":true,"kind":"Deployment","verbs":["create","delete","deletecollection","get","list","patch","update","watch"],"shortNames":["deploy"],"categories":["all"]}"#
+            r#"{"name":"deployments","singularName":"deployment","namespaced":true,"kind":"Deployment","verbs":["create","delete","deletecollection","get","list","patch","update","watch"],"shortNames":["deploy"],"categories":["all"],"storageVersionHash":"8aSe+NMegvE="}"#
         );
         assert_eq!(
             entries[1],
