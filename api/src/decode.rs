@@ -343,13 +343,20 @@ fn set_kind(tree: &mut Tree, expected: &'static Type) -> Result<(), ApiError> {
         let why = format!("no kind {} is registered for version {}", quote(found_kind), quote(found_version));
         return Err(unfit(tree, Schema::Type(expected), &why));
     }
-    if found_version != api_version {
+    if is_former_version(expected, found_version) {
+        map.insert("apiVersion".to_owned(), api_version.into());
+    } else if found_version != api_version {
         let why = format!(
             "the API version in the data ({found_version}) does not match the expected API version ({api_version})"
         );
         return Err(ApiError::bad_request(why));
     }
     Ok(())
+}
+
+/// Whether a body of this type may also have an older `apiVersion`, in which it has the same fields.
+pub(crate) fn is_former_version(expected: &Type, api_version: &str) -> bool {
+    expected.kind == Some(("policy/v1", "Eviction")) && api_version == "policy/v1beta1"
 }
 
 /// What Go's JSON package calls a value in its errors.

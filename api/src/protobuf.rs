@@ -13,8 +13,8 @@ use dhow_types::Time;
 use serde_json::{Map, Number};
 
 use crate::Tree;
-use crate::decode::is_empty;
-use crate::schema::{Alternative, Field, FieldType, Type, table};
+use crate::decode::{is_empty, is_former_version};
+use crate::schema::{Alternative, Field, FieldType, META, Type, table};
 
 mod write;
 pub(crate) use write::Writer;
@@ -77,13 +77,27 @@ pub(crate) fn to_tree_as(bytes: &[u8], expected: Option<&Type>) -> Result<Tree, 
 pub fn from_tree(tree: &Tree) -> Result<Vec<u8>, WireError> {
     let text = |key: &str| tree.get(key).and_then(Tree::as_str).unwrap_or("");
     let (api_version, kind) = (text("apiVersion"), text("kind"));
-    let found = table()
-        .by_kind(api_version, kind)
-        .ok_or_else(|| WireError::UnknownKind { api_version: api_version.to_owned(), kind: kind.to_owned() })?;
+    let unknown = || WireError::UnknownKind { api_version: api_version.to_owned(), kind: kind.to_owned() };
     let mut body = Writer::default();
     put_type(&mut body, api_version, kind);
-    body.try_message(2, |object| write::message(object, tree.to_string().as_bytes(), found))?;
+    body.try_message(2, |object| match (api_version, kind) {
+        ("meta.k8s.io/v1", "PartialObjectMetadata") => put_metadata(object, tree, "ObjectMeta"),
+        ("meta.k8s.io/v1", "PartialObjectMetadataList") => {
+            put_metadata(object, tree, "ListMeta")?;
+            let mut items = crate::meta::list(tree, "items").iter();
+            items.try_for_each(|item| object.try_message(2, |entry| put_metadata(entry, item, "ObjectMeta")))
+        }
+        _ => {
+            write::message(object, tree.to_string().as_bytes(), table().by_kind(api_version, kind).ok_or_else(unknown)?)
+        }
+    })?;
     Ok(body.0)
+}
+
+/// Appends the `metadata` of a tree as the first field of a message. The schema table has no metadata-only kinds.
+fn put_metadata(out: &mut Writer, tree: &Tree, type_name: &str) -> Result<(), WireError> {
+    let of = table().get(&format!("{META}.{type_name}")).expect("the schema table has the metadata types");
+    out.try_message(1, |metadata| write::stored(metadata, tree["metadata"].to_string().as_bytes(), of))
 }
 
 /// Appends the body of a stored object of this type, whose JSON is `text`.
@@ -163,6 +177,7 @@ fn envelope(bytes: &[u8], expected: Option<&Type>, depth: usize) -> Result<Tree,
         Some(expected) if kind.is_empty() => expected,
         // A type that belongs to every group (`DeleteOptions`) has no kind of its own to compare with.
         Some(expected) if expected.kind.is_none() && expected.short_name() == kind => expected,
+        Some(expected) if is_former_version(expected, &api_version) && expected.short_name() == kind => expected,
         _ => table()
             .by_kind(&api_version, &kind)
             .ok_or_else(|| WireError::UnknownKind { api_version: api_version.clone(), kind: kind.clone() })?,

@@ -326,3 +326,15 @@ fn a_million_empty_containers_are_refused_before_they_are_filled() {
         "{message}"
     );
 }
+
+#[test]
+fn an_eviction_may_have_its_former_version() {
+    let read = |body: &[u8], media| decode(body, media, "io.k8s.api.policy.v1.Eviction", Validation::Strict);
+    let json = br#"{"apiVersion":"policy/v1beta1","kind":"Eviction","metadata":{"name":"p"}}"#;
+    let protobuf = b"k8s\0\x0a\x1a\x0a\x0epolicy/v1beta1\x12\x08Eviction\x12\x05\x0a\x03\x0a\x01p";
+    for (body, media) in [(&json[..], Media::Json), (protobuf, Media::Protobuf)] {
+        let want = serde_json::json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p"}});
+        assert_eq!(read(body, media).unwrap().tree, want);
+    }
+    assert!(read(br#"{"apiVersion":"policy/v2","kind":"Eviction"}"#, Media::Json).is_err());
+}
