@@ -155,20 +155,19 @@ const REQUEST_MS_MAX: u64 = 60_000;
 /// client-go says it), and a minute at most. Streams have no such limit, nor has what is no part of the API.
 pub fn time_limit_ms(info: &RequestInfo, query: &Query<'_>) -> Result<Option<u64>, ApiError> {
     let has_limit = match &info.target {
-        Target::Resource(target) => info.verb != Verb::Watch && !STREAMS.contains(&target.subresource.as_str()),
+        Target::Resource(target) if info.verb == Verb::Watch || STREAMS.contains(&target.subresource.as_str()) => {
+            return Ok(None);
+        }
+        Target::Resource(_) => true,
         Target::Path(path) => path.starts_with("/api"),
     };
-    let text = match query.non_empty("timeout") {
-        _ if !has_limit => return Ok(None),
-        None => return Ok(Some(REQUEST_MS_MAX)),
-        Some(text) => text,
-    };
+    let Some(text) = query.non_empty("timeout") else { return Ok(has_limit.then_some(REQUEST_MS_MAX)) };
     let ns = duration_ns(text).ok_or_else(|| {
         let quoted = dhow_api::field::quote(text);
         ApiError::bad_request(format!("invalid timeout specified in the request URL - time: invalid duration {quoted}"))
     })?;
     let asked = u64::try_from(ns).ok().filter(|ns| *ns > 0).map(|ns| ns.div_ceil(1_000_000));
-    Ok(Some(asked.map_or(REQUEST_MS_MAX, |ms| ms.min(REQUEST_MS_MAX))))
+    Ok(has_limit.then_some(asked.map_or(REQUEST_MS_MAX, |ms| ms.min(REQUEST_MS_MAX))))
 }
 
 fn check_list(query: &Query<'_>, watch: bool) -> Result<(), ApiError> {

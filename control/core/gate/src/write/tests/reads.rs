@@ -182,10 +182,12 @@ fn no_request_takes_longer_than_its_client_waits_and_a_minute() {
         ("/apis/example.com/v1", "timeout=32s", Some(32_000)),
         (pods, "timeout=1s&watch=true", None),
         ("/api/v1/namespaces/a/pods/b/log", "timeout=1s", None),
-        ("/version", "timeout=soon", None),
+        ("/version", "timeout=1s", None),
     ] {
         assert_eq!(limit(path, query), Ok(ms), "{path}?{query}");
     }
     let words = "invalid timeout specified in the request URL - time: invalid duration \"soon\"";
-    assert_eq!(limit(pods, "timeout=soon"), Err(words.to_owned()));
+    for path in [pods, "/version", "/healthz"] {
+        assert_eq!(limit(path, "timeout=soon"), Err(words.to_owned()));
+    }
 }
