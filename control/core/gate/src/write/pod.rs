@@ -7,7 +7,7 @@ use dhow_api::Tree;
 use dhow_api::kinds::{Kind, Subresource, api_access};
 use dhow_api::meta;
 use dhow_api::status::ApiError;
-use dhow_state::{Expect, Key};
+use dhow_state::{Expect, Key, Object};
 use dhow_types::{Rng, Time};
 use serde_json::json;
 
@@ -103,7 +103,7 @@ pub fn bind(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, binding: &Tree) -> R
         "" => {}
         taken => return refuse(format!("pod {} is already assigned to node \"{taken}\"", name.name)),
     }
-    let (node_name, conditions) = (Tree::from(node), scheduled(&old.part("status"), ctx.now));
+    let (node_name, conditions) = (Tree::from(node), scheduled(&old, ctx.now));
     let mut parts = vec![(NODE, &node_name), ("status.conditions", &conditions)];
     let mut pod;
     if meta::annotations(binding).next().is_some() {
@@ -123,11 +123,13 @@ pub fn bind(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, binding: &Tree) -> R
 const NODE: &str = "spec.nodeName";
 
 /// The conditions of a pod with a `PodScheduled` that is true.
-fn scheduled(status: &Tree, now: Time) -> Tree {
-    let mut conditions = meta::list(status, "conditions").to_vec();
+fn scheduled(pod: &Object, now: Time) -> Tree {
+    let mut conditions = meta::list(&pod.part("status"), "conditions").to_vec();
     conditions.retain(|condition| meta::text(condition, "type") != "PodScheduled");
-    conditions.push(json!({
-        "type": "PodScheduled", "status": "True", "lastTransitionTime": now.to_rfc3339(),
-    }));
+    let mut condition = json!({"type": "PodScheduled", "status": "True", "lastTransitionTime": now.to_rfc3339()});
+    if let Some(generation) = pod.part("metadata.generation").as_i64() {
+        condition["observedGeneration"] = generation.into();
+    }
+    conditions.push(condition);
     conditions.into()
 }

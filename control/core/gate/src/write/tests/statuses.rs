@@ -45,6 +45,7 @@ fn what_a_binding_and_a_status_leave_alone_keeps_its_text() {
     let conditions: Vec<&str> =
         meta::list(&now, "status.conditions").iter().map(|condition| meta::text(condition, "type")).collect();
     assert_eq!(conditions, ["Ready", "PodScheduled"]);
+    assert_eq!(now["status"]["conditions"][1]["observedGeneration"], 1);
     assert_eq!(meta::text(&now, "status.qosClass"), "BestEffort");
     meta::set_resource_version(&mut now, meta::resource_version(&would_be));
     assert_eq!(now, would_be);
