@@ -6,7 +6,7 @@ use dhow_types::Time;
 use serde_json::{Map, json};
 
 use crate::Tree;
-use crate::kinds::Kind;
+use crate::kinds::{Column, Kind};
 use crate::meta;
 
 /// What a row carries of its object (`?includeObject=`).
@@ -49,7 +49,11 @@ pub fn table_of<'a>(
     with_columns: bool,
 ) -> Tree {
     let rows: Vec<Tree> = items.map(|item| row(kind, &item, include, now)).collect();
-    let columns = if with_columns { columns(kind) } else { Tree::Null };
+    let columns = if with_columns { columns(&kind.columns()) } else { Tree::Null };
+    assemble(list_meta, &columns, &rows)
+}
+
+fn assemble(list_meta: &Tree, columns: &Tree, rows: &[Tree]) -> Tree {
     json!({
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",
@@ -59,8 +63,38 @@ pub fn table_of<'a>(
     })
 }
 
-fn columns(kind: &Kind) -> Tree {
-    let column = |column: &crate::kinds::Column| {
+/// Builds the table of an `autoscaling/v1` Scale.
+pub fn of_scale(scale: &Tree, include: Include, now: Time) -> Tree {
+    let columns = columns(&[
+        Column::name(),
+        Column::new("Desired", "The desired number of replicas.").integer(),
+        Column::new("Available", "The observed number of replicas.").integer(),
+        Column::age(),
+    ]);
+    let count = |path| meta::int(scale, path).unwrap_or(0);
+    let cells = json!([meta::name(scale), count("spec.replicas"), count("status.replicas"), age(scale, now)]);
+    let object = match include {
+        Include::None => Tree::Null,
+        Include::Metadata => partial_metadata(scale),
+        Include::Object => scale.clone(),
+    };
+    let list_meta = json!({"resourceVersion": meta::resource_version(scale)});
+    assemble(&list_meta, &columns, &[json!({"cells": cells, "object": object})])
+}
+
+/// Converts a table, a metadata-only object or a list of those to `meta.k8s.io/v1beta1`, which has the same fields.
+pub fn to_v1beta1(tree: &mut Tree) {
+    if meta::api_version(tree) != "meta.k8s.io/v1" {
+        return;
+    }
+    tree["apiVersion"] = "meta.k8s.io/v1beta1".into();
+    tree.get_mut("items").and_then(Tree::as_array_mut).into_iter().flatten().for_each(to_v1beta1);
+    let rows = tree.get_mut("rows").and_then(Tree::as_array_mut).into_iter().flatten();
+    rows.filter_map(|row| row.get_mut("object")).for_each(to_v1beta1);
+}
+
+fn columns(columns: &[Column<'_>]) -> Tree {
+    let column = |column: &Column| {
         json!({
             "name": column.name,
             "type": column.ty,
@@ -69,7 +103,7 @@ fn columns(kind: &Kind) -> Tree {
             "priority": column.priority,
         })
     };
-    kind.columns().iter().map(column).collect()
+    columns.iter().map(column).collect()
 }
 
 fn row(kind: &Kind, item: &Tree, include: Include, now: Time) -> Tree {

@@ -5,5 +5,6 @@ pub(crate) mod read;
 pub(crate) mod statuses;
 pub(crate) mod volumes;
 pub(crate) mod watch;
+pub(crate) mod watch_socket;
 pub(crate) mod workloads;
 pub(crate) mod write;

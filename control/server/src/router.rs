@@ -9,6 +9,7 @@ use crate::access::auth::{self, ClientCertificate};
 use crate::access::{Access, accounts, reviews};
 use crate::admission::{Admission, webhooks};
 use crate::aggregation::{self, Aggregation};
+use crate::api::watch_socket::Socket;
 use crate::api::{components, read, watch, write};
 use crate::audit::{self, Audit};
 use crate::backup::Backups;
@@ -296,7 +297,7 @@ async fn resource(
         (verb @ (Verb::Get | Verb::List), _) if *kind == COMPONENT_STATUS => {
             Box::pin(components::handle(&call, verb)).await
         }
-        (Verb::Watch, _) => Box::pin(watch::watch(&call)).await,
+        (Verb::Watch, _) => Box::pin(watch::watch(&call, Socket::requested(&app.streams, &parts))).await,
         (Verb::Get, true) if scoped => read::get(&call).await,
         (Verb::List, false) => read::list(&call).await,
         (Verb::Create, false) if scoped => write::create(&call, body).await,

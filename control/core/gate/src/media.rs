@@ -78,6 +78,8 @@ pub struct Accepted {
     pub encoding: Encoding,
     /// The shape.
     pub shape: Shape,
+    /// Whether tables and metadata are wanted as `meta.k8s.io/v1beta1` instead of `v1`.
+    pub is_v1beta1: bool,
 }
 
 /// What an endpoint can show beside plain objects.
@@ -103,7 +105,7 @@ pub fn negotiate(accept: Option<&str>, endpoint: Endpoint) -> Result<Accepted, A
     let is_stored = matches!(endpoint, Endpoint::Objects | Endpoint::Watch);
     entries
         .iter()
-        .find(|entry| is_stored || entry.encoding != Encoding::Protobuf)
+        .find(|entry| is_stored || entry.encoding != Encoding::Protobuf || entry.shape == Shape::Metadata)
         .or(entries.first())
         .copied()
         .ok_or_else(|| ApiError::not_acceptable(MEDIA_TYPES))
@@ -136,7 +138,8 @@ fn read_entry(entry: &str, endpoint: Endpoint) -> Option<Accepted> {
         }
     }
     let is_of_objects = matches!(endpoint, Endpoint::Objects | Endpoint::Watch | Endpoint::Custom);
-    let meta = (group, version) == ("meta.k8s.io", "v1") && is_of_objects;
+    let meta = group == "meta.k8s.io" && matches!(version, "v1" | "v1beta1") && is_of_objects;
+    let is_v1beta1 = meta && version == "v1beta1";
     let shape = match shape {
         "" => Shape::Object,
         "Table" if meta => Shape::Table,
@@ -148,8 +151,8 @@ fn read_entry(entry: &str, endpoint: Endpoint) -> Option<Accepted> {
         },
         _ => return None,
     };
-    // Only plain objects have a protobuf form here.
-    (encoding != Encoding::Protobuf || shape == Shape::Object).then_some(Accepted { encoding, shape })
+    let has_protobuf = shape == Shape::Object || (shape == Shape::Metadata && !is_v1beta1);
+    (encoding != Encoding::Protobuf || has_protobuf).then_some(Accepted { encoding, shape, is_v1beta1 })
 }
 
 /// What a body is written in; without a word it is JSON.
@@ -214,8 +217,9 @@ mod tests {
             (Some(client_go), Objects, Some((protobuf, Shape::Object))),
             (Some(client_go), Watch, Some((protobuf, Shape::Object))),
             (Some(client_go), Plain, Some((json, Shape::Object))),
-            (Some(metadata), Watch, Some((json, Shape::Metadata))),
-            (Some(metadata), Custom, Some((json, Shape::Metadata))),
+            (Some(metadata), Watch, Some((protobuf, Shape::Metadata))),
+            (Some(metadata), Custom, Some((protobuf, Shape::Metadata))),
+            (Some("application/json;as=Table;v=v1beta1;g=meta.k8s.io"), Objects, Some((json, Shape::Table))),
             (Some(client_go), Custom, Some((json, Shape::Object))),
             (Some("application/vnd.kubernetes.protobuf;stream=watch"), Watch, Some((protobuf, Shape::Object))),
             (Some("application/vnd.kubernetes.protobuf"), Plain, Some((protobuf, Shape::Object))),

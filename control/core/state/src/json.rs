@@ -1,5 +1,6 @@
 //! Locates a value, or its insertion point, in an object's JSON text and replaces it.
 
+use bytes::BufMut;
 use std::ops::Range;
 
 /// The location in the text at which a value is written.
@@ -63,6 +64,33 @@ pub(crate) fn put(text: &[u8], place: &ValueSlot, path: &str, value: &[u8]) -> V
         out.extend_from_slice(piece);
     }
     out
+}
+
+/// Appends a JSON object without some of its own members. Reads the text only as far as the last of those.
+pub(crate) fn put_without(text: &[u8], omitted: &[&str], out: &mut impl BufMut) -> Option<()> {
+    let mut scan = Scan { text, at: 0 };
+    scan.eat(b'{')?;
+    let (mut left, mut separator) = (omitted.len(), b'{');
+    while left > 0 {
+        scan.space();
+        let start = scan.at;
+        let key = scan.string()?;
+        scan.eat(b':')?;
+        scan.value()?;
+        if omitted.iter().any(|name| names(&text[key.clone()], name)) {
+            left -= 1;
+        } else {
+            out.put_u8(std::mem::replace(&mut separator, b','));
+            out.put_slice(&text[start..scan.at]);
+        }
+        if scan.eat(b',').is_none() {
+            out.put_slice(if separator == b'{' { b"{}" } else { b"}" });
+            return Some(());
+        }
+    }
+    out.put_u8(separator);
+    out.put_slice(&text[scan.at..]);
+    Some(())
 }
 
 pub(crate) struct Scan<'a> {
@@ -206,6 +234,21 @@ mod tests {
             r#"{"metadata":{"resourceVersion":{"odd":[1,2]},"n":1}}"#,
             Some(r#"{"metadata":{"resourceVersion":"42","n":1}}"#),
         );
+    }
+
+    #[test]
+    fn members_are_left_out_wherever_they_stand() {
+        for (text, want) in [
+            (r#"{"a":1,"b":"2","c":{"a":3}}"#, r#"{"c":{"a":3}}"#),
+            (r#"{"c":{"b":[1]},"b":2,"d":"a","a":1}"#, r#"{"c":{"b":[1]},"d":"a"}"#),
+            (r#"{ "b" : 2 , "c":3,"a":1,"d":4}"#, r#"{"c":3,"d":4}"#),
+            (r#"{"c":3}"#, r#"{"c":3}"#),
+            (r#"{"a":1,"b":2}"#, "{}"),
+        ] {
+            let mut out = Vec::new();
+            put_without(text.as_bytes(), &["a", "b"], &mut out).unwrap();
+            assert_eq!(String::from_utf8(out).unwrap(), want);
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use crate::hash::Hasher;
 use crate::{Key, Unreadable, json, readable};
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use dhow_api::Tree;
 use dhow_api::index::{Index, index, index_of_any};
 use dhow_api::kinds::{Kind, Kinds};
@@ -83,6 +83,11 @@ impl Object {
     /// The whole object as JSON text, `metadata.resourceVersion` included.
     pub fn json(&self) -> &Bytes {
         &self.json
+    }
+
+    /// Appends the text without `apiVersion` and `kind`, as an item of a typed list.
+    pub fn put_untyped(&self, out: &mut impl BufMut) {
+        json::put_without(&self.json, &["apiVersion", "kind"], out).expect("a stored object has been parsed before");
     }
 
     /// The text that trees are parsed from.

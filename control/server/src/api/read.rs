@@ -3,11 +3,12 @@
 use crate::admission::{Admission, versions};
 use crate::clock::now;
 use crate::protocol::request::Call;
-use crate::protocol::response::{self, ApiResponse, Style};
+use crate::protocol::response::{self, ApiResponse, Items, Style};
 use bytes::Bytes;
-use dhow_api::Tree;
+use dhow_api::kinds::Subresource;
 use dhow_api::status::ApiError;
 use dhow_api::table::{self, Include};
+use dhow_api::{Tree, meta};
 use dhow_gate::Query;
 use dhow_gate::list::Page;
 use dhow_gate::media::{Accepted, Encoding, Endpoint, Shape};
@@ -53,24 +54,42 @@ pub(crate) async fn get(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiEr
 
 /// An object as the client wants to read it.
 pub(crate) fn show(call: &Call<'_, Admission>, accepted: Accepted, object: &Object) -> ApiResponse {
-    let style = call.style(accepted);
     match accepted.shape {
-        Shape::Object | Shape::Discovery(_) => response::stored(200, call.kind, object, style),
-        Shape::Metadata => response::tree(200, &table::partial_metadata(&object.tree()), style),
-        Shape::Table => {
-            let tree = response::tree_of(call.kind, object);
-            let meta = json!({"resourceVersion": object.revision.to_string()});
-            let table = table::table(call.kind, &[&tree], &meta, include(call.query), now(), true);
-            response::tree(200, &table, style)
-        }
+        Shape::Object | Shape::Discovery(_) => response::stored(200, call.kind, object, call.style(accepted)),
+        Shape::Metadata | Shape::Table => summary(call, accepted, 200, &response::tree_of(call.kind, object)),
     }
+}
+
+/// Responds with the table or the metadata of an object in its stored form.
+pub(crate) fn summary(call: &Call<'_, Admission>, accepted: Accepted, code: u16, tree: &Tree) -> ApiResponse {
+    let list_meta = json!({"resourceVersion": meta::resource_version(tree)});
+    let summary = match accepted.shape {
+        Shape::Table if call.target.subresource == Subresource::Scale.name() => {
+            table::of_scale(tree, include(call.query), now())
+        }
+        Shape::Table => table::table(call.kind, &[tree], &list_meta, include(call.query), now(), true),
+        _ => table::partial_metadata(tree),
+    };
+    response::tree(code, &in_meta_version(accepted, summary), call.style(accepted))
+}
+
+/// Gives a table or metadata the version of `meta.k8s.io` that the client accepts.
+pub(crate) fn in_meta_version(accepted: Accepted, mut tree: Tree) -> Tree {
+    if accepted.is_v1beta1 {
+        table::to_v1beta1(&mut tree);
+    }
+    tree
 }
 
 /// The scale of a workload.
 pub(crate) async fn scale(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiError> {
-    let accepted = call.accepted(Endpoint::Plain)?;
+    let accepted = call.accepted(Endpoint::Objects)?;
     let object = find(call).await?;
-    Ok(response::tree(200, &scale_of(call.kind, &response::tree_of(call.kind, &object))?, call.style(accepted)))
+    let scale = scale_of(call.kind, &response::tree_of(call.kind, &object))?;
+    Ok(match accepted.shape {
+        Shape::Object | Shape::Discovery(_) => response::tree(200, &scale, call.style(accepted)),
+        Shape::Metadata | Shape::Table => summary(call, accepted, 200, &scale),
+    })
 }
 
 pub(crate) async fn list(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiError> {
@@ -101,7 +120,7 @@ pub(crate) fn show_list(call: &Call<'_, Admission>, accepted: Accepted, page: Pa
         Shape::Table => {
             let trees = page.items.iter().map(|item| Cow::Owned(response::tree_of(call.kind, item)));
             let table = table::table_of(call.kind, trees, &list_meta(&page), include(call.query), now(), true);
-            response::tree(200, &table, style)
+            response::tree(200, &in_meta_version(accepted, table), style)
         }
         Shape::Metadata => {
             let items: Vec<Tree> = page.items.iter().map(|item| table::partial_metadata(&item.metadata())).collect();
@@ -111,19 +130,22 @@ pub(crate) fn show_list(call: &Call<'_, Admission>, accepted: Accepted, page: Pa
                 "metadata": list_meta(&page),
                 "items": items,
             });
-            response::tree(200, &list, style)
+            response::tree(200, &in_meta_version(accepted, list), style)
         }
         Shape::Object | Shape::Discovery(_) => objects(call, page, style)?,
     })
 }
 
 /// A list of objects, unparsed where the client's style allows.
-pub(crate) fn objects(call: &Call<'_, Admission>, page: Page, style: Style) -> Result<ApiResponse, ApiError> {
+fn objects(call: &Call<'_, Admission>, page: Page, style: Style) -> Result<ApiResponse, ApiError> {
     let (kind, api_version) = (call.kind.list_kind(), call.kind.api_version());
     let meta = list_meta(&page);
+    // As in Kubernetes, only the items of custom kinds repeat their type. Typed clients clear it in single objects but not
+    // in items, so the two would otherwise differ.
+    let items_are = if call.kind.is_custom() { Items::Typed } else { Items::Untyped };
     if style.is_as_stored() && page.items.iter().all(|item| call.kind.is_as_stored(item.revision)) {
         let head = format!(r#"{{"kind":"{kind}","apiVersion":"{api_version}","metadata":{meta},"items":["#);
-        return Ok(response::stored_list(200, Bytes::from(head), page.items, style));
+        return Ok(response::stored_list(200, Bytes::from(head), page.items, items_are, style));
     }
     if style.encoding == Encoding::Protobuf {
         return response::protobuf_list(call.kind, &meta, page.items, style);
@@ -131,6 +153,9 @@ pub(crate) fn objects(call: &Call<'_, Admission>, page: Page, style: Style) -> R
     let shown = |item: &Arc<Object>| {
         let mut tree = item.tree();
         call.kind.from_stored(&mut tree);
+        if items_are == Items::Untyped {
+            meta::map_of(&mut tree).retain(|field, _| field != "apiVersion" && field != "kind");
+        }
         tree
     };
     let items: Vec<Tree> = page.items.iter().map(shown).collect();

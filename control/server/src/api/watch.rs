@@ -1,10 +1,11 @@
 //! Handles WATCH: sends the current state if the client requests it, then every change.
 
 use crate::admission::{Admission, versions};
-use crate::api::read::include;
+use crate::api::read::{in_meta_version, include};
+use crate::api::watch_socket::Socket;
 use crate::clock::{now, seed};
 use crate::protocol::request::Call;
-use crate::protocol::response::{self, ApiResponse, BodyError};
+use crate::protocol::response::{self, ApiResponse};
 use bytes::{BufMut, Bytes, BytesMut};
 use dhow_api::kinds::Kind;
 use dhow_api::status::ApiError;
@@ -20,6 +21,7 @@ use dhow_state::Object;
 use dhow_store::{Filter, From, Watch, WatchItem};
 use dhow_tasks::Stop;
 use dhow_types::Revision;
+use futures_util::StreamExt;
 use serde_json::json;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -36,7 +38,7 @@ const TIMEOUT_MAX_S: u64 = 365 * 24 * 3600;
 /// How many bytes of events are put into one piece of the body.
 const PIECE_BYTES: usize = 64 << 10;
 
-pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, ApiError> {
+pub(crate) async fn watch(call: &Call<'_, Admission>, socket: Option<Socket<'_>>) -> Result<ApiResponse, ApiError> {
     let outage = call.state.store.health.outage.subscribe();
     if let Some(why) = &*outage.borrow() {
         return Err(ApiError::unavailable(why.clone()));
@@ -45,7 +47,6 @@ pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, Api
     let options = options::watch_options(call.kind, call.query, &call.target.name)?;
     let namespace = Some(call.target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
     let show = Show { kind: call.kind.clone(), accepted, include: include(call.query), told_columns: false };
-    let content_type = accepted.encoding.stream_type();
     let initial = if options.starts_with_state() {
         call.state.store.catch_up(options.at).await?;
         Some(initial_state(call, namespace, &options.selection, options.at).await?)
@@ -65,7 +66,7 @@ pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, Api
         Err(compacted) => {
             let error = ApiError::too_old(compacted.asked.0, compacted.oldest.0);
             let line = show.line(EventType::Error, &error.to_tree());
-            return Ok(response::new(200, content_type, response::full(line)));
+            return respond(socket, accepted.encoding, futures_util::stream::iter([line]));
         }
     };
     let timeout_s = match options.timeout_s.filter(|seconds| *seconds > 0) {
@@ -77,6 +78,8 @@ pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, Api
         secrets_of: (call.user.node().is_some() && call.kind.resource() == "secrets").then(|| call.user.clone()),
         watch,
         show,
+        // A message holds one event.
+        piece_bytes: if socket.is_some() { 1 } else { PIECE_BYTES },
         initial: initial.as_ref().map(|page| page.items.iter().cloned().collect()).unwrap_or_default(),
         initial_end: (initial.is_some() && options.marks_end_of_state()).then_some(after),
         selection: options.selection,
@@ -89,10 +92,23 @@ pub(crate) async fn watch(call: &Call<'_, Admission>) -> Result<ApiResponse, Api
         outage,
         _counted: call.state.store.health.count_watch(),
     };
-    let pieces = futures_util::stream::unfold(stream, |mut stream| async move {
-        stream.next().await.map(|piece| (Ok::<Bytes, BodyError>(piece), stream))
-    });
-    Ok(response::new(200, content_type, response::streamed(pieces)))
+    let pieces =
+        futures_util::stream::unfold(
+            stream,
+            |mut stream| async move { stream.next().await.map(|piece| (piece, stream)) },
+        );
+    respond(socket, accepted.encoding, pieces)
+}
+
+fn respond(
+    socket: Option<Socket<'_>>,
+    encoding: Encoding,
+    pieces: impl futures_util::Stream<Item = Bytes> + Send + 'static,
+) -> Result<ApiResponse, ApiError> {
+    match socket {
+        Some(socket) => socket.serve(encoding, pieces),
+        None => Ok(response::new(200, encoding.stream_type(), response::streamed(pieces.map(Ok)))),
+    }
 }
 
 async fn initial_state(
@@ -112,6 +128,8 @@ struct Stream {
     secrets_of: Option<User>,
     watch: Watch,
     show: Show,
+    /// A piece gets no further event once it has this size.
+    piece_bytes: usize,
     /// Objects of the initial state that have not been shown yet.
     initial: VecDeque<Arc<Object>>,
     /// The bookmark that ends the initial state.
@@ -197,17 +215,17 @@ impl Stream {
 
     /// Appends events until the piece is full or none waits.
     async fn fill(&mut self, piece: &mut BytesMut) {
-        while piece.len() < PIECE_BYTES {
+        while piece.len() < self.piece_bytes {
             let Some(object) = self.initial.pop_front() else { break };
             self.show.put(piece, EventType::Added, &Shown::Stored(object));
         }
-        if !self.initial.is_empty() {
+        if piece.len() >= self.piece_bytes {
             return;
         }
         if let Some(revision) = self.initial_end.take() {
             piece.put(self.show.bookmark(revision, true));
         }
-        while piece.len() < PIECE_BYTES {
+        while piece.len() < self.piece_bytes {
             let Some(change) = self.pending.pop_front() else { break };
             if change.revision <= self.after {
                 continue;
@@ -245,13 +263,13 @@ impl Show {
     /// Appends one event. A stored object's bytes are the ones that all watchers share.
     fn put(&mut self, piece: &mut BytesMut, ty: EventType, shown: &Shown) {
         match (self.accepted, shown) {
-            (Accepted { encoding: Encoding::Protobuf, .. }, Shown::Stored(object)) => {
+            (Accepted { encoding: Encoding::Protobuf, shape: Shape::Object, .. }, Shown::Stored(object)) => {
                 return piece.put(frame(ty, response::protobuf_of(&self.kind, object)));
             }
             (Accepted { shape: Shape::Object, .. }, Shown::Stored(object)) => {
                 return put_line(piece, ty, &response::text_of(&self.kind, object));
             }
-            (Accepted { encoding: Encoding::Json, shape: Shape::Object }, Shown::Left { old, revision })
+            (Accepted { encoding: Encoding::Json, shape: Shape::Object, .. }, Shown::Left { old, revision })
                 if self.kind.is_as_stored(old.revision) =>
             {
                 return put_line(piece, ty, &old.json_at(*revision));
@@ -268,34 +286,35 @@ impl Show {
                 self.kind.from_stored(&mut tree);
                 tree
             }
-            Shape::Metadata => table::partial_metadata(&tree),
+            Shape::Metadata => in_meta_version(self.accepted, table::partial_metadata(&tree)),
             Shape::Table => {
                 if self.kind.is_custom() {
                     self.kind.from_stored(&mut tree);
                 }
-                let meta = json!({"resourceVersion": dhow_api::meta::resource_version(&tree)});
-                // The columns are told once, with the first event.
-                let first = !std::mem::replace(&mut self.told_columns, true);
-                table::table(&self.kind, &[&tree], &meta, self.include, now(), first)
+                self.table(&tree, self.include)
             }
         }
     }
 
-    fn bookmark(&self, revision: Revision, ends_initial: bool) -> Bytes {
+    fn table(&mut self, tree: &Tree, include: Include) -> Tree {
+        let meta = json!({"resourceVersion": dhow_api::meta::resource_version(tree)});
+        // The columns are told once, with the first event.
+        let first = !std::mem::replace(&mut self.told_columns, true);
+        in_meta_version(self.accepted, table::table(&self.kind, &[tree], &meta, include, now(), first))
+    }
+
+    fn bookmark(&mut self, revision: Revision, ends_initial: bool) -> Bytes {
         let mut meta = json!({"resourceVersion": revision.to_string()});
         if ends_initial {
             meta["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
+        let object = json!({"kind": self.kind.kind(), "apiVersion": self.kind.api_version(), "metadata": meta});
         let tree = match self.accepted.shape {
-            Shape::Object | Shape::Discovery(_) => {
-                json!({"kind": self.kind.kind(), "apiVersion": self.kind.api_version(), "metadata": meta})
-            }
-            Shape::Metadata => {
-                json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": meta})
-            }
-            Shape::Table => {
-                json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta, "columnDefinitions": null, "rows": []})
-            }
+            Shape::Object | Shape::Discovery(_) => object,
+            Shape::Metadata => self.shaped(object),
+            // Clients look for the annotation in the object of the row.
+            Shape::Table if ends_initial && self.include == Include::None => self.table(&object, Include::Metadata),
+            Shape::Table => self.table(&object, self.include),
         };
         self.line(EventType::Bookmark, &tree)
     }

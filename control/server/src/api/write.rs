@@ -2,7 +2,6 @@
 
 use crate::admission::{Admission, versions};
 use crate::api::read;
-use crate::clock::now;
 use crate::protocol::body::{RequestBody, SMALL_BODY_BYTES_MAX, decoding, is_expensive, read_body, read_up_to};
 use crate::protocol::request::{Call, header};
 use crate::protocol::response::{self, ApiResponse, Style};
@@ -12,7 +11,7 @@ use dhow_api::decode::{self, Decoded, Media, Validation};
 use dhow_api::kinds::{CONFIG_MAP, Subresource};
 use dhow_api::schema::Schema;
 use dhow_api::status::ApiError;
-use dhow_api::{Tree, meta, table};
+use dhow_api::{Tree, meta};
 use dhow_gate::bucket;
 use dhow_gate::list::Page;
 use dhow_gate::media::{self, Accepted, Endpoint, PatchType, Shape};
@@ -21,7 +20,6 @@ use dhow_gate::write::{self as plan, By, Name, Patch};
 use dhow_state::Object;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::header::USER_AGENT;
-use serde_json::json;
 use std::sync::Arc;
 
 /// The same for changes of keys: 2 MiB of values as Base64, and 2,000 keys of a kibibyte with what each ConfigMap says
@@ -73,14 +71,12 @@ fn finish(
     warnings.extend(done.warnings);
     let mut answer = match (&done.shown, accepted.shape) {
         (ResponseObject::Object(object), Shape::Object) => response::stored(done.code, call.kind, object, style),
-        (ResponseObject::Object(object), Shape::Table) => {
-            let tree = response::tree_of(call.kind, object);
-            let meta = json!({"resourceVersion": object.revision.to_string()});
-            let include = read::include(call.query);
-            response::tree(done.code, &table::table(call.kind, &[&tree], &meta, include, now(), true), style)
+        (ResponseObject::Object(object), Shape::Table | Shape::Metadata) => {
+            read::summary(call, accepted, done.code, &response::tree_of(call.kind, object))
         }
-        (ResponseObject::Object(object), Shape::Metadata) => {
-            response::tree(done.code, &table::partial_metadata(&object.tree()), style)
+        // A `Status` has no metadata of an object.
+        (ResponseObject::Tree(tree), Shape::Table | Shape::Metadata) if !meta::name(tree).is_empty() => {
+            read::summary(call, accepted, done.code, tree)
         }
         (shown, _) => {
             let mut tree = shown.tree();
@@ -315,7 +311,7 @@ pub(crate) async fn delete_collection(call: &Call<'_, Admission>, body: RequestB
         resume: None,
         remaining: None,
     };
-    read::objects(call, page, call.style(accepted))
+    read::show_list(call, accepted, page)
 }
 
 /// POST of a pod's `/binding`.

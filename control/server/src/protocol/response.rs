@@ -217,17 +217,24 @@ const WARNINGS_MAX: usize = 32;
 /// A list of stored objects: their bytes are copied once, into pieces of this size, and never parsed.
 const LIST_PIECE_BYTES: usize = 64 << 10;
 
+/// Whether the items of a list have `apiVersion` and `kind`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Items {
+    Typed,
+    Untyped,
+}
+
 /// Streams `head`, the objects' bytes with commas between, and `]}`.
-pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, style: Style) -> ApiResponse {
+pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, form: Items, style: Style) -> ApiResponse {
     if style.gzip || items.len() < 64 {
         let size = head.len() + items.iter().map(|item| item.json().len() + 1).sum::<usize>() + 2;
         let mut bytes = BytesMut::with_capacity(size);
         bytes.put(head);
-        put_items(&mut bytes, &mut items.iter(), 0, usize::MAX);
+        put_items(&mut bytes, &mut items.iter(), form, 0, usize::MAX);
         bytes.put_slice(b"]}");
         return json_bytes(code, bytes.freeze(), style);
     }
-    let pieces = futures_util::stream::unfold((Some(head), items, 0), |(mut head, items, mut at)| async move {
+    let pieces = futures_util::stream::unfold((Some(head), items, 0), move |(mut head, items, mut at)| async move {
         if at > items.len() {
             return None;
         }
@@ -235,7 +242,7 @@ pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, style
         if let Some(head) = head.take() {
             piece.put(head);
         }
-        at = put_items(&mut piece, &mut items[at..].iter(), at, LIST_PIECE_BYTES);
+        at = put_items(&mut piece, &mut items[at..].iter(), form, at, LIST_PIECE_BYTES);
         if at == items.len() {
             piece.put_slice(b"]}");
             at += 1;
@@ -298,6 +305,7 @@ pub(crate) fn protobuf_list(
 fn put_items<'a>(
     buffer: &mut BytesMut,
     items: &mut impl Iterator<Item = &'a Arc<Object>>,
+    form: Items,
     first: usize,
     full: usize,
 ) -> usize {
@@ -307,7 +315,10 @@ fn put_items<'a>(
         if at > 0 {
             buffer.put_u8(b',');
         }
-        buffer.put_slice(item.json());
+        match form {
+            Items::Typed => buffer.put_slice(item.json()),
+            Items::Untyped => item.put_untyped(buffer),
+        }
         at += 1;
     }
     at

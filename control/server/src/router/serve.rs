@@ -1,14 +1,17 @@
 //! Accepts connections, performs the TLS handshake, and passes each request to the router.
 
 use crate::access::auth::{self, ClientCertificate};
+use crate::api::watch_socket::Closing;
 use crate::audit::Peer;
 use crate::pki::certs::ActiveCa;
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
+use crate::streams::upgrade;
 use dhow_api::status::ApiError;
 use dhow_gate::keys::Holder;
 use dhow_tasks::{Stop, Tasks};
 use dhow_write_batching::{Gather, InlineExecutor};
+use futures_util::FutureExt;
 use http::{Method, Request, Version};
 use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
@@ -87,10 +90,14 @@ async fn connection((socket, peer): (TcpStream, IpAddr), app: Arc<App>, stop: St
     if let Some(shown) = &certificate {
         app.metrics.requests.count_certificate(shown.not_after.ms_since(crate::clock::now()));
     }
-    let closing = closing(&app, certificate.clone(), ca_changes, stop);
+    let closing = closing(&app, certificate.clone(), ca_changes, stop.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
         if app.audit.is_some() {
             request.extensions_mut().insert(Peer(peer));
+        }
+        if upgrade::is_websocket(request.headers()) {
+            let closing = self::closing(&app, certificate.clone(), app.certs.ca_changes(), stop.clone());
+            request.extensions_mut().insert(Closing(closing.map(drop).boxed().shared()));
         }
         let is_aside = request.version() == Version::HTTP_2 && !is_short(&request);
         let handled = super::handle(app.clone(), certificate.clone(), request);
