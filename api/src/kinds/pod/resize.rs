@@ -1,9 +1,8 @@
-//! The `resize` subresource, which changes the CPU and memory of a running Pod's containers.
+//! The `resize` subresource, which changes the CPU and memory of a running Pod and of its containers.
 
 use std::collections::BTreeSet;
 
 use super::defaults::qos_class;
-use super::pod_level;
 use super::validate::require_one_of;
 use crate::field::{Fault, Faults, Path};
 use crate::kinds::common::{entries, restore};
@@ -50,6 +49,7 @@ pub(super) fn prepare(new: &mut Tree, old: &Tree) {
             restore(container, wanted, "resizePolicy");
         }
     }
+    restore(&mut resized["spec"], &new["spec"], "resources");
     meta::set_resource_version(&mut resized, meta::resource_version(new));
     *new = resized;
 }
@@ -57,10 +57,7 @@ pub(super) fn prepare(new: &mut Tree, old: &Tree) {
 /// The faults of an update by this door, in upstream's words.
 pub(super) fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     let spec = Path::root("spec");
-    if [new, old].iter().filter_map(|pod| pod.get("spec")).any(pod_level::is_specified) {
-        faults.push(Fault::forbidden(spec.field("resources"), "pods with pod-level resources cannot be resized"));
-        return;
-    }
+    pod_resources(&new["spec"], &old["spec"], faults);
     let class = qos_class(old);
     if qos_class(new) != class {
         faults.push(Fault::invalid(spec, class, "Pod QOS Class may not change as a result of resizing"));
@@ -78,6 +75,31 @@ pub(super) fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     }
 }
 
+/// Validates the change of a Pod's own resources; both trees are specs.
+fn pod_resources(new: &Tree, old: &Tree, faults: &mut Faults) {
+    let spec = Path::root("spec");
+    let path = spec.field("resources");
+    if meta::at(old, "resources").is_some() && meta::at(new, "resources").is_none() {
+        return faults.push(Fault::forbidden(path, "pod-level resources cannot be removed"));
+    }
+    for map in reduced(new, old) {
+        faults.push(Fault::forbidden(path.field(map), format!("pod-level resource {map} cannot be removed")));
+    }
+    let fixed = |spec: &Tree| meta::map(&settled(spec), "resources").cloned().unwrap_or_default();
+    if fixed(new) != fixed(old) {
+        faults.push(Fault::forbidden(spec, "only cpu and memory resources are mutable at pod-level"));
+    }
+}
+
+/// Returns those of `requests` and `limits` that have lost a resource.
+fn reduced(new: &Tree, old: &Tree) -> impl Iterator<Item = &'static str> {
+    ["requests", "limits"].into_iter().filter(move |map| {
+        let at = format!("resources.{map}");
+        let is_there = |name: &String| meta::map(new, &at).is_some_and(|there| there.contains_key(name));
+        !meta::map(old, &at).into_iter().flatten().all(|(name, _)| is_there(name))
+    })
+}
+
 fn container(path: &Path<'_>, new: &Tree, old: &Tree, list: &str, faults: &mut Faults) {
     if meta::text(new, "name") != meta::text(old, "name") {
         let words = format!("{list} may not be renamed or reordered on resize");
@@ -93,13 +115,8 @@ fn container(path: &Path<'_>, new: &Tree, old: &Tree, list: &str, faults: &mut F
         return;
     }
     let path = path.field("resources");
-    for map in ["requests", "limits"] {
-        let at = format!("resources.{map}");
-        let there = meta::map(new, &at);
-        let is_there = |name: &String| there.is_some_and(|there| there.contains_key(name));
-        if !meta::map(old, &at).into_iter().flatten().all(|(name, _)| is_there(name)) {
-            faults.push(Fault::forbidden(path.field(map), format!("resource {map} cannot be removed")));
-        }
+    for map in reduced(new, old) {
+        faults.push(Fault::forbidden(path.field(map), format!("resource {map} cannot be removed")));
     }
     if settled(new) != settled(old) {
         let whose = if is_sidecar && is_init { " for sidecar containers" } else { "" };

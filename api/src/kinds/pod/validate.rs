@@ -35,6 +35,7 @@ pub(super) fn spec(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
     require_one_of(&path.field("dnsPolicy"), spec, "dnsPolicy", dns, faults);
     validate::labels(&path.field("nodeSelector"), meta::at(spec, "nodeSelector"), faults);
     names(path, spec, faults);
+    hostname_override(path, spec, faults);
     numbers(path, spec, faults);
     tolerations(&path.field("tolerations"), spec, faults);
     host_aliases(&path.field("hostAliases"), spec, faults);
@@ -66,6 +67,24 @@ fn names(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
             validate::push_all(&path.field(field), value, rule(value), faults);
         }
     }
+}
+
+/// The longest host name that Linux accepts.
+const HOSTNAME_BYTES_MAX: usize = 64;
+
+/// Validates `hostnameOverride`; `path` is that of the spec.
+fn hostname_override(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
+    let Some(name) = meta::at(spec, "hostnameOverride").and_then(Tree::as_str) else { return };
+    let path = path.field("hostnameOverride");
+    for other in ["setHostnameAsFQDN", "hostNetwork"] {
+        if meta::truth(spec, other) {
+            faults.push(Fault::forbidden(path, format!("may not be specified when {other} is true")));
+        }
+    }
+    if name.len() > HOSTNAME_BYTES_MAX {
+        faults.push(Fault::too_long(path, HOSTNAME_BYTES_MAX));
+    }
+    validate::push_all(&path, name, validate::dns1123_subdomain(name), faults);
 }
 
 fn numbers(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
