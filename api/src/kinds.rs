@@ -11,6 +11,7 @@ use crate::{meta, validate};
 
 mod column;
 pub mod common;
+mod conversions;
 mod custom;
 mod deviceclass;
 mod kind;
@@ -75,6 +76,7 @@ mod workload;
 
 pub use column::Column;
 pub use common::BYTES_MAX as CONFIG_MAP_BYTES_MAX;
+pub use conversions::Conversions;
 pub(crate) use custom::priority as version_priority;
 pub use custom::{Custom, DEFINITIONS, Definition, Names, Scale};
 pub use customresourcedefinition::{CLEANUP as DEFINITION_CLEANUP, accept_names, set_terminating};

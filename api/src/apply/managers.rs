@@ -1,14 +1,17 @@
 //! The entries of `managedFields`, and how writes update them.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use dhow_types::Time;
 use serde_json::{Map, json};
 
+use super::prune::prune;
 use super::set::{Node, Set};
 use super::walk::{self, Difference, Shape};
 use crate::decode::{self, Whole};
-use crate::kinds::{Kind, Subresource};
+use crate::kinds::{Conversions, Kind, Subresource};
+use crate::status::ApiError;
 use crate::{Tree, meta, validate};
 
 const MANAGED_FIELDS: &str = "metadata.managedFields";
@@ -76,6 +79,9 @@ pub enum Refusal {
     /// Others own what it would change.
     #[error("{} fields are managed by others", .0.len())]
     Conflicts(Vec<Conflict>),
+    /// The object cannot be converted to the version of another manager.
+    #[error("{}", .0.message)]
+    Conversion(ApiError),
 }
 
 /// One entry.
@@ -157,6 +163,40 @@ impl Entry {
     }
 }
 
+/// The effect of a write, as paths of one API version.
+struct Change {
+    written: Set,
+    removed: Set,
+}
+
+impl From<Difference> for Change {
+    fn from(Difference { mut added, modified, removed }: Difference) -> Change {
+        added.below.unite(modified.below);
+        Change { written: added.below, removed: removed.below }
+    }
+}
+
+/// Computes the effect of a write for each version that `entries` use, except for that of `kind`. Removes the entries of
+/// versions that no longer exist.
+fn changes_in_other_versions(
+    kind: &Kind,
+    entries: &mut Vec<Entry>,
+    (old, new): (Option<&Tree>, &Tree),
+    subresource: &str,
+    conversions: &Conversions,
+) -> Result<BTreeMap<String, Change>, ApiError> {
+    let (own, mut changes) = (kind.api_version(), BTreeMap::new());
+    entries.retain(|entry| entry.api_version == own || kind.in_version(&entry.api_version).is_some());
+    for Entry { api_version, .. } in entries.iter().filter(|entry| entry.api_version != own) {
+        let Some(other) = kind.in_version(api_version).filter(|_| !changes.contains_key(api_version)) else { continue };
+        // Both are requested before either result is used, so that one webhook call converts both.
+        let old = old.map_or_else(|| Ok(empty(&other)), |old| conversions.convert(old, kind, &other));
+        let new = conversions.convert(new, kind, &other);
+        changes.insert(api_version.clone(), difference(&other, &old?, &new?, subresource).into());
+    }
+    Ok(changes)
+}
+
 /// The entries of an object; nothing if one of them cannot be read.
 fn entries(tree: &Tree) -> Option<Vec<Entry>> {
     meta::list(tree, MANAGED_FIELDS).iter().map(Entry::read).collect()
@@ -200,7 +240,7 @@ fn empty(kind: &Kind) -> Tree {
 
 /// Keeps account of an update: what it has changed is its writer's now. An object that is not tracked stays so; `old` is
 /// nothing for a new one.
-pub fn track(kind: &Kind, old: Option<&Tree>, new: &mut Tree, by: Manager<'_>) {
+pub fn track(kind: &Kind, old: Option<&Tree>, new: &mut Tree, by: Manager<'_>, conversions: &Conversions) {
     let live = || old.and_then(entries).unwrap_or_default();
     let mut kept = match meta::at(new, MANAGED_FIELDS) {
         // An entry that says nothing asks to begin anew.
@@ -213,24 +253,47 @@ pub fn track(kind: &Kind, old: Option<&Tree>, new: &mut Tree, by: Manager<'_>) {
         return;
     }
     let nothing = if old.is_none() { empty(kind) } else { Tree::Null };
-    let mut changed = difference(kind, old.unwrap_or(&nothing), new, by.subresource);
-    changed.added.below.unite(changed.modified.below);
-    let (written, gone) = (changed.added.below, changed.removed.below);
+    let change = Change::from(difference(kind, old.unwrap_or(&nothing), new, by.subresource));
+    // A broken conversion webhook must not block updates. Without it, only paths that the versions share are taken over.
+    let others =
+        changes_in_other_versions(kind, &mut kept, (old, new), by.subresource, conversions).unwrap_or_default();
     for entry in &mut kept {
-        entry.fields = entry.fields.difference(&written).difference(&gone);
+        let Change { written, removed } = others.get(&entry.api_version).unwrap_or(&change);
+        entry.fields = entry.fields.difference(written).difference(removed);
     }
-    let own = Entry::new(by, false, kind, written.difference(&UNOWNED));
+    let own = Entry::new(by, false, kind, change.written.difference(&UNOWNED));
     if !own.fields.is_empty() {
-        match kept.iter_mut().find(|entry| entry.is_of_same(&own)) {
-            Some(entry) => {
-                entry.fields.unite(own.fields);
-                entry.time = own.time;
-            }
-            None => kept.push(own),
-        }
+        add_entry(&mut kept, own);
     }
     merge_oldest(&mut kept);
     set_entries(new, kept);
+}
+
+/// Adds an entry, or merges it into the one of the same manager.
+fn add_entry(entries: &mut Vec<Entry>, new: Entry) {
+    match entries.iter_mut().find(|entry| entry.is_of_same(&new)) {
+        Some(entry) => {
+            entry.fields.unite(new.fields);
+            entry.time = new.time;
+        }
+        None => entries.push(new),
+    }
+}
+
+/// Gives the updates of the manager `from` to the manager `to`.
+pub fn rename(tree: &mut Tree, from: &str, to: &str) {
+    if !meta::list(tree, MANAGED_FIELDS).iter().any(|entry| meta::text(entry, "manager") == from) {
+        return;
+    }
+    let Some(all) = entries(tree) else { return };
+    let mut renamed = Vec::new();
+    for mut entry in all {
+        if entry.name == from && !entry.applies {
+            entry.name = to.to_owned();
+        }
+        add_entry(&mut renamed, entry);
+    }
+    set_entries(tree, renamed);
 }
 
 fn difference(kind: &Kind, old: &Tree, new: &Tree, subresource: &str) -> Difference {
@@ -243,30 +306,25 @@ fn difference(kind: &Kind, old: &Tree, new: &Tree, subresource: &str) -> Differe
     found
 }
 
+/// Merges the oldest updates into one entry for each API version until at most [`UPDATES_MAX`] are left.
 fn merge_oldest(entries: &mut Vec<Entry>) {
-    let mut updates: Vec<usize> = (0..entries.len()).filter(|&at| !entries[at].applies).collect();
-    if updates.len() <= UPDATES_MAX {
-        return;
+    let updates = |entries: &[Entry]| entries.iter().filter(|entry| !entry.applies).count();
+    while updates(entries) > UPDATES_MAX {
+        let named = entries.iter().enumerate().filter(|(_, entry)| !entry.applies && entry.name != ANCIENT);
+        let Some((oldest, _)) = named.min_by_key(|(_, entry)| (&entry.time, &entry.name)) else { return };
+        let entry = entries.remove(oldest);
+        add_entry(entries, Entry { name: ANCIENT.to_owned(), subresource: String::new(), ..entry });
     }
-    updates.sort_by(|&a, &b| (&entries[a].time, &entries[a].name).cmp(&(&entries[b].time, &entries[b].name)));
-    updates.truncate(updates.len() - UPDATES_MAX + 1);
-    updates.sort_unstable();
-    let mut merged: Option<Entry> = None;
-    for at in updates.into_iter().rev() {
-        let entry = entries.remove(at);
-        match &mut merged {
-            None => merged = Some(Entry { name: ANCIENT.to_owned(), subresource: String::new(), ..entry }),
-            Some(merged) => {
-                merged.fields.unite(entry.fields);
-                merged.time = merged.time.take().max(entry.time);
-            }
-        }
-    }
-    entries.extend(merged);
 }
 
 /// Puts a configuration over an object, or makes one of it. Gives the object with its entries.
-pub fn apply(kind: &Kind, live: Option<&Tree>, applied: Applied, by: Manager<'_>) -> Result<Tree, Refusal> {
+pub fn apply(
+    kind: &Kind,
+    live: Option<&Tree>,
+    applied: Applied,
+    by: Manager<'_>,
+    conversions: &Conversions,
+) -> Result<Tree, Refusal> {
     let Applied { mut config, force } = applied;
     let shape = Shape::of(kind.schema());
     decode::normalize_values(&mut config, kind.schema());
@@ -285,22 +343,19 @@ pub fn apply(kind: &Kind, live: Option<&Tree>, applied: Applied, by: Manager<'_>
 
     let mut new = walk::merge(Some(before), &config, shape);
     if let Some(last) = last.as_ref().filter(|last| !last.fields.is_empty()) {
-        let owned = kept.iter().chain([&own]).fold(Set::new(), |mut all, entry| {
-            all.unite(entry.fields.clone());
-            all
-        });
-        new = prune(&new, &last.fields, &owned, shape);
+        let owned = kept.iter().chain([&own]).map(|entry| (entry.api_version.as_str(), &entry.fields));
+        new = prune(kind, new, (&last.api_version, &last.fields), owned, conversions).map_err(Refusal::Conversion)?;
     }
     let asked = difference(kind, before, &new, by.subresource);
     decode::normalize(&mut new, kind.schema(), Whole::Yes);
     let done = difference(kind, before, &new, by.subresource);
     // An empty value that was applied to a field without one changes nothing.
-    let mut changed = asked.added.below.intersection(&done.added.below);
-    changed.unite(asked.modified.below);
-    settle_conflicts(kind, before, &mut kept, &changed, force || live.is_none(), by.name)?;
-    for entry in &mut kept {
-        entry.fields = entry.fields.difference(&done.removed.below);
-    }
+    let mut written = asked.added.below.intersection(&done.added.below);
+    written.unite(asked.modified.below);
+    let mut changes = changes_in_other_versions(kind, &mut kept, (live, &new), by.subresource, conversions)
+        .map_err(Refusal::Conversion)?;
+    changes.insert(kind.api_version(), Change { written, removed: done.removed.below });
+    settle_conflicts(kind, before, &mut kept, &changes, force || live.is_none(), by.name)?;
     own.fields = own.fields.difference(&UNOWNED);
     if by.name == KUBECTL && meta::annotation(&new, LAST_APPLIED).is_some_and(|text| !text.is_empty()) {
         remember_applied(&mut new, config);
@@ -350,30 +405,17 @@ fn is_same_beside_entries(old: &Tree, new: &Tree) -> bool {
     old == new
 }
 
-/// Takes away what the manager applied last time and nobody owns any more: `owned` is what all own now.
-fn prune(merged: &Tree, last: &Set, owned: &Set, shape: Shape<'_>) -> Tree {
-    let all = |tree: &Tree| walk::with_parents(&walk::fields_of(tree, shape), shape);
-    let last = walk::with_parents(last, shape);
-    let everything = all(merged);
-    let without_last = walk::without(merged, &last, shape);
-    let mut kept = all(&without_last);
-    kept.unite(walk::with_parents(owned, shape));
-    let pruned = walk::without(merged, &everything.difference(&kept), shape);
-    // What went only because its surroundings did, and was never the manager's, comes back.
-    let gone = everything.difference(&all(&pruned)).intersection(&last);
-    walk::without(merged, &gone, shape)
-}
-
 /// Takes what is changed from those who own it, or says who they are.
 fn settle_conflicts(
     kind: &Kind,
     live: &Tree,
     others: &mut [Entry],
-    changed: &Set,
+    changes: &BTreeMap<String, Change>,
     force: bool,
     name: &str,
 ) -> Result<(), Refusal> {
-    let conflicts: Vec<Set> = others.iter().map(|entry| entry.fields.intersection(changed)).collect();
+    let conflicts: Vec<Set> =
+        others.iter().map(|entry| entry.fields.intersection(&changes[&entry.api_version].written)).collect();
     if !force && conflicts.iter().any(|set| !set.is_empty()) {
         // What kubectl applied by itself before is its own, whoever is said to have written it.
         let allowed = if name == KUBECTL { last_applied(kind, live) } else { Set::new() };
@@ -387,7 +429,7 @@ fn settle_conflicts(
         }
     }
     for (entry, conflict) in others.iter_mut().zip(&conflicts) {
-        entry.fields = entry.fields.difference(conflict);
+        entry.fields = entry.fields.difference(conflict).difference(&changes[&entry.api_version].removed);
     }
     Ok(())
 }

@@ -181,6 +181,13 @@ impl Custom {
         Custom { at: self.definition.storage, ..self.clone() }
     }
 
+    /// Returns the version with this `apiVersion`, served or not.
+    pub(super) fn in_version(&self, api_version: &str) -> Option<Custom> {
+        let (_, name) = api_version.split_once('/').filter(|(group, _)| *group == self.group())?;
+        let at = self.definition.versions.iter().position(|version| version.name == name)?;
+        Some(Custom { at, ..self.clone() })
+    }
+
     /// Whether the text of an object that was written then can be shown as it is.
     pub(super) fn is_as_stored(&self, written: Revision) -> bool {
         self.is_storage_version() && written >= self.definition.since

@@ -4,12 +4,15 @@ use std::fmt;
 
 use dhow_types::{Revision, Time};
 
-use super::{Column, Custom, Form, PartRules, Rules, Subresource};
+use super::{Column, Custom, Form, Kinds, PartRules, Rules, Subresource};
 use crate::field::{Fault, Faults};
 use crate::index::Labels;
 use crate::schema::Schema;
 use crate::status::ApiError;
 use crate::{Tree, meta, validate};
+
+/// Fields that earlier releases stored without validation. Such objects must still be able to scale and to lose finalizers.
+const RATCHETED: [&str; 1] = ["spec.hostnameOverride"];
 
 /// A kind of object, as one version of the API serves it. Cheap to clone.
 #[derive(Clone)]
@@ -251,6 +254,17 @@ impl Kind {
         }
     }
 
+    /// Returns the kind that has the same objects under another `apiVersion`, if that version exists.
+    pub fn in_version(&self, api_version: &str) -> Option<Kind> {
+        match self {
+            Kind::Custom(custom) => custom.in_version(api_version).map(Kind::Custom),
+            Kind::BuiltIn(_) if self.api_version() == api_version => Some(self.clone()),
+            Kind::BuiltIn(_) => {
+                Kinds::built_in().versions(self).find(|kind| kind.api_version() == api_version).cloned()
+            }
+        }
+    }
+
     /// Whether its own rules apply.
     pub fn is_stored(&self) -> bool {
         std::ptr::eq(self.stored(), self)
@@ -372,7 +386,7 @@ impl Kind {
         let rules = self.rules();
         let mut faults = Faults::new();
         validate::object_meta_update(new, old, &mut faults);
-        (rules.validate)(new, &mut faults);
+        self.validate_changed(new, old, &mut faults);
         (rules.validate_annotations)(new, &mut faults);
         (part.validate)(new, old, &mut faults);
         self.verdict(new, &faults)
@@ -388,11 +402,22 @@ impl Kind {
         let rules = self.rules();
         let mut faults = Faults::new();
         validate::object_meta_update(new, old, &mut faults);
-        (rules.validate)(new, &mut faults);
+        self.validate_changed(new, old, &mut faults);
         (rules.validate_annotations)(new, &mut faults);
         (rules.validate_update)(new, old, &mut faults);
         self.custom().inspect(|custom| custom.faults(new, Some(old), &mut faults));
         faults
+    }
+
+    /// Validates the new form of an object. Faults in [`RATCHETED`] fields are tolerated if the old form has them too.
+    fn validate_changed(&self, new: &Tree, old: &Tree, faults: &mut Faults) {
+        let is_ratcheted = |fault: &Fault| RATCHETED.iter().any(|field| fault.path.ends_with(field));
+        (self.rules().validate)(new, faults);
+        if faults.iter().any(is_ratcheted) {
+            let mut known = Faults::new();
+            (self.rules().validate)(old, &mut known);
+            faults.retain(|fault| !is_ratcheted(fault) || !known.contains(fault));
+        }
     }
 
     /// Refuses a new status whose object has any fault outside of the `spec`, which it leaves as it was.

@@ -138,6 +138,15 @@ impl Kinds {
         &self.lists().stored
     }
 
+    /// Returns all versions of a kind, served or not.
+    pub fn versions<'a, 'b>(&'a self, kind: &'b Kind) -> impl Iterator<Item = &'a Kind> + use<'a, 'b> {
+        let all: &[Kind] = match kind.custom() {
+            Some(custom) => self.0.custom.get(custom.definition().resource()).map_or(&[], |defined| &defined.versions),
+            None => &self.0.built_in,
+        };
+        all.iter().filter(move |other| kind.is_custom() || other.stored() == kind.stored())
+    }
+
     /// The kind that is served at `/apis/<group>/<version>/…/<plural>`.
     pub fn by_resource(&self, group: &str, version: &str, plural: &str) -> Option<&Kind> {
         let wanted = (plural, group, version);

@@ -212,12 +212,13 @@ fn fields_belong_to_those_who_write_them() {
             let new = match words[0] {
                 "apply" => {
                     let applied = Applied { config: given.clone(), force: words.contains(&"force") };
-                    match apply::apply(kind, live.as_ref(), applied, by("")) {
+                    match apply::apply(kind, live.as_ref(), applied, by(""), &Default::default()) {
                         Ok(new) => new,
                         Err(Refusal::Untyped(why)) => {
                             out.push(why);
                             continue;
                         }
+                        Err(Refusal::Conversion(error)) => panic!("{}", error.message),
                         Err(Refusal::Conflicts(conflicts)) => {
                             out.extend(
                                 conflicts.iter().map(|it| format!("conflict with {}: {}", it.manager, it.field)),
@@ -229,7 +230,13 @@ fn fields_belong_to_those_who_write_them() {
                 "untracked" => merged(),
                 update => {
                     let mut new = merged();
-                    apply::track(kind, live.as_ref(), &mut new, by(if update == "status" { update } else { "" }));
+                    apply::track(
+                        kind,
+                        live.as_ref(),
+                        &mut new,
+                        by(if update == "status" { update } else { "" }),
+                        &Default::default(),
+                    );
                     new
                 }
             };

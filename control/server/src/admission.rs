@@ -9,7 +9,7 @@ use crate::store::{CompletedWrite, Store, WriteHooks};
 use crate::streams::Streams;
 use client::Clients;
 use dhow_api::index::Index;
-use dhow_api::kinds::Kind;
+use dhow_api::kinds::{Conversions, Kind};
 use dhow_api::status::ApiError;
 use dhow_gate::webhook::Consultation;
 use dhow_gate::write::{Context, Plan};
@@ -43,6 +43,7 @@ impl Admission {
             admission: self,
             kind,
             old: ConvertedObjects::of(kind),
+            conversions: Conversions::default(),
             asking: AdmissionCalls::begin(&self.store),
         };
         self.store.write(kind, dry_run, hooks, plan)
@@ -55,6 +56,7 @@ struct Hooks<'a> {
     kind: &'a Kind,
     /// Present if the kind has a conversion webhook.
     old: Option<ConvertedObjects>,
+    conversions: Conversions,
     /// Present if any admission webhook or policy is registered.
     asking: Option<Box<AdmissionCalls>>,
 }
@@ -62,6 +64,16 @@ struct Hooks<'a> {
 impl WriteHooks for Hooks<'_> {
     fn consultation(&self) -> Option<&Consultation> {
         self.asking.as_deref().map(|asking| &asking.consultation)
+    }
+
+    fn conversions(&self) -> &Conversions {
+        &self.conversions
+    }
+
+    fn forget(&mut self) {
+        self.conversions.forget();
+        self.old.iter_mut().for_each(ConvertedObjects::forget);
+        self.asking.iter().for_each(|asking| asking.consultation.forget());
     }
 
     fn old_object(&self, object: Arc<Object>) -> Arc<Object> {
@@ -72,15 +84,21 @@ impl WriteHooks for Hooks<'_> {
     }
 
     async fn resolve(&mut self) -> Result<bool, ApiError> {
+        let mut is_incomplete = false;
         if let Some(old) = &mut self.old
             && old.catch_up(self.admission).await?
         {
+            // These were derived from an old object in the wrong version.
+            while self.conversions.take_open().is_some() {}
+            is_incomplete = true;
+        }
+        if is_incomplete || versions::convert_open(self.admission, &self.conversions).await {
             // The pending admission request describes objects in another version.
             self.asking.iter().for_each(|asking| drop(asking.consultation.take_open()));
             return Ok(true);
         }
         let Some(asking) = &mut self.asking else { return Ok(false) };
-        if Box::pin(asking.settle(self.admission)).await? {
+        if Box::pin(asking.settle(self.admission, &self.conversions)).await? {
             return Ok(true);
         }
         asking.note();

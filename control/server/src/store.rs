@@ -3,6 +3,7 @@
 pub(crate) mod cache;
 pub(crate) mod expiry;
 pub(crate) mod health;
+mod turns;
 mod view;
 mod write;
 
@@ -44,6 +45,7 @@ pub(crate) struct Store {
     pub(crate) role: watch::Receiver<RoleStatus>,
     pub(crate) services: ServiceRanges,
     policy: CachedPolicy,
+    turns: turns::Turns,
     /// The registered admission webhooks.
     pub(crate) webhooks: Cache<Webhooks>,
     /// The bound admission policies.
@@ -70,6 +72,7 @@ impl Store {
             replica,
             services,
             policy: CachedPolicy::default(),
+            turns: turns::Turns::default(),
             webhooks: Cache::default(),
             policies: Cache::default(),
             remotes: Cache::default(),

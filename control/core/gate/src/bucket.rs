@@ -262,6 +262,7 @@ mod tests {
                 by: By::Cluster,
                 user: None,
                 webhooks: None,
+                conversions: &Default::default(),
             };
             match change(&context, "a", changes.as_object().unwrap()) {
                 Ok(plan) => {

@@ -15,7 +15,8 @@ pub(crate) use validate::Findings;
 use crate::dynamic_admission::rules::is_exempt;
 use crate::dynamic_admission::{Operation, Request, Variables};
 use crate::view::View;
-use dhow_api::kinds::{Kind, Kinds};
+use dhow_api::kinds::{Conversions, Kind, Kinds};
+use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_cel::admission;
 use matches::Matches;
@@ -121,6 +122,7 @@ impl Binding {
 pub(crate) struct PolicyContext<'a> {
     pub(crate) kinds: &'a Kinds,
     pub(crate) view: &'a dyn View,
+    pub(crate) conversions: &'a Conversions,
 }
 
 /// A policy that applies to a request by one of its bindings, with one object of parameters.
@@ -131,6 +133,17 @@ struct Invocation<'p> {
     seen: Kind,
     /// Null without parameters.
     params: Tree,
+}
+
+impl Invocation<'_> {
+    /// Builds the CEL variables, with the objects in the version that the policy names.
+    fn variables(&self, request: &Request, world: PolicyContext<'_>) -> Result<Variables, String> {
+        Variables::new(request, &self.seen, world.view, world.conversions).map_err(conversion_error)
+    }
+}
+
+fn conversion_error(error: ApiError) -> String {
+    format!("failed to convert object version: {}", error.message)
 }
 
 /// An error in a policy or a binding that matches a request.
@@ -172,7 +185,7 @@ fn invocations<'p>(
                 matches.seen_as(request, world).map(|seen| seen.is_some()).map_err(|error| error.message)
             });
             let params = is_meant.and_then(|is_meant| match is_meant {
-                true => binding.params(params_kind, &request.namespace, world.view),
+                true => binding.params(params_kind, &request.namespace, world),
                 false => Ok(Vec::new()),
             });
             match params {

@@ -20,6 +20,7 @@ mod eviction;
 mod external_ips;
 mod images;
 mod limits;
+mod managers;
 mod node;
 mod passwords;
 mod pod;
@@ -52,14 +53,14 @@ use crate::access::user::User;
 use crate::webhook::Consultation;
 use bytes::Bytes;
 use dhow_api::Tree;
-use dhow_api::apply as owners;
 use dhow_api::decode::{self, Whole};
 use dhow_api::index::{Index, index};
-use dhow_api::kinds::Kind;
+use dhow_api::kinds::{Conversions, Kind};
 use dhow_api::meta;
 use dhow_api::status::{ApiError, Details};
 use dhow_state::{Expect, Key, OBJECT_BYTES_MAX, Object, Op, Rejected, Txn};
 use dhow_types::Time;
+use managers::track;
 use std::sync::Arc;
 
 /// What every write is decided with.
@@ -80,6 +81,8 @@ pub struct Context<'a> {
     pub user: Option<&'a User>,
     /// What webhooks have said; nothing if there are none, or if none may have a say.
     pub webhooks: Option<&'a Consultation>,
+    /// The results of conversion webhooks. A plan that has left conversions open is incomplete.
+    pub conversions: &'a Conversions,
 }
 
 /// Whom the fields belong to that a write changes: `metadata.managedFields`.
@@ -222,6 +225,15 @@ fn tree_of(kind: &Kind, object: &Object) -> Tree {
     tree
 }
 
+/// Converts an object from its stored form to that of the request.
+fn shown(served: &Kind, stored: &Tree) -> Tree {
+    let mut tree = stored.clone();
+    if !served.is_stored() {
+        served.from_stored(&mut tree);
+    }
+    tree
+}
+
 /// Puts an object into normal form, and into that in which its kind is stored.
 fn settle_form(tree: &mut Tree, served: &Kind) {
     decode::normalize(tree, served.schema(), Whole::Yes);
@@ -348,23 +360,6 @@ fn settle_namespace(tree: &mut Tree, kind: &Kind, namespace: &str) -> Result<(),
         }
     }
     Ok(())
-}
-
-/// The name under which the cluster's own parts appear among those who write an object.
-const CLUSTER_MANAGER: &str = "dhow-control";
-
-/// Keeps account of who has written what, where account is kept; `old` is nothing for a new object.
-fn track(ctx: &Context<'_>, kind: &Kind, old: Option<&Tree>, new: &mut Tree, subresource: &str) {
-    let name = match ctx.by {
-        By::Settled => return,
-        By::Client(name) => name,
-        By::Cluster if old.is_some_and(owners::is_tracked) => CLUSTER_MANAGER,
-        By::Cluster => {
-            meta::remove(new, "metadata.managedFields");
-            return;
-        }
-    };
-    owners::track(kind, old, new, owners::Manager { name, subresource, now: ctx.now });
 }
 
 #[cfg(test)]

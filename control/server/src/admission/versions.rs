@@ -7,7 +7,7 @@ use super::conversion;
 use crate::admission::Admission;
 use crate::clock::now;
 use dhow_api::index::{Index, index};
-use dhow_api::kinds::{Custom, Kind};
+use dhow_api::kinds::{Conversions, Custom, Kind};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::list::{self, ListError, Page};
@@ -27,6 +27,33 @@ async fn convert(
 ) -> Result<Vec<Tree>, ApiError> {
     let webhook = custom.conversion_webhook().ok_or_else(|| ApiError::internal("there is no conversion webhook"))?;
     conversion::convert(admission, webhook, &objects, api_version).await
+}
+
+/// Calls webhooks for the conversions that are open. Returns whether there were any.
+pub(super) async fn convert_open(admission: &Admission, conversions: &Conversions) -> bool {
+    let mut was_open = false;
+    while let Some((to, trees)) = conversions.take_open() {
+        let webhook = to.custom().and_then(Custom::conversion_webhook).unwrap_or(&Tree::Null);
+        // In a box, so that the future of every write does not grow by this rare call.
+        let converted = Box::pin(conversion::convert(admission, webhook, &trees, &to.api_version())).await;
+        conversions.answer(&to, trees, converted);
+        was_open = true;
+    }
+    was_open
+}
+
+/// Repeats a step until it leaves no conversion open.
+pub(super) async fn with_conversions<T>(
+    admission: &Admission,
+    conversions: &Conversions,
+    mut step: impl FnMut() -> T,
+) -> T {
+    loop {
+        let result = step();
+        if !convert_open(admission, conversions).await {
+            return result;
+        }
+    }
 }
 
 /// What has a webhook that makes one version of another.
@@ -137,14 +164,16 @@ impl ConvertedObjects {
 
     /// An object as the plan is to see it.
     pub(crate) fn converted(&self, object: Arc<Object>) -> Arc<Object> {
-        if *object.key.resource != *self.resource {
-            return object;
-        }
         if let Some(known) = self.known.get(&(object.key.clone(), object.revision)) {
             return known.clone();
         }
         self.missing.lock().unwrap_or_else(PoisonError::into_inner).push(object.clone());
         object
+    }
+
+    /// Drops the converted objects.
+    pub(crate) fn forget(&mut self) {
+        self.known.clear();
     }
 
     /// Converts what a plan has missed; `false` if that was nothing.

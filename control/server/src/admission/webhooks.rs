@@ -1,11 +1,12 @@
 //! Calls admission webhooks for the writes that the gate plans.
 
 use crate::admission::Admission;
+use crate::admission::versions::{convert_open, with_conversions};
 use crate::audit;
 use crate::clock::seed;
 use crate::store::Store;
 use dhow_api::Tree;
-use dhow_api::kinds::{Kind, Kinds, Subresource};
+use dhow_api::kinds::{Conversions, Kind, Kinds, Subresource};
 use dhow_api::status::ApiError;
 use dhow_gate::user::{SERVICE_ACCOUNT_PREFIX, SERVICE_ACCOUNTS};
 use dhow_gate::webhook::{Call, Consultation, Mutation, Phase, Question, Request, Validation, Verdict, Webhooks};
@@ -17,8 +18,6 @@ use tokio::time::Instant;
 
 /// How long all webhooks of one write may take together: as long as an API server of Kubernetes works on a request.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often webhooks are asked about one write, which is planned anew while others change the object.
-const QUESTIONS_MAX: usize = 24;
 
 tokio::task_local! {
     /// The controller that the task writes for.
@@ -46,7 +45,6 @@ fn part() -> User {
 pub(crate) struct AdmissionCalls {
     pub(crate) consultation: Consultation,
     end: Option<Instant>,
-    questions: usize,
 }
 
 impl AdmissionCalls {
@@ -57,7 +55,7 @@ impl AdmissionCalls {
         }
         let (webhooks, policies) = (webhooks.unwrap_or_default(), policies.unwrap_or_default());
         let consultation = Consultation::new(webhooks, policies, store.kinds(), part());
-        Some(Box::new(AdmissionCalls { consultation, end: None, questions: 0 }))
+        Some(Box::new(AdmissionCalls { consultation, end: None }))
     }
 
     /// Writes down what policies want to be known of the write.
@@ -68,16 +66,11 @@ impl AdmissionCalls {
     }
 
     /// Answers the question that the last plan could not do without; `false` if there is none.
-    pub(crate) async fn settle(&mut self, admission: &Admission) -> Result<bool, ApiError> {
+    pub(crate) async fn settle(&mut self, admission: &Admission, conversions: &Conversions) -> Result<bool, ApiError> {
         let Some(question) = self.consultation.take_open() else { return Ok(false) };
-        self.questions += 1;
-        if self.questions > QUESTIONS_MAX {
-            let (resource, name) = (question.request.kind.stored().resource(), &question.request.name);
-            return Err(ApiError::modified(&resource, name));
-        }
         let end = *self.end.get_or_insert_with(|| Instant::now() + WRITE_TIMEOUT);
         let (webhooks, kinds) = (self.consultation.webhooks.clone(), self.consultation.kinds.clone());
-        let verdict = ask(admission, (&webhooks, &kinds), &question, end).await?;
+        let verdict = ask(admission, (&webhooks, &kinds, conversions), &question, end).await?;
         for (key, value) in &verdict.annotations {
             audit::annotate(key, value);
         }
@@ -93,30 +86,35 @@ pub(crate) async fn admit_connection(
     (kind, target, subresource): (&Kind, &ResourceRequest, Subresource),
     query: &Query<'_>,
 ) -> Result<(), ApiError> {
-    let (request, webhooks, kinds) = {
-        let Some(asking) = AdmissionCalls::begin(&admission.store) else { return Ok(()) };
-        let request = Request::connect(user, kind, target, subresource, query);
-        let judged = asking.consultation.judge(&request, &admission.store.view());
-        asking.note();
-        judged?;
-        (request, asking.consultation.webhooks.clone(), asking.consultation.kinds.clone())
+    let Some(asking) = AdmissionCalls::begin(&admission.store) else { return Ok(()) };
+    let (request, conversions) = (Request::connect(user, kind, target, subresource, query), Conversions::default());
+    let judged = loop {
+        // The parameters of a policy may need a conversion.
+        let judged = asking.consultation.judge(&request, &admission.store.view(), &conversions);
+        if !convert_open(admission, &conversions).await {
+            break judged;
+        }
     };
+    asking.note();
+    judged?;
+    let (webhooks, kinds) = (asking.consultation.webhooks.clone(), asking.consultation.kinds.clone());
     let end = Instant::now() + WRITE_TIMEOUT;
     for phase in [Phase::Mutate, Phase::Validate] {
-        ask(admission, (&webhooks, &kinds), &Question { phase, request: request.clone() }, end).await?;
+        ask(admission, (&webhooks, &kinds, &conversions), &Question { phase, request: request.clone() }, end).await?;
     }
     Ok(())
 }
 
 async fn ask(
     admission: &Admission,
-    (webhooks, kinds): (&Webhooks, &Kinds),
+    (webhooks, kinds, conversions): (&Webhooks, &Kinds, &Conversions),
     question: &Question,
     end: Instant,
 ) -> Result<Verdict, ApiError> {
     let mut rng = Rng::new(seed()?);
     if question.phase == Phase::Validate {
-        let calls = Validation::calls(webhooks, kinds, question, &admission.store.view(), &mut rng)?;
+        let calls = || Validation::calls(webhooks, kinds, question, &admission.store.view(), conversions, &mut rng);
+        let calls = with_conversions(admission, conversions, calls).await?;
         let replies = join_all(calls.iter().map(|call| reply(admission, call, end))).await;
         let mut validation = Validation::default();
         for (call, reply) in calls.iter().zip(replies) {
@@ -124,12 +122,13 @@ async fn ask(
         }
         return Ok(validation.end());
     }
-    let mut mutation = Mutation::new(webhooks, kinds, question);
+    let mut mutation = Mutation::new(webhooks, kinds, conversions, question);
     loop {
-        let next = mutation.next(&admission.store.view(), &mut rng)?;
+        let next =
+            with_conversions(admission, conversions, || mutation.next(&admission.store.view(), &mut rng)).await?;
         let Some(call) = next else { return Ok(mutation.end()) };
         let reply = reply(admission, &call, end).await?;
-        mutation.answered(&call, reply)?;
+        with_conversions(admission, conversions, || mutation.answered(&call, reply.clone())).await?;
     }
 }
 

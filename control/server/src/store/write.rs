@@ -6,19 +6,25 @@ use crate::clock::{now, seed};
 use crate::store::Store;
 use dhow_api::Tree;
 use dhow_api::index::Index;
-use dhow_api::kinds::{Kind, Kinds};
+use dhow_api::kinds::{Conversions, Kind, Kinds};
 use dhow_api::status::ApiError;
 use dhow_gate::rbac::Policy;
 use dhow_gate::webhook::Consultation;
 use dhow_gate::write::{By, Context, Plan, Reply, View, rejection, scale_of};
-use dhow_state::{Key, Object, Txn};
+use dhow_state::{Key, Object, Rejected, Txn};
 use dhow_store::WriteError;
 use dhow_types::Revision;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
-/// How often a write is planned anew because the world moved under it. A patch of an object that hundreds write at
-/// once can lose that often; then its client hears of the conflict, as in Kubernetes.
-const PLANS_MAX: usize = 12;
+/// The time after which a write that keeps losing races gives up with a timeout: the limit of a request. Clients without a
+/// `resourceVersion` do not expect a conflict, and do not retry one.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum identical rejections in a row. They show that planning again does not help, so the client gets the last one.
+const REPEATS_MAX: usize = 12;
 
 /// A write that has been carried out.
 pub(crate) struct CompletedWrite {
@@ -53,6 +59,12 @@ pub(crate) trait WriteHooks: Send {
     /// The admission webhooks and policies that the plan consults, if any are registered.
     fn consultation(&self) -> Option<&Consultation>;
 
+    /// The results of conversion webhooks that the plan looks up.
+    fn conversions(&self) -> &Conversions;
+
+    /// Drops the results of earlier calls, because the object that they were about has changed.
+    fn forget(&mut self);
+
     /// Returns a stored object in the API version in which the plan expects it.
     fn old_object(&self, object: Arc<Object>) -> Arc<Object>;
 
@@ -80,15 +92,20 @@ impl Store {
         mut hooks: impl WriteHooks,
         mut plan: impl FnMut(&Context<'_>) -> Result<Plan, ApiError>,
     ) -> Result<CompletedWrite, ApiError> {
-        let (mut plans, mut is_settled) = (0, false);
+        let (resource, end) = (kind.stored().resource(), Instant::now() + RETRY_TIMEOUT);
+        let (mut turn, mut pinned, mut is_settled) = (self.turns.begin(), Pinned::default(), false);
+        let (mut last_rejected, mut repeats) = (None, 0);
         let mut moment = (now(), seed()?);
         loop {
+            if Instant::now() >= end {
+                return Err(ApiError::timeout("the write kept losing to other writers of the same objects", 1));
+            }
             let planned = {
-                let view = PlanView { stored: self.view(), hooks: &hooks };
+                let view = PlanView { stored: self.view(), hooks: &hooks, resource: &resource, pinned: &pinned };
                 let (services, by, user) = (self.services, By::Cluster, None);
                 let (now, seed) = moment;
-                let webhooks = hooks.consultation();
-                plan(&Context { view: &view, now, seed, services, dry_run, by, user, webhooks })
+                let (webhooks, conversions) = (hooks.consultation(), hooks.conversions());
+                plan(&Context { view: &view, now, seed, services, dry_run, by, user, webhooks, conversions })
             };
             // The plan is repeated with the same time and seed, so it makes the same calls and finds their results.
             if hooks.resolve().await? {
@@ -98,6 +115,7 @@ impl Store {
             let is_unchecked = planned.as_ref().map_or(true, |plan| plan.txn.is_none() && !self.is_leader());
             if is_unchecked && !std::mem::replace(&mut is_settled, true) {
                 self.barrier().await?;
+                self.unpin(&mut pinned, &mut hooks);
                 continue;
             }
             let Plan { txn, index, reply, code, mut warnings, lazy } = planned?;
@@ -106,11 +124,16 @@ impl Store {
                 let shown = shown(kind, reply, None)?;
                 return Ok(CompletedWrite { code, shown, warnings, revision: None });
             };
-            plans += 1;
+            if let Some(key) = turn.contended(&txn) {
+                turn.wait_for(key).await;
+                self.unpin(&mut pinned, &mut hooks);
+                continue;
+            }
             let (txn, index) = hooks.to_storage(txn, index).await?;
             let prepared = txn.prepare_with(index).map_err(|rejected| rejection(kind, &rejected))?;
-            match self.try_write(&prepared, lazy).await {
+            match self.try_write(&prepared, lazy && !turn.is_held()).await {
                 Ok(applied) => {
+                    drop(turn);
                     let mut stored = applied.objects.into_iter().next();
                     if let (Some(object), Reply::Stored | Reply::StoredScale) = (&stored, &reply) {
                         stored = Some(hooks.to_response(object.clone()).await?);
@@ -119,10 +142,30 @@ impl Store {
                     self.settle(kind, applied.revision).await;
                     return Ok(CompletedWrite { code, shown, warnings, revision: Some(applied.revision) });
                 }
-                Err(WriteError::Rejected(rejected)) if plans >= PLANS_MAX => return Err(rejection(kind, &rejected)),
-                Err(WriteError::Rejected(_)) => moment = (now(), seed()?),
+                Err(WriteError::Rejected(rejected)) => {
+                    repeats = if last_rejected.as_ref() == Some(&rejected) { repeats + 1 } else { 1 };
+                    if repeats >= REPEATS_MAX {
+                        return Err(rejection(kind, &rejected));
+                    }
+                    // A generated name may be taken. Otherwise the plan stays the same, and needs no new webhook calls.
+                    if matches!(rejected, Rejected::Exists { .. }) {
+                        moment = (now(), seed()?);
+                    }
+                    turn.wait_for(rejected.key().clone()).await;
+                    self.unpin(&mut pinned, &mut hooks);
+                    last_rejected = Some(rejected);
+                }
                 Err(error) => return Err(write_error(error)),
             }
+        }
+    }
+
+    /// Lets the next plan read the current objects.
+    fn unpin(&self, pinned: &mut Pinned, hooks: &mut impl WriteHooks) {
+        let (pinned, state) = (pinned.take(), self.replica.state());
+        let revision = |object: Option<&Arc<Object>>| object.map(|object| object.revision);
+        if pinned.iter().any(|(key, seen)| revision(state.get(key)) != revision(seen.as_ref())) {
+            hooks.forget();
         }
     }
 
@@ -154,15 +197,27 @@ fn shown(kind: &Kind, reply: Reply, stored: Option<Arc<Object>>) -> Result<Respo
     })
 }
 
+/// The objects of the written resource as an attempt first read them.
+///
+/// The state changes during a plan and during webhook calls. A plan that saw two forms of its object would report a
+/// conflict, or call its webhooks again and again. With one form, the race shows only in the commit, which is retried.
+type Pinned = RefCell<BTreeMap<Key, Option<Arc<Object>>>>;
+
 /// The state as a plan sees it: old objects pass through the hooks.
 struct PlanView<'a, H> {
     stored: ReplicaView<'a>,
     hooks: &'a H,
+    resource: &'a str,
+    pinned: &'a Pinned,
 }
 
 impl<H: WriteHooks> View for PlanView<'_, H> {
     fn get(&self, key: &Key) -> Option<Arc<Object>> {
-        self.stored.get(key).map(|found| self.hooks.old_object(found))
+        if *key.resource != *self.resource {
+            return self.stored.get(key);
+        }
+        let found = self.pinned.borrow_mut().entry(key.clone()).or_insert_with(|| self.stored.get(key)).clone();
+        found.map(|found| self.hooks.old_object(found))
     }
 
     fn list(&self, resource: &str) -> Vec<Arc<Object>> {

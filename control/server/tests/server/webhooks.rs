@@ -18,20 +18,28 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-const CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1";
+pub(crate) const CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1";
 
 /// A webhook that runs here.
-struct Hook {
+pub(crate) struct Hook {
     address: SocketAddr,
     ca_pem: String,
     /// How many connections it has taken.
     connections: Arc<AtomicUsize>,
 }
 
+impl Hook {
+    /// Returns its `clientConfig`.
+    pub(crate) fn config(&self) -> Value {
+        let url = format!("https://localhost:{}/check", self.address.port());
+        json!({"url": url, "caBundle": STANDARD.encode(&self.ca_pem)})
+    }
+}
+
 /// The response to a review's request; nothing for one that never comes.
 type Respond = fn(&Value) -> Option<Value>;
 
-async fn serve(respond: Respond) -> Hook {
+pub(crate) async fn serve(respond: Respond) -> Hook {
     let (identity, ca_pem) = foreign_identity("localhost");
     let acceptor = TlsAcceptor::from(Arc::new(dhow_pki::server_config(&identity, None, &["http/1.1"]).unwrap()));
     let listener = TcpListener::bind(anywhere()).await.unwrap();
@@ -57,17 +65,15 @@ async fn answer(request: Request<Incoming>, respond: Respond) -> Result<Response
     let review: Value = serde_json::from_slice(&body).unwrap();
     let Some(mut response) = respond(&review["request"]) else { std::future::pending().await };
     response["uid"] = review["request"]["uid"].clone();
-    let answer = json!({"apiVersion": review["apiVersion"], "kind": "AdmissionReview", "response": response});
+    let answer = json!({"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response});
     Ok(Response::new(Full::new(answer.to_string().into())))
 }
 
 /// Registers a webhook for new ConfigMaps.
-async fn register(client: &Client, kind: &str, hook: &Hook, fields: Value) {
+pub(crate) async fn register(client: &Client, kind: &str, hook: &Hook, fields: Value) {
     let mut webhook = json!({
         "name": "maps.example.com",
-        "clientConfig": {
-            "url": format!("https://localhost:{}/check", hook.address.port()), "caBundle": STANDARD.encode(&hook.ca_pem),
-        },
+        "clientConfig": hook.config(),
         "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}],
         "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}},
         "sideEffects": "None", "admissionReviewVersions": ["v1"],

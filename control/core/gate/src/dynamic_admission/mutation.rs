@@ -2,7 +2,7 @@
 
 use super::request::{Operation, Request};
 use dhow_api::decode::{self, Validation, Whole};
-use dhow_api::kinds::Kind;
+use dhow_api::kinds::{Conversions, Kind};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 
@@ -10,27 +10,38 @@ pub(crate) fn patch_error(error: ApiError) -> String {
     format!("the patch cannot be applied: {}", error.message)
 }
 
-/// The object of a request after somebody has changed it who sees it as another kind.
+/// Checks a mutated object, which is of the kind `seen`, and fills its defaults. `shown` is the object before.
 pub(crate) fn accept(request: &Request, seen: &Kind, shown: &Tree, mut new: Tree) -> Result<Tree, String> {
     check_identity(request, shown, &new)?;
     if request.is_of_kind() {
-        settle(seen, &mut new).map_err(patch_error)?;
-        if *seen != request.kind {
-            seen.to_stored(&mut new);
-            request.kind.from_stored(&mut new);
+        decode::check(&new, seen.schema(), Validation::Ignore).map_err(patch_error)?;
+        // The schema of another version would prune the fields that only the version of the request has.
+        if !seen.is_custom() || *seen == request.kind {
+            decode::normalize(&mut new, seen.schema(), Whole::Yes);
+        }
+        if seen.is_stored() {
+            seen.default(&mut new);
         }
     }
     Ok(new)
 }
 
-/// Checks the types of what a webhook has made, and fills its defaults.
-fn settle(kind: &Kind, tree: &mut Tree) -> Result<(), ApiError> {
-    decode::check(tree, kind.schema(), Validation::Ignore)?;
-    decode::normalize(tree, kind.schema(), Whole::Yes);
-    if kind.is_stored() {
-        kind.default(tree);
+/// Converts an accepted object back to the version of the request.
+pub(crate) fn convert_back(
+    request: &Request,
+    seen: &Kind,
+    new: Tree,
+    conversions: &Conversions,
+) -> Result<Tree, ApiError> {
+    if *seen == request.kind || !request.is_of_kind() {
+        return Ok(new);
     }
-    Ok(())
+    let mut new = conversions.convert(&new, seen, &request.kind)?;
+    decode::normalize(&mut new, request.kind.schema(), Whole::Yes);
+    if request.kind.is_custom() {
+        request.kind.default(&mut new);
+    }
+    Ok(new)
 }
 
 /// Only a new object may get another name.

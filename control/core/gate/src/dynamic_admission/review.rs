@@ -2,14 +2,26 @@
 
 use super::request::Request;
 use dhow_api::Tree;
-use dhow_api::kinds::Kind;
+use dhow_api::kinds::{Conversions, Kind};
+use dhow_api::status::ApiError;
 use serde_json::{Map, json};
 
 /// The group of AdmissionReview.
 pub(crate) const GROUP: &str = "admission.k8s.io";
 
 /// Builds the AdmissionReview for a request, with its objects converted to the kind `seen`.
-pub(crate) fn admission_review(request: &Request, seen: &Kind, version: &str, uid: &str) -> Tree {
+pub(crate) fn admission_review(
+    request: &Request,
+    seen: &Kind,
+    conversions: &Conversions,
+    version: &str,
+    uid: &str,
+) -> Result<Tree, ApiError> {
+    // Both are requested before either result is used, so that one webhook call converts both.
+    let [object, old] = [&request.object, &request.old].map(|tree| match tree.is_object() && request.is_of_kind() {
+        true => conversions.convert(tree, &request.kind, seen),
+        false => Ok(tree.clone()),
+    });
     let kind = |kind: &Kind| {
         let (group, version, name) = match request.subresource {
             Some(below) => below.response(kind),
@@ -35,19 +47,9 @@ pub(crate) fn admission_review(request: &Request, seen: &Kind, version: &str, ui
     put("namespace", request.namespace.as_str().into());
     put("operation", request.operation.name().into());
     put("userInfo", request.user.clone());
-    put("object", seen_as(request, seen, &request.object));
-    put("oldObject", seen_as(request, seen, &request.old));
+    put("object", object?);
+    put("oldObject", old?);
     put("dryRun", request.dry_run.into());
     put("options", request.options.clone());
-    json!({"kind": "AdmissionReview", "apiVersion": format!("{GROUP}/{version}"), "request": asked})
-}
-
-/// An object of the request in another version of its kind.
-fn seen_as(request: &Request, seen: &Kind, tree: &Tree) -> Tree {
-    let mut tree = tree.clone();
-    if *seen != request.kind && tree.is_object() && request.is_of_kind() {
-        request.kind.to_stored(&mut tree);
-        seen.from_stored(&mut tree);
-    }
-    tree
+    Ok(json!({"kind": "AdmissionReview", "apiVersion": format!("{GROUP}/{version}"), "request": asked}))
 }

@@ -48,11 +48,7 @@ pub(crate) fn seen_as<'k>(
     if own.is_some() || !matches_equivalent {
         return own;
     }
-    let is_same = |kind: &&Kind| **kind != *place.kind && has_same_objects(kind, place.kind);
-    let other = kinds.all().iter().filter(is_same).find(is_meant)?;
-    // Only their owner's webhook could make that version of them: they are shown as they are.
-    let is_foreign = place.kind.custom().is_some_and(|custom| custom.conversion_webhook().is_some());
-    Some(if is_foreign { place.kind } else { other })
+    kinds.versions(place.kind).find(is_meant)
 }
 
 fn has(list: &[String], wanted: &str) -> bool {
@@ -95,11 +91,6 @@ impl Rule {
             && has(&self.versions, kind.version())
             && self.resources.iter().any(|(res, sub)| matches(res, kind.plural()) && matches(sub, below))
     }
-}
-
-/// Whether two kinds are versions of the same objects.
-fn has_same_objects(one: &Kind, other: &Kind) -> bool {
-    one.stored() == other.stored() || one.is_custom() && one.resource() == other.resource()
 }
 
 /// Objects of no namespace are selected, but for namespaces: they by their own labels.

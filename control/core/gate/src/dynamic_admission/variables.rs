@@ -6,7 +6,8 @@ use crate::access::authorize::authorize;
 use crate::access::user::User;
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
 use crate::view::View;
-use dhow_api::kinds::Kind;
+use dhow_api::kinds::{Conversions, Kind};
+use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_cel::admission::Input;
 use dhow_cel::{Authorizer, Decision, Question, Subject};
@@ -21,13 +22,24 @@ pub(crate) struct Variables {
 }
 
 impl Variables {
-    pub(crate) fn new(request: &Request, seen: &Kind, view: &dyn View) -> Variables {
-        let mut asked = meta::remove(&mut admission_review(request, seen, "v1", ""), "request").unwrap_or_default();
+    pub(crate) fn new(
+        request: &Request,
+        seen: &Kind,
+        view: &dyn View,
+        conversions: &Conversions,
+    ) -> Result<Variables, ApiError> {
+        let mut asked =
+            meta::remove(&mut admission_review(request, seen, conversions, "v1", "")?, "request").unwrap_or_default();
         let [object, old] = ["object", "oldObject"].map(|field| meta::remove(&mut asked, field).unwrap_or_default());
         // A namespace is in none.
         let is_inside = !request.namespace.is_empty() && request.kind.resource() != "namespaces";
         let namespace = is_inside.then(|| view.get(&Key::new("namespaces", "", request.namespace.as_str()))).flatten();
-        Variables { object, old, request: asked, namespace: namespace.map(|found| found.tree()).unwrap_or_default() }
+        Ok(Variables {
+            object,
+            old,
+            request: asked,
+            namespace: namespace.map(|found| found.tree()).unwrap_or_default(),
+        })
     }
 
     pub(crate) fn object(&self) -> &Tree {

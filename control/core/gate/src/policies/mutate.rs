@@ -1,7 +1,7 @@
 //! MutatingAdmissionPolicies.
 
 use super::validate::with_causes;
-use super::{ConfigError, Invocation, Policies, PolicyContext, Variables, invocations};
+use super::{ConfigError, Invocation, Policies, PolicyContext, conversion_error, invocations};
 use crate::dynamic_admission::{Request, mutation};
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, apply, meta, patch};
@@ -75,13 +75,13 @@ impl ConfigError<'_> {
 
 impl Invocation<'_> {
     fn applies(&self, request: &Request, world: PolicyContext<'_>) -> Result<bool, String> {
-        let variables = Variables::new(request, &self.seen, world.view);
+        let variables = self.variables(request, world)?;
         variables.with(&self.params, world.view, |input| self.policy.expressions.mutates(input))
     }
 
     /// The object after one mutation.
     fn change(&self, index: usize, request: &Request, world: PolicyContext<'_>) -> Result<Tree, String> {
-        let variables = Variables::new(request, &self.seen, world.view);
+        let variables = self.variables(request, world)?;
         let change =
             variables.with(&self.params, world.view, |input| self.policy.expressions.mutation(index, input))?;
         let shown = variables.object();
@@ -98,7 +98,8 @@ impl Invocation<'_> {
                 None => return Ok(request.object.clone()),
             },
         };
-        mutation::accept(request, &self.seen, shown, new)
+        let new = mutation::accept(request, &self.seen, shown, new)?;
+        mutation::convert_back(request, &self.seen, new, world.conversions).map_err(conversion_error)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Resolves the parameter objects of a policy from its `paramKind` and the binding's `paramRef`.
 
-use super::{Binding, Policy};
-use crate::view::View;
+use super::{Binding, Policy, PolicyContext, conversion_error};
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
@@ -43,7 +42,12 @@ impl Policy {
 
 impl Binding {
     /// The objects with which the policy is to be asked, one after the other. Null stands for none.
-    pub(super) fn params(&self, kind: Option<&Kind>, namespace: &str, view: &dyn View) -> Result<Vec<Tree>, String> {
+    pub(super) fn params(
+        &self,
+        kind: Option<&Kind>,
+        namespace: &str,
+        world: PolicyContext<'_>,
+    ) -> Result<Vec<Tree>, String> {
         let (Some(kind), Some(wanted)) = (kind, &self.params) else { return Ok(vec![Tree::Null]) };
         let namespace = match (kind.namespaced(), &*wanted.namespace, namespace) {
             (false, "", _) => "",
@@ -58,12 +62,13 @@ impl Binding {
             (true, given, _) => given,
         };
         let shown = |object: &Object| {
-            let mut tree = object.tree();
+            let mut tree = world.conversions.convert(&object.tree(), kind.stored(), kind).map_err(conversion_error)?;
             kind.from_stored(&mut tree);
-            tree
+            Ok(tree)
         };
-        let resource = kind.stored().resource();
-        let found: Vec<Tree> = if wanted.name.is_empty() {
+        let (resource, view) = (kind.stored().resource(), world.view);
+        // All are requested before any result is used, so that one webhook call converts them.
+        let found: Vec<Result<Tree, String>> = if wanted.name.is_empty() {
             let all = view.list_in(&resource, namespace);
             let selected = all.iter().filter(|object| wanted.selector.matches_labels(&object.index.labels));
             selected.map(|object| shown(object)).collect()
@@ -73,6 +78,6 @@ impl Binding {
         if found.is_empty() && wanted.denies_without {
             return Err("no params found for policy binding with `Deny` parameterNotFoundAction".into());
         }
-        Ok(found)
+        found.into_iter().collect()
     }
 }

@@ -65,6 +65,7 @@ impl Cluster {
             by: By::Client("test"),
             user: Some(&ann),
             webhooks: Some(&consultation),
+            conversions: &Default::default(),
         };
         let kind = Kinds::built_in().by_group_resource(resource).unwrap();
         let namespace = if kind.namespaced() { "default" } else { "" };
@@ -310,4 +311,14 @@ fn expressions_are_checked_when_they_are_written() {
     assert_eq!(warning["fieldRef"], "spec.validations[0].expression");
     let text = warning["warning"].as_str().unwrap();
     assert!(text.starts_with("apps/v1, Kind=Deployment: ") && text.contains("undefined field 'copies'"), "{text}");
+}
+
+#[test]
+fn a_policy_judges_a_new_object_before_its_resource_version_is_refused() {
+    let mut cluster = Cluster::new();
+    let mut map = config_map();
+    meta::set_resource_version(&mut map, "7");
+    assert_eq!(cluster.create("configmaps", map.clone()).unwrap_err().code, 500);
+    cluster.bind("validating", "p", &json!({"validations": [{"expression": "false"}]}), &json!({}));
+    assert_eq!(cluster.create("configmaps", map).unwrap_err().code, 422);
 }

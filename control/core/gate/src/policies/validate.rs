@@ -1,6 +1,6 @@
 //! ValidatingAdmissionPolicies.
 
-use super::{Policies, PolicyContext, Variables, invocations};
+use super::{ConfigError, Policies, PolicyContext, Variables, invocations};
 use crate::dynamic_admission::Request;
 use dhow_api::Tree;
 use dhow_api::kinds::Kind;
@@ -34,6 +34,14 @@ impl Policies {
         let (mut findings, mut failures, mut refusal) = (Findings::default(), Vec::new(), None);
         let mut variables: Option<(Kind, Variables)> = None;
         for invocation in invocations(&self.validating, request, world) {
+            let invocation = invocation.and_then(|invocation| {
+                if variables.as_ref().is_none_or(|(seen, _)| *seen != invocation.seen) {
+                    let misfit =
+                        |why| ConfigError { policy: invocation.policy, binding: Some(invocation.binding), why };
+                    variables = Some((invocation.seen.clone(), invocation.variables(request, world).map_err(misfit)?));
+                }
+                Ok(invocation)
+            });
             let invocation = match invocation {
                 Ok(invocation) => invocation,
                 Err(misfit) if misfit.policy.expressions.ignores_failure => continue,
@@ -44,9 +52,6 @@ impl Policies {
                 }
             };
             let (policy, binding) = (invocation.policy, invocation.binding);
-            if variables.as_ref().is_none_or(|(seen, _)| *seen != invocation.seen) {
-                variables = Some((invocation.seen.clone(), Variables::new(request, &invocation.seen, world.view)));
-            }
             let Some((_, variables)) = &variables else { continue };
             let review = variables.with(&invocation.params, world.view, |input| policy.expressions.review(input));
             for Denial { index, message, reason } in review.denials {

@@ -6,7 +6,7 @@ use crate::dynamic_admission::{Operation, Request};
 use crate::policies::{Findings, Policies, PolicyContext, Round};
 use crate::view::View;
 use dhow_api::Tree;
-use dhow_api::kinds::{Kind, Kinds};
+use dhow_api::kinds::{Conversions, Kind, Kinds};
 use dhow_api::status::ApiError;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -80,6 +80,11 @@ impl Consultation {
         self.verdicts.borrow_mut().push((question, verdict));
     }
 
+    /// Drops the verdicts, after the stored object that they are about has changed.
+    pub fn forget(&self) {
+        self.verdicts.borrow_mut().clear();
+    }
+
     /// The warnings of the verdicts, each once.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<String> = Vec::new();
@@ -104,15 +109,22 @@ impl Consultation {
     }
 
     /// Lets policies change the object of a request.
-    pub(crate) fn change(&self, request: &mut Request, view: &dyn View, round: Round) -> Result<(), ApiError> {
-        let world = PolicyContext { kinds: &self.kinds, view };
+    pub(crate) fn change(
+        &self,
+        request: &mut Request,
+        view: &dyn View,
+        conversions: &Conversions,
+        round: Round,
+    ) -> Result<(), ApiError> {
+        let world = PolicyContext { kinds: &self.kinds, view, conversions };
         request.object = self.policies.mutate(request.clone(), world, round)?;
         Ok(())
     }
 
     /// Asks policies whether a request may pass.
-    pub fn judge(&self, request: &Request, view: &dyn View) -> Result<(), ApiError> {
-        let (findings, verdict) = self.policies.validate(request, PolicyContext { kinds: &self.kinds, view });
+    pub fn judge(&self, request: &Request, view: &dyn View, conversions: &Conversions) -> Result<(), ApiError> {
+        let (findings, verdict) =
+            self.policies.validate(request, PolicyContext { kinds: &self.kinds, view, conversions });
         // What they have said of an earlier plan counts no more.
         *self.findings.borrow_mut() = findings;
         verdict

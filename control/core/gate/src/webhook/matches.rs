@@ -5,7 +5,7 @@ use crate::dynamic_admission::rules::{RuleTarget, is_exempt, seen_as, selects_na
 use crate::dynamic_admission::{Operation, Request, Variables};
 use crate::view::View;
 use dhow_api::Tree;
-use dhow_api::kinds::{Kind, Kinds};
+use dhow_api::kinds::{Conversions, Kind, Kinds};
 use dhow_api::status::ApiError;
 
 impl Webhook {
@@ -16,21 +16,33 @@ impl Webhook {
     }
 
     /// Says as which kind the webhook is to see a request; nothing if it is not to be called.
-    pub(super) fn wants(&self, request: &Request, kinds: &Kinds, view: &dyn View) -> Result<Option<Kind>, ApiError> {
+    pub(super) fn wants(
+        &self,
+        request: &Request,
+        kinds: &Kinds,
+        view: &dyn View,
+        conversions: &Conversions,
+    ) -> Result<Option<Kind>, ApiError> {
         let place = RuleTarget { operation: request.operation, kind: &request.kind, below: request.below() };
         let Some(seen) = self.seen_as(place, kinds) else { return Ok(None) };
         if !selects_namespace(&self.namespaces, request, view)? || !selects_object(&self.objects, request) {
             return Ok(None);
         }
-        Ok(self.conditions_hold(request, seen, view)?.then(|| seen.clone()))
+        Ok(self.conditions_hold(request, seen, view, conversions)?.then(|| seen.clone()))
     }
 
     /// Whether all its match conditions hold.
-    fn conditions_hold(&self, request: &Request, seen: &Kind, view: &dyn View) -> Result<bool, ApiError> {
+    fn conditions_hold(
+        &self,
+        request: &Request,
+        seen: &Kind,
+        view: &dyn View,
+        conversions: &Conversions,
+    ) -> Result<bool, ApiError> {
         if self.conditions.is_empty() {
             return Ok(true);
         }
-        let variables = Variables::new(request, seen, view);
+        let variables = Variables::new(request, seen, view, conversions)?;
         match variables.with(&Tree::Null, view, |input| self.conditions.hold(input)) {
             Err(_) if self.ignores_failure => Ok(false),
             answer => answer.map_err(|why| ApiError::refused(&request.kind.resource(), &request.name, &why)),

@@ -4,20 +4,21 @@ use super::consultation::{Phase, Question, Verdict};
 use super::review::{self, WebhookType};
 use super::{Call, Webhook, Webhooks};
 use crate::dynamic_admission::Request;
-use crate::dynamic_admission::mutation::{accept, patch_error};
+use crate::dynamic_admission::mutation::{accept, convert_back, patch_error};
 use crate::dynamic_admission::review::admission_review;
 use crate::view::View;
-use dhow_api::kinds::Kinds;
+use dhow_api::kinds::{Conversions, Kinds};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta, patch};
 use dhow_types::Rng;
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// One round of questions.
+/// One round of questions. A step that fails because a conversion is open changes nothing and can be repeated.
 pub struct Mutation<'a> {
     webhooks: &'a Webhooks,
     kinds: &'a Kinds,
+    conversions: &'a Conversions,
     request: Request,
     /// The places of those that are asked, if not all are.
     only: Option<&'a BTreeSet<usize>>,
@@ -27,12 +28,25 @@ pub struct Mutation<'a> {
 
 impl<'a> Mutation<'a> {
     /// Nobody has been asked yet.
-    pub fn new(webhooks: &'a Webhooks, kinds: &'a Kinds, question: &'a Question) -> Mutation<'a> {
+    pub fn new(
+        webhooks: &'a Webhooks,
+        kinds: &'a Kinds,
+        conversions: &'a Conversions,
+        question: &'a Question,
+    ) -> Mutation<'a> {
         let only = match &question.phase {
             Phase::MutateAgain(places) => Some(places),
             _ => None,
         };
-        Mutation { webhooks, kinds, request: question.request.clone(), only, next: 0, verdict: Verdict::default() }
+        Mutation {
+            webhooks,
+            kinds,
+            conversions,
+            request: question.request.clone(),
+            only,
+            next: 0,
+            verdict: Verdict::default(),
+        }
     }
 
     /// The next webhook to call; its answer comes before the call after it.
@@ -40,15 +54,15 @@ impl<'a> Mutation<'a> {
         let webhooks = self.webhooks;
         while let Some(webhook) = webhooks.mutating.get(self.next) {
             let at = self.next;
-            self.next += 1;
-            if self.only.is_some_and(|only| !only.contains(&at)) {
-                continue;
-            }
-            if let Some(seen) = webhook.wants(&self.request, self.kinds, view)? {
+            if self.only.is_none_or(|only| only.contains(&at))
+                && let Some(seen) = webhook.wants(&self.request, self.kinds, view, self.conversions)?
+            {
                 let uid = rng.uuid();
-                let body = admission_review(&self.request, &seen, webhook.review, &uid);
+                let body = admission_review(&self.request, &seen, self.conversions, webhook.review, &uid)?;
+                self.next += 1;
                 return Ok(Some(Call { webhook, body, uid, seen, at }));
             }
+            self.next += 1;
         }
         Ok(None)
     }
@@ -65,6 +79,8 @@ impl<'a> Mutation<'a> {
                 return Ok(());
             }
         };
+        // A failed conversion is not the webhook's failure, so `failurePolicy` does not apply.
+        let changed = changed.map(|new| convert_back(&self.request, &call.seen, new, self.conversions)).transpose()?;
         webhook.note(&answer, &mut self.verdict);
         if !answer.allowed {
             return Err(review::refusal(&webhook.name, &answer.status));

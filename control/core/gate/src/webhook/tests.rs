@@ -69,6 +69,7 @@ impl Cluster {
                 by: By::Client("test"),
                 user: None,
                 webhooks: Some(&consultation),
+                conversions: &Default::default(),
             };
             let planned = plan(&context);
             let Some(question) = consultation.take_open() else { break planned? };
@@ -101,14 +102,15 @@ impl Cluster {
             meta::set_default(&mut response, "uid", call.body["request"]["uid"].clone());
             Ok(json!({"apiVersion": call.body["apiVersion"], "kind": "AdmissionReview", "response": response}))
         };
+        let conversions = Default::default();
         if question.phase == Phase::Validate {
             let mut validation = Validation::default();
-            for call in Validation::calls(webhooks, kinds, question, &self.state, rng)? {
+            for call in Validation::calls(webhooks, kinds, question, &self.state, &conversions, rng)? {
                 validation.answered(&call, reply(&call))?;
             }
             return Ok(validation.end());
         }
-        let mut mutation = Mutation::new(webhooks, kinds, question);
+        let mut mutation = Mutation::new(webhooks, kinds, &conversions, question);
         while let Some(call) = mutation.next(&self.state, rng)? {
             mutation.answered(&call, reply(&call))?;
         }
@@ -356,7 +358,7 @@ fn connections_are_described_by_their_options() {
         request.object,
         json!({"kind": "PodExecOptions", "apiVersion": "v1", "stdin": true, "container": "a", "command": ["ls", "-l"]})
     );
-    let asked = admission_review(&request, pods, "v1", "u");
+    let asked = admission_review(&request, pods, &Default::default(), "v1", "u").unwrap();
     assert_eq!((&asked["request"]["operation"], &asked["request"]["subResource"]), (&json!("CONNECT"), &json!("exec")));
 }
 

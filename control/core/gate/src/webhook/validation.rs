@@ -6,7 +6,7 @@ use super::{Call, Webhooks};
 use crate::dynamic_admission::review::admission_review;
 use crate::view::View;
 use dhow_api::Tree;
-use dhow_api::kinds::Kinds;
+use dhow_api::kinds::{Conversions, Kinds};
 use dhow_api::status::ApiError;
 use dhow_types::Rng;
 
@@ -21,13 +21,14 @@ impl Validation {
         kinds: &Kinds,
         question: &Question,
         view: &dyn View,
+        conversions: &Conversions,
         rng: &mut Rng,
     ) -> Result<Vec<Call<'a>>, ApiError> {
         let mut calls = Vec::new();
         for (at, webhook) in webhooks.validating.iter().enumerate() {
-            if let Some(seen) = webhook.wants(&question.request, kinds, view)? {
+            if let Some(seen) = webhook.wants(&question.request, kinds, view, conversions)? {
                 let uid = rng.uuid();
-                let body = admission_review(&question.request, &seen, webhook.review, &uid);
+                let body = admission_review(&question.request, &seen, conversions, webhook.review, &uid)?;
                 calls.push(Call { webhook, body, uid, seen, at });
             }
         }

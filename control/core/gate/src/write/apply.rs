@@ -4,7 +4,7 @@ use super::consult::{self, SubresourceWrite};
 use super::draft::Old;
 use super::scale::{SCALE_SCHEMA, present_scale, replicas_path};
 use super::update::{check_version, fill, settle, store_changed};
-use super::{By, Context, Name, Part, Plan, Reply, create, existing, key_of, tree_of};
+use super::{By, Context, Name, Part, Plan, Reply, create, existing, key_of, settle_form, shown, tree_of};
 use dhow_api::Tree;
 use dhow_api::apply::{self as owners, Applied, Conflict, Refusal};
 use dhow_api::decode::{self, Validation};
@@ -29,20 +29,21 @@ pub struct Apply<'a> {
 pub fn apply(ctx: &Context<'_>, served: &Kind, name: Name<'_>, apply: Apply<'_>) -> Result<Plan, ApiError> {
     check_config(apply.config, &served.api_version(), served.kind())?;
     decode::check(apply.config, served.schema(), Validation::Ignore)?;
-    // Account is kept of the fields that are stored; each version of a custom kind keeps its own.
-    let (kind, mut config) = (served.stored(), apply.config.clone());
-    if !served.is_stored() {
-        served.to_stored(&mut config);
-    }
+    let kind = served.stored();
     let old = ctx.view.get(&key_of(kind, name));
     let live = old.as_ref().map(|old| tree_of(kind, old));
     let by = owners::Manager { name: apply.manager, subresource: apply.of.subresource(), now: ctx.now };
-    let applied = Applied { config, force: apply.force };
-    let mut new = owners::apply(kind, live.as_ref(), applied, by).map_err(|why| refuse(why, apply.config))?;
-    settle(&mut new, kind, name)?;
+    let applied = Applied { config: apply.config.clone(), force: apply.force };
+    let converted = live.as_ref().filter(|_| !served.is_stored()).map(|live| shown(served, live));
+    let mut new = owners::apply(served, converted.as_ref().or(live.as_ref()), applied, by, ctx.conversions)
+        .map_err(|why| refuse(why, apply.config))?;
+    settle(&mut new, served, name)?;
     let ctx = &ctx.by(By::Settled);
     match (old, live) {
         (Some(object), Some(tree)) => {
+            if !served.is_stored() {
+                settle_form(&mut new, served);
+            }
             check_version(kind, &new, &object)?;
             fill(ctx, served, Old { object, tree }, new, apply.of)?.plan(ctx)
         }
@@ -55,7 +56,7 @@ pub fn apply(ctx: &Context<'_>, served: &Kind, name: Name<'_>, apply: Apply<'_>)
         }
         _ => {
             create::authorize_create(ctx, served, name)?;
-            create(ctx, kind, name.namespace, new)
+            create(ctx, served, name.namespace, new)
         }
     }
 }
@@ -71,8 +72,8 @@ pub fn apply_scale(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, apply: Apply<
     }
     let by = owners::Manager { name: apply.manager, subresource: Subresource::Scale.name(), now: ctx.now };
     let applied = Applied { config, force: apply.force };
-    let mut new =
-        owners::apply(kind, Some(&tree_of(kind, &old)), applied, by).map_err(|why| refuse(why, apply.config))?;
+    let mut new = owners::apply(kind, Some(&tree_of(kind, &old)), applied, by, ctx.conversions)
+        .map_err(|why| refuse(why, apply.config))?;
     let asked =
         SubresourceWrite { subresource: Subresource::Scale, name, scales: Some(&old), new: &present_scale(kind, &new) };
     if let Some(replicas) = meta::int(&*consult::below(ctx, kind, asked)?, "spec.replicas") {
@@ -109,6 +110,7 @@ fn refuse(why: Refusal, config: &Tree) -> ApiError {
             ApiError::new(500, Reason::Unknown, format!("failed to create typed patch object ({of}): {why}"))
         }
         Refusal::Conflicts(conflicts) => conflict(&conflicts),
+        Refusal::Conversion(error) => error,
     }
 }
 

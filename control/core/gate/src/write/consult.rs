@@ -4,7 +4,7 @@
 use super::admission::{self, Attributes};
 use super::draft::Old;
 use super::scale::present_scale;
-use super::{By, Context, Draft, Name, Part, tree_of};
+use super::{By, Context, Draft, Name, Part, shown, tree_of};
 use crate::options::{DeleteOptions, Propagation};
 use crate::policies::Round;
 use crate::webhook::{Consultation, Operation, Phase, Request, Verdict};
@@ -38,7 +38,7 @@ pub(super) fn mutate(ctx: &Context<'_>, mut draft: Draft) -> Result<Draft, ApiEr
     let request = request(ctx, webhooks, &draft.kind, draft.old.as_ref(), &draft.new, draft.part);
     let mut request = hide(request);
     let before = request.object.clone();
-    webhooks.change(&mut request, ctx.view, Round::All)?;
+    webhooks.change(&mut request, ctx.view, ctx.conversions, Round::All)?;
     let Verdict { object, mut again, watching, .. } = webhooks.verdict(Phase::Mutate, request)?;
     if object == before {
         return Ok(draft);
@@ -54,7 +54,7 @@ pub(super) fn mutate(ctx: &Context<'_>, mut draft: Draft) -> Result<Draft, ApiEr
     admission::default(&attributes, new, rng)?;
     let mut request = hide(self::request(ctx, webhooks, kind, old.as_ref(), new, *part));
     let before = request.object.clone();
-    webhooks.change(&mut request, ctx.view, Round::Again)?;
+    webhooks.change(&mut request, ctx.view, ctx.conversions, Round::Again)?;
     if *new != taken || request.object != before {
         again.extend(watching);
     }
@@ -78,7 +78,7 @@ pub(super) fn validate(
 ) -> Result<(), ApiError> {
     let Some(webhooks) = webhooks(ctx, operation(old), kind, part.as_subresource()) else { return Ok(()) };
     let request = request(ctx, webhooks, kind, old, new, part);
-    webhooks.judge(&request, ctx.view)?;
+    webhooks.judge(&request, ctx.view, ctx.conversions)?;
     webhooks.verdict(Phase::Validate, request).map(drop)
 }
 
@@ -99,7 +99,7 @@ pub(super) fn delete(ctx: &Context<'_>, kind: &Kind, old: &Tree, options: &Delet
     };
     // Nothing is left that those could change, but they may refuse it.
     webhooks.verdict(Phase::Mutate, request.clone())?;
-    webhooks.judge(&request, ctx.view)?;
+    webhooks.judge(&request, ctx.view, ctx.conversions)?;
     webhooks.verdict(Phase::Validate, request).map(drop)
 }
 
@@ -139,9 +139,9 @@ pub(super) fn below<'a>(
         dry_run: ctx.dry_run,
         user: webhooks.user(ctx.user),
     };
-    webhooks.change(&mut request, ctx.view, Round::All)?;
+    webhooks.change(&mut request, ctx.view, ctx.conversions, Round::All)?;
     request.object = webhooks.verdict(Phase::Mutate, request.clone())?.object;
-    webhooks.judge(&request, ctx.view)?;
+    webhooks.judge(&request, ctx.view, ctx.conversions)?;
     webhooks.verdict(Phase::Validate, request.clone())?;
     Ok(Cow::Owned(request.object))
 }
@@ -196,15 +196,6 @@ fn with_status(stored: &Tree, new: &Tree) -> Tree {
 /// A namespace counts as being in itself.
 fn namespace_of<'a>(kind: &Kind, tree: &'a Tree) -> &'a str {
     if kind.resource() == "namespaces" { meta::name(tree) } else { meta::namespace(tree) }
-}
-
-/// A stored object as the request's client sees it.
-fn shown(kind: &Kind, stored: &Tree) -> Tree {
-    let mut tree = stored.clone();
-    if !kind.is_stored() {
-        kind.from_stored(&mut tree);
-    }
-    tree
 }
 
 /// What a new object gets only after webhooks have seen it.

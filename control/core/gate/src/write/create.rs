@@ -29,20 +29,17 @@ pub fn draft(ctx: &Context<'_>, served: &Kind, namespace: &str, mut tree: Tree) 
     settle_form(&mut tree, served);
     let kind = served.stored();
     settle_namespace(&mut tree, kind, namespace)?;
-    if !meta::resource_version(&tree).is_empty() {
-        return Err(refuse_version());
-    }
     settle_new_name(&mut tree, &mut rng);
     check_definition(kind, meta::name(&tree))?;
     check_namespace(ctx, kind, Name { namespace: meta::namespace(&tree), name: meta::name(&tree) })?;
-    for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "generation", "resourceVersion"] {
+    for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "generation"] {
         meta::remove(&mut tree, &format!("metadata.{field}"));
     }
     meta::remove(&mut tree, "metadata.selfLink");
     meta::set_uid(&mut tree, &rng.uuid());
     meta::set_creation_timestamp(&mut tree, ctx.now);
     kind.default(&mut tree);
-    track(ctx, kind, None, &mut tree, "");
+    track(ctx, served, None, &mut tree, "");
     let attributes = Attributes { ctx, kind, old: None, part: Part::Main };
     admission::default(&attributes, &mut tree, &mut rng)?;
     Ok(Draft { kind: served.clone(), old: None, new: tree, part: Part::Main, warnings: Vec::new(), rng })
@@ -63,7 +60,8 @@ pub(super) fn plan(ctx: &Context<'_>, served: &Kind, mut tree: Tree, mut rng: Rn
     let attributes = Attributes { ctx, kind, old: None, part: Part::Main };
     warnings.extend(admission::admit(&attributes, &tree)?);
     let key = key_of(kind, Name { namespace: meta::namespace(&tree), name: meta::name(&tree) });
-    let existing = ctx.view.get(&key).filter(|_| meta::generate_name(&tree).is_empty());
+    let has_version = !meta::resource_version(&tree).is_empty();
+    let existing = ctx.view.get(&key).filter(|_| meta::generate_name(&tree).is_empty() && !has_version);
     if let Some(existing) = existing {
         return Err(already_exists(kind, &existing));
     }
@@ -71,6 +69,10 @@ pub(super) fn plan(ctx: &Context<'_>, served: &Kind, mut tree: Tree, mut rng: Rn
     let claimed = admission::claim(&attributes, &mut tree, &mut rng)?;
     warnings.extend(kind.warnings(&tree, None));
     consult::validate(ctx, served, None, &tree, Part::Main)?;
+    // Last, so that a refusal by admission takes precedence.
+    if has_version {
+        return Err(refuse_version());
+    }
     let written = Plan::write(put(ctx, kind, key, &tree, Expect::Absent)?, Reply::Stored, 201);
     let plan = Plan { warnings, ..written.with(claimed) };
     if ctx.dry_run { plan.dry(tree) } else { Ok(plan) }

@@ -55,6 +55,7 @@ impl Cluster {
             by: self.by,
             user: self.user.as_ref(),
             webhooks: None,
+            conversions: &Conversions::default(),
         };
         let plan = plan(&context)?;
         let mut stored = None;
@@ -153,9 +154,20 @@ fn refusal(result: Result<Tree, ApiError>) -> String {
 }
 
 fn context(state: &State) -> Context<'_> {
+    static CONVERSIONS: std::sync::LazyLock<Conversions> = std::sync::LazyLock::new(Conversions::default);
     let now = Time::parse("2026-01-01T12:00:00Z").unwrap();
     let services = ServiceRanges::parse("10.43.0.0/16").unwrap();
-    Context { view: state, now, seed: 7, services, dry_run: false, by: By::Cluster, user: None, webhooks: None }
+    Context {
+        view: state,
+        now,
+        seed: 7,
+        services,
+        dry_run: false,
+        by: By::Cluster,
+        user: None,
+        webhooks: None,
+        conversions: &CONVERSIONS,
+    }
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use super::admission::{self, Attributes};
 use super::draft::Old;
 use super::{
-    By, Context, Draft, Name, Plan, Reply, approval, consult, create, existing, key_of, pod_status, put, put_parts,
-    rules, settle_form, settle_namespace, settle_type, track, tree_of,
+    By, Context, Draft, Name, Plan, Reply, approval, consult, create, existing, key_of, managers, pod_status, put,
+    put_parts, rules, settle_form, settle_namespace, settle_type, track, tree_of,
 };
 use crate::access::user::User;
 use crate::dynamic_admission::Operation;
@@ -140,11 +140,7 @@ pub fn draft_patch(ctx: &Context<'_>, served: &Kind, name: Name<'_>, patch: Patc
     let stored = served.stored();
     let old_tree = if beside_spec_alone { without_spec(stored, &object) } else { tree_of(stored, &object) };
     // A patch is of the object as its client sees it.
-    let shown = (!served.is_stored()).then(|| {
-        let mut shown = old_tree.clone();
-        served.from_stored(&mut shown);
-        shown
-    });
+    let shown = (!served.is_stored()).then(|| super::shown(served, &old_tree));
     let before = shown.as_ref().unwrap_or(&old_tree);
     let mut new = apply(&patch, before, served.type_name())?;
     if meta::name(&new) != name.name {
@@ -265,7 +261,7 @@ pub(super) fn fill(ctx: &Context<'_>, served: &Kind, old: Old, mut new: Tree, pa
     match part {
         Part::Main => {
             kind.default(&mut new);
-            track(ctx, kind, Some(&old.tree), &mut new, "");
+            track(ctx, served, Some(&old.tree), &mut new, "");
             let attributes = Attributes { ctx, kind, old: Some(&old.tree), part };
             admission::default(&attributes, &mut new, &mut rng)?;
         }
@@ -310,7 +306,7 @@ pub(super) fn plan(
             }
             match ctx.by {
                 By::Cluster => inherit_always(&mut new, old_tree, "metadata.managedFields"),
-                _ => track(ctx, kind, Some(old_tree), &mut new, "status"),
+                _ => track(ctx, served, Some(old_tree), &mut new, "status"),
             }
             let warnings = rules::check_status(kind, &new, old_tree)?;
             pod_status::check(ctx, kind, object, &new, old_tree)?;
@@ -329,6 +325,7 @@ pub(super) fn plan(
             kind.prepare_update(&mut new, old_tree);
             kind.check_part(rules, &new, old_tree)?;
             warnings = admission::admit(&attributes, &new)?;
+            claimed = admission::claim(&attributes, &mut new, &mut rng)?;
         }
         Part::Approval => {
             let rules = kind.part(Subresource::Approval);
@@ -385,7 +382,7 @@ fn store(
     kind: &Kind,
     old: &Object,
     old_tree: &Tree,
-    new: Tree,
+    mut new: Tree,
     claimed: Vec<Op>,
 ) -> Result<Plan, ApiError> {
     let is_over = meta::is_deleting(&new) && meta::int(&new, "metadata.deletionGracePeriodSeconds").unwrap_or(0) == 0;
@@ -402,6 +399,7 @@ fn store(
     if owners::is_unchanged(&new, old_tree) {
         return Ok(Plan::answer(Reply::Tree(old_tree.clone()), 200));
     }
+    managers::rename_former(&mut new);
     let op = put(ctx, kind, old.key.clone(), &new, Expect::At(old.revision))?;
     let lazy = kind.is_heartbeat(&new, old_tree);
     let plan = Plan { lazy, ..Plan::write(op, Reply::Stored, 200).with(claimed) };
@@ -439,6 +437,7 @@ pub(super) fn store_changed(
     if new == old_tree {
         return Ok(Plan { warnings, ..Plan::answer(plain_reply(reply, new), code) });
     }
+    managers::rename_former(&mut new);
     let written = put(ctx, kind, old.key.clone(), &new, Expect::At(old.revision))?;
     let plan = Plan { warnings, ..Plan::write(written, reply, code) };
     if ctx.dry_run { plan.dry(new) } else { Ok(plan) }

@@ -74,8 +74,48 @@ fn account_is_kept_of_clients_and_of_the_cluster_where_clients_write() {
     assert_eq!(owners(&edited), [r#"kubectl-create {"f:data":{}}"#, r#"kubectl-edit {"f:data":{"f:a":{},"f:b":{}}}"#]);
     cluster.by = By::Cluster;
     let changed = cluster.merge("configmaps", "c", json!({"data": {"b": "3"}})).unwrap();
-    assert_eq!(owners(&changed)[0], r#"dhow-control {"f:data":{"f:b":{}}}"#);
+    assert_eq!(owners(&changed)[0], r#"kube-controller-manager {"f:data":{"f:b":{}}}"#);
     cluster.by = By::Client("x");
     let reset = cluster.merge("configmaps", "c", json!({"metadata": {"managedFields": [{}]}})).unwrap();
     assert!(owners(&reset).is_empty());
+}
+
+#[test]
+fn the_former_name_of_the_controllers_is_replaced_by_the_next_change() {
+    let mut cluster = Cluster::new();
+    let mut old = apply_as(&mut cluster, "m1", false, map(json!({"a": "1"}))).unwrap();
+    let entry = json!({"manager": "dhow-control", "operation": "Update", "apiVersion": "v1",
+        "time": "2026-01-01T12:00:00Z", "fieldsType": "FieldsV1", "fieldsV1": {"f:data": {"f:b": {}}}});
+    old["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
+    old["data"]["b"] = "1".into();
+    cluster.store("configmaps", "c", &old);
+    let stored = cluster.get("configmaps", "c").unwrap();
+    assert_eq!(cluster.update("configmaps", "c", stored.clone()).unwrap(), stored);
+    let changed = cluster.merge("configmaps", "c", json!({"data": {"c": "1"}})).unwrap();
+    assert_eq!(owners(&changed)[1..], [r#"kube-controller-manager {"f:data":{"f:b":{},"f:c":{}}}"#]);
+}
+
+#[test]
+fn built_in_versions_keep_their_own_paths() {
+    let mut cluster = Cluster::new();
+    let autoscaler = |version: &str, field: &str, value: Tree| {
+        let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"});
+        json!({"apiVersion": format!("autoscaling/{version}"), "kind": "HorizontalPodAutoscaler",
+            "metadata": {"name": "h"}, "spec": {"scaleTargetRef": target, "maxReplicas": 3, field: value}})
+    };
+    let old = autoscaler("v1", "targetCPUUtilizationPercentage", json!(50));
+    let created = apply_as(&mut cluster, "m1", false, old.clone()).unwrap();
+    assert_eq!(created["metadata"]["managedFields"][0]["apiVersion"], "autoscaling/v1");
+    assert_eq!(
+        apply_as(&mut cluster, "m1", false, old).unwrap()["metadata"],
+        created["metadata"],
+        "nothing is written"
+    );
+    let cpu = json!({"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 70}});
+    let new = autoscaler("v2", "metrics", json!([{"type": "Resource", "resource": cpu}]));
+    assert_eq!(
+        refusal(apply_as(&mut cluster, "m2", false, new.clone())),
+        r#"409 Conflict Apply failed with 1 conflict: conflict with "m1": .spec.targetCPUUtilizationPercentage"#
+    );
+    assert_eq!(apply_as(&mut cluster, "m1", false, new.clone()).unwrap()["spec"]["metrics"], new["spec"]["metrics"]);
 }

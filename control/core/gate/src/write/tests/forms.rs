@@ -104,3 +104,25 @@ fn a_namespace_does_not_count_where_there_is_none() {
     assert_eq!(meta::namespace(&created), "");
     assert_eq!(cluster.update(resource, "r", role).unwrap(), created);
 }
+
+#[test]
+fn a_hostname_override_is_validated_unless_it_is_stored_already() {
+    let mut cluster = Cluster::new();
+    let with = |mut tree: Tree, name: &str, flag: &str| {
+        tree["spec"]["hostnameOverride"] = name.into();
+        tree["spec"][flag] = true.into();
+        tree
+    };
+    for (name, flag, fault) in [
+        ("a.b", "setHostnameAsFQDN", "Forbidden: may not be specified when setHostnameAsFQDN is true"),
+        ("a.b", "hostNetwork", "Forbidden: may not be specified when hostNetwork is true"),
+        ("Not_A name", "enableServiceLinks", "Invalid value: \"Not_A name\": a lowercase RFC 1123 subdomain"),
+        (&"a".repeat(65), "enableServiceLinks", "Too long: may not be more than 64 bytes"),
+    ] {
+        let refused = refusal(cluster.create("pods", with(pod("p"), name, flag)));
+        assert!(refused.contains(&format!("spec.hostnameOverride: {fault}")), "{refused}");
+    }
+    let created = cluster.create("pods", with(pod("p"), "a.b", "enableServiceLinks")).unwrap();
+    cluster.store("pods", "p", &with(created, "Not_A name", "enableServiceLinks"));
+    cluster.merge("pods", "p", json!({"metadata": {"labels": {"a": "b"}}})).unwrap();
+}

@@ -152,3 +152,35 @@ fn ephemeral_containers_are_added_by_their_own_door_and_stay() {
     assert!(error.message.contains("spec.ephemeralContainers"), "{}", error.message);
     cluster.merge("pods", "p", json!({"metadata": {"labels": {"a": "b"}}})).unwrap();
 }
+
+#[test]
+fn pod_level_resources_are_resized_within_the_quota() {
+    let mut cluster = Cluster::new();
+    let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"requests.cpu": "1"}}});
+    cluster.create("resourcequotas", quota).unwrap();
+    let mut tree = pod("p");
+    tree["spec"]["resources"] = json!({"requests": {"cpu": "200m"}, "limits": {"cpu": "2"}});
+    tree["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
+    cluster.create("pods", tree).unwrap();
+    let mut resize = |resources: Tree| {
+        let (kind, body) = (&dhow_api::kinds::POD, json!({"spec": {"resources": resources}}));
+        let patch = Patch { ty: PatchType::Merge, body: &body, validation: Validation::Strict, of: Part::Resize };
+        cluster.run(|ctx| super::patch(ctx, kind, Name { namespace: "default", name: "p" }, patch))
+    };
+    let resized = resize(json!({"requests": {"cpu": "500m"}})).unwrap();
+    assert_eq!((meta::text(&resized, "spec.resources.requests.cpu"), meta::generation(&resized)), ("500m", 2));
+    for (resources, fault) in [
+        (Tree::Null, "spec.resources: Forbidden: pod-level resources cannot be removed"),
+        (json!({"limits": null}), "spec.resources.limits: Forbidden: pod-level resource limits cannot be removed"),
+        (json!({"limits": {"hugepages-2Mi": "2Mi"}}), "only cpu and memory resources are mutable at pod-level"),
+        (json!({"requests": {"cpu": "50m"}}), "greater than or equal to aggregate container requests of 100m"),
+        (json!({"requests": {"cpu": "2"}, "limits": {"memory": "1Gi"}}), "Pod QOS Class may not change"),
+        (
+            json!({"requests": {"cpu": "1500m"}}),
+            "exceeded quota: q, requested: requests.cpu=1, used: requests.cpu=500m",
+        ),
+    ] {
+        let refused = refusal(resize(resources));
+        assert!(refused.contains(fault), "{refused}");
+    }
+}

@@ -1,0 +1,42 @@
+//! Records the field managers of a write in `metadata.managedFields`.
+
+use super::{By, Context};
+use crate::access::user::User;
+use dhow_api::apply::{self as owners, Manager};
+use dhow_api::kinds::Kind;
+use dhow_api::{Tree, meta};
+
+const MANAGED_FIELDS: &str = "metadata.managedFields";
+
+/// The field manager of the controllers. Tools such as Argo CD are configured with Kubernetes' name for it.
+const CONTROLLERS: &str = "kube-controller-manager";
+/// The field manager of agents.
+const AGENTS: &str = "kubelet";
+/// The name that earlier releases stored for both.
+const FORMER: &str = "dhow-control";
+
+/// Records an update in the version of its request. Both trees are in the stored form; a new object has no `old`.
+pub(super) fn track(ctx: &Context<'_>, served: &Kind, old: Option<&Tree>, new: &mut Tree, subresource: &str) {
+    let name = match ctx.by {
+        By::Settled => return,
+        By::Client(name) => name,
+        By::Cluster if !old.is_some_and(owners::is_tracked) => return drop(meta::remove(new, MANAGED_FIELDS)),
+        By::Cluster if ctx.user.and_then(User::node).is_some() => AGENTS,
+        By::Cluster => CONTROLLERS,
+    };
+    let by = Manager { name, subresource, now: ctx.now };
+    if served.is_stored() {
+        return owners::track(served, old, new, by, ctx.conversions);
+    }
+    let (old, mut tracked) = (old.map(|old| super::shown(served, old)), super::shown(served, new));
+    owners::track(served, old.as_ref(), &mut tracked, by, ctx.conversions);
+    match meta::remove(&mut tracked, MANAGED_FIELDS) {
+        Some(entries) => meta::set(new, MANAGED_FIELDS, entries),
+        None => drop(meta::remove(new, MANAGED_FIELDS)),
+    }
+}
+
+/// Renames the entries of earlier releases. Only for an object that is stored anyway: a no-op write must stay one.
+pub(super) fn rename_former(tree: &mut Tree) {
+    owners::rename(tree, FORMER, CONTROLLERS);
+}
