@@ -3,6 +3,7 @@
 
 mod alarms;
 pub(crate) mod bootstrap;
+mod conditions;
 mod gateway_api;
 
 use crate::access::Access;
@@ -65,6 +66,7 @@ async fn lead(leader: &Arc<Leader>, prepared: Option<u64>) {
     tokio::select! {
         () = keep_members(leader) => {}
         () = alarms::run(leader) => {}
+        () = conditions::run(leader) => {}
         () = keep_service(leader) => {}
         () = keep_authentication(leader) => {}
         () = aggregation::reconcile(&leader.aggregation) => {}

@@ -46,6 +46,7 @@ pub use eviction::evict;
 pub use pod::bind;
 pub use pod_security::audit as audit_pod_security;
 pub use ranges::ServiceRanges;
+pub(crate) use ranges::{DEFAULT_SERVICE_CIDR, SERVICE_CIDRS};
 pub use scale::{SCALE_SCHEMA, patch_scale, scale_of, update_scale};
 pub use update::{Part, Patch, draft as draft_update, draft_patch, patch, update, update_part};
 

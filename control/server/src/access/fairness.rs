@@ -8,6 +8,7 @@ use dhow_gate::audit::is_long;
 use dhow_gate::fairness::{Entry, FLOW_RESOURCES, Flows, Seats};
 use dhow_gate::write::View;
 use dhow_gate::{RequestInfo, User, Verb};
+use dhow_metrics::{Labels, Page};
 use dhow_store::{Filter, From, WatchItem};
 use dhow_types::Revision;
 use http::HeaderValue;
@@ -86,6 +87,22 @@ fn call(seats: &Arc<Tickets>) {
 impl Fairness {
     pub(crate) fn read(view: &dyn View) -> Fairness {
         Fairness(RwLock::new(Generation::read(view)))
+    }
+
+    /// Adds the metrics of the limited priority levels to a page.
+    pub(crate) fn add_to(&self, page: &mut Page) {
+        let now = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let seats = lock(&now.seats);
+        let series = |value: &dyn Fn(usize) -> f64| -> Vec<(Labels, f64)> {
+            let limited = now.flows.levels().iter().enumerate().filter(|(_, level)| level.settings.is_some());
+            limited.map(|(at, level)| (vec![("priority_level", level.name.clone())], value(at))).collect()
+        };
+        let nominal = series(&|at| seats.of_level(at).0.into());
+        page.gauge("apiserver_flowcontrol_nominal_limit_seats", "Seats of a priority level without borrowing", nominal);
+        let used = series(&|at| seats.of_level(at).1.into());
+        page.gauge("apiserver_flowcontrol_current_executing_seats", "Seats that a priority level uses", used);
+        let queued = series(&|at| seats.queued(at) as f64);
+        page.gauge("apiserver_flowcontrol_current_inqueue_requests", "Requests that wait for a seat", queued);
     }
 
     /// Waits until the request can be served. It is served until the seat is dropped: for a watch, until it has begun.

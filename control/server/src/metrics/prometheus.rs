@@ -1,5 +1,6 @@
 //! The Prometheus metrics of a control node.
 
+use crate::access::Access;
 use crate::membership::{Membership, status};
 use crate::metrics::Metrics;
 use crate::protocol::response::{self, ApiResponse};
@@ -12,7 +13,12 @@ use dhow_store::Status;
 use dhow_types::Time;
 
 /// GET `/metrics`, in the text format that every scraper reads.
-pub(crate) async fn page(membership: &Membership, metrics: &Metrics, spans: &Tracer) -> Result<ApiResponse, ApiError> {
+pub(crate) async fn page(
+    membership: &Membership,
+    access: &Access,
+    metrics: &Metrics,
+    spans: &Tracer,
+) -> Result<ApiResponse, ApiError> {
     let status = membership.store.replica.status().await.map_err(|error| ApiError::unavailable(error.to_string()))?;
     let mut page = Page { has_integers: true, ..Page::default() };
     consensus(&mut page, membership, &status);
@@ -20,6 +26,7 @@ pub(crate) async fn page(membership: &Membership, metrics: &Metrics, spans: &Tra
     backups_and_certificates(&mut page, membership);
     traffic(&mut page, metrics, spans);
     metrics.requests.add_to(&mut page);
+    access.fairness.add_to(&mut page);
     dhow_metrics::process::add_to(&mut page);
     let text = page.text().map_err(|error| ApiError::internal(error.to_string()))?;
     Ok(response::text(200, dhow_metrics::plain_text(&text)))

@@ -61,7 +61,7 @@ pub(crate) async fn handle(
         "/version" => show(&version(), query, headers),
         "/cacerts" => Ok(response::new(200, "application/x-pem-file", response::full(app.membership.certs.ca_pem()))),
         "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
-        "/metrics" => prometheus::page(&app.membership, &app.metrics, &app.spans).await,
+        "/metrics" => prometheus::page(&app.membership, &app.access, &app.metrics, &app.spans).await,
         JWKS_PATH => accounts::jwks(&app.access),
         ISSUER_PATH => Ok(accounts::issuer(app.membership.member.address)),
         "/openapi/v2" => Ok(schema_v2(&app.store.kinds(), headers)),

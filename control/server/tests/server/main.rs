@@ -10,6 +10,7 @@ mod certificates;
 mod compiled;
 mod contention;
 mod conversion;
+mod forms;
 mod identity;
 mod layers;
 mod members;

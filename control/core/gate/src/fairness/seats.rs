@@ -85,6 +85,16 @@ impl<T> Seats<T> {
         Self { levels: levels.iter().map(level).collect(), waiting: 0 }
     }
 
+    /// Returns the number of seats that a level has without borrowing, and the number that it uses.
+    pub fn of_level(&self, level: usize) -> (u32, u32) {
+        (self.levels[level].nominal, self.levels[level].used)
+    }
+
+    /// Returns the number of requests in the queues of a level.
+    pub fn queued(&self, level: usize) -> usize {
+        self.levels[level].queues.iter().map(|queue| queue.waiting.len()).sum()
+    }
+
     /// Somebody comes. `ticket` is made only for who has to wait.
     pub fn enter(&mut self, level: usize, flow: u64, ticket: impl FnOnce() -> T) -> Entry {
         // Nobody passes those who wait.

@@ -88,6 +88,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["secrets"], admit: super::passwords::admit_secret, ..NOTHING },
     Plugin { resources: super::routes::POLICIES, admit: super::routes::warn_of_policy, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], claim: accept_names, ..NOTHING },
+    Plugin { resources: &[super::SERVICE_CIDRS], admit: super::ranges::admit, ..NOTHING },
     Plugin { resources: &["services"], admit: super::external_ips::admit, ..NOTHING },
     Plugin {
         resources: &["services"],

@@ -1,14 +1,22 @@
 //! The ranges from which Service addresses and ports are allocated.
 
 use super::View;
+use super::admission::Attributes;
+use dhow_api::field::{Fault, Faults};
+use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_net_types::Cidr;
+use dhow_net_types::{Cidr, external_ip_fault};
 use dhow_state::Key;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The ServiceCIDR that names the ranges.
-const RESOURCE: &str = "servicecidrs.networking.k8s.io";
-const NAME: &str = "kubernetes";
+/// The resource of ServiceCIDRs.
+pub(crate) const SERVICE_CIDRS: &str = "servicecidrs.networking.k8s.io";
+/// The ServiceCIDR with the ranges that the cluster was created with. It determines the cluster's IP families.
+pub(crate) const DEFAULT_SERVICE_CIDR: &str = "kubernetes";
+/// The shortest prefix of a range. The default ranges have the same limit.
+const PREFIX_MIN: u8 = 8;
+/// The fewest host bits of a range: two addresses remain beside the first and the last.
+const HOST_BITS_MIN: u8 = 2;
 
 /// What a control node is started with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +71,8 @@ impl ServiceRanges {
     /// All ranges of Services and Pods.
     pub(super) fn cluster_ranges(&self, view: &dyn View) -> Vec<Cidr> {
         let second = self.of_family("IPv6", view).map(|range| range.cidr()).or(self.second);
-        [Some(self.first), second].into_iter().chain(self.pods).flatten().collect()
+        let further = view.list(SERVICE_CIDRS).into_iter().flat_map(|object| self.usable(&object.tree()));
+        [Some(self.first), second].into_iter().chain(self.pods).flatten().chain(further).collect()
     }
 
     /// The ranges for a new cluster, as they are written.
@@ -81,10 +90,70 @@ impl ServiceRanges {
         if family == "IPv4" {
             return Some(AddressRange(self.first));
         }
-        let tree = view.get(&Key::new(RESOURCE, "", NAME))?.tree();
+        let tree = view.get(&Key::new(SERVICE_CIDRS, "", DEFAULT_SERVICE_CIDR))?.tree();
         let ranges = meta::list(&tree, "spec.cidrs").iter().filter_map(Tree::as_str);
         ranges.filter_map(second_range).map(AddressRange).next()
     }
+
+    /// Returns the ranges that new addresses of a family come from: the default one, then those of further ServiceCIDRs.
+    pub(super) fn allocatable(&self, family: &str, view: &dyn View) -> Vec<AddressRange> {
+        let Some(default) = self.of_family(family, view) else { return Vec::new() };
+        let all = view.list(SERVICE_CIDRS).into_iter();
+        let further = all.filter(|object| !object.index.deleting && *object.key.name != *DEFAULT_SERVICE_CIDR);
+        let further = further.flat_map(|object| self.usable(&object.tree()));
+        let further = further.filter(|range| range.first().is_ipv4() == default.0.first().is_ipv4());
+        std::iter::once(default).chain(further.map(AddressRange)).collect()
+    }
+
+    /// Whether a Service has an address from a deleted ServiceCIDR that no other range covers.
+    pub(crate) fn is_needed(&self, service_cidr: &Tree, view: &dyn View) -> bool {
+        let (own, others) = (self.usable(service_cidr), ["IPv4", "IPv6"].map(|family| self.allocatable(family, view)));
+        let is_only_own = |ip: IpAddr| {
+            own.iter().any(|range| range.contains(ip)) && !others.iter().flatten().any(|range| range.has(ip))
+        };
+        view.list("services").iter().any(|service| {
+            let ips = service.only("spec.clusterIPs");
+            meta::list(&ips, "spec.clusterIPs").iter().filter_map(|ip| ip.as_str()?.parse().ok()).any(is_only_own)
+        })
+    }
+
+    /// Finds the ranges of a further ServiceCIDR that no address can be allocated from.
+    pub(crate) fn faults(&self, service_cidr: &Tree, view: &dyn View) -> Faults {
+        let fault = |(at, range): (usize, Cidr)| {
+            let is_served = range.first().is_ipv4() || self.of_family("IPv6", view).is_some();
+            let why =
+                self.fault(range).or_else(|| (!is_served).then(|| "IPv6 is not configured on this cluster".into()))?;
+            Some(Fault::invalid(format!("spec.cidrs[{at}]"), range.to_string(), why))
+        };
+        cidrs_of(service_cidr).enumerate().filter_map(fault).collect()
+    }
+
+    fn usable(&self, service_cidr: &Tree) -> Vec<Cidr> {
+        cidrs_of(service_cidr).filter(|range| self.fault(*range).is_none()).collect()
+    }
+
+    fn fault(&self, range: Cidr) -> Option<String> {
+        let prefix_max = if range.first().is_ipv4() { 32 } else { 128 } - HOST_BITS_MIN;
+        if !(PREFIX_MIN..=prefix_max).contains(&range.prefix()) {
+            return Some(format!("the prefix length must be between {PREFIX_MIN} and {prefix_max}"));
+        }
+        let pods = self.pods.iter().flatten().find(|pods| pods.overlaps(range));
+        let overlap = pods.map(|pods| format!("may not overlap the range of Pod addresses, {pods}"));
+        overlap.or_else(|| external_ip_fault(range.first()).map(str::to_owned))
+    }
+}
+
+fn cidrs_of(service_cidr: &Tree) -> impl Iterator<Item = Cidr> {
+    meta::list(service_cidr, "spec.cidrs").iter().filter_map(|text| text.as_str()?.parse().ok())
+}
+
+/// Refuses a further ServiceCIDR with a new range that cannot be used.
+pub(super) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
+    let Attributes { ctx, kind, old, .. } = *attributes;
+    if meta::name(tree) != DEFAULT_SERVICE_CIDR && old.is_none_or(|old| old["spec"] != tree["spec"]) {
+        kind.verdict(tree, &ctx.services.faults(tree, ctx.view))?;
+    }
+    Ok(Vec::new())
 }
 
 /// A range of IPv6 with room for services.
@@ -92,7 +161,7 @@ fn second_range(text: &str) -> Option<Cidr> {
     text.parse::<Cidr>().ok().filter(|range| range.first().is_ipv6() && (8..=116).contains(&range.prefix()))
 }
 
-/// A range of at least 16 addresses.
+/// A range of at least four addresses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AddressRange(Cidr);
 

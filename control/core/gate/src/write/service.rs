@@ -14,7 +14,7 @@ use dhow_api::status::ApiError;
 use dhow_net_types::TrafficPolicy;
 use dhow_state::Op;
 use dhow_types::Rng;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// Where load balancers ask a node whether it has endpoints of the Service, and how.
@@ -179,15 +179,22 @@ fn allocate_addresses(
     let is_taken = |ip: IpAddr| is_taken(&address_claim(ip));
     let is_reserved = |ip: IpAddr| {
         let name = (meta::namespace(tree), meta::name(tree));
-        let is_foreign = (ip == api && name != ("default", "kubernetes")) || (ip == dns && name.0 != "kube-system");
-        is_foreign && !old.is_some_and(|old| addresses(old).any(|had| had == ip))
+        (ip == api && name != ("default", "kubernetes")) || (ip == dns && name.0 != "kube-system")
     };
     let mut ips: Vec<String> = texts(tree, "spec.clusterIPs").map(str::to_owned).collect();
     for (at, family) in texts(tree, "spec.ipFamilies").enumerate() {
-        let Some(range) = ctx.services.of_family(family, ctx.view) else { continue };
+        let ranges = ctx.services.allocatable(family, ctx.view);
+        if ranges.is_empty() {
+            continue;
+        }
+        let had = |asked: &str| old.is_some_and(|old| texts(old, "spec.clusterIPs").any(|had| had == asked));
         let given = match ips.get(at).filter(|ip| !ip.is_empty()) {
-            Some(asked) => check_address(range, is_taken, is_reserved, asked).map(|()| asked.clone()),
-            None => free_address(range, |ip| ip == api || ip == dns || is_taken(ip), rng)
+            // Its range may be terminating.
+            Some(asked) if had(asked) => Ok(asked.clone()),
+            Some(asked) => check_address(&ranges, is_taken, is_reserved, asked).map(|()| asked.clone()),
+            None => ranges
+                .iter()
+                .find_map(|range| free_address(*range, |ip| ip == api || ip == dns || is_taken(ip), rng))
                 .map(|ip| ip.to_string())
                 .ok_or_else(|| "failed to allocate a serviceIP: range is full".to_owned()),
         };
@@ -203,15 +210,19 @@ fn allocate_addresses(
 
 /// Says why a Service cannot have the address that it asks for.
 fn check_address(
-    range: AddressRange,
+    ranges: &[AddressRange],
     is_taken: impl Fn(IpAddr) -> bool,
     is_reserved: impl Fn(IpAddr) -> bool,
     asked: &str,
 ) -> Result<(), String> {
-    let ip = asked.parse::<IpAddr>().ok().filter(|ip| range.has(*ip));
+    let ip = asked.parse::<IpAddr>().ok().filter(|ip| ranges.iter().any(|range| range.has(*ip)));
     let why = match ip {
         None => {
-            format!("the provided IP ({asked}) is not in the valid range. The range of valid IPs is {}", range.cidr())
+            let ranges: Vec<String> = ranges.iter().map(|range| range.cidr().to_string()).collect();
+            format!(
+                "the provided IP ({asked}) is not in the valid range. The range of valid IPs is {}",
+                ranges.join(", ")
+            )
         }
         Some(ip) if is_taken(ip) => "provided IP is already allocated".to_owned(),
         Some(ip) if is_reserved(ip) => {
@@ -227,7 +238,7 @@ fn check_address(
 /// The first free address from a random place on. The first 256 addresses are left to those who ask by name, in
 /// ranges that have more.
 fn free_address(range: AddressRange, is_taken: impl Fn(IpAddr) -> bool, rng: &mut Rng) -> Option<IpAddr> {
-    let low = if range.size() > 512 { 256 } else { 2 };
+    let low = if range.size() > 512 { 256 } else { 1 };
     let count = range.size() - 1 - low;
     let start = u128::from(rng.below(u64::try_from(count).unwrap_or(u64::MAX)));
     (0..count).map(|step| range.at(low + (start + step) % count)).find(|ip| !is_taken(*ip))
@@ -241,15 +252,20 @@ fn allocate_node_ports(
     rng: &mut Rng,
     faults: &mut Faults,
 ) {
-    let (wants_ports, wants_health, mut health) = (wants_node_ports(tree), wants_health_port(tree), health_port(tree));
+    let (wants_ports, wants_health, health) = (wants_node_ports(tree), wants_health_port(tree), health_port(tree));
     if !wants_ports && !wants_health {
         return;
     }
     // What this Service has got already, for two of its ports may ask for one.
     let mut own: BTreeSet<String> = BTreeSet::new();
-    let mut take = |protocol: &str, number: i64| {
-        let claim = port_claim(protocol, number);
-        !is_taken(&claim) && own.insert(claim)
+    // Takes a number for all of the protocols or for none.
+    let mut take = |protocols: &[&str], number: i64| {
+        let claims: Vec<String> = protocols.iter().map(|protocol| port_claim(protocol, number)).collect();
+        let is_free = claims.iter().all(|claim| !is_taken(claim) && !own.contains(claim));
+        if is_free {
+            own.extend(claims);
+        }
+        is_free
     };
     let (low, high) = (i64::from(ranges.node_port_min), i64::from(ranges.node_port_max));
     let mut none = Vec::new();
@@ -266,26 +282,34 @@ fn allocate_node_ports(
         if !(low..=high).contains(&number) {
             let why = format!("provided port is not in the valid range. The range of valid ports is {low}-{high}");
             faults.push(Fault::invalid(path, number, why));
-        } else if !take(protocol, number) {
+        } else if !take(&[protocol], number) {
             faults.push(Fault::invalid(path, number, "provided port is already allocated"));
         }
     }
-    let mut draw = |path: String, protocol: &str| -> Option<i64> {
+    let mut draw = |path: String, protocols: &[&str], preferred: Option<i64>| -> i64 {
         let count = high - low + 1;
         let start = i64::try_from(rng.below(count.unsigned_abs())).unwrap_or(0);
-        let free = (0..count).map(|step| low + (start + step) % count).find(|number| take(protocol, *number));
-        if free.is_none() {
+        let mut numbers = preferred.into_iter().chain((0..count).map(|step| low + (start + step) % count));
+        numbers.find(|number| take(protocols, *number)).unwrap_or_else(|| {
             faults.push(Fault::invalid(path, 0, "failed to allocate a nodePort: range is full"));
-        }
-        free
+            0
+        })
     };
-    for (at, port) in ports.iter_mut().enumerate().filter(|(_, port)| node_port(port) == 0) {
-        if let Some(number) = draw(format!("spec.ports[{at}].nodePort"), protocol(port)) {
-            meta::set(port, "nodePort", number);
-        }
+    // The entries of one port share a node port, so that a client can change between TCP and UDP.
+    let mut by_port: BTreeMap<Option<i64>, Vec<usize>> = BTreeMap::new();
+    for (at, port) in ports.iter().enumerate() {
+        by_port.entry(meta::int(port, "port")).or_default().push(at);
+    }
+    for entries in by_port.into_values() {
+        let (lacking, given): (Vec<usize>, Vec<usize>) =
+            entries.into_iter().partition(|at| node_port(&ports[*at]) == 0);
+        let Some(first) = lacking.first() else { continue };
+        let protocols: Vec<&str> = lacking.iter().map(|at| protocol(&ports[*at])).collect();
+        let preferred = given.first().map(|at| node_port(&ports[*at]));
+        let number = draw(format!("spec.ports[{first}].nodePort"), &protocols, preferred);
+        lacking.into_iter().for_each(|at| meta::set(&mut ports[at], "nodePort", number));
     }
     if wants_health && health == 0 {
-        health = draw(HEALTH_PORT.to_owned(), HEALTH_PROTOCOL).unwrap_or(0);
-        meta::set(tree, HEALTH_PORT, health);
+        meta::set(tree, HEALTH_PORT, draw(HEALTH_PORT.to_owned(), &[HEALTH_PROTOCOL], None));
     }
 }

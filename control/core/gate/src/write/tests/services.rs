@@ -269,3 +269,21 @@ fn the_addresses_of_the_api_and_of_dns_are_reserved() {
         assert_eq!(is_reserved, (!is_allowed).then_some(true), "{name:?}");
     }
 }
+
+#[test]
+fn the_protocols_of_one_port_share_a_node_port() {
+    let mut cluster = Cluster::new();
+    let mut node_ports = |name: &str, asked: [i64; 3]| {
+        let ports = json!([
+            {"name": "t", "port": 53, "nodePort": asked[0]},
+            {"name": "o", "port": 80, "nodePort": asked[1]},
+            {"name": "u", "port": 53, "nodePort": asked[2], "protocol": "UDP"},
+        ]);
+        let created = cluster.create("services", service(name, json!({"type": "NodePort", "ports": ports}))).unwrap();
+        [0, 1, 2].map(|at| created["spec"]["ports"][at]["nodePort"].as_i64().unwrap())
+    };
+    assert_eq!(node_ports("a", [0, 30080, 30053]), [30053, 30080, 30053]);
+    assert_eq!(node_ports("b", [30001, 30002, 30003]), [30001, 30002, 30003]);
+    let [tcp, other, udp] = node_ports("c", [0; 3]);
+    assert!(tcp == udp && tcp != other, "{tcp} {other} {udp}");
+}
