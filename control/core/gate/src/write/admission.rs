@@ -87,6 +87,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["ingresses.networking.k8s.io"], admit: super::passwords::admit_ingress, ..NOTHING },
     Plugin { resources: &["secrets"], admit: super::passwords::admit_secret, ..NOTHING },
     Plugin { resources: &[DEFINITIONS], claim: accept_names, ..NOTHING },
+    Plugin { resources: &[super::SERVICE_CIDRS], admit: super::ranges::admit, ..NOTHING },
     Plugin { resources: &["services"], admit: super::external_ips::admit, ..NOTHING },
     Plugin {
         resources: &["services"],
