@@ -5,10 +5,15 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use std::io;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The longest frame: clients send pieces of 32 KiB, a guest writes 64 KiB at most.
 pub const FRAME_BYTES_MAX: usize = 1 << 20;
+
+/// Maximum time that a command runs on after its client has disconnected; then it is terminated. A control node allows
+/// this by finishing its side of the stream. A reset terminates the command at once.
+pub const FINISH_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// What a frame belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

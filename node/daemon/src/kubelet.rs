@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `GET /healthz` | `ok` |
 //! | `GET /stats/summary` | resource usage of the node and its Pods |
-//! | `GET /metrics`, `/metrics/resource`, `/metrics/cadvisor` | the same for Prometheus |
+//! | `GET /metrics`, `/metrics/{resource,cadvisor,probes,slis}` | the same for Prometheus |
 //! | `GET /checkServer` | `ok`; the agent then checks its API server, because a control node has been lost |
 //! | `GET /containerLogs/<ns>/<pod>/<container>?…` | the log, chunked |
 //! | `GET /coreDump/<ns>/<pod>/<container>` | the latest core dump |
@@ -162,7 +162,7 @@ async fn answer(
         (&Method::GET, ["metrics", which @ ..]) => metrics_page(&shared, which, &request),
         (method, parts) => match (&scope, method, parts) {
             (Scope::Figures, ..) => {
-                let there = "/metrics, /metrics/cadvisor, /metrics/resource, /stats/summary and /healthz";
+                let there = "/metrics, /metrics/{cadvisor,probes,resource,slis}, /stats/summary and /healthz";
                 Err(Refusal(StatusCode::NOT_FOUND, format!("only GET requests for {there} are served here\n")))
             }
             (Scope::All(_), &Method::GET, ["checkServer"]) => {

@@ -293,10 +293,16 @@ fn is_an_image(client: &Kubectl<'_>) {
 }
 
 fn attaches(client: &Kubectl<'_>) {
-    // With which code the program ends is its pod's affair: the session went well.
-    let input = "echo attached to $(hostname)\nexit 3\n";
-    let (code, out, err) = run(client, true, &["attach", "-i", "shell"], input);
-    assert!(code == Some(0) && out.contains("attached to shell"), "{code:?} {out}{err}");
+    // The end of the input detaches the client, and the shell waits for the next one. With which code the program ends
+    // is its pod's affair: the session went well.
+    for (sockets, input) in [(true, "a=attached\n"), (false, "b=$(hostname)\n"), (true, "echo $a to $b\nexit 3\n")] {
+        let (code, out, err) = run(client, sockets, &["attach", "-i", "shell"], input);
+        assert_eq!(code, Some(0), "{out}{err}");
+    }
+    eventually(|| {
+        let logs = ["--previous=false", "--previous"].map(|which| run(client, true, &["logs", "shell", which], "").1);
+        if logs.concat().contains("attached to shell") { Ok(()) } else { Err(logs.concat()) }
+    });
 }
 
 fn debugs(client: &Kubectl<'_>) {

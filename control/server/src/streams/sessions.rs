@@ -16,8 +16,8 @@ use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_client::escape;
 use dhow_gate::write::Name;
-use dhow_quic::channels::{Channel, read_frame, write_frame};
-use futures_util::{SinkExt, StreamExt};
+use dhow_quic::channels::{Channel, FINISH_TIMEOUT, read_frame, write_frame};
+use futures_util::{SinkExt, StreamExt, TryFutureExt};
 use http::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use std::collections::BTreeMap;
@@ -26,9 +26,10 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Mutex;
-use tokio_tungstenite::tungstenite::Message;
+use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::{Error as SocketError, Message};
 
 /// The protocol between us and the node.
 const NODE_PROTOCOL: &str = "dhow-channels";
@@ -74,6 +75,10 @@ const HEAD_START: Duration = Duration::from_millis(10);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much of it: a client that goes on in spite of the end of its session has no claim to an ordered one.
 const LEAVE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// Maximum delay of the reply to a Close frame while the command processes its input. A client that waits for the reply,
+/// as Python's does for 3 s, then finds the command's work done.
+const CLOSE_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// What is asked of the container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,7 +178,7 @@ where
 {
     let Dialect { encoding, has_status } = dialect;
     let message = |channel: Channel, bytes: &[u8]| encoding.message(channel as u8, bytes);
-    let (mut to_client, from_client) = websocket::accept(client).await.split();
+    let (mut to_client, from_client) = websocket::accept_up_to(client, websocket::INPUT_BYTES_MAX).await.split();
     let mut from_client = from_client.peekable();
     let first_words = Pin::new(&mut from_client).peek();
     // Whether it has said something or not: now it is ready.
@@ -181,7 +186,8 @@ where
     let (mut from_node, mut to_node) = tokio::io::split(Box::pin(node));
     // Clients take an empty message on an output for the sign that the session has begun.
     let first = wanted.iter().find(|channel| **channel != Channel::Stdin).unwrap_or(&Channel::Error);
-    to_client.send(message(*first, b"")).await.map_err(io::Error::other)?;
+    let mut output = Output::default();
+    output.put(to_client.send(message(*first, b"")).map_err(io::Error::other)).await?;
     let down = async {
         while let Some((channel, bytes)) = read_frame(&mut from_node).await? {
             let bytes = match channel {
@@ -191,7 +197,7 @@ where
                 },
                 _ => bytes,
             };
-            to_client.send(message(channel, &bytes)).await.map_err(io::Error::other)?;
+            output.put(to_client.send(message(channel, &bytes)).map_err(io::Error::other)).await?;
         }
         // Clients take every other end for a failure.
         let normal = CloseFrame { code: CloseCode::Normal, reason: Default::default() };
@@ -200,9 +206,12 @@ where
     let up = async {
         let mut to_node = Input::new(&mut to_node);
         while let Some(message) = from_client.next().await {
-            let message = message.map_err(io::Error::other)?;
+            let message = message.map_err(|error| match error {
+                SocketError::Capacity(_) | SocketError::Utf8(_) => io::Error::new(io::ErrorKind::InvalidData, error),
+                error => io::Error::other(error),
+            })?;
             if message.is_close() {
-                break;
+                return Ok(());
             }
             if let Some((number, bytes)) = encoding.read(message)
                 && let Some(channel) = Channel::of(number)
@@ -210,11 +219,16 @@ where
                 to_node.put(channel, &bytes).await;
             }
         }
-        Ok(())
+        Err(io::ErrorKind::UnexpectedEof.into())
     };
-    tokio::select! {
-        result = down => result?,
-        result = up => return result,
+    let has_input = wanted.contains(&Channel::Stdin);
+    if let End::Client = first_end(down, up, has_input).await? {
+        let mut finished = std::pin::pin!(finish(from_node, to_node));
+        let delay = if has_input { CLOSE_DELAY_MAX } else { Duration::ZERO };
+        let early = tokio::time::timeout(delay, &mut finished).await;
+        websocket::reply_to_close(to_client).await;
+        drop(from_client);
+        return if let Ok(result) = early { result } else { finished.await };
     }
     let leave = async {
         let mut left = LEAVE_BYTES_MAX;
@@ -228,6 +242,60 @@ where
     // However the client leaves: it has heard everything.
     let _left = tokio::time::timeout(LEAVE_TIMEOUT, leave).await;
     Ok(())
+}
+
+/// The side that ends a session.
+enum End {
+    Program,
+    /// The client has disconnected, and the command may finish.
+    Client,
+}
+
+/// Carries both directions until one ends. `up` fails if the client disconnects without a closing handshake. That ends
+/// the input like an orderly close; in a session without input it is an error, which terminates the command. So does
+/// invalid input, because the command must not take the part before it for the whole.
+async fn first_end(
+    down: impl Future<Output = io::Result<()>>,
+    up: impl Future<Output = io::Result<()>>,
+    has_input: bool,
+) -> io::Result<End> {
+    tokio::select! {
+        result = down => result.map(|()| End::Program),
+        result = up => match result {
+            Err(error) if !has_input || error.kind() == io::ErrorKind::InvalidData => Err(error),
+            _ => Ok(End::Client),
+        },
+    }
+}
+
+/// Ends the command's input and discards its output until it exits. Dropping the stream instead would reset it, and the
+/// node would lose the input that it has not read yet.
+async fn finish(mut from_node: impl AsyncRead + Unpin, mut to_node: impl AsyncWrite + Unpin) -> io::Result<()> {
+    to_node.shutdown().await?;
+    tokio::time::timeout(FINISH_TIMEOUT, tokio::io::copy(&mut from_node, &mut tokio::io::sink())).await?.map(drop)
+}
+
+/// The output to a client. It is discarded once a write fails, because input of that client may still wait to be read.
+#[derive(Default)]
+struct Output {
+    failed_at: Option<Instant>,
+}
+
+impl Output {
+    /// Runs `write` unless an earlier one failed. Fails if the command has not taken the remaining input in time.
+    async fn put(&mut self, write: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+        match self.failed_at {
+            Some(at) if at.elapsed() >= FINISH_TIMEOUT => return Err(io::ErrorKind::TimedOut.into()),
+            Some(_) => {}
+            None => {
+                if let Err(error) = write.await {
+                    tracing::trace!(%error, "writing to the session's client failed; discarding further output");
+                    self.failed_at = Some(Instant::now());
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// What the client sends to the program. It is no fault of the session if nobody hears it any more: what the program
@@ -285,9 +353,11 @@ where
     let ids = tokio::time::timeout(STREAMS_TIMEOUT, opening).await.map_err(|_| io::ErrorKind::TimedOut)??;
     let writer = Mutex::new(writer);
     let down = async {
+        let mut output = Output::default();
         while let Some((channel, bytes)) = read_frame(&mut from_node).await? {
             if let Some(id) = ids.get(&channel) {
-                writer.lock().await.put(&SentFrame::Data { id: *id, bytes, fin: false }).await?;
+                let frame = SentFrame::Data { id: *id, bytes, fin: false };
+                output.put(async { writer.lock().await.put(&frame).await }).await?;
             }
         }
         for id in ids.values() {
@@ -310,19 +380,22 @@ where
                         to_node.put(Channel::Close, &[Channel::Stdin as u8]).await;
                     }
                 }
-                ReceivedFrame::Ping { id } if id % 2 == 1 => writer.lock().await.put(&SentFrame::Ping { id }).await?,
-                ReceivedFrame::GoAway => break,
+                ReceivedFrame::Ping { id } if id % 2 == 1 => {
+                    // More input may follow, even if the client is gone.
+                    let _gone = writer.lock().await.put(&SentFrame::Ping { id }).await;
+                }
+                ReceivedFrame::GoAway => return Ok(()),
                 ReceivedFrame::Open { .. }
                 | ReceivedFrame::Reset { .. }
                 | ReceivedFrame::Ping { .. }
                 | ReceivedFrame::Other => {}
             }
         }
-        Ok(())
+        Err(io::ErrorKind::UnexpectedEof.into())
     };
-    tokio::select! {
-        result = down => result?,
-        result = up => return result,
+    if let End::Client = first_end(down, up, ids.contains_key(&Channel::Stdin)).await? {
+        drop((reader, writer));
+        return finish(from_node, to_node).await;
     }
     // No frames any more: the one that was being read is cut.
     let mut nowhere = tokio::io::sink();
@@ -557,5 +630,91 @@ mod tests {
         drop(client);
         assert!(session.await.unwrap().is_err(), "it broke off");
         assert_eq!(read_frame(&mut at_node).await.unwrap(), None);
+    }
+
+    /// Reads like a command that prints while it consumes its input; returns the number of input bytes.
+    async fn verbose_node(mut io: DuplexStream) -> usize {
+        let mut count = 0;
+        while let Some((_, bytes)) = read_frame(&mut io).await.unwrap() {
+            count += bytes.len();
+            write_frame(&mut io, Channel::Stdout, b"progress").await.unwrap();
+        }
+        write_frame(&mut io, Channel::Error, STATUS).await.expect("the stream stays open until the command exits");
+        count
+    }
+
+    #[tokio::test]
+    async fn all_input_arrives_if_the_client_disconnects_at_once() {
+        let wanted = [Channel::Stdin, Channel::Stdout];
+        for ending in ["close and wait", "close", "drop", "drop SPDY"] {
+            let ((mut client, server), (to_node, at_node)) = (duplex(1 << 20), duplex(4096));
+            let node = tokio::spawn(verbose_node(at_node));
+            if ending == "drop SPDY" {
+                let session = tokio::spawn(streams(server, to_node, wanted.to_vec()));
+                let mut writer = Writer { io: &mut client, headers: HeaderCodec::new().unwrap() };
+                for (id, ty) in [(1, "stdin"), (3, "stdout")] {
+                    let open = spdy::open_frame(id, &[("streamtype", ty)], &mut writer.headers).unwrap();
+                    writer.io.write_all(&open).await.unwrap();
+                }
+                let mut headers = HeaderCodec::new().unwrap();
+                for _reply in wanted {
+                    spdy::read_frame(&mut writer.io, &mut headers).await.unwrap();
+                }
+                let frame = SentFrame::Data { id: 1, bytes: Bytes::from_static(&UNREAD), fin: false };
+                for _ in 0..UNREAD_TIMES {
+                    writer.put(&frame).await.unwrap();
+                }
+                drop(client);
+                session.await.unwrap().unwrap();
+            } else {
+                let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
+                for _ in 0..UNREAD_TIMES {
+                    client.send(message(Channel::Stdin, &UNREAD)).await.unwrap();
+                }
+                let normal = CloseFrame { code: CloseCode::Normal, reason: Default::default() };
+                if ending != "drop" {
+                    client.close(Some(normal.clone())).await.unwrap();
+                }
+                let session = tokio::spawn(async move { messages(server, to_node, BEST, &wanted).await });
+                if ending == "close and wait" {
+                    let last = (&mut client).map(Result::unwrap).collect::<Vec<_>>().await.pop();
+                    assert_eq!(last, Some(Message::Close(Some(normal))));
+                }
+                drop(client);
+                session.await.unwrap().unwrap();
+            }
+            assert_eq!(node.await.unwrap(), UNREAD.len() * UNREAD_TIMES, "{ending}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_command_that_does_not_finish_holds_neither_its_client_nor_the_session() {
+        let ((client, server), (to_node, _at_node)) = (duplex(4096), duplex(4096));
+        let session = tokio::spawn(async move { messages(server, to_node, BEST, &[Channel::Stdin]).await });
+        let (mut client, began) = (WebSocketStream::from_raw_socket(client, Role::Client, None).await, Instant::now());
+        client.close(None).await.unwrap();
+        assert_eq!(client.map(Result::unwrap).collect::<Vec<_>>().await.pop(), Some(Message::Close(None)));
+        assert_eq!(began.elapsed(), CLOSE_DELAY_MAX);
+        assert_eq!(session.await.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!(began.elapsed(), FINISH_TIMEOUT);
+    }
+
+    #[tokio::test]
+    async fn a_large_message_arrives_and_an_oversized_one_fails_the_session() {
+        for (bytes, fits) in [(1 << 20, true), (websocket::INPUT_BYTES_MAX, false)] {
+            let ((client, server), (to_node, at_node)) = (duplex(1 << 16), duplex(1 << 16));
+            let node = tokio::spawn(verbose_node(at_node));
+            let session = tokio::spawn(async move { messages(server, to_node, BEST, &[Channel::Stdin]).await });
+            let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
+            assert_eq!(client.send(message(Channel::Stdin, &vec![0; bytes])).await.is_ok(), fits);
+            drop(client);
+            assert_eq!(
+                session.await.unwrap().map_err(|error| error.kind()).err(),
+                (!fits).then_some(io::ErrorKind::InvalidData)
+            );
+            if fits {
+                assert_eq!(node.await.unwrap(), bytes);
+            }
+        }
     }
 }

@@ -7,9 +7,11 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+use futures_util::FutureExt;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -20,6 +22,8 @@ const FRAME_BYTES_MAX: usize = 1 << 20;
 const HEADER_BYTES_MAX: usize = 64 << 10;
 /// Streams of one session: a browser behind a forwarded port opens dozens of connections, two streams each.
 const STREAMS_MAX: usize = 2048;
+/// Maximum time for a Pod to take the remaining data of a port-forward whose client has disconnected.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Frames that wait to be written: then pods are read no further.
 const FRAMES_QUEUE_MAX: usize = 32;
 /// Pieces that wait to be written to one pod: then the session is read no further.
@@ -345,21 +349,31 @@ where
         writer.shutdown().await
     };
     let mut session = Session { send, dial, streams: BTreeMap::new(), halves: BTreeMap::new(), tasks: JoinSet::new() };
+    let handler = &mut session;
     let read = async move {
         let mut headers = HeaderCodec::new()?;
         while let Some(frame) = read_frame(&mut reader, &mut headers).await? {
             if frame == ReceivedFrame::GoAway {
                 break;
             }
-            session.handle(frame).await;
+            handler.handle(frame).await;
         }
         Ok::<(), io::Error>(())
     };
-    // Whoever ends first ends the session: a client that is gone has no use for the rest.
-    tokio::select! {
+    let result = tokio::select! {
         result = read => result,
-        result = write => result,
-    }
+        // The client has left, and `read` gets a moment for the frames that it sent before.
+        result = write.then(|result| tokio::time::sleep(DELIVERY_TIMEOUT).map(|()| result)) => result,
+    };
+    session.streams.clear();
+    deliver_rest(session.tasks).await;
+    result
+}
+
+/// Lets forwarded connections deliver what their client sent before it disconnected.
+pub(crate) async fn deliver_rest<T: 'static>(mut connections: JoinSet<T>) {
+    let _late =
+        tokio::time::timeout(DELIVERY_TIMEOUT, async { while connections.join_next().await.is_some() {} }).await;
 }
 
 /// One side of a forwarded connection, waiting for the other.

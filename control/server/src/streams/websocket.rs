@@ -4,7 +4,7 @@ use crate::streams::spdy;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures_util::{SinkExt, Stream, StreamExt};
+use futures_util::{Sink, SinkExt, Stream, StreamExt};
 use std::future::Future;
 use std::io;
 use std::pin::pin;
@@ -16,8 +16,11 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
-/// A message may be this long; clients send 32 KiB at most.
+/// Maximum size of a message on a socket whose input is ignored.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a message for a Pod, as in Kubernetes. Ansible sends 1 MiB plus the channel's byte, and scripts send
+/// whole files. A larger message ends the session.
+pub(crate) const INPUT_BYTES_MAX: usize = 32 << 20;
 /// How much may be on its way between the messages and the session inside.
 const TUNNEL_BYTES: usize = 64 << 10;
 /// A channel is one byte, and a port has two.
@@ -78,9 +81,19 @@ impl Encoding {
 
 /// The server's end of a connection that was switched.
 pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> WebSocketStream<S> {
-    let config =
-        WebSocketConfig::default().max_message_size(Some(MESSAGE_BYTES_MAX)).max_frame_size(Some(MESSAGE_BYTES_MAX));
+    accept_up_to(stream, MESSAGE_BYTES_MAX).await
+}
+
+/// Accepts a connection whose messages have at most this size.
+pub(crate) async fn accept_up_to<S: AsyncRead + AsyncWrite + Unpin>(stream: S, bytes_max: usize) -> WebSocketStream<S> {
+    let config = WebSocketConfig::default().max_message_size(Some(bytes_max)).max_frame_size(Some(bytes_max));
     WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await
+}
+
+/// Sends the reply to a client's Close frame. Clients report a connection that ends without one as failed.
+pub(crate) async fn reply_to_close(mut messages: impl Sink<Message> + Unpin) {
+    // The client may not wait for it.
+    let _gone = tokio::time::timeout(CLOSE_TIMEOUT, messages.close()).await;
 }
 
 /// SPDY inside of binary messages: a stream of bytes, whatever the messages' boundaries are.
@@ -91,20 +104,25 @@ where
     F: Future<Output = Result<P, String>> + Send + 'static,
     P: AsyncRead + AsyncWrite + Send + 'static,
 {
-    let (mut messages_out, mut messages_in) = accept(stream).await.split();
+    let (mut messages_out, mut messages_in) = accept_up_to(stream, INPUT_BYTES_MAX).await.split();
     let (inside, outside) = tokio::io::duplex(TUNNEL_BYTES);
     let (mut from_session, mut to_session) = tokio::io::split(outside);
-    let down = async {
+    let down = async move {
         let mut buffer = BytesMut::with_capacity(TUNNEL_BYTES);
         while from_session.read_buf(&mut buffer).await? > 0 {
-            messages_out.send(Message::Binary(buffer.split().freeze())).await.map_err(io::Error::other)?;
+            if messages_out.send(Message::Binary(buffer.split().freeze())).await.is_err() {
+                // The client has left. The session must still read what it sent before.
+                tokio::io::copy(&mut from_session, &mut tokio::io::sink()).await?;
+            }
             buffer.reserve(TUNNEL_BYTES);
         }
-        messages_out.close().await.map_err(io::Error::other)
+        reply_to_close(messages_out).await;
+        Ok(())
     };
-    let up = async {
-        while let Some(message) = messages_in.next().await {
-            match message.map_err(io::Error::other)? {
+    let up = async move {
+        // A lost connection ends the input too: the session still delivers what it has.
+        while let Some(Ok(message)) = messages_in.next().await {
+            match message {
                 Message::Binary(bytes) => to_session.write_all(&bytes).await?,
                 Message::Text(_) => return Err(io::Error::other("unexpected text message in a binary tunnel")),
                 Message::Close(_) => break,
@@ -113,11 +131,15 @@ where
         }
         to_session.shutdown().await
     };
-    let session = async { tokio::try_join!(spdy::serve(inside, dial), up).map(drop) };
-    tokio::select! {
-        result = session => result,
-        result = down => result,
-    }
+    // Each direction owns its halves: when these are dropped, the session sees the end of its stream.
+    let carry = async move {
+        tokio::select! {
+            Err(error) = up => Err(error),
+            result = down => result,
+        }
+    };
+    let (served, carried) = tokio::join!(spdy::serve(inside, dial), carry);
+    served.and(carried)
 }
 
 /// Channel `2n` carries the bytes of the n-th port, channel `2n + 1` what went wrong with it.
@@ -128,7 +150,7 @@ where
     F: Future<Output = Result<P, String>> + Send + 'static,
     P: AsyncRead + AsyncWrite + Send + 'static,
 {
-    let (mut messages_out, mut messages_in) = accept(stream).await.split();
+    let (mut messages_out, mut messages_in) = accept_up_to(stream, INPUT_BYTES_MAX).await.split();
     let (send, mut sends) = mpsc::channel::<(u8, Bytes)>(MESSAGES_QUEUE_MAX);
     let mut inputs = Vec::with_capacity(ports.len());
     let mut tasks = JoinSet::new();
@@ -160,10 +182,15 @@ where
         }
         Ok(())
     };
-    tokio::select! {
+    let result = tokio::select! {
         result = up => result,
         result = down => result,
-    }
+    };
+    drop((inputs, sends));
+    reply_to_close(messages_out).await;
+    drop(messages_in);
+    spdy::deliver_rest(tasks).await;
+    result
 }
 
 /// Sends a stream of bytes, then closes. What the client says is ignored.
@@ -216,18 +243,20 @@ async fn forward<P: AsyncRead + AsyncWrite>(
                 return;
             }
         }
+        // Without this the stream is reset, and the Pod loses what it has not read yet.
+        let _closed = writer.shutdown().await;
     };
     let down = async {
         let mut buffer = vec![0; TUNNEL_BYTES / 2];
         while let Ok(count @ 1..) = reader.read(&mut buffer).await {
-            if send.send((channel, Bytes::copy_from_slice(&buffer[..count]))).await.is_err() {
-                return;
-            }
+            // After the client has left, the output is discarded while its input is delivered.
+            let _gone = send.send((channel, Bytes::copy_from_slice(&buffer[..count]))).await;
         }
     };
+    let mut down = pin!(down);
     tokio::select! {
-        () = up => {}
-        () = down => {}
+        () = up => down.await,
+        () = &mut down => {}
     }
 }
 
@@ -266,6 +295,38 @@ mod tests {
             }
             assert_eq!(heard, want);
             sending.await.unwrap().unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_port_gets_all_data_of_a_client_that_closes_at_once() {
+        for is_tunnel in [false, true] {
+            let ((client, server), (pod, mut at_pod)) = (tokio::io::duplex(4096), tokio::io::duplex(1));
+            let pod = std::sync::Mutex::new(Some(pod));
+            let dial = move |_| std::future::ready(Ok(pod.lock().unwrap().take().unwrap()));
+            let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
+            let session = if is_tunnel {
+                let (mut frames, mut headers) = (BytesMut::new(), spdy::HeaderCodec::new().unwrap());
+                for (id, ty) in [(1, "error"), (3, "data")] {
+                    frames.extend(spdy::open_frame(id, &[("streamtype", ty), ("port", "80")], &mut headers).unwrap());
+                }
+                let data = spdy::SentFrame::Data { id: 3, bytes: "payload".into(), fin: false };
+                spdy::put(&mut frames, &data, &mut headers).unwrap();
+                client.send(Message::Binary(frames.freeze())).await.unwrap();
+                client.close(None).await.unwrap();
+                tokio::spawn(tunnel(server, dial))
+            } else {
+                client.send(Encoding::Binary.message(0, b"payload")).await.unwrap();
+                client.close(None).await.unwrap();
+                tokio::spawn(channels(server, Encoding::Binary, vec![80], dial))
+            };
+            let last = client.map(Result::unwrap).collect::<Vec<_>>().await.pop();
+            assert_eq!(last, Some(Message::Close(None)), "tunnel: {is_tunnel}");
+            let mut received = String::new();
+            at_pod.read_to_string(&mut received).await.unwrap();
+            assert_eq!(received, "payload", "tunnel: {is_tunnel}");
+            drop(at_pod);
+            session.await.unwrap().ok();
         }
     }
 }

@@ -5,7 +5,8 @@
 //! later resize.
 //!
 //! A session is one stream of [`channels`] that carries the client's input, the program's output and a final `Status`.
-//! When the client disconnects, the session ends and its command is terminated.
+//! When the client's side ends, a command gets the end of its input and may finish, because the protocols before
+//! version 5 can end the input only by disconnecting. A command with a terminal is terminated, as by a hangup.
 
 use std::convert::Infallible;
 use std::io;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use dhow_agent::ContainerRef;
 use dhow_agent::k8s::Pod;
 use dhow_engine::{Container, Io};
-use dhow_quic::channels::{Channel, read_frame, write_frame};
+use dhow_quic::channels::{Channel, FINISH_TIMEOUT, read_frame, write_frame};
 use dhow_runtime_contract::Exit;
 use serde_json::{Value, json};
 use tokio::io::{
@@ -35,6 +36,8 @@ const SIZE_TIMEOUT: Duration = Duration::from_millis(200);
 /// How often something is sent to a client even if there is nothing to say. While its program reads no more, nothing
 /// that it sends is read, nor its end: only what is sent to it tells that it has left.
 const ASK_EVERY: Duration = Duration::from_secs(5);
+/// Time for which a client of `attach` still gets output after its input has ended, so that it sees the program's reply.
+const DETACH_DELAY: Duration = Duration::from_secs(1);
 /// The exit code of a command that its client interrupted: 128 + SIGINT.
 const CODE_INTERRUPTED: i32 = 130;
 
@@ -111,8 +114,8 @@ pub(crate) async fn exec(
     let exit = tokio::select! {
         exit = ended => exit?,
         never = telling => match never {},
-        left = client.feed(reader, Stdin::Pipe(Some(stdin)), keys(is_toolbox)) => match left? {
-            Left::Gone => return Ok(()),
+        left = client.feed_command(reader, stdin, keys(is_toolbox)) => match left? {
+            Left::Gone | Left::Detached => return Ok(()),
             Left::Interrupted => return client.end(terminated(CODE_INTERRUPTED)).await,
         },
     };
@@ -176,7 +179,10 @@ pub(crate) async fn attach(
     let status = tokio::select! {
         status = ended => status?,
         // The program goes on without its client.
-        left = client.feed(reader, Stdin::Container { container, once: stdin_once }, keys(is_toolbox)) => return left.map(drop),
+        left = client.feed(reader, Stdin::Container { container, once: stdin_once }, keys(is_toolbox)) => match left? {
+            Left::Detached => success(),
+            Left::Gone | Left::Interrupted => return Ok(()),
+        },
     };
     client.end(status).await
 }
@@ -200,13 +206,6 @@ impl Stdin<'_> {
         }
     }
 
-    /// The client has no more to say.
-    async fn close(&mut self) {
-        if !matches!(self, Stdin::Container { once: false, .. }) {
-            self.end().await;
-        }
-    }
-
     async fn end(&mut self) {
         match self {
             Stdin::Pipe(pipe) => drop(pipe.take()),
@@ -219,6 +218,8 @@ impl Stdin<'_> {
 enum Left {
     /// It has closed its stream.
     Gone,
+    /// Its input has ended, and the container's input stays open for the next client.
+    Detached,
     /// It typed `^C`.
     Interrupted,
 }
@@ -260,6 +261,15 @@ impl<W: AsyncWrite + Unpin> Client<W> {
         }
     }
 
+    /// Feeds a command, and returns when the command is to be terminated.
+    async fn feed_command(&self, from: impl AsyncRead + Unpin, stdin: DuplexStream, keys: Keys) -> io::Result<Left> {
+        let left = self.feed(from, Stdin::Pipe(Some(stdin)), keys).await?;
+        if !self.wanted.tty {
+            tokio::time::sleep(FINISH_TIMEOUT).await;
+        }
+        Ok(left)
+    }
+
     /// Passes on what the client types, until it is gone.
     async fn feed(&self, mut from: impl AsyncRead + Unpin, mut to: Stdin<'_>, keys: Keys) -> io::Result<Left> {
         let mut line = Line::default();
@@ -277,7 +287,13 @@ impl<W: AsyncWrite + Unpin> Client<W> {
                     }
                 }
                 Channel::Stdin => to.put(&bytes).await,
-                Channel::Close if bytes.as_ref() == [Channel::Stdin as u8] => to.close().await,
+                Channel::Close if self.wanted.stdin && bytes.as_ref() == [Channel::Stdin as u8] => {
+                    if matches!(to, Stdin::Container { once: false, .. }) {
+                        tokio::time::sleep(DETACH_DELAY).await;
+                        return Ok(Left::Detached);
+                    }
+                    to.end().await;
+                }
                 // No interface of a guest tells that the size of a terminal has changed.
                 _ => {}
             }
@@ -352,6 +368,24 @@ mod tests {
         let mut guest = guest;
         guest.read_to_string(&mut heard).await.unwrap();
         assert_eq!(heard, "one");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_command_without_a_terminal_may_finish_after_its_client_disconnects() {
+        for (query, expected) in [("stdin=true", FINISH_TIMEOUT), ("stdin=true&tty=true", Duration::ZERO)] {
+            let (mut guest, stdin) = duplex(1024);
+            let (client, mut sent) = (Client::new(wanted(query), Vec::new()), Vec::new());
+            write_frame(&mut sent, Channel::Stdin, b"one\n").await.unwrap();
+            let began = tokio::time::Instant::now();
+            let read = async {
+                let mut input = String::new();
+                guest.read_to_string(&mut input).await.unwrap();
+                assert_eq!((input.as_str(), began.elapsed()), ("one\n", Duration::ZERO), "{query}");
+            };
+            let (left, ()) = tokio::join!(client.feed_command(sent.as_slice(), stdin, Keys::Session), read);
+            assert!(matches!(left, Ok(Left::Gone)));
+            assert_eq!(began.elapsed(), expected, "{query}");
+        }
     }
 
     #[tokio::test]
