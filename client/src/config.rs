@@ -122,7 +122,9 @@ impl Cluster {
     /// The API's further addresses, in the order of the file: `kubectl` knows one address a cluster.
     fn others(&self) -> Vec<String> {
         let noted = self.extensions.iter().filter(|noted| noted.name == SERVERS_EXTENSION);
-        let urls = noted.filter_map(|noted| noted.extension.as_sequence()).flatten().filter_map(|url| url.as_str());
+        // Earlier releases wrote the list without an object around it.
+        let lists = noted.map(|noted| noted.extension.get("servers").unwrap_or(&noted.extension));
+        let urls = lists.filter_map(|list| list.as_sequence()).flatten().filter_map(|url| url.as_str());
         let server = self.server.trim_end_matches('/');
         urls.map(|url| url.trim_end_matches('/')).filter(|url| *url != server).map(str::to_owned).collect()
     }
@@ -299,12 +301,14 @@ users: [{name: u, user: {token: t}}]
     #[test]
     fn the_other_servers_of_the_cluster_are_known() {
         let urls = "[https://10.0.0.2:6443, 'https://127.0.0.1:6443', https://10.0.0.3:6443/]";
-        let extensions = format!(
-            "cluster: {{extensions: [{{name: x.y/z, extension: {{a: b}}}}, {{name: {SERVERS_EXTENSION}, extension: {urls}}}], "
-        );
-        let config = parse(&GOOD.replace("cluster: {", &extensions)).unwrap();
-        assert_eq!(config.server, "https://127.0.0.1:6443");
-        assert_eq!(config.others, ["https://10.0.0.2:6443", "https://10.0.0.3:6443"]);
+        for urls in [format!("{{servers: {urls}}}"), urls.to_owned()] {
+            let extensions = format!(
+                "cluster: {{extensions: [{{name: x.y/z, extension: {{a: b}}}}, {{name: {SERVERS_EXTENSION}, extension: {urls}}}], "
+            );
+            let config = parse(&GOOD.replace("cluster: {", &extensions)).unwrap();
+            assert_eq!(config.server, "https://127.0.0.1:6443");
+            assert_eq!(config.others, ["https://10.0.0.2:6443", "https://10.0.0.3:6443"]);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Merges a cluster's kubeconfig into a file that may hold other clusters.
 //!
-//! Only the cluster's own entries change. Everything else keeps its content and order, but not its comments.
+//! Only the cluster's own entries change, and the form of Dhow's extension in those of other clusters. Everything else
+//! keeps its content and order, but not its comments.
 
 use crate::yaml::{self, YamlError};
 use serde_json::{Map, Value as Tree, json};
@@ -61,6 +62,7 @@ pub fn merge(existing: &str, own: &str, current: Current) -> Result<String, Merg
         entries(&own, list).for_each(|entry| put(known, entry));
     }
     remove_common_user(&mut file, &before, &own);
+    wrap_server_lists(&mut file);
     let has_context = file.get("current-context").and_then(Tree::as_str).is_some_and(|name| !name.is_empty());
     if current == Current::Switch || !has_context {
         file.insert("current-context".to_owned(), own.get("current-context").cloned().unwrap_or_default());
@@ -178,6 +180,17 @@ fn remove_common_user(file: &mut Map<String, Tree>, before: &Map<String, Tree>, 
     }
 }
 
+/// Puts the bare lists of servers that earlier releases wrote into objects. The Java client fabric8 refuses the whole
+/// file if any cluster has such a list.
+fn wrap_server_lists(file: &mut Map<String, Tree>) {
+    let clusters = file.get_mut("clusters").and_then(Tree::as_array_mut).into_iter().flatten();
+    let extensions =
+        clusters.filter_map(|cluster| cluster.pointer_mut("/cluster/extensions")?.as_array_mut()).flatten();
+    for entry in extensions.filter(|entry| entry["name"] == SERVERS_EXTENSION && entry["extension"].is_array()) {
+        entry["extension"] = json!({"servers": entry["extension"].take()});
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -186,8 +199,8 @@ mod tests {
 apiVersion: v1
 kind: Config
 clusters:
-- {name: dhow, cluster: {server: 'https://a:1', certificate-authority-data: CA, extensions: [{name: dhow.dev/servers, extension: []}]}}
-- {name: dhow-b, cluster: {server: 'https://b:1', certificate-authority-data: CA, extensions: [{name: dhow.dev/servers, extension: []}]}}
+- {name: dhow, cluster: {server: 'https://a:1', certificate-authority-data: CA, extensions: [{name: dhow.dev/servers, extension: {servers: []}}]}}
+- {name: dhow-b, cluster: {server: 'https://b:1', certificate-authority-data: CA, extensions: [{name: dhow.dev/servers, extension: {servers: []}}]}}
 users: [{name: kubernetes-admin, user: {client-key-data: K}}]
 contexts: [{name: dhow, context: {cluster: dhow, user: kubernetes-admin}}, {name: dhow-b, context: {cluster: dhow-b, user: kubernetes-admin}}]
 current-context: dhow
@@ -292,6 +305,19 @@ x-own: {b: 1, a: 2}
         // One that was made anew at its address.
         let anew = merge(&first, &OWN.replace("data: CA", "data: CA3"), Current::Keep).unwrap();
         assert_eq!(tree(&anew)["clusters"].as_array().unwrap().len(), 2);
+    }
+
+    #[test]
+    fn the_server_lists_of_earlier_releases_become_objects() {
+        let other = "{name: x, extension: [a]}";
+        let old = format!(
+            "clusters: [{{name: old, cluster: {{extensions: [{other}, {{name: {SERVERS_EXTENSION}, extension: [b]}}]}}}}]"
+        );
+        let after = tree(&merge(&old, OWN, Current::Keep).unwrap());
+        assert_eq!(
+            after["clusters"][0]["cluster"]["extensions"],
+            json!([tree(other), {"name": SERVERS_EXTENSION, "extension": {"servers": ["b"]}}])
+        );
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod jwt;
 mod key_id;
 mod request;
 mod seal;
+mod sec1;
 mod tls;
 pub mod token;
 
@@ -30,6 +31,7 @@ pub use jwk::{KeySet, TOKEN_ALGORITHMS, unverified_claims};
 pub use jwt::{PublicKey, TokenKey};
 pub use key_id::KeyId;
 pub use request::{KeyUse, SigningRequest, certificate_pem};
+pub use sec1::sec1_pem;
 pub use tls::{ServerCert, api_server_config, client_config, pinned_client_config, server_config};
 
 /// Why a certificate, a key, or TLS settings could not be made.

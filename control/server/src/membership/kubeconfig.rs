@@ -124,18 +124,18 @@ fn render(membership: &Membership, url: &str, admin: &Identity, members: &[Membe
     servers.insert(if membership.member.witness { servers.len() } else { 0 }, own);
     // The one that clients begin with.
     "dhow".clone_into(&mut servers[0].0);
-    let urls: String = servers.iter().map(|(_, url)| format!("      - {url}\n")).collect();
+    let urls: String = servers.iter().map(|(_, url)| format!("        - {url}\n")).collect();
     let mut text = "apiVersion: v1\nkind: Config\nclusters:\n".to_owned();
     for (name, server) in &servers {
         text.push_str(&format!(
             "- name: {name}\n  cluster:\n    server: {server}\n    certificate-authority-data: {ca}\n    \
-             extensions:\n    - name: dhow.dev/servers\n      extension:\n{urls}"
+             extensions:\n    - name: dhow.dev/servers\n      extension:\n        servers:\n{urls}"
         ));
     }
     text.push_str(&format!(
         "users:\n- name: kubernetes-admin\n  user:\n    client-certificate-data: {}\n    client-key-data: {}\ncontexts:\n",
         STANDARD.encode(&admin.cert_pem),
-        STANDARD.encode(&admin.key_pem),
+        STANDARD.encode(dhow_pki::sec1_pem(&admin.key_pem).as_ref().unwrap_or(&admin.key_pem)),
     ));
     for (name, _) in &servers {
         text.push_str(&format!("- name: {name}\n  context:\n    cluster: {name}\n    user: kubernetes-admin\n"));
