@@ -29,10 +29,13 @@ pub struct YamlError {
     pub what: String,
 }
 
-/// Reads all documents of a text. An empty one is `Null`.
+/// Reads all documents of a text, which may also be a sequence of JSON objects. An empty document is `Null`.
 pub fn read(text: &str) -> Result<Vec<Tree>, YamlError> {
     // Editors on Windows write it; it says nothing about the content.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    if let Some(documents) = json(text) {
+        return Ok(documents);
+    }
     let mut parser = Parser::new_from_str(text);
     let mut documents = Vec::new();
     let mut loader = Loader::default();
@@ -49,6 +52,27 @@ pub fn read(text: &str) -> Result<Vec<Tree>, YamlError> {
         }
     }
     Ok(documents)
+}
+
+/// Reads a text that is valid JSON. YAML has neither escaped surrogate pairs nor objects that simply follow each other.
+fn json(text: &str) -> Option<Vec<Tree>> {
+    if !text.trim_start().starts_with('{') {
+        return None;
+    }
+    let mut documents: Vec<Tree> =
+        serde_json::Deserializer::from_str(text).into_iter().collect::<Result<_, _>>().ok()?;
+    documents.iter_mut().for_each(normalize_numbers);
+    Some(documents)
+}
+
+/// Gives numbers the form that they get in YAML, where `2.0` and `1e3` are integers.
+fn normalize_numbers(tree: &mut Tree) {
+    match tree {
+        Tree::Number(found) => *found = number(&found.to_string()).unwrap_or_else(|| found.clone()),
+        Tree::Array(items) => items.iter_mut().for_each(normalize_numbers),
+        Tree::Object(fields) => fields.values_mut().for_each(normalize_numbers),
+        Tree::Null | Tree::Bool(_) | Tree::String(_) => {}
+    }
 }
 
 /// Puts one document together.

@@ -53,3 +53,15 @@ fn a_small_text_cannot_become_large_or_deep() {
     let err = read(&format!("a: 1\n---\n{}", "[".repeat(100_000))).unwrap_err();
     assert_eq!((err.document, err.line), (2, 3), "{err}");
 }
+
+#[test]
+fn valid_json_is_read_as_json() {
+    for (text, expected) in [
+        (r#"{"a": "\ud83d\ude00"}"#, r#"[{"a":"😀"}]"#),
+        ("\u{feff}\n\t{\"a\": [2.0, 1e3, 0.5]}\n{\"b\": 1}{}", r#"[{"a":[2,1000,0.5]},{"b":1},{}]"#),
+        ("{\"a\": 1}\n---\n{b: yes}", r#"[{"a":1},{"b":true}]"#),
+    ] {
+        assert_eq!(Tree::from(read(text).unwrap()).to_string(), expected, "{text}");
+    }
+    assert!(read(r#"{"a": "\ud83d"}"#).is_err());
+}
