@@ -358,21 +358,22 @@ impl Pull<'_> {
                 }
             }
         }
-        let bundles = self.bundles(digest).await?;
-        for bundle in &bundles {
-            self.check_digest(bundle)?;
-            let bytes = self.bytes(&format!("manifests/{bundle}"), MANIFEST_ACCEPT, MANIFEST_BYTES_MAX).await?;
-            let manifest: Manifest = serde_json::from_slice(&bytes).map_err(malformed)?;
-            let Some(layer) = manifest.layers.first() else { continue };
-            self.check_digest(&layer.digest)?;
-            let bytes = self.bytes(&format!("blobs/{}", layer.digest), "*/*", PAYLOAD_BYTES_MAX).await?;
+        let mut has_signature = tagged.is_some();
+        for artifact in self.bundles(digest).await? {
+            self.check_digest(&artifact)?;
+            // An index under the fallback tag still lists an artifact that has been deleted.
+            let manifest = self.document(&format!("manifests/{artifact}"), MANIFEST_ACCEPT).await?;
+            let Some(bundle) = manifest.and_then(|bytes| signature::bundle_in(&bytes)) else { continue };
+            has_signature = true;
+            self.check_digest(&bundle)?;
+            let bytes = self.bytes(&format!("blobs/{bundle}"), "*/*", PAYLOAD_BYTES_MAX).await?;
             if let Some(key) = signature::check_bundle(&bytes, digest, keys) {
                 return Ok(key);
             }
         }
-        Err(unsigned(match tagged.is_none() && bundles.is_empty() {
-            true => "it has no signature; sign it with `cosign sign --key`".to_owned(),
-            false => "none of its signatures matches a key that the node trusts".to_owned(),
+        Err(unsigned(match has_signature {
+            false => "it has no signature; sign it with `cosign sign --key`".to_owned(),
+            true => "none of its signatures matches a key that the node trusts".to_owned(),
         }))
     }
 

@@ -26,6 +26,8 @@ const PAYLOAD: &str = "application/vnd.dev.cosign.simplesigning.v1+json";
 const SIGNATURE: &str = "dev.cosignproject.cosign/signature";
 /// What the media types of bundles begin with; their version follows.
 const BUNDLE: &str = "application/vnd.dev.sigstore.bundle";
+/// The media type of an artifact's empty configuration.
+const EMPTY: &str = "application/vnd.oci.empty.v1+json";
 /// The type of what an envelope of an in-toto statement holds.
 const STATEMENT: &str = "application/vnd.in-toto+json";
 /// Says that a statement is a signature of an image, and no other attestation such as where it was built.
@@ -164,10 +166,19 @@ pub(crate) fn referrers_tag(digest: &str) -> String {
     digest.replacen(':', "-", 1)
 }
 
-/// The bundles among the artifacts that refer to an image.
+/// The artifacts that may be bundles among those that refer to an image, the certain ones first. In an index under the
+/// [fallback tag](referrers_tag), cosign lists a bundle with the type of its empty configuration.
 pub(crate) fn bundles(referrers: &Index) -> Vec<String> {
-    let bundles = referrers.manifests.iter().filter(|entry| entry.artifact_type.starts_with(BUNDLE));
-    bundles.map(|entry| entry.digest.clone()).take(SIGNATURES_MAX).collect()
+    let typed = referrers.manifests.iter().filter(|entry| entry.artifact_type.starts_with(BUNDLE));
+    let untyped = referrers.manifests.iter().filter(|entry| matches!(entry.artifact_type.as_str(), "" | EMPTY));
+    typed.chain(untyped).map(|entry| entry.digest.clone()).take(SIGNATURES_MAX).collect()
+}
+
+/// The digest of the bundle in an artifact, unless it has none or one that is too large for a signature, such as an
+/// attested bill of materials.
+pub(crate) fn bundle_in(manifest: &[u8]) -> Option<String> {
+    let layer = serde_json::from_slice::<Manifest>(manifest).ok()?.layers.into_iter().next()?;
+    (layer.media_type.starts_with(BUNDLE) && layer.size <= PAYLOAD_BYTES_MAX as u64).then_some(layer.digest)
 }
 
 /// The fingerprint of the key that signed the bundle's statement, if one of these did and it speaks of the image `digest`.
@@ -276,6 +287,21 @@ mod tests {
         let mut other = good.clone();
         other["dsseEnvelope"]["payloadType"] = "application/json".into();
         assert_eq!(check(&other), None, "the type is signed, too");
+    }
+
+    #[test]
+    fn bundles_are_found_among_other_attachments() {
+        let entries = [("empty", EMPTY), ("sbom", "application/spdx+json"), ("untyped", ""), ("typed", BUNDLE)];
+        let entries = entries.map(|(digest, kind)| serde_json::json!({"digest": digest, "artifactType": kind}));
+        let index = serde_json::from_value(serde_json::json!({"manifests": entries})).unwrap();
+        assert_eq!(bundles(&index), ["typed", "empty", "untyped"]);
+        for (kind, size, expected) in
+            [(BUNDLE, 1, Some("d")), (BUNDLE, PAYLOAD_BYTES_MAX + 1, None), ("text/plain", 1, None)]
+        {
+            let layer = serde_json::json!({"mediaType": kind, "digest": "d", "size": size});
+            let manifest = serde_json::json!({"schemaVersion": 2, "config": layer, "layers": [layer]});
+            assert_eq!(bundle_in(manifest.to_string().as_bytes()).as_deref(), expected, "{kind} {size}");
+        }
     }
 
     #[test]

@@ -386,10 +386,11 @@ impl Signer {
         let bundle = json!({"mediaType": media_type, "verificationMaterial": {}, "dsseEnvelope": envelope}).to_string();
         let layer = registry.blob(repository, media_type, bundle.as_bytes()).await;
         let config = registry.blob(repository, "application/vnd.oci.empty.v1+json", b"{}").await;
-        let manifest = json!({"artifactType": media_type, "config": config, "layers": [layer]});
+        let subject = json!({"mediaType": MANIFEST, "digest": digest, "size": 1});
+        let manifest = json!({"artifactType": media_type, "config": config, "layers": [layer], "subject": subject});
         let attached = registry.manifest(repository, "attached", MANIFEST, &manifest).await;
-        // Nobody reads the size.
-        let entry = json!({"mediaType": MANIFEST, "artifactType": media_type, "digest": attached, "size": 1});
+        // Nobody reads the size. cosign 3.0 lists the type of the configuration, not that of the artifact.
+        let entry = json!({"mediaType": MANIFEST, "artifactType": config["mediaType"], "digest": attached, "size": 1});
         let index = "application/vnd.oci.image.index.v1+json";
         registry.manifest(repository, &digest.replace(':', "-"), index, &json!({"manifests": [entry]})).await;
     }
