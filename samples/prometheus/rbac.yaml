@@ -21,7 +21,7 @@ rules:
     resources: [endpoints, nodes, pods, services]
     verbs: [list, watch]
   # The job `apiserver`.
-  - nonResourceURLs: [/metrics]
+  - nonResourceURLs: [/metrics, /metrics/slis]
     verbs: [get]
   # The jobs `kubelet*`. This also allows reading the logs and core dumps of all Pods.
   - apiGroups: [""]

@@ -131,7 +131,7 @@ fn pages_pass_the_linter(dir: &Path, server: &Server) {
     let (ca, token) = (dir.join("ca.crt"), fs::read_to_string(dir.join("token")).unwrap());
     let of_node = ["", "/cadvisor", "/resource", "/probes", "/slis"];
     let of_node = of_node.map(|page| format!("/api/v1/nodes/edge/proxy/metrics{page}"));
-    for path in of_node.iter().map(String::as_str).chain(["/metrics"]) {
+    for path in of_node.iter().map(String::as_str).chain(["/metrics", "/metrics/slis"]) {
         let options = ["--fail", "--cacert", ca.to_str().unwrap(), "--oauth2-bearer", &token];
         let page = eventually(|| curl(&options, &format!("{}{path}", server.url)));
         assert!(page.contains("# TYPE"), "{path}: {page}");

@@ -13,10 +13,12 @@ mod archive;
 mod disk;
 mod error;
 mod holdings;
+mod referrers;
 mod route;
 mod sweep;
 
 pub use archive::{Archive, unpack};
+pub use referrers::OCI_SUBJECT;
 pub use sweep::{Keep, Swept};
 
 use bytes::{Bytes, BytesMut};
@@ -110,6 +112,10 @@ impl Registry {
                     return Err(Refusal::name_unknown(&name));
                 }
                 list(head.uri.path(), query, tags, |tags| json!({ "name": name, "tags": tags }))
+            }
+            (Route::Referrers { name, subject }, _) if read => {
+                let uri = head.uri.clone();
+                Ok(self.blocking(move |disk| disk.referrers(&name, &subject, &uri)).await??)
             }
             (Route::Manifest { name, reference }, _) if read => self.manifest(&name, &reference).await,
             (Route::Manifest { name, reference }, &Method::PUT) => {
@@ -227,7 +233,9 @@ impl Registry {
         }
         let digest = self.disk.put_manifest(name, reference, media_type, &bytes).await?;
         let location = format!("/v2/{name}/manifests/{digest}");
-        let fields = [(header::LOCATION, location.as_str()), (error::CONTENT_DIGEST, digest.as_str())];
+        let mut fields = vec![(header::LOCATION, location.as_str()), (error::CONTENT_DIGEST, digest.as_str())];
+        let subject = tree["subject"]["digest"].as_str().filter(|subject| subject.parse::<Digest>().is_ok());
+        fields.extend(subject.map(|subject| (OCI_SUBJECT, subject)));
         Ok(respond(StatusCode::CREATED, &fields, Vec::new()))
     }
 

@@ -18,6 +18,7 @@ pub(crate) enum Route {
     Tags { name: String },
     Manifest { name: String, reference: Reference },
     Blob { name: String, digest: Digest },
+    Referrers { name: String, subject: Digest },
     Uploads { name: String },
     Upload { name: String, upload: String },
 }
@@ -50,15 +51,26 @@ impl Route {
                 Ok(Self::Manifest { name: repository(name)?, reference: self::reference(reference)? })
             }
             [ref name @ .., "blobs", digest] => Ok(Self::Blob { name: repository(name)?, digest: digest.parse()? }),
+            [ref name @ .., "referrers", digest] => {
+                Ok(Self::Referrers { name: repository(name)?, subject: digest.parse()? })
+            }
             _ => Err(unknown()),
         }
     }
 }
 
-/// The value of a key in a query, percent-decoded as far as digests and names need it.
+/// The value of a key in a query, percent-decoded. A `+` stays, because media types have it.
 pub(crate) fn query_value(query: &str, key: &str) -> Option<String> {
     let value = query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))?;
-    Some(value.replace("%3A", ":").replace("%3a", ":").replace("%2F", "/").replace("%2f", "/"))
+    let mut parts = value.split('%');
+    let mut decoded = parts.next()?.to_owned();
+    for part in parts {
+        match part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest))) {
+            Some((byte, rest)) => decoded.extend([char::from(byte)].into_iter().chain(rest.chars())),
+            None => decoded.extend(["%", part]),
+        }
+    }
+    Some(decoded)
 }
 
 /// A repository's name: lower-case parts with `.`, `_`, `-` between letters and digits.

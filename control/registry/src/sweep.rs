@@ -97,7 +97,8 @@ impl Disk {
         Ok(present(fs::remove_file(path))?.map(|()| found.len()))
     }
 
-    /// What a repository's tags need, the digests in `used`, and the manifests that were touched after `young`.
+    /// What a repository's tags need, the digests in `used`, and the manifests that were touched after `young`. A
+    /// referrer stays as long as its subject.
     pub(crate) fn needed(
         &self,
         name: &str,
@@ -117,11 +118,13 @@ impl Disk {
             }
         }
         let mut needed = ReferencedContent::default();
+        let mut referrers = self.referrers_by_subject(name)?;
         while let Some(hex) = roots.pop() {
             if !needed.manifests.insert(hex.clone()) {
                 continue;
             }
             let bytes = present(fs::read(self.root.join("blobs").join(&hex)))?.unwrap_or_default();
+            roots.extend(referrers.remove(&hex).unwrap_or_default());
             needed.blobs.insert(hex);
             let tree: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
             let hexes = |list: &str| {

@@ -353,3 +353,66 @@ async fn a_blob_is_served_only_under_a_repository_that_has_it() {
         assert_eq!(ask(&registry, method, path, body.as_bytes()).await.status, status, "{method} {path}");
     }
 }
+
+/// Pushes a manifest by its digest that refers to `subject` and has these further fields; returns its list entry.
+async fn attach(registry: &Registry, subject: &str, mut manifest: serde_json::Value) -> serde_json::Value {
+    let config = push_blob(registry, "a", b"{}").await;
+    manifest["config"] = json!({"mediaType": "x/config", "digest": config.as_str()});
+    manifest["subject"] = json!({"digest": subject});
+    let text = manifest.to_string();
+    let digest = Digest::of(text.as_bytes());
+    let put = ask(registry, "PUT", &format!("/v2/a/manifests/{digest}"), text.as_bytes()).await;
+    assert_eq!((put.status, put.header("oci-subject")), (201, subject));
+    json!({"mediaType": MANIFEST, "digest": digest.as_str(), "size": text.len()})
+}
+
+async fn referrers(registry: &Registry, path: &str) -> (Answer, Vec<serde_json::Value>) {
+    let answer = ask(registry, "GET", path, b"").await;
+    assert_eq!((answer.status, answer.header("content-type")), (200, "application/vnd.oci.image.index.v1+json"));
+    let index: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
+    (answer, index["manifests"].as_array().unwrap().clone())
+}
+
+#[tokio::test]
+async fn referrers_are_listed_filtered_and_paged() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = Registry::open(dir.path()).unwrap();
+    let image = push_image(&registry, "a", "1", b"one").await;
+    let path = format!("/v2/a/referrers/{image}");
+    assert!(referrers(&registry, &path).await.1.is_empty());
+    assert_eq!(ask(&registry, "GET", "/v2/a/referrers/latest", b"").await.status, 400);
+
+    let mut typed = attach(&registry, &image, json!({"artifactType": "x/sig+json", "annotations": {"k": "v"}})).await;
+    (typed["artifactType"], typed["annotations"]) = ("x/sig+json".into(), json!({"k": "v"}));
+    let mut untyped = attach(&registry, &image, json!({"annotations": {"k": 1}})).await;
+    untyped["artifactType"] = "x/config".into();
+    let (answer, all) = referrers(&registry, &path).await;
+    assert!(all.len() == 2 && all.contains(&typed) && all.contains(&untyped), "{all:?}");
+    assert_eq!(answer.header("oci-filters-applied"), "");
+    let (answer, some) = referrers(&registry, &format!("{path}?artifactType=x%2Fsig%2Bjson")).await;
+    assert_eq!((answer.header("oci-filters-applied"), some), ("artifactType", vec![typed]));
+    assert!(referrers(&registry, &format!("/v2/b/referrers/{image}")).await.1.is_empty());
+
+    for letter in ["x", "y"] {
+        let annotations = json!({"k": letter.repeat(referrers::PAGE_BYTES_MAX)});
+        attach(&registry, &image, json!({"artifactType": "x/large", "annotations": annotations})).await;
+    }
+    let (answer, first) = referrers(&registry, &format!("{path}?artifactType=x/large")).await;
+    let (answer, second) = referrers(&registry, answer.header("link").split(['<', '>']).nth(1).unwrap()).await;
+    assert_eq!((first.len(), second.len(), answer.header("link")), (1, 1, ""));
+    assert_ne!(first[0]["digest"], second[0]["digest"]);
+}
+
+#[tokio::test]
+async fn a_referrer_stays_as_long_as_its_subject() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = Registry::open(dir.path()).unwrap();
+    let image = push_image(&registry, "a", "1", b"one").await;
+    let sbom = attach(&registry, &image, json!({})).await;
+    attach(&registry, sbom["digest"].as_str().unwrap(), json!({})).await;
+    age(dir.path(), 48 * HOUR);
+    let sweep = || registry.sweep(Keep { used: &BTreeSet::new(), untagged: 24 * HOUR }).unwrap();
+    assert_eq!(sweep(), Swept::default());
+    assert_eq!(ask(&registry, "DELETE", "/v2/a/manifests/1", b"").await.status, 202);
+    assert_eq!(sweep().manifests.len(), 3);
+}

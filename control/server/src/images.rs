@@ -15,18 +15,18 @@ pub(crate) use sweep::run as sweep;
 use crate::membership::Membership;
 use crate::membership::members::client_of;
 use crate::protocol::body::RequestBody;
-use crate::protocol::response::{self, ApiResponse};
+use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::Store;
 use bytes::Bytes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_client::Client;
 use dhow_gate::User;
-use dhow_registry::{Archive, Registry, RegistryBody};
+use dhow_registry::{Archive, OCI_SUBJECT, Registry, RegistryBody};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Filter, From, WatchItem};
 use dhow_types::{Backoff, Chain};
-use http::header::{CONTENT_TYPE, HeaderName};
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Full};
 use serde_json::json;
@@ -68,6 +68,8 @@ struct Record {
     repository: String,
     reference: String,
     digest: String,
+    /// The digest of the manifest that this one refers to, as a signature does; otherwise empty.
+    subject: String,
 }
 
 impl Record {
@@ -78,15 +80,23 @@ impl Record {
 
     fn read(tree: &Tree) -> Record {
         let text = |field: &str| meta::text(tree, &format!("spec.{field}")).to_owned();
-        Record { repository: text("repository"), reference: text("reference"), digest: text("digest") }
+        Record {
+            repository: text("repository"),
+            reference: text("reference"),
+            digest: text("digest"),
+            subject: text("subject"),
+        }
     }
 
     fn put(&self) -> Op {
         let key = Record::key_of(&self.repository, &self.reference);
-        let value = json!({
+        let mut value = json!({
             "metadata": {"name": &*key.name},
             "spec": {"repository": self.repository, "reference": self.reference, "digest": self.digest},
         });
+        if !self.subject.is_empty() {
+            value["spec"]["subject"] = self.subject.as_str().into();
+        }
         Op::Put { key, value: value.to_string().into(), expect: Expect::Any, expires: None }
     }
 }
@@ -96,6 +106,7 @@ impl Record {
 enum What<'a> {
     Manifest { repository: &'a str, reference: &'a str },
     Blob { repository: &'a str, digest: &'a str },
+    Referrers { repository: &'a str, subject: &'a str },
     Other,
 }
 
@@ -105,8 +116,31 @@ fn what(path: &str) -> What<'_> {
     match before.rsplit_once('/') {
         Some((repository, "manifests")) => What::Manifest { repository, reference: last },
         Some((repository, "blobs")) if last != "uploads" => What::Blob { repository, digest: last },
+        Some((repository, "referrers")) => What::Referrers { repository, subject: last },
         _ => What::Other,
     }
+}
+
+/// Returns whether a path belongs to the registry.
+pub(crate) fn is_registry_path(path: &str) -> bool {
+    path == "/v2" || path.starts_with("/v2/")
+}
+
+/// Formats an error for both kinds of clients: a `Status` that also has the `errors` of the distribution specification.
+pub(crate) fn refusal(error: &ApiError) -> ApiResponse {
+    let (code, message) = match error.code {
+        401 => ("UNAUTHORIZED", "log in with any user name and a valid token of the cluster as the password"),
+        403 => ("DENIED", error.message.as_str()),
+        429 => ("TOOMANYREQUESTS", error.message.as_str()),
+        _ => ("UNKNOWN", error.message.as_str()),
+    };
+    let mut status = error.to_tree();
+    status["errors"] = json!([{"code": code, "message": message}]);
+    let mut answer = response::status(error, &status, Style::PLAIN);
+    if error.code == 401 {
+        answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"dhow\""));
+    }
+    answer
 }
 
 /// Answers a request for the registry.
@@ -126,12 +160,21 @@ pub(crate) async fn handle(
         What::Blob { repository, digest } if is_read => {
             read(images, user, &method, &path, || fetch_blob(images, repository, digest)).await
         }
+        What::Referrers { repository, subject } if is_read => {
+            fetch_referrers(images, repository, subject).await;
+            Ok(pass(images.registry.handle(request).await))
+        }
         What::Manifest { repository, reference } if method == Method::PUT => {
             let answer = images.registry.handle(request).await;
             if answer.status().is_success() {
-                let digest = answer.headers().get(CONTENT_DIGEST).and_then(|value| value.to_str().ok());
-                let digest = digest.unwrap_or(reference).to_owned();
-                let record = Record { repository: repository.to_owned(), reference: reference.to_owned(), digest };
+                let headers = answer.headers();
+                let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
+                let record = Record {
+                    repository: repository.to_owned(),
+                    reference: reference.to_owned(),
+                    digest: header(CONTENT_DIGEST).unwrap_or(reference).to_owned(),
+                    subject: header(OCI_SUBJECT).unwrap_or_default().to_owned(),
+                };
                 images.store.write_raw(Txn::one(record.put())).await?;
             }
             Ok(pass(answer))
@@ -171,6 +214,23 @@ async fn resolve(images: &Images, repository: &str, reference: &str) -> String {
     }
     let found = images.store.replica.state().get(&Record::key_of(repository, reference)).cloned();
     found.map_or_else(|| reference.to_owned(), |object| Record::read(&object.tree()).digest)
+}
+
+/// Fetches the referrers of a manifest that other members have accepted, so that every member lists them at once.
+async fn fetch_referrers(images: &Images, repository: &str, subject: &str) {
+    if !matches!(tokio::time::timeout(TAG_WAIT, images.store.replica.barrier()).await, Ok(Ok(_))) {
+        debug!(repository, subject, "listing referrers from local state, which may be stale");
+    }
+    let objects: Vec<_> = images.store.replica.state().list(IMAGES, None).cloned().collect();
+    let named =
+        objects.iter().filter(|object| std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(subject)));
+    let mut records: Vec<Record> = named.map(|object| Record::read(&object.tree())).collect();
+    records.retain(|record| record.repository == repository && record.subject == subject);
+    for Record { digest, .. } in records {
+        if !is_here(images, &format!("/v2/{repository}/manifests/{digest}")).await {
+            fetch_manifest(images, repository, &digest).await;
+        }
+    }
 }
 
 /// Reads from this member's disk, after a fetch if it is not there.
@@ -414,7 +474,7 @@ pub(crate) fn missing_in<'a>(registry: &Path, records: impl IntoIterator<Item = 
 }
 
 async fn bring_in_step(images: &Images, record: &Record, wanted: bool) -> Result<(), String> {
-    let Record { repository, reference, digest } = record;
+    let Record { repository, reference, digest, .. } = record;
     let path = format!("/v2/{repository}/manifests/{reference}");
     let here = local(images, Method::HEAD, &path).await;
     let found = here.headers().get(CONTENT_DIGEST).and_then(|value| value.to_str().ok()).map(str::to_owned);
@@ -454,7 +514,7 @@ pub(crate) async fn adopt(images: &Images) {
                 continue;
             };
             let (repository, reference, digest) = (repository.to_owned(), tag.to_owned(), digest.to_owned());
-            ops.push(Record { repository, reference, digest }.put());
+            ops.push(Record { repository, reference, digest, subject: String::new() }.put());
         }
     }
     if ops.is_empty() {
@@ -480,6 +540,7 @@ mod tests {
         for (path, want) in [
             ("/v2/a/b/manifests/1.0", What::Manifest { repository: "a/b", reference: "1.0" }),
             ("/v2/a/blobs/sha256:00", What::Blob { repository: "a", digest: "sha256:00" }),
+            ("/v2/a/referrers/sha256:00", What::Referrers { repository: "a", subject: "sha256:00" }),
             ("/v2/a/blobs/uploads/", What::Other),
             ("/v2/a/blobs/uploads/0123", What::Other),
             ("/v2/_catalog", What::Other),
@@ -492,8 +553,12 @@ mod tests {
 
     #[test]
     fn a_record_is_read_back() {
-        let record =
-            Record { repository: "a/b".to_owned(), reference: "1.0".to_owned(), digest: "sha256:00".to_owned() };
+        let record = Record {
+            repository: "a/b".to_owned(),
+            reference: "1.0".to_owned(),
+            digest: "sha256:00".to_owned(),
+            subject: "sha256:11".to_owned(),
+        };
         let Op::Put { key, value, .. } = record.put() else { panic!("a put") };
         assert_eq!(key, Record::key_of("a/b", "1.0"));
         assert_eq!(Record::read(&serde_json::from_slice(&value).unwrap()), record);

@@ -12,8 +12,8 @@ use crate::aggregation::{self, Aggregation};
 use crate::api::{components, read, watch, write};
 use crate::audit::{self, Audit};
 use crate::backup::Backups;
-use crate::images::Images;
 use crate::images::compiled::Compiled;
+use crate::images::{self, Images};
 use crate::membership::Membership;
 use crate::metrics::requests::RequestKind;
 use crate::metrics::{Metrics, usage};
@@ -112,7 +112,11 @@ pub(crate) async fn handle(
         }
         let agent = agent.as_ref().and_then(|agent| agent.to_str().ok());
         let pretty = is_pretty(&Query::parse(uri.query().unwrap_or("")), agent);
-        let answer = response::error(&error, Style { encoding, pretty, gzip: false });
+        let answer = if images::is_registry_path(uri.path()) {
+            images::refusal(&error)
+        } else {
+            response::error(&error, Style { encoding, pretty, gzip: false })
+        };
         if is_head { response::head_of(answer) } else { answer }
     }
     .instrument(span)
@@ -161,6 +165,10 @@ async fn route(
     {
         return Err(app.membership.witness_error());
     }
+    let is_for_registry = images::is_registry_path(&path);
+    if is_for_registry {
+        auth::take_password_as_token(request.headers_mut());
+    }
     let key_check = check_key(app, certificate).await;
     let user = match auth::authenticate(&app.access, certificate, request.headers()) {
         // A token that was made at another member a moment ago may not have come here yet.
@@ -191,6 +199,10 @@ async fn route(
     };
     let decision = authorize(&app.store, &user, &info).await;
     audit::authorized(&decision);
+    // Registry tools send their credentials only after a 401.
+    if decision.is_err() && is_for_registry && user == User::anonymous() {
+        return Err(ApiError::unauthorized());
+    }
     decision?;
     let seat = app.access.fairness.enter(&user, &info).await?;
     let limit = options::time_limit_ms(&info, &query)?;

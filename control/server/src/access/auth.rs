@@ -17,7 +17,7 @@ use dhow_pki::{CertificateInfo, KeyId, PkiError};
 use dhow_state::Key;
 use dhow_types::Time;
 use http::HeaderMap;
-use http::header::{AUTHORIZATION, HeaderName};
+use http::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
@@ -137,6 +137,21 @@ pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
     words.next().filter(|token| !token.is_empty())
 }
 
+/// Replaces `Basic` credentials with their password as a bearer token. Registry tools have no other way to log in. The
+/// user name is ignored. Credentials without a password stay as they are, and count as none.
+pub(crate) fn take_password_as_token(headers: &mut HeaderMap) {
+    let bearer = || {
+        let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
+        let decoded = STANDARD.decode(encoded).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        let password = std::str::from_utf8(&decoded).ok()?.split_once(':')?.1.trim();
+        HeaderValue::from_str(&format!("Bearer {password}")).ok().filter(|_| !password.is_empty())
+    };
+    if let Some(mut value) = bearer() {
+        value.set_sensitive(true);
+        headers.insert(AUTHORIZATION, value);
+    }
+}
+
 /// Reads a certificate that the TLS layer has verified, except for its age and that of its CA. One without a common name
 /// is no credential.
 pub(crate) fn certificate_user(der: &[u8], ca: &ActiveCa) -> Result<Option<ClientCertificate>, PkiError> {
@@ -223,7 +238,6 @@ fn same(a: &str, b: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http::HeaderValue;
 
     #[test]
     fn a_token_is_the_word_behind_bearer() {

@@ -21,7 +21,7 @@ pub(super) fn tagged(images: &Images) -> Vec<Record> {
 pub(crate) async fn list(images: &Images) -> Result<ApiResponse, ApiError> {
     images.store.barrier().await?;
     let mut listed = Vec::new();
-    for Record { repository, reference, digest } in tagged(images) {
+    for Record { repository, reference, digest, .. } in tagged(images) {
         // An image that has not come to this member's disk yet has no size here.
         let bytes = size_of(images, &repository, &digest, DEPTH_MAX).await;
         listed.push(json!({"name": repository, "tag": reference, "digest": digest, "bytes": bytes}));

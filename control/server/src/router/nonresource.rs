@@ -40,7 +40,7 @@ pub(crate) async fn handle(
     query: &Query<'_>,
     request: Request<RequestBody>,
 ) -> Result<ApiResponse, ApiError> {
-    if path == "/v2" || path.starts_with("/v2/") {
+    if images::is_registry_path(path) {
         return images::handle(&app.images, user, request).await;
     }
     if path == RENEW_PATH && request.method() == Method::POST {
@@ -62,6 +62,7 @@ pub(crate) async fn handle(
         "/cacerts" => Ok(response::new(200, "application/x-pem-file", response::full(app.membership.certs.ca_pem()))),
         "/healthz" | "/livez" | "/readyz" => health(&app.store, path.trim_matches('/'), query).await,
         "/metrics" => prometheus::page(&app.membership, &app.metrics, &app.spans).await,
+        "/metrics/slis" => health_metrics(&app.store).await,
         JWKS_PATH => accounts::jwks(&app.access),
         ISSUER_PATH => Ok(accounts::issuer(app.membership.member.address)),
         "/openapi/v2" => Ok(schema_v2(&app.store.kinds(), headers)),
@@ -190,6 +191,7 @@ fn root(query: &Query<'_>, headers: &HeaderMap) -> Result<ApiResponse, ApiError>
         "/healthz",
         "/livez",
         "/metrics",
+        "/metrics/slis",
         "/openapi/v2",
         "/openapi/v3",
         JWKS_PATH,
@@ -281,12 +283,30 @@ fn schema(kinds: &Kinds, document: &str, query: &Query<'_>, headers: &HeaderMap)
     Ok(answer)
 }
 
-/// `healthz`, `livez`, `readyz`: whether the store answers; `?verbose` says which parts were looked at.
-async fn health(store: &Store, probe: &str, query: &Query<'_>) -> Result<ApiResponse, ApiError> {
+/// Runs the checks of a probe, and returns each one's name and whether it passed.
+async fn checks(store: &Store, probe: &str) -> [(&'static str, bool); 4] {
     let readable = if probe == "livez" { true } else { store.replica.barrier().await.is_ok() };
     let running = probe != "readyz" || !store.stop.is_stopped();
     let has_time = probe != "readyz" || store.clock.fault().is_none();
-    let checks = [("ping", true), ("store", readable), ("running", running), ("clock", has_time)];
+    [("ping", true), ("store", readable), ("running", running), ("clock", has_time)]
+}
+
+/// Serves the results of all health checks for Prometheus.
+async fn health_metrics(store: &Store) -> Result<ApiResponse, ApiError> {
+    let probes = ["healthz", "livez", "readyz"];
+    let results = futures_util::future::join_all(probes.map(|probe| checks(store, probe))).await;
+    let samples = probes.into_iter().zip(results).flat_map(|(probe, checks)| {
+        checks.map(|(name, passed)| (vec![("name", name.to_owned()), ("type", probe.to_owned())], f64::from(passed)))
+    });
+    let mut page = dhow_metrics::Page { has_integers: true, ..Default::default() };
+    page.gauge("kubernetes_healthcheck", "The result of a health check", samples.collect());
+    let text = page.text().map_err(|error| ApiError::internal(error.to_string()))?;
+    Ok(response::text(200, dhow_metrics::plain_text(&text)))
+}
+
+/// `healthz`, `livez`, `readyz`: whether the store answers; `?verbose` says which parts were looked at.
+async fn health(store: &Store, probe: &str, query: &Query<'_>) -> Result<ApiResponse, ApiError> {
+    let checks = checks(store, probe).await;
     let healthy = checks.iter().all(|(_, good)| *good);
     if healthy && !query.is_true("verbose") {
         return Ok(response::text(200, "ok"));

@@ -16,6 +16,7 @@ mod metrics_adapter;
 mod node_access;
 mod nodes;
 mod readable;
+mod registry;
 mod replication;
 mod rig;
 mod rotation;

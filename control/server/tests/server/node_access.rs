@@ -50,6 +50,6 @@ async fn a_refused_head_request_has_no_body() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(dir.path()).await;
     let answer = nobody(&server).request(Method::HEAD, "/v2/a/blobs/sha256:0", "*/*", None).await.unwrap();
-    assert_eq!(answer.status, 403);
+    assert_eq!(answer.status, 401);
     server.stop().await;
 }
