@@ -127,6 +127,15 @@ impl Client {
         if self.bearer.is_some() { target.choice_for_bearers() } else { target.choice() }
     }
 
+    /// Returns whether `host` or `host:port` is the address of one of its API servers.
+    pub fn has_server(&self, authority: &str) -> bool {
+        let Ok(wanted) = Server::parse(&format!("https://{authority}")) else { return false };
+        self.choice()
+            .servers
+            .iter()
+            .any(|known| known.port == wanted.port && known.host.eq_ignore_ascii_case(&wanted.host))
+    }
+
     /// The first server's address as given.
     pub fn server(&self) -> &str {
         &self.inner.config.server

@@ -48,7 +48,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         }
         Action::Remove { images } => {
             for image in images {
-                if image.registry.is_some() {
+                if image.registry.as_ref().is_some_and(|host| !session.client.has_server(host)) {
                     bail!("`{image}` belongs to another registry: remove it there");
                 }
                 let path = format!("/v2/{}/manifests/{}", image.repository, escape(image.wanted()));

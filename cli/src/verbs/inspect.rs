@@ -99,7 +99,8 @@ async fn pull(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
     let reference: dhow_image::Reference =
         args.program.parse().with_context(|| format!("`{}` is neither a file nor an image", args.program))?;
     // For another registry the cluster is not asked, and need not be there.
-    let client = if reference.registry.is_none() { Some(global.session()?.client) } else { None };
+    let session = if reference.registry.is_none() { Some(global.session()?) } else { global.session().ok() };
+    let client = session.map(|session| session.client);
     let registries = args.registry_config.as_deref().map(Registries::load).transpose()?.unwrap_or_default();
     let mut secrets = Keyring::default();
     if let Some(path) = &args.auth_file {
@@ -114,7 +115,8 @@ async fn pull(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
         allow_files: false,
         had: &BTreeSet::new(),
     };
-    let image = Store::open(dir.path())?.pull(&args.program, PullPolicy::Always, sources).await?;
+    let name = client.as_ref().map_or(args.program.as_str(), |client| registries.short_name(&args.program, client));
+    let image = Store::open(dir.path())?.pull(name, PullPolicy::Always, sources).await?;
     let found = |image: &Image| {
         let bytes = std::fs::read(&image.path).with_context(|| format!("reading `{}`", image.path.display()))?;
         let (name, routes) = ((image.reference.clone(), image.manifest.clone()), image.defaults.routes.clone());

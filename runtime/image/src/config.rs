@@ -27,6 +27,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use dhow_client::Client;
 use dhow_outbound::{Proxies, Proxy};
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
@@ -196,6 +197,17 @@ impl Registries {
     /// When images are removed.
     pub fn thresholds(&self) -> Thresholds {
         self.inner.thresholds
+    }
+
+    /// Removes the host from the name of an image if it is an API server of the cluster: other tools push to the
+    /// cluster's registry under such names. A host that the configuration names stays, so that its settings apply.
+    pub fn short_name<'a>(&self, image: &'a str, cluster: &Client) -> &'a str {
+        let Ok(Reference { registry: Some(host), .. }) = Reference::parse(image) else { return image };
+        let rest = &image[host.len() + 1..];
+        let is_own = cluster.has_server(&host)
+            && !self.inner.rules.iter().any(|rule| rule.prefix.split('/').next() == Some(&host))
+            && Reference::parse(rest).is_ok_and(|short| short.registry.is_none());
+        if is_own { rest } else { image }
     }
 
     /// The places to ask for an image, in this order; each is to be asked for the same repository.

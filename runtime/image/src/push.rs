@@ -115,7 +115,7 @@ async fn publish(
     layers: Vec<(&str, Bytes)>,
 ) -> Result<String, PushError> {
     let refuse = |why| PushError::InvalidName { name: reference.to_string(), why };
-    if reference.registry.is_some() {
+    if reference.registry.as_ref().is_some_and(|host| !client.has_server(host)) {
         return Err(refuse("only the cluster's own registry is supported; omit the host"));
     }
     if reference.digest.is_some() {

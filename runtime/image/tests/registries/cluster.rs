@@ -182,3 +182,23 @@ async fn a_file_on_the_node_is_copied_and_read_again_when_it_changes() {
     assert_ne!(first.digest, second.digest);
     assert_eq!(std::fs::read(first.path).unwrap(), WASM);
 }
+
+#[tokio::test]
+async fn the_address_of_an_api_server_means_the_cluster_registry() {
+    let dir = tempfile::tempdir().unwrap();
+    let (client, serving) = registry(&dir.path().join("registry")).await;
+    let host = client.server().trim_start_matches("https://");
+    let full = format!("{host}/team/hello:1.0");
+    push(&client, WASM.to_vec(), &Reference::parse(&full).unwrap()).await.unwrap();
+    let registries = Registries::default();
+    assert_eq!(registries.short_name(&full, &client), "team/hello:1.0");
+    let store = Store::open(dir.path().join("images")).unwrap();
+    get(&store, "team/hello:1.0", PullPolicy::Always, &client, false).await.unwrap();
+    for other in ["hello", "127.0.0.1/hello", &format!("{host}/example.com/hello"), &format!("{host}/file:///x.wasm")] {
+        assert_eq!(registries.short_name(other, &client), other);
+    }
+    let file = dir.path().join("registries.yaml");
+    std::fs::write(&file, format!("registries: [{{prefix: '{host}/team'}}]")).unwrap();
+    assert_eq!(Registries::load(&file).unwrap().short_name(&full, &client), full);
+    serving.abort();
+}
