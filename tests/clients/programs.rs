@@ -1,5 +1,6 @@
-//! Tests the Go, Python and JavaScript client libraries. Each program uses the token of a ServiceAccount whose Role
-//! allows a few requests in one namespace. Those must succeed, and all others must be denied.
+//! Tests client libraries. The Go, Python and JavaScript programs use the token of a ServiceAccount whose Role allows a
+//! few requests in one namespace. Those must succeed, and all others must be denied. The Java program uses the
+//! kubeconfig that the cluster writes.
 
 use crate::harness::{Cluster, eventually, text};
 use base64::Engine as _;
@@ -53,6 +54,22 @@ fn programs_do_what_their_role_allows_and_nothing_else() {
     }
 }
 
+#[test]
+fn fabric8_works_with_its_default_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    let Some(printed) = run("java", cluster.kubeconfig().to_str().unwrap()) else { return };
+    let expected = "\
+kubeconfig: dhow
+crud: {a=1, b=2} null
+exec: hello 3
+upload: true true true 600005 0
+informer: added updated deleted
+evict: true
+";
+    assert_eq!(printed, expected);
+}
+
 /// Runs the program in a language and returns what it printed; `None`, and a word about it, where that cannot be done here.
 #[track_caller]
 fn run(language: &str, kubeconfig: &str) -> Option<String> {
@@ -64,8 +81,9 @@ fn run(language: &str, kubeconfig: &str) -> Option<String> {
         skip(format!("the client program in {language} cannot run: {}", errors.trim()));
         return None;
     }
-    assert!(output.status.success(), "{language}: {}: {errors}", output.status);
-    Some(text(&output.stdout))
+    let printed = text(&output.stdout);
+    assert!(output.status.success(), "{language}: {}: {printed}{errors}", output.status);
+    Some(printed)
 }
 
 /// Sets up the account and returns the path of its kubeconfig.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the Go, Python or JavaScript client (`run.sh go`) with the kubeconfig in KUBECONFIG. Exits with 77 if its toolchain or
-# library is missing.
+# Runs the Go, Python, JavaScript or Java client (`run.sh go`) with the kubeconfig in KUBECONFIG. Exits with 77 if its
+# toolchain or library is missing.
 set -euo pipefail
 cd "$(dirname "$0")"
 source ../guests/toolchain.sh
@@ -26,5 +26,15 @@ case $1 in
         ln -s "$(realpath "$packages")" "$dir/node_modules"
         cp js/main.mjs "$dir"
         "$node" "$dir/main.mjs"
+        ;;
+    java)
+        javac=$(tool javac) || missing "\`javac\` is not installed"
+        compgen -G "$tools/java/kubernetes-client-*.jar" >/dev/null || missing "fabric8 is not installed"
+        dir=$(mktemp -d)
+        trap 'rm -r "$dir"' EXIT
+        mkdir "$dir/upload"
+        # The compiler is the linter. fabric8's classes refer to annotations that it does not ship, hence `-classfile`.
+        "$javac" -J-XX:TieredStopAtLevel=1 -Xlint:all,-classfile,-path -Werror -cp "$tools/java/*" -d "$dir" java/Main.java
+        java -XX:TieredStopAtLevel=1 -cp "$dir:$tools/java/*" Main "$dir/upload"
         ;;
 esac

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs pinned versions of the tools that tests need into target/guest-tools, or into GUEST_TOOLS if that is set.
-# Usage: toolchains.sh c python js clients kubectl helm acme operations (or some of these). Go, Python and Node.js must be installed
-# already, and micromamba for `helm` and `operations`.
+# Usage: toolchains.sh c python js clients java kubectl helm acme operations (or some of these). Go, Python, Node.js, a JDK and
+# Maven must be installed already, and micromamba for `helm` and `operations`.
 set -euo pipefail
 cd "$(dirname "$0")"
 source toolchain.sh
@@ -70,6 +70,12 @@ for name in "$@"; do
             # Fills Go's build cache, so that the test does not have to compile client-go.
             go -C ../clients/go build -o /dev/null .
             ;;
+        java)
+            # Jars of other versions must not stay on the class path.
+            rm -rf "$tools/java"
+            mvn --batch-mode --quiet --file ../clients/java/pom.xml "-DoutputDirectory=$tools/java" \
+                org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+            ;;
         kubectl)
             # Built from source, which shares most of its compilation with the Go client. The module v0.N.P is kubectl 1.N.P.
             module=$(go -C ../clients/go list -m -f '{{.Version}}' k8s.io/kubectl)
@@ -106,7 +112,7 @@ for name in "$@"; do
             GOBIN=$tools/bin go install "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
             ;;
         *)
-            echo "unknown tool \`$name\`: expected c, python, js, clients, kubectl, helm, acme or operations" >&2
+            echo "unknown tool \`$name\`: expected c, python, js, clients, java, kubectl, helm, acme or operations" >&2
             exit 2
             ;;
     esac
