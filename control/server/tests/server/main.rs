@@ -19,6 +19,7 @@ mod metrics_adapter;
 mod node_access;
 mod nodes;
 mod readable;
+mod registry;
 mod replication;
 mod rig;
 mod rotation;
