@@ -161,7 +161,8 @@ impl Client {
     /// The client for which a trusted load balancer sends a request.
     fn behind(&self, request: &Request<Incoming>) -> Box<Self> {
         let own = Relayed { addr: self.addr, port: self.real_port, is_tls: self.is_tls };
-        let Relayed { addr, port, is_tls } = own.forwarded(request.headers(), &self.shared.settings.trusted_proxies);
+        let found @ Relayed { addr, port, is_tls } =
+            own.forwarded(request.headers(), &self.shared.settings.trusted_proxies);
         let origin = ClientOrigin {
             switch: self.switch.clone(),
             routing: self.routing.lock().latest.clone(),
@@ -173,7 +174,8 @@ impl Client {
             copies: self.copies.clone(),
             spans: self.spans.clone(),
         };
-        Box::new(Self { is_relayed: true, ..Self::new(origin) })
+        // Without forwarded headers, it is the balancer's own request.
+        Box::new(Self { is_relayed: self.is_relayed || found != own, ..Self::new(origin) })
     }
 
     async fn serve(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Counted>, Infallible> {
