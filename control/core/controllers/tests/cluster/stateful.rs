@@ -184,3 +184,75 @@ fn a_pod_that_fails_at_once_is_replaced_after_a_while() {
     world.pass(25_000);
     assert_eq!(world.made, ["db-0"; 3]);
 }
+
+const CLAIMS: &str = "persistentvolumeclaims";
+
+/// Starts a set of two Pods with a claim each.
+fn with_claims(seed: u64, management: &str, retention: Tree) -> World {
+    let mut world = World::new(seed, &["n1"]);
+    world.create(json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "now"},
+        "provisioner": "dhow.dev/local"}));
+    let claims = json!([{"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": "1Gi"}}, "storageClassName": "now"}}]);
+    world.create(set(
+        2,
+        json!({"volumeClaimTemplates": claims, "podManagementPolicy": management,
+        "persistentVolumeClaimRetentionPolicy": retention}),
+    ));
+    world.settle();
+    world
+}
+
+#[test]
+fn a_scale_down_that_is_undone_while_the_pod_terminates_keeps_the_claim() {
+    let undos =
+        [("spec.replicas", json!(2)), ("spec.persistentVolumeClaimRetentionPolicy.whenScaled", json!("Retain"))];
+    for management in ["Parallel", "OrderedReady"] {
+        for (field, value) in &undos {
+            let mut world = with_claims(9, management, json!({"whenScaled": "Delete"}));
+            let claim = |world: &World| world.get(CLAIMS, "default", "data-db-1").unwrap();
+            let before = claim(&world);
+            // No time passes in `drain`, so no agent removes a Pod.
+            world.edit(SETS, "db", |set| set["spec"]["replicas"] = 1.into());
+            world.drain();
+            assert_eq!(meta::owner_refs(&claim(&world))[0].name, "db-1");
+            // An ordered set waits for its first Pod from here on.
+            world.delete("pods", "default", "db-0", Propagation::Background);
+            world.edit(SETS, "db", |set| meta::set(set, field, value.clone()));
+            world.drain();
+            world.settle();
+            let after = claim(&world);
+            assert_eq!(
+                (meta::uid(&after), meta::is_deleting(&after)),
+                (meta::uid(&before), false),
+                "{management} {field}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_reference_to_the_set_becomes_a_controller_reference_again() {
+    let mut world = with_claims(10, "OrderedReady", json!({"whenDeleted": "Delete"}));
+    world.edit(CLAIMS, "data-db-0", |claim| claim["metadata"]["ownerReferences"][0]["controller"] = false.into());
+    world.edit(SETS, "db", |set| meta::set_label(set, "touched", "yes"));
+    world.settle();
+    let claim = world.get(CLAIMS, "default", "data-db-0").unwrap();
+    assert_eq!(meta::controller_of(&claim).map(|owner| owner.name).as_deref(), Some("db"));
+}
+
+#[test]
+fn an_update_that_waits_for_a_broken_pod_names_it() {
+    let mut world = World::new(11, &["n1"]);
+    world.broken_images.insert("db:1".into());
+    world.create(set(2, json!({})));
+    world.settle();
+    assert_eq!(world.events("UpdateBlocked"), [""; 0]);
+    roll(&mut world, "db:2");
+    world.settle();
+    let events = world.events("UpdateBlocked");
+    assert!(events.len() == 1 && events[0].contains("Pod db-0"), "{events:?}");
+    world.delete("pods", "default", "db-0", Propagation::Background);
+    world.settle();
+    assert_eq!(images(&world), ["db:2"; 2]);
+}

@@ -75,8 +75,9 @@ fn is_left_over(round: &Round<'_>, claim: &Object, ordinal: i64) -> bool {
 
 /// Makes the owners of a pod's claims those that the retention policy asks for. A claim that somebody else controls is
 /// left alone.
-pub(super) fn own(round: &Round<'_>, pod: &Pod, ordinal: i64, plan: &mut Plan) {
+pub(super) fn own(round: &Round<'_>, pod: &Pod, plan: &mut Plan) {
     let set = round.set;
+    let Some(ordinal) = set.ordinal(&pod.object.key.name) else { return };
     let is_needed = ordinal >= set.start && ordinal < set.start + set.replicas;
     let owner = match (is_needed, set.deletes_claims_scaled, set.deletes_claims) {
         (false, true, _) => Some(&pod.object),
@@ -89,8 +90,9 @@ pub(super) fn own(round: &Round<'_>, pod: &Pod, ordinal: i64, plan: &mut Plan) {
         let old = meta::list(&tree, "metadata.ownerReferences");
         let foreign = |entry: &&Tree| !ours(meta::text(entry, "uid"));
         let is_foreign = old.iter().filter(foreign).any(|entry| meta::truth(entry, "controller"));
-        let wanted = owner.filter(|_| !is_foreign).map(|owner| owner.index.uid.as_str());
-        let mut held = old.iter().map(|entry| meta::text(entry, "uid")).filter(|uid| ours(uid));
+        let wanted = owner.filter(|_| !is_foreign).map(|owner| (owner.index.uid.as_str(), true));
+        let held = old.iter().map(|entry| (meta::text(entry, "uid"), meta::truth(entry, "controller")));
+        let mut held = held.filter(|(uid, _)| ours(uid));
         if held.next() == wanted && held.next().is_none() {
             continue;
         }

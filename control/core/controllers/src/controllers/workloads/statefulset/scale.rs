@@ -20,13 +20,22 @@ impl Round<'_> {
     /// Brings the set to its size. A set that is ordered takes one step a round, and waits for each pod to be
     /// available before the next one: then nothing else may change, and the answer is no.
     pub(super) fn scale(&self, plan: &mut Plan) -> bool {
+        // Before any wait: a claim that is to be kept would otherwise be deleted with a Pod that is terminating.
+        let kept = self.condemned.iter().filter(|_| !self.set.deletes_claims_scaled);
+        self.replicas.iter().flatten().chain(kept).for_each(|pod| claims::own(self, pod, plan));
         for place in 0..self.replicas.len() {
             if self.settle(place, plan) == Next::Wait && !self.set.parallel {
+                self.report_blocked_update(place, plan);
                 return false;
             }
         }
-        for pod in &self.condemned {
-            claims::own(self, pod, self.set.ordinal(&pod.object.key.name).unwrap_or(0), plan);
+        if self.set.deletes_claims_scaled {
+            let planned = plan.writes.len();
+            self.condemned.iter().for_each(|pod| claims::own(self, pod, plan));
+            // The writes of a round are unordered, and the claims of a Pod that is gone get no owner any more.
+            if plan.writes.len() > planned {
+                return false;
+            }
         }
         let first_unavailable = self.first_unavailable().map(|pod| pod.uid());
         for pod in &self.condemned {
@@ -76,7 +85,6 @@ impl Round<'_> {
             }
             return Next::Wait;
         }
-        claims::own(self, pod, ordinal, plan);
         if pod.label(member::NAME_LABEL) != Some(&*pod.object.key.name) {
             let mut tree = pod.object.tree();
             member::set_identity_labels(&mut tree, ordinal);

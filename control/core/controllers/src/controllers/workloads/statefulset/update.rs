@@ -1,6 +1,7 @@
 //! Replaces outdated Pods in descending ordinal order.
 
 use super::{Round, revision_of};
+use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::Pod;
 
@@ -17,6 +18,18 @@ impl Round<'_> {
         let first = usize::try_from(self.set.partition).unwrap_or(0).min(self.replicas.len());
         let outdated = self.replicas[first..].iter().rev().flatten().filter(|pod| self.is_outdated(pod));
         outdated.take(allowed).for_each(|pod| self.stop(pod, plan));
+    }
+
+    /// Records an event if the Pod that an ordered set waits for is outdated: a corrected template does not replace it.
+    pub(super) fn report_blocked_update(&self, place: usize, plan: &mut Plan) {
+        let is_updated = !self.set.on_delete && place >= usize::try_from(self.set.partition).unwrap_or(0);
+        let blocks = |pod: &Pod| is_updated && self.is_outdated(pod) && !pod.ready() && !pod.phase.is_terminal();
+        let Some(pod) = self.replicas[place].filter(|pod| blocks(pod)) else { return };
+        let message = format!(
+            "The update waits for Pod {}, which has an earlier template and is not ready; delete the Pod to replace it",
+            pod.object.key.name
+        );
+        plan.notes.push(Note::warning(&self.set.object, "UpdateBlocked", message));
     }
 
     fn is_outdated(&self, pod: &Pod) -> bool {
