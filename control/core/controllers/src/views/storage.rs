@@ -29,6 +29,8 @@ pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 pub(crate) struct Storage {
     /// Empty for none.
     pub(crate) class: String,
+    /// The VolumeAttributesClass; empty for none.
+    pub(crate) attributes_class: String,
     pub(crate) bytes: i64,
     pub(crate) modes: Vec<String>,
     pub(crate) block: bool,
@@ -119,8 +121,12 @@ impl Volume {
         if offered.bytes < wanted.bytes {
             return Some("requested PV is too small");
         }
-        if offered.class != wanted.class {
+        // A volume that is reserved for the claim may be of any class.
+        if offered.class != wanted.class && !self.is_kept_for(claim) {
             return Some("storageClassName does not match");
+        }
+        if offered.attributes_class != wanted.attributes_class {
+            return Some("volumeAttributesClassName does not match");
         }
         if offered.block != wanted.block {
             return Some("incompatible volumeMode");
@@ -249,6 +255,7 @@ fn storage(tree: &Tree, amounts: &str) -> Storage {
     let class = meta::annotation(tree, OLD_CLASS).unwrap_or_else(|| meta::text(tree, "spec.storageClassName"));
     Storage {
         class: class.to_owned(),
+        attributes_class: meta::text(tree, "spec.volumeAttributesClassName").to_owned(),
         bytes: i64::try_from(bytes).unwrap_or(i64::MAX),
         modes,
         block: meta::text(tree, "spec.volumeMode") == "Block",

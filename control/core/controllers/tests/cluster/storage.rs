@@ -486,3 +486,59 @@ fn a_group_starts_whose_pods_share_a_claim() {
         assert!(phase(&world, "other") != "Bound");
     }
 }
+
+#[test]
+fn a_reserved_volume_binds_whatever_its_class() {
+    let reserved = json!({"claimRef": {"namespace": "default", "name": "data"}});
+    for (size, spec, wanted) in [
+        ("1Mi", json!({"storageClassName": "local", "volumeName": "v"}), "Bound"),
+        ("1Gi", json!({"storageClassName": "local"}), "Bound"),
+        ("1Mi", json!({"storageClassName": "local"}), "Pending"),
+        ("1Gi", json!({"storageClassName": "local", "volumeAttributesClassName": "gold"}), "Pending"),
+    ] {
+        let mut world = world(1);
+        world.create(by_hand("v", size, reserved.clone()));
+        world.create(claim("data", spec.clone()));
+        world.settle();
+        assert_eq!(state_of(&world, "data").0, wanted, "{size} {spec}");
+    }
+}
+
+#[test]
+fn the_binder_keeps_the_status_fields_of_other_controllers() {
+    let mut world = world(2);
+    world.create(by_hand("v", "1Gi", json!({"volumeAttributesClassName": "gold"})));
+    world.create(claim("data", json!({"volumeAttributesClassName": "gold"})));
+    world.settle();
+    let stored = |world: &World| world.get("persistentvolumeclaims", "default", "data").unwrap();
+    let mut claim = stored(&world);
+    assert_eq!(claim["status"]["currentVolumeAttributesClassName"], "gold");
+    claim["status"]["currentVolumeAttributesClassName"] = "silver".into();
+    claim["status"]["conditions"] = json!([{"type": "Resizing", "status": "True"}]);
+    world.update_status(claim).unwrap();
+    let written = stored(&world);
+    world.settle();
+    assert_eq!(stored(&world)["status"], written["status"]);
+}
+
+#[test]
+fn an_external_provisioner_is_asked_for_a_volume_and_deletes_it_itself() {
+    for (provisioner, is_external) in [("example.com/outside", true), ("kubernetes.io/no-provisioner", false)] {
+        let mut world = world(3);
+        world.create(class("outside", "Immediate", provisioner));
+        world.create(claim("data", json!({"storageClassName": "outside"})));
+        world.settle();
+        let waiting = world.get("persistentvolumeclaims", "default", "data").unwrap();
+        for name in ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"] {
+            assert_eq!(meta::annotation(&waiting, name), is_external.then_some(provisioner));
+        }
+        let mut volume =
+            by_hand("v", "1Gi", json!({"storageClassName": "outside", "persistentVolumeReclaimPolicy": "Delete"}));
+        meta::set_annotation(&mut volume, "pv.kubernetes.io/provisioned-by", provisioner);
+        world.create(volume);
+        world.settle();
+        world.delete("persistentvolumeclaims", "default", "data", Propagation::Background);
+        world.settle();
+        assert_eq!(phase(&world, "v"), if is_external { "Released" } else { "Failed" });
+    }
+}

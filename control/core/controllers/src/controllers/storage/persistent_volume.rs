@@ -21,6 +21,10 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "persistentvolume-c
 const DATA_FINALIZER: &str = "dhow.dev/local-volume";
 /// Tells volumes that were made for a claim, and by whom.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+/// The annotation of a claim that names its provisioner. External provisioners wait for it.
+const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+/// The prefix of provisioners that were built into Kubernetes. No external program serves them.
+const IN_TREE: &str = "kubernetes.io/";
 
 /// Keys are claims and volumes.
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {

@@ -1,16 +1,15 @@
 //! Reconciles a claim: sets its class, binds it to a volume, or marks it as bound.
 
-use super::{PROVISIONED_BY, provision};
+use super::{PROVISIONED_BY, PROVISIONER, provision};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan};
 use crate::views::{BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, Class, Volume, bound_volume};
 use dhow_api::{Tree, meta};
-use serde_json::json;
 use std::sync::Arc;
 
-/// Says on a claim who made its volume.
-const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+/// The field of a claim's status with the attributes class that is in effect.
+const CURRENT_ATTRIBUTES_CLASS: &str = "status.currentVolumeAttributesClassName";
 
 /// Compares a claim with what there is for it.
 pub(super) fn sync(ctx: &Ctx<'_>, claim: &Arc<Claim>, plan: &mut Plan) {
@@ -51,21 +50,28 @@ fn lost(claim: &Arc<Claim>, why: &str, plan: &mut Plan) {
 fn say_lost(claim: &Arc<Claim>, note: Note, plan: &mut Plan) {
     if claim.phase != "Lost" {
         let mut tree = claim.object.tree();
-        meta::set(&mut tree, "status", json!({"phase": "Lost"}));
+        meta::set(&mut tree, "status.phase", "Lost");
+        for field in ["status.accessModes", "status.capacity", CURRENT_ATTRIBUTES_CLASS] {
+            meta::remove(&mut tree, field);
+        }
         plan.write_noted(Write::UpdateStatus { tree }, note);
     }
 }
 
-/// The claim's status says what its volume offers.
+/// Copies the volume's properties to the claim's status. The other fields of the status belong to other controllers.
 fn say_bound(claim: &Claim, volume: &Volume, plan: &mut Plan) {
-    let mut tree = claim.object.tree();
+    let old = claim.object.tree();
+    let mut tree = old.clone();
     let offered = volume.object.tree();
     let part = |path: &str| meta::at(&offered, path).cloned().unwrap_or(Tree::Null);
-    let status = json!({
-        "phase": "Bound", "accessModes": part("spec.accessModes"), "capacity": part("spec.capacity"),
-    });
-    if tree.get("status") != Some(&status) {
-        meta::set(&mut tree, "status", status);
+    meta::set(&mut tree, "status.phase", "Bound");
+    meta::set(&mut tree, "status.accessModes", part("spec.accessModes"));
+    meta::set(&mut tree, "status.capacity", part("spec.capacity"));
+    // After the binding, the field belongs to the controller that modifies volumes.
+    if claim.phase != "Bound" && !volume.offered.attributes_class.is_empty() {
+        meta::set(&mut tree, CURRENT_ATTRIBUTES_CLASS, volume.offered.attributes_class.as_str());
+    }
+    if tree != old {
         plan.write(Write::UpdateStatus { tree });
     }
 }
@@ -80,7 +86,12 @@ fn named(ctx: &Ctx<'_>, claim: &Arc<Claim>, name: &str, plan: &mut Plan) {
     if volume.is_of(claim) {
         return settle(claim, volume, plan);
     }
-    if volume.claim.is_some() && !volume.is_kept_for(claim) {
+    if volume.is_kept_for(claim) {
+        // Both name each other, so class, size and modes are not compared.
+        if !volume.deleting() {
+            take(claim, volume, plan);
+        }
+    } else if volume.claim.is_some() {
         let words = format!("volume \"{name}\" already bound to a different claim.");
         plan.notes.push(Note::warning(&claim.object, "FailedBinding", words));
     } else if let Some(why) = volume.misfit(claim) {

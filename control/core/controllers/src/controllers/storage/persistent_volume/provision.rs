@@ -1,6 +1,6 @@
 //! Provisions and expands volumes of the built-in driver, each a directory on one node's disk.
 
-use super::{DATA_FINALIZER, PROVISIONED_BY};
+use super::{DATA_FINALIZER, IN_TREE, PROVISIONED_BY, PROVISIONER};
 use crate::cache::Cache;
 use crate::events::Note;
 use crate::io::Write;
@@ -14,12 +14,13 @@ use std::sync::Arc;
 /// When a claim that found no room looks again, as often as Kubernetes' controller does: disks get free by much that
 /// nobody tells it.
 const AGAIN_MS: u64 = 15_000;
+/// The earlier name of [`PROVISIONER`], which older provisioners read.
+const BETA_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
 
 /// Makes a volume for a claim, or says why there is none.
 pub(super) fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: &Class, plan: &mut Plan) {
     if class.provisioner != LOCAL_DRIVER {
-        plan.notes.push(waits_for_others(claim, &class.provisioner));
-        return;
+        return delegate(claim, &class.provisioner, plan);
     }
     match place(ctx, claim) {
         Ok(node) => {
@@ -67,8 +68,19 @@ pub(super) fn grow(ctx: &Ctx<'_>, claim: &Arc<Claim>, volume: &Volume, plan: &mu
     }
 }
 
+/// Hands a claim to an external provisioner.
+fn delegate(claim: &Arc<Claim>, provisioner: &str, plan: &mut Plan) {
+    let mut tree = claim.object.tree();
+    let names = [PROVISIONER, BETA_PROVISIONER];
+    if provisioner.starts_with(IN_TREE) || names.iter().all(|name| meta::annotation(&tree, name) == Some(provisioner)) {
+        return plan.notes.push(waits_for_others(claim, provisioner));
+    }
+    names.iter().for_each(|name| meta::set_annotation(&mut tree, name, provisioner));
+    plan.write(Write::Update { tree });
+}
+
 fn waits_for_others(claim: &Arc<Claim>, provisioner: &str) -> Note {
-    if provisioner.starts_with("kubernetes.io/") {
+    if provisioner.starts_with(IN_TREE) {
         // Names of what is made by hand, or by code that was once a part of Kubernetes.
         let words = "no persistent volumes available for this claim, and its class does not provision any: create one";
         return Note::normal(&claim.object, "FailedBinding", words);

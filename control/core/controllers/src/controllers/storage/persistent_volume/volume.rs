@@ -1,6 +1,6 @@
 //! Reconciles a volume: updates its phase, and reclaims it when its claim is deleted.
 
-use super::{DATA_FINALIZER, PROVISIONED_BY};
+use super::{DATA_FINALIZER, IN_TREE, PROVISIONED_BY};
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Ctx, Plan, delete};
@@ -48,6 +48,7 @@ fn released(ctx: &Ctx<'_>, volume: &Arc<Volume>, plan: &mut Plan) {
     }
     match volume.reclaim.as_str() {
         "Delete" if volume.ours => plan.write(delete(&volume.object, Propagation::Background)),
+        "Delete" if has_external_deleter(volume) => {}
         "Delete" | "Recycle" if volume.phase != "Failed" => {
             let why = format!(
                 "cannot {} volumes of this type; set the reclaim policy to Retain, and delete the object \
@@ -57,6 +58,15 @@ fn released(ctx: &Ctx<'_>, volume: &Arc<Volume>, plan: &mut Plan) {
             say(ctx, volume, "Failed", Some(("VolumeFailedDelete", why)), plan);
         }
         _ => {}
+    }
+}
+
+/// Returns whether an external provisioner deletes the volume once it is `Released`.
+fn has_external_deleter(volume: &Volume) -> bool {
+    let tree = volume.object.tree();
+    match meta::annotation(&tree, PROVISIONED_BY).filter(|name| !name.is_empty()) {
+        Some(provisioner) => !provisioner.starts_with(IN_TREE),
+        None => meta::at(&tree, "spec.csi").is_some(),
     }
 }
 
