@@ -236,3 +236,28 @@ fn of_missed_runs_only_the_last_is_made_up_for() {
         assert_eq!(world.made.len(), made, "{deadline}");
     }
 }
+
+#[test]
+fn the_concurrency_policy_ignores_a_run_that_was_started_by_hand() {
+    for policy in ["Forbid", "Replace"] {
+        let mut world = world(13);
+        world.create(cron_job("idle", json!({"concurrencyPolicy": policy})));
+        let uid = meta::uid(&world.list("cronjobs.batch")[0]).to_owned();
+        let mut by_hand = job("by-hand", "idle", json!({}));
+        by_hand["metadata"]["ownerReferences"] =
+            json!([{"apiVersion": "batch/v1", "kind": "CronJob", "name": "tick", "uid": uid, "controller": true}]);
+        world.create(by_hand);
+        world.pass(70_000);
+        assert!(world.get(JOBS, "default", "by-hand").is_some() && jobs(&world) == 2, "{policy}");
+    }
+}
+
+#[test]
+fn a_quick_job_without_time_to_live_stays_long_enough_to_be_seen() {
+    let mut world = world(14);
+    world.create(job("hook", "ok", json!({"ttlSecondsAfterFinished": 0})));
+    world.pass(2_500);
+    assert_eq!(status(&world, "hook")["succeeded"], 1);
+    world.pass(3_000);
+    assert_eq!(jobs(&world), 0);
+}

@@ -518,3 +518,16 @@ fn no_pod_of_a_full_node_is_passed_over() {
     world.pass(60_000);
     assert!(on(&world, "n2").is_empty());
 }
+
+#[test]
+fn the_first_matching_toleration_decides_about_an_eviction() {
+    let always = json!({"operator": "Exists"});
+    let briefly = json!({"key": "x", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 2});
+    let mut world = World::new(1, &["n1"]);
+    world.create(pod("stays", "a", json!({"tolerations": [always, briefly]})));
+    world.create(pod("goes", "a", json!({"tolerations": [briefly, always]})));
+    world.settle();
+    world.edit("nodes", "n1", |node| node["spec"]["taints"] = json!([{"key": "x", "effect": "NoExecute"}]));
+    world.settle();
+    assert_eq!(world.pods().iter().map(meta::name).collect::<Vec<_>>(), ["stays"]);
+}

@@ -63,13 +63,11 @@ fn bound(pod: &Pod) -> Time {
 
 /// Milliseconds that a pod bound at `bound` may stay under a taint; `None` if there is no limit.
 fn left_ms(ctx: &Ctx<'_>, bound: Time, taint: &Taint, tolerations: &[Toleration]) -> Option<u64> {
-    let fitting: Vec<&Toleration> = tolerations.iter().filter(|toleration| toleration.covers(taint)).collect();
-    let seconds = if fitting.is_empty() {
-        let by_default = matches!(taint.key.as_str(), NOT_READY | UNREACHABLE);
-        if by_default { DEFAULT_TOLERATION_S } else { 0 }
-    } else {
-        // The shortest one counts; a toleration without a time is for ever, but does not lengthen another.
-        fitting.iter().filter_map(|toleration| toleration.seconds()).min()?
+    // The first matching toleration counts, as in Kubernetes.
+    let seconds = match tolerations.iter().find(|toleration| toleration.covers(taint)) {
+        Some(toleration) => toleration.seconds()?,
+        None if matches!(taint.key.as_str(), NOT_READY | UNREACHABLE) => DEFAULT_TOLERATION_S,
+        None => 0,
     };
     let from = taint.added.unwrap_or(bound).max(bound);
     Some((from + seconds.saturating_mul(1000)).ms_since(ctx.now))

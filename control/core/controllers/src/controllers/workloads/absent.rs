@@ -50,9 +50,8 @@ impl<'a> Absent<'a> {
 /// Whether the pods of a set bear an unreachable node without end.
 fn stays_for_ever(set: &ReplicaSet) -> bool {
     let taint = Taint { key: UNREACHABLE.into(), value: String::new(), effect: "NoExecute".into(), added: None };
-    let mut fitting =
-        template_tolerations(&set.object).into_iter().filter(|toleration| toleration.covers(&taint)).peekable();
-    fitting.peek().is_some() && fitting.all(|toleration| toleration.seconds().is_none())
+    let first = template_tolerations(&set.object).into_iter().find(|toleration| toleration.covers(&taint));
+    first.is_some_and(|toleration| toleration.seconds().is_none())
 }
 
 /// Whether a pod can run elsewhere: the files of a claim stay on their node.

@@ -166,7 +166,10 @@ fn run(ctx: &Ctx<'_>, cron: &CronJob, jobs: &[&Arc<Job>], plan: &mut Plan) {
     if cron.last_schedule == Some(at) || ctx.cache.object(&key).is_some() {
         return;
     }
-    let running: Vec<&&Arc<Job>> = jobs.iter().filter(|job| job.ended.is_none()).collect();
+    // Jobs that a user has started from the template are not listed, and the policy does not apply to them.
+    let status = cron.object.part("status");
+    let is_active = |job: &Job| meta::list(&status, "active").iter().any(|entry| meta::text(entry, "uid") == job.uid());
+    let running: Vec<&&Arc<Job>> = jobs.iter().filter(|job| is_active(job)).collect();
     match cron.concurrency {
         Concurrency::Forbid if !running.is_empty() => {
             let words = "Not starting job because prior execution is running and concurrency policy is Forbid";
