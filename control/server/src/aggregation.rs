@@ -7,11 +7,13 @@ mod discovery;
 mod health;
 mod identity;
 mod link;
+mod namespaces;
 mod proxy;
 
 pub(crate) use discovery::{follow as discover, openapi, openapi_index};
 pub(crate) use health::reconcile;
 pub(crate) use identity::{CLIENT, ensure as ensure_identity, front_proxy_ca};
+pub(crate) use namespaces::empty as empty_namespace;
 pub(crate) use proxy::forward;
 
 use crate::admission::Admission;

@@ -4,6 +4,7 @@
 use crate::access::{Access, accounts};
 use crate::acme::{self, Authority};
 use crate::admission::{Admission, webhooks};
+use crate::aggregation::{self, Aggregation};
 use crate::clock::now;
 use crate::metrics::{Metrics, autoscaling};
 use crate::pki::certs::{self, Certs};
@@ -60,6 +61,7 @@ pub(crate) struct Executor {
     pub(crate) access: Arc<Access>,
     pub(crate) streams: Arc<Streams>,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) aggregation: Arc<Aggregation>,
     pub(crate) metrics: Arc<Metrics>,
     /// Issues certificates for Ingresses.
     pub(crate) authority: Option<Authority>,
@@ -335,12 +337,14 @@ async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, 
                 .write(&POD, false, |ctx| plan::update_part(ctx, &POD, name_of(&tree), tree.clone(), Part::Resize))
                 .await
         }
-        Write::Scale { resource, namespace, name, replicas } => {
-            let kind = &kind_named(executor, &resource)?;
+        Write::Scale { resource, api_version, namespace, name, replicas } => {
+            let kind = json!({"apiVersion": api_version, "kind": kind_named(executor, &resource)?.kind()});
+            let kind = &kind_of(executor, &kind)?;
             let (name, scale) = (Name { namespace: &namespace, name: &name }, json!({"spec": {"replicas": replicas}}));
             executor.admission.write(kind, false, |ctx| plan::update_scale(ctx, kind, name, &scale)).await
         }
         Write::Finalize { tree } => {
+            Box::pin(aggregation::empty_namespace(&executor.aggregation, meta::name(&tree))).await?;
             let kind = &kind_of(executor, &tree)?;
             executor
                 .admission

@@ -145,6 +145,8 @@ pub enum Write {
     Scale {
         /// Plural and group.
         resource: Arc<str>,
+        /// The version whose `scale` paths apply.
+        api_version: String,
         /// The workload's namespace.
         namespace: Arc<str>,
         /// The workload's name.
@@ -213,7 +215,8 @@ pub enum Write {
         /// Precondition: this life of the pod.
         uid: Uid,
     },
-    /// Replace a namespace's `spec.finalizers` (the `finalize` subresource).
+    /// Replace a namespace's `spec.finalizers` (the `finalize` subresource), after deleting the objects that aggregated
+    /// API servers hold in the namespace. Refused while any of those remain.
     Finalize {
         /// The whole namespace; carries its `resourceVersion`.
         tree: Tree,

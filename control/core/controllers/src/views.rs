@@ -18,6 +18,7 @@ mod pod;
 mod quota;
 mod resources;
 mod revision;
+mod scale;
 mod service;
 mod statefulset;
 mod storage;
@@ -36,6 +37,7 @@ pub(crate) use pod::{Phase, Pod, TRACKING_FINALIZER};
 pub(crate) use quota::Quota;
 pub(crate) use resources::Resources;
 pub(crate) use revision::{Revision, revision_data};
+pub(crate) use scale::custom_scale;
 pub(crate) use service::{FAMILIES, Service, Target, Traffic};
 pub(crate) use statefulset::{DaemonSet, StatefulSet};
 pub(crate) use storage::{

@@ -7,7 +7,7 @@ use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::aggregation::{Remote, RemoteDiscovery, aggregated_resources, user_headers};
 use http::header::ACCEPT;
-use http::{Request, Uri};
+use http::{Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Empty, Limited};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -109,10 +109,21 @@ async fn learn(aggregation: &Aggregation, remote: &Remote) {
 
 /// Reads a document of a server, in the name of the cluster; the error is in words.
 pub(super) async fn get(aggregation: &Aggregation, remote: &Remote, path: &str) -> Result<Bytes, String> {
+    let (status, text) = call(aggregation, remote, Method::GET, path).await?;
+    if status.is_success() { Ok(text) } else { Err(format!("bad status: {}", status.as_u16())) }
+}
+
+/// Sends a request without a body to a server, in the name of the cluster, and reads the response.
+pub(super) async fn call(
+    aggregation: &Aggregation,
+    remote: &Remote,
+    method: Method,
+    path: &str,
+) -> Result<(StatusCode, Bytes), String> {
     let reading = async {
         let uri: Uri = path.parse().map_err(|error: http::uri::InvalidUri| error.to_string())?;
         let uri = proxy::address(remote, &uri).map_err(|error| error.message)?;
-        let mut request = Request::get(uri).header(ACCEPT, "application/json");
+        let mut request = Request::builder().method(method).uri(uri).header(ACCEPT, "application/json");
         for (name, value) in user_headers(&User::system("kube-aggregator")) {
             request = request.header(name, value);
         }
@@ -120,8 +131,7 @@ pub(super) async fn get(aggregation: &Aggregation, remote: &Remote, path: &str) 
         let answer = link::send(aggregation, remote, request, false).await?;
         let status = answer.status();
         let text = Limited::new(answer.into_body(), DOCUMENT_BYTES_MAX).collect().await;
-        let text = text.map_err(|error| error.to_string())?.to_bytes();
-        if status.is_success() { Ok(text) } else { Err(format!("bad status: {}", status.as_u16())) }
+        Ok((status, text.map_err(|error| error.to_string())?.to_bytes()))
     };
     tokio::time::timeout(ANSWER_TIMEOUT, reading).await.unwrap_or_else(|_| Err("context deadline exceeded".to_owned()))
 }

@@ -327,6 +327,7 @@ fn executor_of(app: &App, authority: Option<Authority>) -> Executor {
         access: app.access.clone(),
         streams: app.streams.clone(),
         admission: app.admission.clone(),
+        aggregation: app.aggregation.clone(),
         metrics: app.metrics.clone(),
         authority,
     }

@@ -11,12 +11,23 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
 const GROUP: &str = "/apis/wardle.example.com/v1";
+
+/// The paths of the objects that the server holds in the namespace `team`.
+static STORED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// Lists or deletes the stored objects at or below a path.
+fn stored(method: &Method, path: &str) -> serde_json::Value {
+    let mut stored = STORED.lock().unwrap();
+    stored.retain(|object| method != Method::DELETE || !object.starts_with(path));
+    let names = stored.iter().filter_map(|object| object.strip_prefix(path)?.strip_prefix('/'));
+    json!({"items": names.map(|name| json!({"metadata": {"name": name}})).collect::<Vec<_>>()})
+}
 
 /// Serves one resource, and says who has asked for it.
 async fn answer(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
@@ -31,8 +42,11 @@ async fn answer(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Inf
         GROUP => {
             json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": "wardle.example.com/v1", "resources": [
                 {"name": "flunders", "singularName": "flunder", "namespaced": true, "kind": "Flunder", "verbs": ["get", "list"]},
+                {"name": "notes", "namespaced": true, "kind": "Note", "verbs": ["list", "delete", "deletecollection"]},
+                {"name": "memos", "namespaced": true, "kind": "Memo", "verbs": ["list", "delete"]},
             ]})
         }
+        path if path.contains("/namespaces/team/") => stored(request.method(), path),
         path if path.starts_with("/openapi") => json!({"openapi": "3.0.0"}),
         path => json!({"path": path, "query": request.uri().query(), "user": header("x-remote-user"),
             "groups": header("x-remote-group"), "authorization": header("authorization")}),
@@ -92,6 +106,15 @@ async fn requests_for_an_aggregated_group_reach_its_server_with_who_asks() {
     until(&client, "/openapi/v3", |index| index["paths"][&GROUP[1..]].is_object()).await;
     let local = get(&client, &format!("{services}/v1.apps")).await;
     assert_eq!(local["status"]["conditions"][0]["reason"], "Local");
+
+    // A namespace takes its objects on that server along.
+    STORED.lock().unwrap().extend(["notes/a", "memos/b"].map(|object| format!("{GROUP}/namespaces/team/{object}")));
+    let team = json!({"apiVersion": "v1", "kind": "Namespace",
+        "metadata": {"name": "team", "finalizers": ["example.com/keep"]}});
+    assert_eq!(request(&client, Method::POST, "/api/v1/namespaces", Some(team)).await.0, 201);
+    assert_eq!(request(&client, Method::DELETE, "/api/v1/namespaces/team", None).await.0, 200);
+    until(&client, "/api/v1/namespaces/team", |team| team["spec"]["finalizers"][0].is_null()).await;
+    assert_eq!(*STORED.lock().unwrap(), [""; 0]);
 
     // Without its server the group is still shown, and everything else goes on.
     serving.abort();

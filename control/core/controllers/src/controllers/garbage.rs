@@ -6,6 +6,7 @@ use crate::controllers::workloads::adoption::released;
 use crate::io::{Propagation, Write};
 use crate::plan::{Controller, Ctx, Plan, delete, without_finalizer};
 use crate::views::{read, resource};
+use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::meta::{self, OwnerRef};
 use dhow_api::{Tree, meta::finalizers};
 use dhow_state::{Key, Object};
@@ -153,7 +154,7 @@ struct OwnedMeta<'a> {
 }
 
 fn owner(cache: &Cache, object: &Object, reference: &Reference<'_>) -> Owner {
-    let Some(kind) = cache.kinds().by_kind(&reference.api_version, &reference.kind) else { return Owner::Solid };
+    let Some(kind) = kind_of(cache.kinds(), reference) else { return Owner::Solid };
     if kind.namespaced() && object.key.namespace.is_empty() {
         // An object of the cluster cannot be owned by one of a namespace; deleting it would be a guess.
         return Owner::Solid;
@@ -167,6 +168,14 @@ fn owner(cache: &Cache, object: &Object, reference: &Reference<'_>) -> Owner {
         Some(found) if found.index.deleting && finalizers(&found.metadata()).contains(&FOREGROUND) => Owner::Waiting,
         Some(_) => Owner::Solid,
     }
+}
+
+/// Returns the kind that a reference names, also if its version has been removed from the definition.
+fn kind_of<'a>(kinds: &'a Kinds, reference: &Reference<'_>) -> Option<&'a Kind> {
+    kinds.by_kind(&reference.api_version, &reference.kind).or_else(|| {
+        let (group, _) = reference.api_version.split_once('/')?;
+        kinds.stored().iter().find(|kind| kind.is_custom() && (kind.group(), kind.kind()) == (group, &*reference.kind))
+    })
 }
 
 /// Deletes an object that no owner holds, or takes dead references off one that an owner still holds.

@@ -1,4 +1,5 @@
-//! Namespace deletion: deletes all objects in the namespace, pods first, then removes its finalizer.
+//! Namespace deletion: deletes all objects in the namespace, pods first, then removes its finalizer. The objects of
+//! aggregated API servers are deleted as part of that last write.
 
 use crate::cache::{Cache, Seen};
 use crate::conditions::{condition, set_condition};
@@ -19,12 +20,17 @@ const BURST_MAX: usize = 500;
 const STATUS_INTERVAL_MS: u64 = 1_000;
 /// The entry in `spec.finalizers` of each namespace that this controller removes.
 const FINALIZER: &str = "kubernetes";
+const API_SERVICES: &str = "apiservices.apiregistration.k8s.io";
+const CONTENT_FAILURE: &str = "NamespaceDeletionContentFailure";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "namespace-controller", wakes, reconcile };
 
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     if seen.is(resource::NAMESPACES) {
         wake(seen.key.clone());
+    } else if seen.is(API_SERVICES) {
+        let terminating = cache.everywhere_of(resource::NAMESPACES).filter(|namespace| namespace.index.deleting);
+        terminating.for_each(|namespace| wake(namespace.key.clone()));
     } else if !seen.key.namespace.is_empty() {
         let key = Key::new(resource::NAMESPACES, "", Arc::clone(&seen.key.namespace));
         if cache.object(&key).is_some_and(|namespace| namespace.index.deleting) {
@@ -38,15 +44,27 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let Some(namespace) = ctx.cache.object(key).filter(|object| object.index.deleting) else { return plan };
     let tree = namespace.tree();
     let finalizers = meta::list(&tree, "spec.finalizers");
-    if !finalizers.iter().any(|finalizer| finalizer == FINALIZER) {
+    let failed = condition(&tree, CONTENT_FAILURE).filter(|failure| meta::text(failure, "status") == "True");
+    let is_finalized = !finalizers.iter().any(|finalizer| finalizer == FINALIZER);
+    if is_finalized && failed.is_none() {
         return plan;
     }
     let content = content(ctx.cache, &key.name);
+    if is_finalized && !content.is_empty() {
+        return plan;
+    }
     if content.is_empty() {
-        let told = with_conditions(ctx, &tree, &content);
+        let mut told = with_conditions(ctx, &tree, &content);
+        // A failure of an aggregated server stands until the finalization succeeds.
+        if let Some(failed) = failed.filter(|_| !is_finalized && ctx.history.last_fault.is_none()) {
+            set_condition(&mut told, failed.clone());
+        }
         // Others may keep the namespace for longer: what it says of its content must be right by then.
         if told != tree {
             plan.write(Write::UpdateStatus { tree: told });
+            return plan;
+        }
+        if is_finalized || !unavailable_servers(ctx.cache, &key.name).is_empty() {
             return plan;
         }
         let kept: Vec<Tree> = finalizers.iter().filter(|finalizer| *finalizer != FINALIZER).cloned().collect();
@@ -101,6 +119,17 @@ fn content<'a>(cache: &'a Cache, namespace: &str) -> Vec<Remaining<'a>> {
     content
 }
 
+/// Returns the names of the APIServices whose servers may hold objects of the namespace and cannot be asked. A server
+/// that ran in the namespace itself never comes back, and is not waited for.
+fn unavailable_servers<'a>(cache: &'a Cache, namespace: &str) -> Vec<&'a str> {
+    let is_unavailable = |service: &&Arc<Object>| {
+        let tree = service.tree();
+        meta::at(&tree, "spec.service").is_some_and(|service| meta::text(service, "namespace") != namespace)
+            && condition(&tree, "Available").is_none_or(|available| meta::text(available, "status") != "True")
+    };
+    cache.everywhere_of(API_SERVICES).filter(is_unavailable).map(|service| &*service.key.name).collect()
+}
+
 /// The namespace with what there is to say about its content. The words are those that tools look for.
 fn with_conditions(ctx: &Ctx<'_>, namespace: &Tree, content: &[Remaining<'_>]) -> Tree {
     let mut tree = namespace.clone();
@@ -117,11 +146,10 @@ fn with_conditions(ctx: &Ctx<'_>, namespace: &Tree, content: &[Remaining<'_>]) -
             json!({"type": kind, "status": status, "lastTransitionTime": since, "reason": reason, "message": message});
         set_condition(&mut tree, condition);
     };
-    let discovered = "All resources successfully discovered";
-    say("NamespaceDeletionDiscoveryFailure", Says::No("ResourcesDiscovered", discovered));
+    say("NamespaceDeletionDiscoveryFailure", discovery(&unavailable_servers(ctx.cache, meta::name(namespace))));
     let parsed = "All legacy kube types successfully parsed";
     say("NamespaceDeletionGroupVersionParsingFailure", Says::No("ParsedGroupVersions", parsed));
-    say("NamespaceDeletionContentFailure", failure(ctx));
+    say(CONTENT_FAILURE, failure(ctx));
     say("NamespaceContentRemaining", remaining(content));
     say("NamespaceFinalizersRemaining", finalizers_remaining(content));
     tree
@@ -131,6 +159,15 @@ fn with_conditions(ctx: &Ctx<'_>, namespace: &Tree, content: &[Remaining<'_>]) -
 enum Says {
     Yes(&'static str, String),
     No(&'static str, &'static str),
+}
+
+fn discovery(unavailable: &[&str]) -> Says {
+    if unavailable.is_empty() {
+        return Says::No("ResourcesDiscovered", "All resources successfully discovered");
+    }
+    let (count, names) = (unavailable.len(), unavailable.join(", "));
+    let message = format!("Discovery failed for some groups, {count} failing: repair or delete the APIService {names}");
+    Says::Yes("DiscoveryFailed", message)
 }
 
 fn failure(ctx: &Ctx<'_>) -> Says {

@@ -265,3 +265,40 @@ fn what_a_namespace_got_comes_back() {
     assert!(world.get("serviceaccounts", "default", "default").is_some());
     assert_eq!(world.get("configmaps", "default", "kube-root-ca.crt").unwrap()["data"]["ca.crt"], "PEM");
 }
+
+#[test]
+fn a_namespace_waits_for_aggregated_servers() {
+    const SERVICES: &str = "apiservices.apiregistration.k8s.io";
+    let mut world = World::new(1, &[]);
+    world.create(json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
+        "metadata": {"name": "v1.notes.example.com"}, "spec": {"group": "notes.example.com", "version": "v1",
+            "service": {"namespace": "home", "name": "notes"}, "insecureSkipTLSVerify": true,
+            "groupPriorityMinimum": 100, "versionPriority": 100}}));
+    for name in ["home", "team"] {
+        world.create(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}));
+        world.edit("namespaces", name, |namespace| {
+            meta::set(namespace, "metadata.finalizers", vec!["example.com/keep"])
+        });
+        world.delete("namespaces", "", name, Propagation::Background);
+    }
+    let state = |world: &World, name: &str| {
+        let namespace = world.get("namespaces", "", name).unwrap();
+        let fails = |kind| crate::world::condition(&namespace, kind) == "True";
+        let is_held = !meta::list(&namespace, "spec.finalizers").is_empty();
+        (is_held, fails("NamespaceDeletionDiscoveryFailure"), fails("NamespaceDeletionContentFailure"))
+    };
+    world.settle();
+    assert_eq!((state(&world, "home"), state(&world, "team")), ((false, false, false), (true, true, false)));
+
+    world.refuse_finalize = Some("notes remain".into());
+    let mut service = world.list(SERVICES).remove(0);
+    service["status"] = json!({"conditions": [{"type": "Available", "status": "True"}]});
+    world.update_status(service).unwrap();
+    world.settle();
+    assert_eq!(state(&world, "team"), (true, false, true));
+    assert!(world.counts[&("namespace-controller", "Finalize")] < 20, "attempts back off: {:?}", world.counts);
+
+    world.refuse_finalize = None;
+    world.pass(31_000);
+    assert_eq!(state(&world, "team"), (false, false, false));
+}

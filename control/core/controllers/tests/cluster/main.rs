@@ -26,4 +26,5 @@ mod spin_apps;
 mod stateful;
 mod steps;
 mod storage;
+mod versions;
 mod world;

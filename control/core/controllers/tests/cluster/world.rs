@@ -51,6 +51,8 @@ pub(crate) struct World {
     pub(crate) refuse_pods: Option<String>,
     /// Changes of a workload's size are refused, and why.
     pub(crate) refuse_scale: Option<String>,
+    /// The fault with which finalizations of namespaces fail.
+    pub(crate) refuse_finalize: Option<String>,
     /// Deletions of this object's name are refused, and why.
     pub(crate) refuse_deletion: Option<(String, String)>,
     /// How many writes of each kind (`Create`, `UpdateStatus`…) each controller made.
@@ -99,6 +101,7 @@ impl World {
             exit_codes: BTreeMap::new(),
             refuse_pods: None,
             refuse_scale: None,
+            refuse_finalize: None,
             refuse_deletion: None,
             counts: BTreeMap::new(),
             late_writes: false,
@@ -406,12 +409,14 @@ impl World {
                 kind.check_part(rules, &new, &old).map_err(|error| WriteFault::Invalid(error.message))?;
                 self.put(&new, Self::expectation(&new))
             }
-            Write::Scale { resource, namespace, name, replicas } => {
+            Write::Scale { resource, api_version, namespace, name, replicas } => {
                 if let Some(why) = &self.refuse_scale {
                     return Err(WriteFault::Invalid(why.clone()));
                 }
                 let mut tree = self.state.get(&Key::new(resource, namespace, name)).ok_or(WriteFault::NotFound)?.tree();
-                meta::set(&mut tree, "spec.replicas", replicas);
+                let kind = self.state.kinds().by_kind(&api_version, meta::kind(&tree)).unwrap();
+                let scale = kind.custom().and_then(|custom| custom.scale());
+                meta::set(&mut tree, scale.map_or("spec.replicas", |scale| &scale.spec_replicas), replicas);
                 self.update(tree)
             }
             Write::Bind { namespace, pod, uid, node } => {
@@ -429,6 +434,9 @@ impl World {
                 self.try_delete(&key, Some(uid.as_str()), None, Propagation::Background)
             }
             Write::Finalize { tree } => {
+                if let Some(why) = &self.refuse_finalize {
+                    return Err(WriteFault::Other(why.clone()));
+                }
                 let key = self.key(&tree);
                 let held = !meta::list(&tree, "spec.finalizers").is_empty() || !meta::finalizers(&tree).is_empty();
                 if meta::is_deleting(&tree) && !held {

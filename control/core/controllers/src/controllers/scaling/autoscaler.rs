@@ -181,6 +181,7 @@ impl Round<'_> {
         self.plan.writes.push(Planned {
             write: Write::Scale {
                 resource: Arc::clone(&key.resource),
+                api_version: target.kind.api_version(),
                 namespace: Arc::clone(&key.namespace),
                 name: Arc::clone(&key.name),
                 replicas,

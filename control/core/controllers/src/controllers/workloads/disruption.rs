@@ -5,7 +5,7 @@ use crate::conditions::{condition, set_condition};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
-use crate::views::{Budget, Deployment, Pod, ReplicaSet, resource};
+use crate::views::{Budget, Deployment, Pod, ReplicaSet, custom_scale, resource};
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
 use dhow_types::Time;
@@ -116,7 +116,11 @@ fn scale(cache: &Cache, pods: &[&Arc<Pod>]) -> Result<i64, String> {
         let Some(uid) = pod.controller.as_deref().filter(|uid| !scales.contains_key(uid)) else { continue };
         let unknown = || format!("found no controllers for pod {:?}", &*pod.object.key.name);
         let owner = top(cache, cache.by_uid(uid).ok_or_else(unknown)?);
-        let replicas = meta::int(&owner.part("spec"), "replicas").ok_or_else(unknown)?;
+        let replicas = match custom_scale(cache.kinds(), owner) {
+            Some((_, scale)) => meta::int(&owner.tree(), &scale.spec_replicas),
+            None => meta::int(&owner.part("spec"), "replicas"),
+        };
+        let replicas = replicas.ok_or_else(unknown)?;
         // Several replica sets of one deployment count once.
         scales.insert(&owner.index.uid, replicas);
         if owner.index.uid != uid {

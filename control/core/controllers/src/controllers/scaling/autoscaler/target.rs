@@ -2,8 +2,8 @@
 
 use crate::cache::Cache;
 use crate::plan::Ctx;
-use crate::views::{Autoscaler, Pod, Reference};
-use dhow_api::kinds::{Custom, Kind, Subresource};
+use crate::views::{Autoscaler, Pod, Reference, custom_scale};
+use dhow_api::kinds::{Kind, Subresource};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
@@ -12,6 +12,8 @@ use std::sync::Arc;
 /// A workload by its `scale` subresource.
 pub(super) struct Target<'a> {
     pub(super) object: &'a Arc<Object>,
+    /// The version through which it is read and scaled.
+    pub(super) kind: &'a Kind,
     /// `spec.replicas`
     pub(super) wanted: i64,
     /// `status.replicas`
@@ -22,21 +24,26 @@ pub(super) struct Target<'a> {
 /// The workload that a reference names, or why it cannot be scaled.
 pub(super) fn find<'a>(cache: &'a Cache, namespace: &str, to: &Reference) -> Result<Target<'a>, String> {
     let (group, name) = (to.group(), to.name.as_str());
-    let mut kinds = cache.kinds().all().iter().filter(|kind| (kind.group(), kind.kind()) == (group, &*to.kind));
+    let kinds = cache.kinds().all().iter().filter(|kind| (kind.group(), kind.kind()) == (group, &*to.kind));
+    let mut kinds = kinds.map(Kind::stored).peekable();
     let unknown = || format!("no matches for kind {:?} in group {group:?}", to.kind);
-    let kind = kinds.next().map(Kind::stored).ok_or_else(unknown)?;
-    if !kind.has(Subresource::Scale) {
-        return Err("the server could not find the requested resource".to_owned());
-    }
+    kinds.peek().ok_or_else(unknown)?;
+    let kind =
+        kinds.find(|kind| kind.has(Subresource::Scale)).ok_or("the server could not find the requested resource")?;
     let resource = kind.resource();
     let object = cache.object(&Key::new(resource.as_str(), namespace, name));
     let object = object.ok_or_else(|| format!("{resource} {name:?} not found"))?;
-    if let Some(scale) = kind.custom().and_then(Custom::scale) {
+    if kind.is_custom() {
         let tree = object.tree();
+        let (kind, scale) = custom_scale(cache.kinds(), object).ok_or_else(|| {
+            let version = meta::api_version(&tree);
+            format!("{resource} {name:?} is stored as {version}: add a scale subresource to that version")
+        })?;
         let text = scale.selector.as_deref().map_or("", |path| meta::text(&tree, path));
         let selector = if text.is_empty() { None } else { LabelSelector::parse(text).ok() };
         return Ok(Target {
             object,
+            kind,
             wanted: meta::int(&tree, &scale.spec_replicas).unwrap_or(0),
             present: meta::int(&tree, &scale.status_replicas).unwrap_or(0),
             selector: selector.unwrap_or_else(LabelSelector::nothing),
@@ -45,6 +52,7 @@ pub(super) fn find<'a>(cache: &'a Cache, namespace: &str, to: &Reference) -> Res
     let (spec, status) = (object.part("spec"), object.part("status"));
     Ok(Target {
         object,
+        kind,
         wanted: meta::int(&spec, "replicas").unwrap_or(1),
         present: meta::int(&status, "replicas").unwrap_or(0),
         selector: selector(&spec),

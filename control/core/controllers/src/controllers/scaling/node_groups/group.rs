@@ -6,7 +6,7 @@
 use crate::cache::{Cache, Seen, Side};
 use crate::events::Note;
 use crate::io::Write;
-use crate::views::{ConditionStatus, Node};
+use crate::views::{ConditionStatus, Node, custom_scale};
 use dhow_api::kinds::{Custom, Kind};
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
@@ -92,11 +92,15 @@ pub(super) fn is_group(cache: &Cache, seen: &Seen) -> bool {
 /// Reads all groups. What is wrong with one is said about its object.
 pub(super) fn all<'a>(cache: &'a Cache, now: Time, faults: &mut Vec<Note>) -> Vec<Group<'a>> {
     let mut groups: BTreeMap<&str, Group<'_>> = BTreeMap::new();
-    for kind in cache.kinds().stored() {
-        let Some(scale) = kind.custom().and_then(Custom::scale) else { continue };
-        for object in cache.everywhere_of(&kind.resource()).filter(|object| !object.index.deleting) {
+    let kinds = cache.kinds();
+    let scalable =
+        kinds.all().iter().chain(kinds.stored()).filter(|kind| kind.custom().and_then(Custom::scale).is_some());
+    for resource in scalable.map(Kind::resource).collect::<BTreeSet<_>>() {
+        for object in cache.everywhere_of(&resource).filter(|object| !object.index.deleting) {
             let Some(name) = object.index.label(MEMBER) else { continue };
-            match Group::read(kind, &scale.spec_replicas, object) {
+            let scale = custom_scale(kinds, object);
+            let scale = scale.ok_or_else(|| "the version in which it is stored has no scale subresource".to_owned());
+            match scale.and_then(|(kind, scale)| Group::read(kind, &scale.spec_replicas, object)) {
                 Ok(_) if groups.contains_key(name) => {
                     let why = format!("another object also has the label {MEMBER}={name}");
                     faults.push(Note::warning(object, "InvalidNodeGroup", why));
