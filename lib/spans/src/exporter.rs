@@ -6,11 +6,14 @@ use crate::tracer::{Ended, Inner, Tracer};
 use bytes::Bytes;
 use dhow_http::Transport;
 use dhow_types::{Backoff, Chain};
-use http::{Request, StatusCode, header};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::{HeaderMap, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
+use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -23,6 +26,8 @@ const BATCH_MAX: usize = 512;
 const ATTEMPTS: u32 = 5;
 /// The delays between attempts.
 const RETRY: Backoff = Backoff::from_ms(1000, 8000);
+/// The longest `Retry-After` that is honoured. Spans that exceed the queue meanwhile are dropped.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// The longest answer that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// How long the last spans may take at the end.
@@ -35,16 +40,18 @@ enum ExportError {
     Request(#[from] http::Error),
     #[error("request to the collector failed")]
     Http(#[from] dhow_http::Error),
+    #[error("compressing the spans failed")]
+    Compression(#[from] std::io::Error),
     #[error("request to the collector timed out")]
     Late,
-    #[error("the collector returned status {0}")]
-    Refused(StatusCode),
+    #[error("the collector returned status {status}")]
+    Refused { status: StatusCode, retry_after: Option<Duration> },
 }
 
 impl ExportError {
     /// Whether the same batch may be taken later.
     fn may_pass(&self) -> bool {
-        !matches!(self, Self::Refused(status) if !matches!(status.as_u16(), 429 | 502..=504))
+        !matches!(self, Self::Refused { status, .. } if !matches!(status.as_u16(), 429 | 502..=504))
     }
 }
 
@@ -57,6 +64,7 @@ pub struct Exporter {
 impl Exporter {
     /// Begins to send what the tracer is told of. Call it inside a tokio runtime.
     pub fn start(settings: Settings) -> (Tracer, Self) {
+        settings.warnings.iter().for_each(|setting| tracing::warn!(setting, "a setting for span export has no effect"));
         let (queue, ended) = mpsc::channel(QUEUE_MAX);
         let tracer = Tracer::new(queue, settings.ratio);
         let (stop, stopped) = oneshot::channel();
@@ -128,7 +136,8 @@ impl Sender {
             if !error.may_pass() || attempt == ATTEMPTS {
                 break;
             }
-            sleep(backoff.next_delay()).await;
+            let asked = if let ExportError::Refused { retry_after, .. } = error { retry_after } else { None };
+            sleep(backoff.next_delay().max(asked.unwrap_or_default())).await;
         }
         self.count(batch, |counts| &counts.dropped);
     }
@@ -154,17 +163,45 @@ async fn gather(queue: &mut mpsc::Receiver<Ended>, batch: &mut Vec<Ended>, time:
 }
 
 async fn post(settings: &Settings, transport: &Transport, body: Bytes) -> Result<(), ExportError> {
-    let mut request = Request::post(settings.endpoint.to_string())
+    let request = Request::post(settings.endpoint.to_string())
         .header(header::CONTENT_TYPE, "application/json")
-        .header(header::CONNECTION, "close")
-        .body(Full::new(body))?;
+        .header(header::CONNECTION, "close");
+    let mut request = if settings.gzip {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&body)?;
+        request.header(header::CONTENT_ENCODING, "gzip").body(Full::from(encoder.finish()?))?
+    } else {
+        request.body(Full::new(body))?
+    };
     request.headers_mut().extend(settings.headers.iter().cloned());
-    let status = dhow_http::fetch_with(request, transport, |response| async {
-        let status = response.status();
+    let answer = dhow_http::fetch_with(request, transport, |response| async {
+        let answer = (response.status(), retry_after(response.headers(), SystemTime::now()));
         // The body lists rejected spans, which cannot be retried.
         let _read = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-        status
+        answer
     });
-    let status = status.await?;
-    if status.is_success() { Ok(()) } else { Err(ExportError::Refused(status)) }
+    let (status, retry_after) = answer.await?;
+    if status.is_success() { Ok(()) } else { Err(ExportError::Refused { status, retry_after }) }
+}
+
+/// Reads `Retry-After`, which is a number of seconds or a date.
+fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let value = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
+    let until_date = || httpdate::parse_http_date(value).ok()?.duration_since(now).ok();
+    Some(value.parse().ok().map(Duration::from_secs).or_else(until_date)?.min(RETRY_AFTER_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_collector_may_ask_for_a_longer_pause() {
+        for (value, seconds) in
+            [("7", Some(7)), ("86400", Some(60)), ("Thu, 01 Jan 1970 00:00:30 GMT", Some(30)), ("-1", None)]
+        {
+            let headers = HeaderMap::from_iter([(header::RETRY_AFTER, value.parse().unwrap())]);
+            assert_eq!(retry_after(&headers, SystemTime::UNIX_EPOCH), seconds.map(Duration::from_secs), "{value}");
+        }
+    }
 }

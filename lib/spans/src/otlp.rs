@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use crate::program::{ProgramSpan, SpanKind, SpanStatus};
-use crate::tracer::{Ended, Owner, Work};
+use crate::tracer::{Ended, Owner, SERVER_PORT, Work};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -24,7 +24,12 @@ pub(crate) fn encode(spans: &[Ended], common: &[(String, String)]) -> Vec<u8> {
         if !owner.namespace.is_empty() {
             attributes.extend(["service.namespace", "k8s.namespace.name"].map(|name| text(name, &owner.namespace)));
         }
-        attributes.extend(common.iter().map(|(name, value)| text(name, value)));
+        // Keys must be unique: the owner's take precedence, then the last of the others.
+        for (name, value) in common.iter().rev() {
+            if attributes.iter().all(|known| known["key"] != **name) {
+                attributes.push(text(name, value));
+            }
+        }
         let scopes = scopes.into_iter().map(|(name, spans)| json!({"scope": {"name": name}, "spans": spans}));
         json!({"resource": {"attributes": attributes}, "scopeSpans": scopes.collect::<Value>()})
     };
@@ -33,7 +38,11 @@ pub(crate) fn encode(spans: &[Ended], common: &[(String, String)]) -> Vec<u8> {
 }
 
 fn encode_span(span: &Ended) -> Value {
-    let mut attributes: Vec<Value> = span.attributes.iter().map(|(name, value)| text(name, value)).collect();
+    let attribute = |(name, value): &(&str, String)| match *name {
+        SERVER_PORT => json!({"key": name, "value": {"intValue": value}}),
+        _ => text(name, value),
+    };
+    let mut attributes: Vec<Value> = span.attributes.iter().map(attribute).collect();
     match &span.work {
         Work::Request { context, parent, begun_ns, ended_ns, name, status } => {
             attributes.push(json!({"key": "http.response.status_code", "value": {"intValue": status.to_string()}}));

@@ -9,6 +9,18 @@ use std::time::Duration;
 const GATHER: Duration = Duration::from_secs(5);
 /// How long a collector may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// Variables that would change the export in other SDKs and have no effect here.
+const IGNORED: [&str; 9] = [
+    "OTEL_SERVICE_NAME",
+    "OTEL_EXPORTER_OTLP_TIMEOUT",
+    "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT",
+    "OTEL_EXPORTER_OTLP_CERTIFICATE",
+    "OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE",
+    "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE",
+    "OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE",
+    "OTEL_EXPORTER_OTLP_CLIENT_KEY",
+    "OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY",
+];
 
 /// What an exporter has to know.
 #[derive(Clone, Debug)]
@@ -21,6 +33,10 @@ pub struct Settings {
     pub ratio: f64,
     /// What all spans say of the place that they are from.
     pub attributes: Vec<(String, String)>,
+    /// Whether requests are compressed with gzip.
+    pub gzip: bool,
+    /// Descriptions of the settings that are not honoured.
+    pub warnings: Vec<String>,
     /// How long spans are gathered.
     pub gather: Duration,
     /// How long the collector may take.
@@ -92,26 +108,44 @@ impl Settings {
         if name != WHOLE {
             endpoint.path.push_str("/v1/traces");
         }
-        const PROTOCOL: &str = "OTEL_EXPORTER_OTLP_PROTOCOL";
-        if let Some(value) = variable(PROTOCOL).filter(|value| value == "grpc") {
-            let expected = "`http/json`, which collectors accept on port 4318";
-            return Err(SettingsError { name: PROTOCOL, value, expected });
+        let ignored = IGNORED.iter().filter(|name| variable(name).is_some());
+        let mut warnings: Vec<String> = ignored.map(|name| format!("`{name}` is ignored")).collect();
+        // The variable for traces takes precedence over the general one.
+        let either = |names: [&'static str; 2]| names.into_iter().find_map(|name| Some((name, variable(name)?)));
+        match either(["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]) {
+            Some((name, value)) if value == "grpc" => {
+                let expected = "`http/json`, which collectors accept on port 4318";
+                return Err(SettingsError { name, value, expected });
+            }
+            Some((name, value)) if value != "http/json" => {
+                warnings.push(format!("`{name}` is `{value}`, but spans are sent as `http/json`"));
+            }
+            _ => {}
         }
-        const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";
-        let value = variable(HEADERS).unwrap_or_default();
+        let compression = either(["OTEL_EXPORTER_OTLP_TRACES_COMPRESSION", "OTEL_EXPORTER_OTLP_COMPRESSION"]);
+        if let Some((name, value)) = compression.as_ref().filter(|(_, value)| value != "gzip" && value != "none") {
+            warnings.push(format!("`{name}` is `{value}`, but only `gzip` is supported: spans are not compressed"));
+        }
+        let (name, value) =
+            either(["OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"]).unwrap_or_default();
         let header = |(name, value): (String, String)| Some((name.parse().ok()?, value.parse().ok()?));
         let headers = pairs(&value).and_then(|pairs| pairs.into_iter().map(header).collect::<Option<_>>());
         // A key may stand in it.
-        let hidden = || SettingsError { name: HEADERS, value: "…".to_owned(), expected: "`name=value,name=value`" };
+        let hidden = || SettingsError { name, value: "…".to_owned(), expected: "`name=value,name=value`" };
         const ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
         let value = variable(ATTRIBUTES).unwrap_or_default();
         let attributes = pairs(&value);
+        if attributes.iter().flatten().any(|(name, _)| name == "service.name") {
+            warnings.push(format!("`service.name` in `{ATTRIBUTES}` is ignored: each workload is a service"));
+        }
         let malformed = || SettingsError { name: ATTRIBUTES, value, expected: "`name=value,name=value`" };
         Ok(Some(Self {
             endpoint,
             headers: headers.ok_or_else(hidden)?,
             ratio: ratio(variable)?,
             attributes: attributes.ok_or_else(malformed)?,
+            gzip: compression.is_some_and(|(_, value)| value == "gzip"),
+            warnings,
             gather: GATHER,
             answer_max: ANSWER_MAX,
         }))
@@ -178,6 +212,22 @@ mod tests {
         let settings = read(None, &more).unwrap().unwrap();
         assert_eq!((settings.headers[0].0.as_str(), settings.headers[0].1.as_bytes()), ("x-key", &b"a b"[..]));
         assert_eq!(settings.attributes, [("env".to_owned(), "test".to_owned())]);
+    }
+
+    #[test]
+    fn a_variable_without_effect_gives_a_warning() {
+        for (name, value, warns) in [
+            ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json", false),
+            ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf", true),
+            ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "http/protobuf", true),
+            ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip", false),
+            ("OTEL_EXPORTER_OTLP_COMPRESSION", "zstd", true),
+            ("OTEL_SERVICE_NAME", "a", true),
+            ("OTEL_RESOURCE_ATTRIBUTES", "service.name=a", true),
+        ] {
+            let warnings = read(Some("http://a"), &[(name, value)]).unwrap().unwrap().warnings;
+            assert_eq!(warnings.iter().any(|warning| warning.contains(name)), warns, "{name}={value}");
+        }
     }
 
     #[test]

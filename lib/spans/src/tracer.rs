@@ -3,6 +3,7 @@
 use crate::context::Context;
 use crate::program::ProgramSpan;
 use dhow_types::Rng;
+use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 use std::fmt;
 use std::sync::Arc;
@@ -15,6 +16,8 @@ static TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 
 /// The longest value of an attribute; the rest is cut off.
 pub(crate) const VALUE_BYTES_MAX: usize = 1024;
+/// The only attribute of Dhow's spans that is noted as text and exported as a number.
+pub(crate) const SERVER_PORT: &str = "server.port";
 
 /// Makes spans. Cheap to clone. The default one has no collector, and makes none.
 #[derive(Clone, Default)]
@@ -97,8 +100,12 @@ impl Tracer {
         let host = host.or_else(|| request.headers().get(header::HOST)?.to_str().ok());
         span.note("http.request.method", request.method().as_str());
         span.note("url.path", request.uri().path());
-        if let Some(host) = host {
-            span.note("server.address", host);
+        if let Some(scheme) = request.uri().scheme_str() {
+            span.note("url.scheme", scheme);
+        }
+        if let Some(host) = host.and_then(|host| host.parse::<Authority>().ok()) {
+            span.note("server.address", host.host().trim_matches(['[', ']']));
+            host.port_u16().into_iter().for_each(|port| span.note(SERVER_PORT, port.to_string()));
         }
         span.name(request.method().as_str());
         Some(span)
@@ -179,12 +186,13 @@ impl Span {
         self.name = name.into();
     }
 
-    /// Says something of the request, by a name that OpenTelemetry has for it.
+    /// Says something of the request, by a name that OpenTelemetry has for it. Replaces an earlier value.
     pub fn note(&mut self, name: &'static str, value: impl Into<String>) {
         let mut value = value.into();
         if value.len() > VALUE_BYTES_MAX {
             value.truncate(value.floor_char_boundary(VALUE_BYTES_MAX));
         }
+        self.attributes.retain(|(known, _)| *known != name);
         self.attributes.push((name, value));
     }
 

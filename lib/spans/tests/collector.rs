@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use dhow_spans::{Exporter, Owner, Settings, Tracer};
+use flate2::read::GzDecoder;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
@@ -27,8 +28,13 @@ async fn collector(mut statuses: Vec<u16>) -> (u16, mpsc::UnboundedReceiver<(Str
                 let told = told.clone();
                 async move {
                     let place = format!("{} {:?}", request.uri(), request.headers().get("x-key"));
+                    let is_gzip = request.headers().get("content-encoding").is_some_and(|value| value == "gzip");
                     let body = request.into_body().collect().await.unwrap().to_bytes();
-                    told.send((place, serde_json::from_slice(&body).unwrap())).unwrap();
+                    let body = match is_gzip {
+                        true => json!({"gzip": serde_json::from_reader::<_, Value>(GzDecoder::new(&*body)).unwrap()}),
+                        false => serde_json::from_slice(&body).unwrap(),
+                    };
+                    told.send((place, body)).unwrap();
                     let mut response = Response::new(Empty::<Bytes>::new());
                     *response.status_mut() = StatusCode::from_u16(status).unwrap();
                     Ok::<_, Infallible>(response)
@@ -43,7 +49,7 @@ async fn collector(mut statuses: Vec<u16>) -> (u16, mpsc::UnboundedReceiver<(Str
 fn settings(port: u16) -> Settings {
     let variable = |name: &str| match name {
         "OTEL_EXPORTER_OTLP_HEADERS" => Some("x-key=secret".to_owned()),
-        "OTEL_RESOURCE_ATTRIBUTES" => Some("deployment.environment.name=test".to_owned()),
+        "OTEL_RESOURCE_ATTRIBUTES" => Some("service.name=a,deployment.environment.name=test".to_owned()),
         _ => None,
     };
     let settings = Settings::read(Some(&format!("http://127.0.0.1:{port}")), variable).unwrap().unwrap();
@@ -136,5 +142,31 @@ async fn a_collector_that_is_gone_disturbs_nothing() {
         tracer.begin(&mut Request::new(())).unwrap().end(owner(), 200);
     }
     assert!(tracer.counts().unwrap().dropped >= 10_000 - 2048);
+    exporter.stop().await;
+}
+
+#[tokio::test]
+async fn the_variables_for_traces_apply_and_the_server_has_an_address_and_a_port() {
+    let (port, mut heard) = collector(vec![200]).await;
+    let variable = |name: &str| match name {
+        "OTEL_EXPORTER_OTLP_HEADERS" => Some("x-key=all".to_owned()),
+        "OTEL_EXPORTER_OTLP_TRACES_HEADERS" => Some("x-key=traces".to_owned()),
+        "OTEL_EXPORTER_OTLP_COMPRESSION" => Some("gzip".to_owned()),
+        _ => None,
+    };
+    let settings = Settings::read(Some(&format!("http://127.0.0.1:{port}")), variable).unwrap().unwrap();
+    let (tracer, exporter) = Exporter::start(Settings { gather: Duration::from_millis(1), ..settings });
+    let mut request = Request::get("https://[2001:db8::1]:8443/").body(()).unwrap();
+    tracer.begin(&mut request).unwrap().end(owner(), 200);
+    let (place, told) = heard.recv().await.unwrap();
+    assert_eq!(place, "/v1/traces Some(\"traces\")");
+    let attributes = told["gzip"]["resourceSpans"][0]["scopeSpans"][0]["spans"][0]["attributes"].as_array().unwrap();
+    for (key, value) in [
+        ("url.scheme", json!({"stringValue": "https"})),
+        ("server.address", json!({"stringValue": "2001:db8::1"})),
+        ("server.port", json!({"intValue": "8443"})),
+    ] {
+        assert!(attributes.contains(&json!({"key": key, "value": value})), "{key}: {attributes:?}");
+    }
     exporter.stop().await;
 }

@@ -337,7 +337,10 @@ impl Server {
         }
         let (begun, edge) = (Instant::now(), caller.edge.clone());
         // Probes would be most of all.
-        let span = if caller.requester == Requester::Client { self.spans.begin(&mut request) } else { None };
+        let mut span = if caller.requester == Requester::Client { self.spans.begin(&mut request) } else { None };
+        if let Some(span) = &mut span {
+            span.note("url.scheme", scheme::of(&request).as_str());
+        }
         let address = caller.addr.ip();
         let response = self.reply(request, caller, guests).await;
         if let Some(span) = span {
