@@ -12,7 +12,7 @@ use dhow_mesh::{Record, RecordKind, Records};
 use domain::base::iana::{Class, Opcode, Rcode};
 use domain::base::message_builder::{AnswerBuilder, PushError, StaticCompressor};
 use domain::base::{Message, MessageBuilder, Name, Rtype, Serial, Ttl};
-use domain::rdata::{A, Aaaa, Cname, Ptr, Soa, Srv};
+use domain::rdata::{A, Aaaa, Cname, Ns, Ptr, Soa, Srv, Txt};
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -84,6 +84,8 @@ async fn find(switch: &Switch, name: String, rtype: Rtype) -> Option<Found> {
         Rtype::A | Rtype::AAAA => RecordKind::Address,
         Rtype::SRV => RecordKind::Service,
         Rtype::PTR => RecordKind::Pointer,
+        Rtype::NS => RecordKind::NameServer,
+        Rtype::TXT => RecordKind::Text,
         _ => RecordKind::Other,
     };
     let mut found = Found { exists: true, records: Vec::new() };
@@ -200,6 +202,10 @@ fn push(
         Record::Address(IpAddr::V6(ip)) => answer.push((owner, TTL, Aaaa::new(*ip))),
         Record::Alias(to) => name(to).map_or(Ok(()), |to| answer.push((owner, TTL, Cname::new(to)))),
         Record::Pointer(to) => name(to).map_or(Ok(()), |to| answer.push((owner, TTL, Ptr::new(to)))),
+        Record::NameServer(to) => name(to).map_or(Ok(()), |to| answer.push((owner, TTL, Ns::new(to)))),
+        Record::Text(text) => {
+            Txt::<Bytes>::build_from_slice(text.as_bytes()).map_or(Ok(()), |text| answer.push((owner, TTL, text)))
+        }
         Record::Service { port, target } => {
             name(target).map_or(Ok(()), |target| answer.push((owner, TTL, Srv::new(0, 100, *port, target))))
         }

@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 /// Limit for the clients of one service port, some 2 MB. Beyond it the one that has been silent longest is forgotten.
 const CLIENTS_MAX: usize = 16_384;
+/// Time for which a client stays known after its affinity has expired, so that its next endpoint is chosen at random.
+const EXPIRED_KEPT_MS: u64 = 3_600_000;
 
 /// The clients of one service port. Clones share them, so that they outlive a change of the tables.
 #[derive(Clone, Debug)]
@@ -34,6 +36,11 @@ impl Affinity {
         (now.ms_since(last) < self.timeout_ms).then_some(endpoint)
     }
 
+    /// Returns whether the client had an endpoint, and has been silent for longer than the timeout.
+    pub(crate) fn has_expired(&self, client: IpAddr, now: Time) -> bool {
+        self.lock().by_ip.get(&client).is_some_and(|(_, last)| now.ms_since(*last) >= self.timeout_ms)
+    }
+
     /// Notes that a client connects to an endpoint.
     pub(crate) fn remember(&self, client: IpAddr, endpoint: SocketAddr, now: Time) {
         let mut clients = self.lock();
@@ -43,7 +50,7 @@ impl Affinity {
         }
         by_age.insert((now, client));
         while let Some((last, oldest)) = by_age.first().copied()
-            && (by_ip.len() > CLIENTS_MAX || now.ms_since(last) >= self.timeout_ms)
+            && (by_ip.len() > CLIENTS_MAX || now.ms_since(last) >= self.timeout_ms + EXPIRED_KEPT_MS)
         {
             by_age.remove(&(last, oldest));
             by_ip.remove(&oldest);
@@ -68,10 +75,10 @@ mod tests {
         affinity.remember(client(1), endpoint, at(0));
         assert_eq!(affinity.endpoint_of(client(1), at(9)), Some(endpoint));
         assert_eq!(affinity.endpoint_of(client(1), at(10)), None);
-        affinity.remember(client(2), endpoint, at(10));
+        affinity.remember(client(2), endpoint, at(3_610));
         assert_eq!(affinity.lock().by_ip.len(), 1, "the first one was silent for too long");
         for number in 0..=CLIENTS_MAX {
-            affinity.remember(client(number + 10), endpoint, at(11));
+            affinity.remember(client(number + 10), endpoint, at(3_611));
         }
         let clients = affinity.lock();
         assert_eq!((clients.by_ip.len(), clients.by_age.len()), (CLIENTS_MAX, CLIENTS_MAX));

@@ -234,7 +234,12 @@ impl Backends {
             }
             Some(affinity) => {
                 let kept = affinity.endpoint_of(call.client, call.now).and_then(|addr| self.endpoint(addr));
-                let chosen = kept.filter(good).or_else(|| self.find(call, |from| highest_draw(from, call.client)))?;
+                // The hash would return an expired client to the same endpoint every time.
+                let choose = |from: &[&Endpoint]| match affinity.has_expired(call.client, call.now) {
+                    true => least_loaded(from.len(), |at| from[at], rng),
+                    false => highest_draw(from, call.client),
+                };
+                let chosen = kept.filter(good).or_else(|| self.find(call, choose))?;
                 affinity.remember(call.client, chosen.addr, call.now);
                 chosen
             }

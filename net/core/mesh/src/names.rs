@@ -67,7 +67,15 @@ impl Tables {
     /// Looks a name without the cluster's domain up: `<svc>.<ns>.svc`, `<host>.<svc>.<ns>.svc`, `<1-2-3-4>.<ns>.pod`.
     pub(crate) fn lookup(&self, name: &str) -> Option<Answer> {
         let labels: Vec<&str> = name.split('.').collect();
+        let dns_server = || self.dns_ip().map(|ip| Answer::Addresses(vec![ip]));
         match labels[..] {
+            ["ns", "dns"] => dns_server(),
+            // Configurations name the resolver by this Service, which the built-in server does not need.
+            ["kube-dns", "kube-system", "svc"]
+                if self.service(&ServiceId::new("kube-system", "kube-dns")).is_none() =>
+            {
+                dns_server()
+            }
             [service, namespace, "svc"] => {
                 let entry = self.service(&ServiceId::new(namespace, service))?;
                 if let Some(alias) = &entry.spec.external_name {

@@ -7,6 +7,9 @@ use dhow_net_types::{Proto, ServiceId};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+/// The version of the specification, published as `dns-version`.
+const SCHEMA_VERSION: &str = "1.1.0";
+
 /// What a question asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordKind {
@@ -16,6 +19,10 @@ pub enum RecordKind {
     Service,
     /// The name that belongs to an address (`PTR`).
     Pointer,
+    /// The name server of the zone (`NS`).
+    NameServer,
+    /// Text (`TXT`).
+    Text,
     /// Anything else, of which the cluster has none.
     Other,
 }
@@ -34,6 +41,10 @@ pub enum Record {
     },
     /// `PTR`.
     Pointer(String),
+    /// `NS`.
+    NameServer(String),
+    /// `TXT`.
+    Text(&'static str),
 }
 
 /// The answer to a question.
@@ -62,7 +73,11 @@ impl Tables {
         let Some(rest) = self.inside(&name) else { return Records::NotOurs };
         let labels: Vec<&str> = rest.split('.').collect();
         match labels[..] {
-            ["" | "svc" | "pod"] => return Records::Found(Vec::new()),
+            [""] if kind == RecordKind::NameServer => {
+                return Records::Found(vec![Record::NameServer(format!("ns.dns.{}", self.config.domain))]);
+            }
+            ["dns-version"] if kind == RecordKind::Text => return Records::Found(vec![Record::Text(SCHEMA_VERSION)]),
+            ["" | "svc" | "pod" | "dns" | "dns-version"] | ["kube-system", "svc"] => return Records::Found(Vec::new()),
             [namespace, "svc"] if self.has_services(namespace) => return Records::Found(Vec::new()),
             [port, proto, service, namespace, "svc"] => {
                 let id = ServiceId::new(namespace, service);
@@ -78,6 +93,8 @@ impl Tables {
         }
         Records::Found(match (self.lookup(rest), kind, &labels[..]) {
             (None | Some(Answer::NotFound | Answer::NotOurs), ..) => return Records::NotFound,
+            // A headless Service without ready endpoints.
+            (Some(Answer::Addresses(ips)), ..) if ips.is_empty() => return Records::NotFound,
             (Some(Answer::Alias(alias)), ..) => vec![Record::Alias(alias)],
             (Some(Answer::Addresses(ips)), RecordKind::Address, _) => ips.into_iter().map(Record::Address).collect(),
             (Some(_), RecordKind::Service, [service, namespace, "svc"]) => {

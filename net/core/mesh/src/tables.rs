@@ -386,7 +386,7 @@ impl Tables {
         for ip in &spec.addresses {
             self.addresses.insert(*ip, spec.id.clone());
         }
-        for (port, shared) in spec.ports.iter().zip(&ports) {
+        for (port, shared) in spec.ports.iter().zip(&ports).filter(|_| spec.is_proxied) {
             for at in spec.addresses.iter().map(|ip| SocketAddr::new(*ip, port.port)) {
                 // An earlier release let any namespace have the DNS server's address.
                 if at.port() != DNS_PORT || self.dns_ip() != Some(at.ip()) || *spec.id.namespace == *"kube-system" {
@@ -456,7 +456,8 @@ impl Tables {
             loads.extend(backends.endpoints.iter().filter_map(|e| Some((e.addr, e.load.known()?))));
         }
         let mut found: [BTreeMap<SocketAddr, &SliceEndpoint>; 2] = Default::default();
-        for slice in self.slices_of(&spec.id) {
+        // The slices of a headless Service all have the label, and an Ingress may still lead to it.
+        for slice in self.slices_of(&spec.id).filter(|slice| !slice.is_headless || spec.addresses.is_empty()) {
             let targets = slice.ports.iter().filter(|(name, proto, _)| *name == port.name && *proto == port.proto);
             for (_, _, number) in targets {
                 let known = slice.endpoints.iter().filter_map(|endpoint| Some((endpoint.addresses.first()?, endpoint)));

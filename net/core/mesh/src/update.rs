@@ -35,6 +35,8 @@ pub struct ServiceSpec {
     /// Where the name points to, for a service of type `ExternalName`.
     pub external_name: Option<String>,
     pub ports: Box<[ServicePort]>,
+    /// Whether nodes serve its addresses and ports. If not, a label has handed it to another proxy.
+    pub is_proxied: bool,
     /// For `sessionAffinity: ClientIP`: how long a silent client keeps its endpoint.
     pub affinity_secs: Option<u32>,
     /// `internalTrafficPolicy: Local`.
@@ -143,6 +145,8 @@ pub struct SliceSpec {
     pub endpoints: Box<[SliceEndpoint]>,
     /// Whether a connection that finds no endpoint may wait for one: it has the service's first pod made.
     pub wakes: bool,
+    /// Whether a label keeps its endpoints from the Service's cluster addresses.
+    pub is_headless: bool,
 }
 
 /// What the network needs to know of a Node.
@@ -199,6 +203,10 @@ pub enum MeshError {
 const QUIC_ADDRESS: &str = "dhow.dev/quic-address";
 /// The label by which a slice names its service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// The label that hands a Service to another proxy.
+const PROXY_NAME: &str = "service.kubernetes.io/service-proxy-name";
+/// The label of slices that a Service proxy ignores.
+const HEADLESS: &str = "service.kubernetes.io/headless";
 /// The annotation of the slices of a service whose pods come with the first connection.
 const WAKES: &str = "dhow.dev/wakes";
 /// The label by which a node says where it is.
@@ -224,7 +232,9 @@ impl Update {
         let ports = array(spec, "ports").filter_map(|port| service_port(&object, port)).collect::<Result<_, _>>()?;
         let traffic = TrafficPolicy::read(tree).0;
         let external_name = (text(spec, "type") == "ExternalName").then(|| text(spec, "externalName").to_owned());
+        let is_proxied = tree["metadata"]["labels"].get(PROXY_NAME).is_none();
         Ok(Update::Service(ServiceSpec {
+            is_proxied,
             id: object.id()?,
             addresses: addresses.into(),
             external_name: external_name.filter(|name| !name.is_empty()),
@@ -232,8 +242,8 @@ impl Update {
             affinity_secs: (text(spec, "sessionAffinity") == "ClientIP").then(|| affinity_secs(spec)),
             internal_local: text(spec, "internalTrafficPolicy") == "Local",
             external_local: text(spec, "externalTrafficPolicy") == "Local",
-            outside: outside_addresses(&object, spec),
-            health_port: number(spec, "healthCheckNodePort").filter(|port| *port != 0),
+            outside: if is_proxied { outside_addresses(&object, spec) } else { Box::default() },
+            health_port: number(spec, "healthCheckNodePort").filter(|port| *port != 0 && is_proxied),
             load_balancer: load_balancer(&object, spec).map(Box::new),
             traffic: (!traffic.is_empty()).then(|| traffic.into()),
         }))
@@ -262,7 +272,8 @@ impl Update {
         let endpoints = array(tree, "endpoints").map(|e| slice_endpoint(&object, e)).collect::<Result<_, _>>()?;
         let service = ServiceId { namespace: id.namespace, name: service.into() };
         let wakes = tree.pointer("/metadata/annotations").is_some_and(|all| text(all, WAKES) == "true");
-        Ok(Update::Slice(SliceSpec { service, name: id.name, ports: ports.into(), endpoints, wakes }))
+        let is_headless = tree["metadata"]["labels"].get(HEADLESS).is_some();
+        Ok(Update::Slice(SliceSpec { service, name: id.name, ports: ports.into(), endpoints, wakes, is_headless }))
     }
 
     /// The slice of that namespace and name is gone.

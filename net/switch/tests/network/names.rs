@@ -128,6 +128,7 @@ async fn programs_that_speak_dns_are_answered() {
     service(&switch, "far", json!({"type": "ExternalName", "externalName": "gitlab"}), &[]);
     let many: Vec<String> = (1..200).map(|last| format!("10.64.0.{last}:80")).collect();
     service(&switch, "many", json!({"clusterIP": "None"}), &many.iter().map(String::as_str).collect::<Vec<_>>());
+    service(&switch, "empty", json!({"clusterIP": "None"}), &[]);
     let server = at("10.43.0.10:53");
     let socket = client.udp_bind(at("0.0.0.0:0")).unwrap();
     for (name, rtype, expected) in [
@@ -139,6 +140,12 @@ async fn programs_that_speak_dns_are_answered() {
         ("far.default.svc.cluster.local", Rtype::A, "NOERROR: gitlab., 192.0.2.8"),
         ("far.default.svc.cluster.local", Rtype::CNAME, "NOERROR: gitlab."),
         ("many.default.svc.cluster.local", Rtype::A, "NOERROR:  and more"),
+        ("empty.default.svc.cluster.local", Rtype::A, "NXDOMAIN: "),
+        ("dns-version.cluster.local", Rtype::TXT, "NOERROR: \"1.1.0\""),
+        ("dns-version.cluster.local", Rtype::A, "NOERROR: "),
+        ("cluster.local", Rtype::NS, "NOERROR: ns.dns.cluster.local."),
+        ("ns.dns.cluster.local", Rtype::A, "NOERROR: 10.43.0.10"),
+        ("kube-dns.kube-system.svc.cluster.local", Rtype::A, "NOERROR: 10.43.0.10"),
         ("example.org", Rtype::MX, "SERVFAIL: "),
         ("secret", Rtype::A, "NXDOMAIN: "),
     ] {

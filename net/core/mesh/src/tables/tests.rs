@@ -302,7 +302,8 @@ fn the_domain_has_the_records_that_clients_ask_for() {
 fn text(record: Record) -> String {
     match record {
         Record::Address(ip) => ip.to_string(),
-        Record::Alias(name) | Record::Pointer(name) => name,
+        Record::Alias(name) | Record::Pointer(name) | Record::NameServer(name) => name,
+        Record::Text(text) => text.to_owned(),
         Record::Service { port, target } => format!("{port} {target}"),
     }
 }
@@ -458,7 +459,33 @@ fn a_sticky_service_keeps_its_clients() {
     }
     tables.apply(of(2..10));
     assert_eq!(choices(&tables, 119), less, "who has been moved stays");
-    assert_ne!(choices(&tables, 119 + 60), less, "a silent client is forgotten");
+    let expired = choices(&tables, 119 + 60);
+    assert_ne!(expired, less, "a silent client is forgotten");
+    assert_ne!(choices(&tables, 119 + 120), expired, "each expiry leads to a new choice");
+}
+
+#[test]
+fn labels_take_services_and_slices_away_from_the_proxy() {
+    let handed_over = json!({"metadata": {"name": "web", "namespace": "default",
+        "labels": {"service.kubernetes.io/service-proxy-name": "other"}},
+        "spec": {"clusterIP": "10.43.0.7", "ports": [{"name": "http", "port": 80, "nodePort": 30080}]}});
+    let endpoints = json!([{"addresses": ["10.64.0.2"]}]);
+    let mut tables = tables([web(json!({})), slice("a", "web", endpoints.clone())]);
+    tables.apply(Update::service(&handed_over).unwrap());
+    assert!(matches!(tables.route(at("10.43.0.7:80"), Proto::Tcp), Route::Refused));
+    assert_eq!(tables.node_ports(Proto::Tcp).count(), 0);
+    assert_eq!(tables.resolve("web", "default"), Answer::Addresses(vec![ip("10.43.0.7")]));
+
+    tables.apply(web(json!({})));
+    assert_eq!(show(tables.route(at("10.43.0.7:80"), Proto::Tcp)), "default/web [10.64.0.2:8080]");
+    let headless = json!({"metadata": {"name": "a", "namespace": "default",
+        "labels": {"kubernetes.io/service-name": "web", "service.kubernetes.io/headless": ""}},
+        "ports": [{"name": "http", "port": 8080}], "endpoints": endpoints});
+    tables.apply(Update::slice(&headless).unwrap());
+    assert_eq!(show(tables.route(at("10.43.0.7:80"), Proto::Tcp)), "default/web []");
+    tables.apply(web(json!({"clusterIP": "None", "clusterIPs": ["None"]})));
+    let ports = tables.service_ports(&dhow_net_types::ServiceId::new("default", "web"));
+    assert_eq!(ports[0].1.endpoints.len(), 1, "an Ingress reaches a headless Service");
 }
 
 #[test]
