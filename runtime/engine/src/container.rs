@@ -13,8 +13,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dhow_host::{Accounts, FileAccount, MemoryBounds, PodInfo, Setup, SetupError, Template};
 use dhow_runtime_contract::{
-    Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, HttpServing, MemoryInUse, RequestFault,
-    SpinComponent, Usage,
+    Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, HttpServing, MemoryInUse, PodLimits,
+    RequestFault, SpinComponent, Usage,
 };
 use dhow_switch::PodNet;
 use dhow_types::Time;
@@ -197,6 +197,12 @@ impl Container {
         accounts.memory.set_bounds(memory_terms(bounds))?;
         cpu.resize(bounds.cpu_request_m, bounds.cpu_limit_m);
         Ok(())
+    }
+
+    /// Changes the limits that it shares with the other containers of its Pod, if it was started with any. Call
+    /// [`resize`](Self::resize) afterwards for each of them.
+    pub fn resize_pod(&self, limits: PodLimits) -> Result<(), MemoryInUse> {
+        self.shared.cpu.pod().map_or(Ok(()), |pod| pod.resize(limits))
     }
 
     /// Why it did not answer the last request that it did not answer. May come a moment after that was counted.

@@ -191,6 +191,8 @@ impl Scheduler {
                 self.move_pod(was, is);
             }
         }
+        // A changed spec, such as one more toleration, may let it fit.
+        self.eased |= new.is_some_and(|pod| pod.has_stale_verdict);
         self.queue(now, &seen.key, new.cloned());
     }
 

@@ -271,14 +271,17 @@ pub fn hostname(pod: &Pod) -> String {
 
 /// The name of a pod among those of its subdomain, which are behind it.
 pub fn full_name(pod: &Pod) -> Option<String> {
-    let spec = pod.spec.as_ref().filter(|spec| spec.hostname_override.is_none())?;
+    let spec = pod.spec.as_ref().filter(|spec| spec.hostname_override.is_none() && spec.host_network != Some(true))?;
     let subdomain = spec.subdomain.as_deref().filter(|name| !name.is_empty())?;
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     Some(format!("{}.{subdomain}.{namespace}.svc.{CLUSTER_DOMAIN}", short_name(pod)))
 }
 
-/// The name of a pod without its domain.
+/// The name of a pod without its domain. With `hostNetwork` it is the node's name.
 pub fn short_name(pod: &Pod) -> String {
+    if let Some(node) = pod.spec.as_ref().filter(|s| s.host_network == Some(true)).and_then(|s| s.node_name.clone()) {
+        return node;
+    }
     let named = pod.spec.as_ref().and_then(|s| s.hostname_override.clone().or_else(|| s.hostname.clone()));
     let mut name = named.filter(|n| !n.is_empty()).or_else(|| pod.metadata.name.clone()).unwrap_or_default();
     if let Some((end, _)) = name.char_indices().nth(63) {

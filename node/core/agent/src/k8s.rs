@@ -109,6 +109,7 @@ objects! {
             readiness_gates: Vec<PodReadinessGate>,
             resources: ResourceRequirements,
             restart_policy: String,
+            scheduler_name: String,
             service_account_name: String,
             set_hostname_as_fqdn = "setHostnameAsFQDN": bool,
             share_process_namespace: bool,
@@ -566,6 +567,7 @@ objects! {
             pod_ips = "podIPs": Vec<PodIP>,
             qos_class: String,
             reason: String,
+            resources: ResourceRequirements,
             start_time: Timestamp,
         }
     }

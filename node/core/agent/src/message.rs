@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dhow_runtime_contract::{Bounds, Exit, MemoryInUse, PullPolicy, RequestFault};
+use dhow_runtime_contract::{Bounds, Exit, MemoryInUse, PodLimits, PullPolicy, RequestFault};
 use dhow_types::{IpPair, Time, Uid};
 
 use crate::k8s::{LifecycleHandler, Pod, Probe};
@@ -284,6 +284,8 @@ pub enum Out {
         attempt: u32,
         /// What it may use from now on.
         bounds: Bounds,
+        /// The limits that it shares with the other containers of its Pod from now on.
+        pod_limits: PodLimits,
     },
     /// Ask a running container; answered by [`In::Probed`] while it runs.
     Probe {

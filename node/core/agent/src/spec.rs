@@ -52,6 +52,11 @@ pub fn pod_limit(pod: &Pod, name: &str) -> Option<Quantity> {
     amount(pod.spec.as_ref()?.resources.as_ref()?.limits.as_ref()?, name)
 }
 
+/// Returns the limits that the containers of a Pod share.
+pub(crate) fn pod_limits(pod: &Pod) -> PodLimits {
+    PodLimits { memory: bytes(pod_limit(pod, "memory")), cpu_m: milli(pod_limit(pod, "cpu")) }
+}
+
 pub(crate) fn amount(amounts: &BTreeMap<String, k8s::Quantity>, name: &str) -> Option<Quantity> {
     Quantity::parse(&amounts.get(name)?.0).ok()
 }
@@ -110,7 +115,7 @@ pub fn container_spec(
         api_access: api_access::path(pod, container).map(str::to_owned),
         working_dir: container.working_dir.clone().filter(|dir| !dir.is_empty()),
         bounds: bounds(pod, container),
-        pod_limits: PodLimits { memory: bytes(pod_limit(pod, "memory")), cpu_m: milli(pod_limit(pod, "cpu")) },
+        pod_limits: pod_limits(pod),
         http_ports: ports
             .filter(|p| p.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"))
             .filter_map(|p| u16::try_from(p.container_port).ok())

@@ -223,7 +223,12 @@ impl PodRun {
     pub(crate) fn status(&mut self, now: Time, config: &Config) -> String {
         let outcome = self.outcome();
         let phase = self.phase(outcome);
-        let conditions = self.condition_list(now, outcome);
+        let mut conditions = self.condition_list(now, outcome);
+        for entry in &mut conditions {
+            if let Entry::Is(condition) = entry {
+                condition.observed_generation = self.pod.metadata.generation;
+            }
+        }
         let failure = self.failure.as_ref().filter(|_| phase == "Failed");
         let status = Status {
             observed_generation: self.pod.metadata.generation,
@@ -237,6 +242,8 @@ impl PodRun {
             pod_ip: self.ips.map(|ips| ips.first),
             pod_ips: self.ips.map(|ips| self.addresses(ips, stored_pod_ips)).unwrap_or_default(),
             start_time: self.start_time,
+            allocated_resources: self.pod_allocation(),
+            resources: self.pod_resources_in_effect(),
             init_container_statuses: self.inits().map(|c| self.container_status(c)).collect(),
             container_statuses: self.mains().map(|c| self.container_status(c)).collect(),
             ephemeral_container_statuses: self.ephemerals().map(|c| self.container_status(c)).collect(),
@@ -342,7 +349,7 @@ impl PodRun {
             since: self.conditions.set(now, name, true).since,
             reason: said(reason.into()),
             message: said(message.into()),
-            observed_generation: self.pod.metadata.generation,
+            observed_generation: None,
         }))
     }
 

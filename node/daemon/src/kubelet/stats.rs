@@ -40,9 +40,12 @@ fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: SummaryScop
     }
     if let Some(memory) = node.memory {
         let (available, used) = (memory.available, memory.used());
+        // In a control group, the node is only a part of the host.
+        let resident = host::anonymous_memory().map_or(used, |bytes| bytes.min(used));
         stats.insert(
             "memory".to_owned(),
-            json!({"time": at.to_rfc3339(), "availableBytes": available, "usageBytes": used, "workingSetBytes": used}),
+            json!({"time": at.to_rfc3339(), "availableBytes": available, "usageBytes": used, "workingSetBytes": used,
+                "rssBytes": resident}),
         );
     }
     if let (Some(fs), SummaryScope::All) = (node.file_system, extent) {
@@ -208,6 +211,7 @@ mod tests {
             ("/node/nodeName", json!("n1")),
             ("/node/cpu/usageCoreNanoSeconds", json!(99)),
             ("/node/memory/workingSetBytes", json!(6)),
+            ("/node/memory/rssBytes", json!(6)),
             ("/pods/0/podRef", json!({"name": "web", "namespace": "shop", "uid": "u1"})),
             ("/pods/0/cpu/usageNanoCores", json!(7)),
             ("/pods/0/cpu/usageCoreNanoSeconds", json!(30)),

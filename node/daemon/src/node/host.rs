@@ -62,6 +62,11 @@ fn memory_in_groups(host: Availability, root: &Path, group: &str) -> Availabilit
     })
 }
 
+/// Returns the bytes of the host's memory that no file backs.
+pub(crate) fn anonymous_memory() -> Option<u64> {
+    kib_line(&std::fs::read_to_string("/proc/meminfo").ok()?, "AnonPages:")
+}
+
 fn memory_of(meminfo: &str) -> Option<Availability> {
     Some(Availability { capacity: kib_line(meminfo, "MemTotal:")?, available: kib_line(meminfo, "MemAvailable:")? })
 }

@@ -415,10 +415,10 @@ impl Runner {
                     running.container.stop(Duration::from_millis(grace_ms));
                 }
             }
-            Out::Resize { at, attempt, bounds } => {
+            Out::Resize { at, attempt, bounds, pod_limits } => {
                 // One that has ended is told by another way.
                 let running = shared.sandboxes.running(&at.uid, &at.container).filter(|r| r.attempt == attempt)?;
-                let result = running.container.resize(&bounds);
+                let result = running.container.resize_pod(pod_limits).and_then(|()| running.container.resize(&bounds));
                 if result.is_ok() {
                     limit_files::renew(&shared, &at, attempt, &bounds);
                 }

@@ -86,7 +86,7 @@ impl Cpu {
 
     /// The limits that its pod states, its own first.
     fn stated_limits(&self) -> impl Iterator<Item = &CpuLimit> {
-        self.limit.get().into_iter().chain(self.pod.as_ref().and_then(|pod| pod.cpu.as_ref()))
+        self.limit.get().into_iter().chain(self.pod.as_ref().and_then(|pod| pod.cpu.get()))
     }
 
     /// All that hold for it.
@@ -141,6 +141,11 @@ impl Cpu {
         }
         let limit_m = limit_m.unwrap_or(u32::MAX);
         self.limit.get_or_init(|| CpuLimit::at(limit_m, now_ns)).set(limit_m, now_ns);
+    }
+
+    /// Returns the counters that the container shares with its Pod, if that has limits.
+    pub(crate) fn pod(&self) -> Option<&PodUsage> {
+        self.pod.as_deref()
     }
 
     pub(crate) fn used_ns(&self) -> u64 {

@@ -191,6 +191,11 @@ async fn containers_of_a_pod_have_its_memory_together() {
     assert_eq!((exit.code, exit.reason), (137, ExitReason::OomKilled), "{exit:?}");
     assert!(exit.message.contains("memory limit of 16777216 bytes"), "{}", exit.message);
     assert!(neighbour.usage().memory_bytes > 0);
+    let with_memory = |bytes| PodLimits { memory: Some(bytes), cpu_m: Some(500) };
+    assert_eq!(neighbour.resize_pod(with_memory(1)).unwrap_err().limit, 1);
+    neighbour.resize_pod(with_memory(8 << 20)).unwrap();
+    let (exit, _) = run(&tool, ContainerSpec { pod_limits: with_memory(8 << 20), ..spec(&["tool", "hog"]) }).await;
+    assert!(exit.message.contains("memory limit of 8388608 bytes"), "{}", exit.message);
     neighbour.kill();
     neighbour.wait().await;
 }

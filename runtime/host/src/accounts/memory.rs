@@ -173,6 +173,20 @@ impl MemoryTally {
         Self { limit, held: AtomicU64::default(), lasting: AtomicU64::default(), freed: Notify::default() }
     }
 
+    /// Changes the limit, unless more than that is in use.
+    pub fn set_limit(&self, limit: Option<u64>) -> Result<(), MemoryInUse> {
+        let (limit, used) = (limit.unwrap_or(UNLIMITED), self.held());
+        if self.limit.load(Ordering::Relaxed) == limit {
+            return Ok(());
+        }
+        if limit < used {
+            return Err(MemoryInUse { limit, used });
+        }
+        self.limit.store(limit, Ordering::Relaxed);
+        self.freed.notify_waiters();
+        Ok(())
+    }
+
     fn limit(&self) -> Option<u64> {
         Some(self.limit.load(Ordering::Relaxed)).filter(|limit| *limit != UNLIMITED)
     }

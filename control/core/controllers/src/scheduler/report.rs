@@ -43,7 +43,7 @@ impl Scheduler {
             decided.notes.push(Note::warning(&pod.object, "FailedScheduling", why));
         }
         let node = self.nominated.get(&pod.object.key).map(|(node, _)| node.as_str());
-        if said && node == pod.nominated.as_deref() {
+        if said && !pod.has_stale_verdict && node == pod.nominated.as_deref() {
             return;
         }
         let mut tree = pod.object.tree();
@@ -52,7 +52,8 @@ impl Scheduler {
             None => drop(meta::remove(&mut tree, "status.nominatedNodeName")),
         }
         let condition = json!({"type": "PodScheduled", "status": "False", "lastProbeTime": null,
-            "lastTransitionTime": self.now.to_rfc3339(), "reason": "Unschedulable", "message": why});
+            "lastTransitionTime": self.now.to_rfc3339(), "reason": "Unschedulable", "message": why,
+            "observedGeneration": meta::generation(&tree)});
         set_condition(&mut tree, condition);
         decided.writes.push((Attempt { pod: Arc::clone(pod), act: Act::Tell }, Write::UpdateStatus { tree }));
     }

@@ -59,6 +59,8 @@ pub(crate) struct Pod {
     pub(crate) ready_since: Option<Time>,
     /// Whether the condition `PodScheduled` is false with reason `Unschedulable`, and the message it has.
     pub(crate) unschedulable: Option<String>,
+    /// Whether that condition describes an earlier generation.
+    pub(crate) has_stale_verdict: bool,
     pub(crate) ip: Option<String>,
     /// Its address of the other family, if it has one.
     pub(crate) second_ip: Option<String>,
@@ -163,6 +165,7 @@ impl Pod {
         let granted = Granted {
             is_final: conditions.iter().any(|it| is(&it.kind, "PodResizePending") && has_reason(it, "Infeasible")),
             statuses: &[json.status.container_statuses.as_deref(), json.status.init_container_statuses.as_deref()],
+            whole: json.status.allocated_resources.as_ref(),
         };
         let unschedulable = conditions.into_iter().find(|condition| {
             is(&condition.kind, "PodScheduled")
@@ -204,6 +207,9 @@ impl Pod {
             node: json.spec.node_name.filter(|name| !name.is_empty()).map(NodeName::new),
             phase,
             ready_since,
+            has_stale_verdict: unschedulable
+                .as_ref()
+                .is_some_and(|it| it.observed_generation < json.metadata.generation),
             unschedulable: unschedulable.map(|condition| condition.message.unwrap_or_default().0.into_owned()),
             second_ip: json.status.pod_ips.into_iter().flatten().nth(1).map(|entry| entry.ip),
             ip: json.status.pod_ip.filter(|ip| !ip.is_empty()),
@@ -265,6 +271,10 @@ fn pod_requests(spec: &PodSpecJson<'_>, granted: &Granted<'_>) -> Resources {
     if let Some(overhead) = &spec.overhead {
         sum.add(&Resources::parse(overhead));
     }
+    if let Some(whole) = granted.whole.map(Resources::parse) {
+        let taken = |asked: i64, allocated: i64| if granted.is_final { allocated } else { asked.max(allocated) };
+        (sum.cpu_m, sum.memory) = (taken(sum.cpu_m, whole.cpu_m), taken(sum.memory, whole.memory));
+    }
     sum.host_ports = host_ports(spec).map(|port| (port, 1)).collect();
     sum
 }
@@ -285,6 +295,8 @@ struct Granted<'a> {
     /// They ask for what the node can never grant.
     is_final: bool,
     statuses: &'a [Option<&'a [ContainerStatusJson]>],
+    /// The allocation of a Pod with Pod-level resources, including its overhead.
+    whole: Option<&'a BTreeMap<String, Tree>>,
 }
 
 impl Granted<'_> {
@@ -339,6 +351,7 @@ struct PodJson<'a> {
 struct MetaJson<'a> {
     #[serde(borrow)]
     creation_timestamp: Option<Text<'a>>,
+    generation: Option<i64>,
     #[serde(borrow)]
     owner_references: Option<Vec<OwnerJson<'a>>>,
     #[serde(borrow)]
@@ -463,6 +476,7 @@ struct PodStatusJson<'a> {
     #[serde(borrow)]
     conditions: Option<Vec<ConditionJson<'a>>>,
     nominated_node_name: Option<String>,
+    allocated_resources: Option<BTreeMap<String, Tree>>,
     container_statuses: Option<Vec<ContainerStatusJson>>,
     init_container_statuses: Option<Vec<ContainerStatusJson>>,
 }
@@ -486,6 +500,7 @@ struct ConditionJson<'a> {
     message: Option<Text<'a>>,
     #[serde(borrow)]
     last_transition_time: Option<Text<'a>>,
+    observed_generation: Option<i64>,
 }
 
 #[derive(Default, Deserialize)]
@@ -527,7 +542,7 @@ mod tests {
             }),
             ports: None,
         };
-        let granted = Granted { is_final: false, statuses: &[] };
+        let granted = Granted { whole: None, is_final: false, statuses: &[] };
         let mut spec = PodSpecJson {
             containers: Some(vec![container("100m", None), container("200m", None)]),
             init_containers: Some(vec![container("50m", Some("Always")), container("1", None)]),
@@ -562,9 +577,14 @@ mod tests {
                     "conditions": reason.map(|reason| json!([{"type": "PodResizePending", "reason": reason}])),
                 },
             });
-            let key = Key::new("pods", "default", "p");
-            let object = Object::restore(key, Revision(1), value.to_string().into()).unwrap();
-            assert_eq!(Pod::read(&Arc::new(object)).requests.cpu_m, cpu_m, "{asked} {granted:?} {reason:?}");
+            let mut whole = value.clone();
+            whole["spec"] = json!({"resources": amounts(asked), "overhead": {"cpu": "50m"}});
+            whole["status"]["allocatedResources"] = json!(granted.map(|cpu| json!({"cpu": cpu.replace("00", "50")})));
+            for value in [value, whole] {
+                let key = Key::new("pods", "default", "p");
+                let object = Object::restore(key, Revision(1), value.to_string().into()).unwrap();
+                assert_eq!(Pod::read(&Arc::new(object)).requests.cpu_m, cpu_m, "{value}");
+            }
         }
     }
 }

@@ -821,3 +821,18 @@ fn the_account_holds_whatever_happens_to_pods_and_nodes() {
         }
     }
 }
+
+#[test]
+fn the_condition_of_an_unschedulable_pod_follows_its_generation() {
+    let mut world = World::new(1, &["n1"]);
+    world.create(pod("p", "a", json!({"nodeSelector": {"disk": "fast"}})));
+    let observed = |world: &World| world.pods()[0]["status"]["conditions"][0]["observedGeneration"].clone();
+    world.settle();
+    assert_eq!(observed(&world), 1);
+    world.edit("pods", "p", |pod| {
+        pod["spec"]["tolerations"] = json!([{"key": "x", "operator": "Exists"}]);
+        meta::set_generation(pod, 2);
+    });
+    world.settle();
+    assert_eq!(observed(&world), 2);
+}

@@ -216,3 +216,13 @@ fn services_of_the_namespace_and_the_api_are_linked() {
     let without = resolve(json!({"enableServiceLinks": false}), json!({}), &services).unwrap();
     assert!(without.iter().all(|v| v.starts_with("HOSTNAME") || v.starts_with("KUBERNETES_")), "{without:?}");
 }
+
+#[test]
+fn a_pod_with_host_network_has_the_host_name_of_its_node() {
+    for (host_network, wanted) in [(true, "n1"), (false, "own.sub.shop.svc.cluster.local")] {
+        let spec = json!({"hostNetwork": host_network, "nodeName": "n1", "hostname": "own", "subdomain": "sub",
+            "setHostnameAsFQDN": true});
+        let pod: Pod = serde_json::from_value(json!({"metadata": {"namespace": "shop"}, "spec": spec})).unwrap();
+        assert_eq!(hostname(&pod), wanted);
+    }
+}

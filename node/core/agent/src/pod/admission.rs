@@ -1,4 +1,4 @@
-//! Admission of Pods that set `nodeName` themselves and were therefore not checked by a scheduler.
+//! Admission of new Pods: refuses those that were put on this node although it has no room for them.
 
 use std::borrow::Cow;
 
@@ -10,6 +10,9 @@ use crate::agent::Config;
 use crate::k8s::{Container, Pod};
 use crate::message::{EventKind, Out};
 use crate::status::SCHEDULED;
+
+/// The values of `schedulerName` that the cluster's own scheduler serves.
+const OWN_SCHEDULERS: [&str; 3] = ["", "default-scheduler", "packing-scheduler"];
 
 /// The node's other Pods and the resources allocated to them.
 pub(crate) struct OtherPods<'a, I: Iterator<Item = &'a PodRun>> {
@@ -55,7 +58,7 @@ fn host_ports(pod: &Pod) -> impl Iterator<Item = HostPort<'_>> {
 }
 
 impl PodRun {
-    /// Refuses a new pod that names the node itself if the node lacks what it needs.
+    /// Refuses a new pod if the node lacks what it needs.
     pub(crate) fn admit<'a>(
         &mut self,
         now: Time,
@@ -63,10 +66,17 @@ impl PodRun {
         others: OtherPods<'a, impl Iterator<Item = &'a PodRun>>,
         out: &mut Vec<Out>,
     ) {
-        if !self.is_unplaced() || self.is_made_without_end() || self.ending().is_some() {
+        let has_started = self.pod.status.as_ref().is_some_and(|status| status.start_time.is_some());
+        if has_started || self.is_made_without_end() || self.ending().is_some() {
             return;
         }
-        let refusal = self.lacks_port(others.pods).or_else(|| self.lacks_room(config, others.requests));
+        let refusal = if self.is_of_own_scheduler() {
+            // The scheduler knows earlier than this node which Pods are gone. A Pod that exceeds the whole node was
+            // bound by another client.
+            self.lacks_room(config, PodRequests::default())
+        } else {
+            self.lacks_port(others.pods).or_else(|| self.lacks_room(config, others.requests))
+        };
         let Some(Refusal { reason, message }) = refusal else { return };
         let told = Cow::Owned(format!("Pod was rejected: {message}"));
         self.event(now, None, EventKind::Warning, reason, message, out);
@@ -76,10 +86,11 @@ impl PodRun {
         self.report.touch(now);
     }
 
-    fn is_unplaced(&self) -> bool {
+    fn is_of_own_scheduler(&self) -> bool {
         let status = self.pod.status.as_ref();
         let mut conditions = status.and_then(|status| status.conditions.as_ref()).into_iter().flatten();
-        status.is_none_or(|status| status.start_time.is_none()) && !conditions.any(|c| c.type_ == SCHEDULED)
+        let scheduler = self.spec().and_then(|spec| spec.scheduler_name.as_deref()).unwrap_or_default();
+        OWN_SCHEDULERS.contains(&scheduler) && conditions.any(|c| c.type_ == SCHEDULED)
     }
 
     /// Whether its owner would make another pod at once if this one is refused, and so on without end. Only a StatefulSet

@@ -5,12 +5,13 @@
 //! its resize policy requires it.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::{AddAssign, SubAssign};
 use std::sync::Arc;
 
 use dhow_api::kinds::pod_requests::{Amounts, effective};
 use dhow_api::quantity::Quantity;
-use dhow_runtime_contract::MemoryInUse;
+use dhow_runtime_contract::{MemoryInUse, PodLimits};
 use dhow_types::Time;
 use serde_json::{Map, Value, json};
 
@@ -48,6 +49,8 @@ pub(crate) struct PendingResize {
 pub(crate) struct UnappliedResize {
     /// What it runs with.
     pub(crate) resources: Option<ResourceRequirements>,
+    /// The Pod-level resources that it runs with.
+    pod_resources: Option<ResourceRequirements>,
     /// When it is (again) given what its pod has.
     pub(super) until: Option<Time>,
     /// Why it could not take that.
@@ -103,10 +106,13 @@ pub fn granted(pod: &Arc<Pod>) -> Arc<Pod> {
     let stored = |container: &Container| {
         statuses.clone().flatten().find(|status| status.name == container.name)?.resources.as_ref()
     };
-    if containers(pod).all(|container| stored(container).is_none_or(|has| container.resources.as_ref() == Some(has))) {
+    let whole = pod.status.as_ref().and_then(|status| status.resources.as_ref()).or(pod_resources(pod));
+    let is_applied =
+        |container: &Container| stored(container).is_none_or(|has| container.resources.as_ref() == Some(has));
+    if whole == pod_resources(pod) && containers(pod).all(is_applied) {
         return pod.clone();
     }
-    Arc::new(with_resources(pod, |container| stored(container).or(container.resources.as_ref()).cloned()))
+    Arc::new(with_resources(pod, whole, |container| stored(container).or(container.resources.as_ref()).cloned()))
 }
 
 /// The pod as it was [`granted`], and its object, if that asks for other resources. Whether there is room for those is
@@ -121,14 +127,25 @@ fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
     pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers))
 }
 
-/// Whether two forms of a pod have the same resources. One may have more ephemeral containers, which have none.
-fn have_same(one: &Pod, other: &Pod) -> bool {
-    containers(one).zip(containers(other)).all(|(one, other)| one.resources == other.resources)
+/// Returns the Pod-level resources, if the Pod states any.
+fn pod_resources(pod: &Pod) -> Option<&ResourceRequirements> {
+    pod.spec.as_ref()?.resources.as_ref().filter(|stated| stated.requests.is_some() || stated.limits.is_some())
 }
 
-fn with_resources(pod: &Pod, of: impl Fn(&Container) -> Option<ResourceRequirements>) -> Pod {
+/// Whether two forms of a pod have the same resources. One may have more ephemeral containers, which have none.
+fn have_same(one: &Pod, other: &Pod) -> bool {
+    pod_resources(one) == pod_resources(other)
+        && containers(one).zip(containers(other)).all(|(one, other)| one.resources == other.resources)
+}
+
+fn with_resources(
+    pod: &Pod,
+    whole: Option<&ResourceRequirements>,
+    of: impl Fn(&Container) -> Option<ResourceRequirements>,
+) -> Pod {
     let mut pod = pod.clone();
     if let Some(spec) = &mut pod.spec {
+        spec.resources = whole.cloned();
         for container in spec.init_containers.iter_mut().flatten().chain(&mut spec.containers) {
             container.resources = of(container);
         }
@@ -157,6 +174,15 @@ fn shortage(wanted: PodRequests, has: PodRequests, others: PodRequests, config: 
     })
 }
 
+/// Refuses the first Pod-level limits of a Pod: its running containers share no counters that could enforce them.
+fn adds_pod_limits(has: &Pod, wanted: &Pod) -> Option<ConditionReason> {
+    let is_limited = |pod| spec::pod_limits(pod) != PodLimits::default();
+    (is_limited(wanted) && !is_limited(has)).then(|| ConditionReason {
+        reason: INFEASIBLE,
+        message: "Pod-level limits cannot be added to a Pod that started without any: create the Pod again".to_owned(),
+    })
+}
+
 pub(super) fn shortage_message(name: &str, wanted: i128, used: i128, capacity: i128) -> String {
     format!("Node didn't have enough resource: {name}, requested: {wanted}, used: {used}, capacity: {capacity}")
 }
@@ -180,6 +206,9 @@ fn summary(what: &str, pod: &Pod, error: &str) -> String {
     }
     let mains = spec.containers.iter().filter(|container| !is_ephemeral(pod, &container.name));
     summary.insert("containers".to_owned(), mains.map(one).collect());
+    if let Some(whole) = pod_resources(pod) {
+        summary.insert("resources".to_owned(), json!(whole));
+    }
     summary.insert("generation".to_owned(), json!(pod.metadata.generation));
     if !error.is_empty() {
         summary.insert("error".to_owned(), json!(error));
@@ -211,7 +240,7 @@ impl PodRun {
             return;
         }
         let granted = |container: &Container| spec::container(&self.pod, &container.name)?.resources.clone();
-        self.pod = Arc::new(with_resources(&pod, granted));
+        self.pod = Arc::new(with_resources(&pod, pod_resources(&self.pod), granted));
         let before = before.filter(|asked| have_same(&asked.pod, &pod));
         let (until, why) = before.map_or((Some(now), None), |asked| (asked.until, asked.why));
         self.asked = Some(Box::new(PendingResize { pod, until, why }));
@@ -245,7 +274,8 @@ impl PodRun {
             return self.note_wake(until);
         }
         let Some(mut asked) = self.asked.take() else { return };
-        let Some(why) = shortage(PodRequests::of(&asked.pod), self.requests, others.requests, config) else {
+        let lacks_room = || shortage(PodRequests::of(&asked.pod), self.requests, others.requests, config);
+        let Some(why) = adds_pod_limits(&self.pod, &asked.pod).or_else(lacks_room) else {
             return self.granted(now, asked.pod, out);
         };
         if asked.why.as_ref().is_none_or(|told| told.reason != why.reason) {
@@ -268,11 +298,12 @@ impl PodRun {
             if !container.exists() && !matches!(container.step, ContainerStep::Starting { .. }) {
                 continue;
             }
-            let of = |pod| container.spec(pod).and_then(|spec| spec.resources.clone());
+            let of = |pod| (container.spec(pod).and_then(|spec| spec.resources.clone()), pod_resources(pod).cloned());
             let (had, has) = (of(&before), of(&self.pod));
-            let resources = container.misfit.take().map_or(had, |misfit| misfit.resources);
-            container.misfit =
-                (resources != has).then(|| Box::new(UnappliedResize { resources, until: None, fault: None }));
+            let applied = container.misfit.take().map_or(had, |misfit| (misfit.resources, misfit.pod_resources));
+            container.misfit = (applied != has).then(|| {
+                Box::new(UnappliedResize { resources: applied.0, pod_resources: applied.1, until: None, fault: None })
+            });
         }
         let message = summary("started", &self.pod, "");
         self.event(now, None, EventKind::Normal, "ResizeStarted", message, out);
@@ -288,14 +319,19 @@ impl PodRun {
         }
         let (pod, reference, container) = (self.pod.clone(), self.container_ref(at), &mut self.containers[at]);
         let Some((spec, misfit)) = container.spec(&pod).zip(container.misfit.as_mut()) else { return };
-        if wants_restart(spec, misfit.resources.as_ref()) {
+        if wants_restart(&pod, spec, misfit) {
             container.renewed = true;
             let message = format!("Container {} resize requires restart", container.name);
             return self.restart(at, self.grace_ms(Ending::Over), &message, now, out);
         }
         misfit.until = Some(now + RETRY_MS);
         let attempt = container.attempt.unwrap_or(0);
-        out.push(Out::Resize { at: reference, attempt, bounds: spec::bounds(&pod, spec) });
+        out.push(Out::Resize {
+            at: reference,
+            attempt,
+            bounds: spec::bounds(&pod, spec),
+            pod_limits: spec::pod_limits(&pod),
+        });
         self.note_wake(now + RETRY_MS);
     }
 
@@ -315,10 +351,10 @@ impl PodRun {
         }
         let Err(MemoryInUse { limit, used }) = result else { return self.finish_resize(at, now, out) };
         let Some(misfit) = container.misfit.as_mut().filter(|misfit| misfit.fault.is_none()) else { return };
+        let is_of_pod = spec::pod_limits(&self.pod).memory == Some(limit);
+        let subject = if is_of_pod { "pod".to_owned() } else { format!("container \"{}\"", container.name) };
         let fault = format!(
-            "cannot decrease memory limits: attempting to set container \"{}\" memory limit ({limit}) below current usage \
-             ({used})",
-            container.name
+            "cannot decrease memory limits: attempting to set {subject} memory limit ({limit}) below current usage ({used})"
         );
         let message = summary("error", &self.pod, &fault);
         misfit.fault = Some(fault);
@@ -341,6 +377,21 @@ impl PodRun {
         }
     }
 
+    /// Returns `status.resources`: the Pod-level resources that the containers run with.
+    pub(crate) fn pod_resources_in_effect(&self) -> Option<&ResourceRequirements> {
+        let unapplied = self.containers.iter().find_map(|container| container.misfit.as_ref());
+        unapplied.map_or(pod_resources(&self.pod), |misfit| misfit.pod_resources.as_ref())
+    }
+
+    /// Returns `status.allocatedResources` of a Pod with Pod-level resources.
+    pub(crate) fn pod_allocation(&self) -> Option<BTreeMap<&'static str, String>> {
+        pod_resources(&self.pod)?;
+        let [cpu_m, memory] =
+            [self.requests.cpu_m, self.requests.memory].map(|it| i64::try_from(it).unwrap_or(i64::MAX));
+        let amounts = [("cpu", Quantity::from_milli(cpu_m)), ("memory", Quantity::from_bytes(memory))];
+        Some(amounts.into_iter().map(|(name, amount)| (name, amount.to_canonical())).collect())
+    }
+
     /// Why other resources are pending, and why they are in progress, if they are.
     pub(crate) fn resizes(&self) -> (Option<ConditionReason>, Option<ConditionReason>) {
         let pending = self.asked.as_ref().and_then(|asked| asked.why.clone());
@@ -354,12 +405,14 @@ impl PodRun {
 }
 
 /// Whether a container that runs with these resources is to be restarted for those that it has now.
-fn wants_restart(container: &Container, had: Option<&ResourceRequirements>) -> bool {
-    let amounts = |resources: Option<&ResourceRequirements>, name: &str| {
-        let maps = resources.map(|resources| [&resources.requests, &resources.limits]);
-        maps.map(|maps| maps.map(|map| map.as_ref().and_then(|map| map.get(name).cloned()))).unwrap_or_default()
+/// A container without a limit of its own has that of its Pod.
+fn wants_restart(pod: &Pod, container: &Container, had: &UnappliedResize) -> bool {
+    let amounts = |[own, whole]: [Option<&ResourceRequirements>; 2], name: &str| {
+        let limit = |resources: Option<&ResourceRequirements>| resources?.limits.as_ref()?.get(name).cloned();
+        (own.and_then(|own| own.requests.as_ref()?.get(name).cloned()), limit(own).or_else(|| limit(whole)))
     };
-    let has = container.resources.as_ref();
+    let has = [container.resources.as_ref(), pod_resources(pod)];
+    let had = [had.resources.as_ref(), had.pod_resources.as_ref()];
     let policies = container.resize_policy.iter().flatten();
     policies.filter(|policy| policy.restart_policy == "RestartContainer").any(|policy| {
         let name = &policy.resource_name;

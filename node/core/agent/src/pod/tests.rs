@@ -180,8 +180,9 @@ impl Sim {
                 self.seen.push(format!("stop {} {attempt} {grace_ms}", at.container));
                 None
             }
-            Out::Resize { at, attempt, bounds } => {
-                let (cpu_m, memory) = (bounds.cpu_limit_m.unwrap_or(0), bounds.memory_limit.unwrap_or(0) >> 20);
+            Out::Resize { at, attempt, bounds, pod_limits } => {
+                let cpu_m = bounds.cpu_limit_m.or(pod_limits.cpu_m).unwrap_or(0);
+                let memory = bounds.memory_limit.or(pod_limits.memory).unwrap_or(0) >> 20;
                 self.seen.push(format!("resize {} {attempt} {cpu_m}m {memory}Mi", at.container));
                 Some(In::Resized { at, attempt, result: self.resize })
             }

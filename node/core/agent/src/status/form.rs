@@ -32,6 +32,10 @@ pub(crate) struct Status<'a> {
     pub(crate) pod_ips: Vec<Address>,
     #[serde(serialize_with = "whole_seconds")]
     pub(crate) start_time: Time,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) allocated_resources: Option<BTreeMap<&'static str, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) resources: Option<&'a ResourceRequirements>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) init_container_statuses: Vec<ContainerStatus<'a>>,
     pub(crate) container_statuses: Vec<ContainerStatus<'a>>,

@@ -97,7 +97,10 @@ fn give_up(pod: &Arc<Pod>, why: Option<&Tree>, plan: &mut Plan) {
     } else if !pod.phase.is_terminal() {
         let mut tree = pod.object.tree();
         meta::set(&mut tree, "status.phase", "Failed");
-        why.into_iter().for_each(|why| set_condition(&mut tree, why.clone()));
+        if let Some(mut why) = why.cloned() {
+            why["observedGeneration"] = meta::generation(&tree).into();
+            set_condition(&mut tree, why);
+        }
         plan.write(Write::UpdateStatus { tree });
     } else if !pod.deleting() {
         plan.write(delete_within(&pod.object, Propagation::Background, Some(0)));

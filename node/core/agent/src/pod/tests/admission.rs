@@ -71,3 +71,20 @@ fn a_new_pod_is_refused_whose_host_port_another_one_has() {
         assert_eq!(sim.status()["reason"].as_str(), is_refused.then_some("NodePorts"), "{port}");
     }
 }
+
+#[test]
+fn a_bound_pod_is_refused_unless_the_own_scheduler_may_have_found_room() {
+    for (scheduler, cpu, reason) in [
+        ("default-scheduler", "1", None),
+        ("default-scheduler", "1000000000000", Some("OutOfcpu")),
+        ("other", "400m", None),
+        ("other", "401m", Some("OutOfcpu")),
+    ] {
+        let mut sim = Sim::new(pod(json!({"schedulerName": scheduler, "containers": [sized("c", cpu, "64Mi")]})));
+        sim.pod["status"] = json!({"conditions": [{"type": "PodScheduled", "status": "True"}]});
+        sim.set_other("u2", json!({"containers": [sized("c", "600m", "64Mi")]}));
+        sim.apply();
+        sim.pass(2_000);
+        assert_eq!(sim.status()["reason"].as_str(), reason, "{scheduler} {cpu}");
+    }
+}

@@ -229,3 +229,67 @@ fn a_restarted_agent_knows_what_it_had_granted() {
         assert_eq!(sim.told(PENDING).as_deref().and_then(|told| told.split(' ').nth(1)), why);
     }
 }
+
+/// Runs a container without resources of its own in a Pod with 100m and 64Mi.
+fn running_with_pod_resources(policy: &Value) -> Sim {
+    let container = json!({"name": "c", "image": "hello:1.0", "resizePolicy": policy});
+    let mut sim = Sim::new(pod(json!({"resources": resources("100m", "64Mi"), "containers": [container]})));
+    sim.apply();
+    sim.pass(2_000);
+    assert_eq!(sim.wishes(), ["start c 0"]);
+    sim
+}
+
+impl Sim {
+    fn ask_for_pod(&mut self, cpu: &str, memory: &str) {
+        self.change(|pod| {
+            pod["metadata"]["generation"] = json!(2);
+            pod["spec"]["resources"] = resources(cpu, memory);
+        });
+        self.pass(1_000);
+    }
+
+    /// Returns the allocated Pod-level resources and those in effect.
+    fn pod_has(&self) -> [String; 2] {
+        [&self.status()["allocatedResources"], &self.status()["resources"]["limits"]]
+            .map(|amounts| format!("{} {}", text(&amounts["cpu"]), text(&amounts["memory"])))
+    }
+}
+
+#[test]
+fn pod_level_resources_are_resized() {
+    let mut sim = running_with_pod_resources(&json!([]));
+    assert_eq!(sim.pod_has(), ["100m 64Mi"; 2]);
+    sim.ask_for_pod("200m", "32Mi");
+    assert_eq!(sim.wishes(), ["resize c 0 200m 32Mi"]);
+    assert_eq!(sim.pod_has(), ["200m 32Mi"; 2]);
+    let conditions = sim.status()["conditions"].as_array().unwrap();
+    assert!(conditions.len() == 5 && conditions.iter().all(|it| it["observedGeneration"] == 2), "{conditions:?}");
+
+    let mut sim = running_with_pod_resources(&json!([{"resourceName": "memory", "restartPolicy": "RestartContainer"}]));
+    sim.ask_for_pod("100m", "32Mi");
+    assert_eq!(sim.wishes(), ["stop c 0 30000"]);
+
+    let mut sim = running_with_pod_resources(&json!([]));
+    sim.resize = Err(dhow_runtime_contract::MemoryInUse { limit: 32 << 20, used: 40 << 20 });
+    sim.ask_for_pod("100m", "32Mi");
+    assert_eq!(sim.pod_has(), ["100m 32Mi", "100m 64Mi"]);
+    assert!(sim.told(IN_PROGRESS).unwrap().contains("set pod memory limit"));
+}
+
+#[test]
+fn an_infeasible_pod_level_resize_changes_nothing() {
+    let mut sim = running_with_pod_resources(&json!([]));
+    sim.ask_for_pod("2", "64Mi");
+    let mut restarted = Sim::new(sim.pod.clone());
+    restarted.apply();
+    restarted.pass(2_000);
+    for sim in [sim, restarted] {
+        assert!(sim.told(PENDING).unwrap().starts_with("True Infeasible"));
+        assert_eq!(sim.pod_has(), ["100m 64Mi"; 2]);
+    }
+    let mut sim = running(&json!([]));
+    sim.ask_for_pod("200m", "128Mi");
+    assert!(sim.told(PENDING).unwrap().contains("cannot be added"));
+    assert_eq!(sim.wishes(), [""; 0]);
+}
