@@ -38,6 +38,8 @@ pub const STATE_FILE: &str = "containers";
 /// What `df` reads: a file beside it with a line for each volume that the container mounts: path, name, bytes in all, bytes that are
 /// free, with a tab between each two.
 pub const VOLUMES_FILE: &str = "volumes";
+/// The file that `netstat` reads, with a line for each listening socket of the Pod: `tcp` or `udp`, a tab, and the address.
+pub const SOCKETS_FILE: &str = "sockets";
 
 /// The record that the build left: a line a file.
 const RECORD: &str = include_str!("../built.txt");
@@ -54,7 +56,7 @@ fn recorded_digest(record: &str, file: &str) -> String {
 }
 
 /// The programs in it, by the names that they are called by.
-pub const APPLETS: [&str; 68] = [
+pub const APPLETS: [&str; 70] = [
     "[",
     "awk",
     "base64",
@@ -65,6 +67,7 @@ pub const APPLETS: [&str; 68] = [
     "curl",
     "cut",
     "date",
+    "dd",
     "df",
     "dig",
     "dirname",
@@ -87,6 +90,7 @@ pub const APPLETS: [&str; 68] = [
     "mount",
     "mv",
     "nc",
+    "netstat",
     "nslookup",
     "printenv",
     "printf",

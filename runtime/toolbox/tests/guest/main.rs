@@ -75,6 +75,14 @@ const SCRIPTS: &[(&str, i32, &str)] = &[
     ("expr substr hello 2 3; expr index hello ol; expr substr hello 0 9", 1, "ell\n3\n\n"),
     ("for bad in '1 +' '1 / 0' 'a + 1' '1 2' '( 1' ''; do expr $bad; echo $?; done", 0, "2\n2\n2\n2\n2\n2\n"),
     ("mount; mount -t cgroup2; mount /dev/x /mnt", 1, "wasi on / type wasi\n"),
+    // dd
+    ("echo abcdefg | dd bs=2 skip=1 count=2 2>e; cat e", 0, "cdef2+0 records in\n2+0 records out\n"),
+    ("echo hello | dd of=f conv=fsync 2>&1; cat f", 0, "0+1 records in\n0+1 records out\nhello\n"),
+    ("dd if=/dev/zero of=f bs=1M count=2 status=none; wc -c <f", 0, "2097152\n"),
+    ("echo abcd >f; printf X | dd of=f bs=1 seek=1 conv=notrunc status=none; cat f", 0, "aXcd\n"),
+    ("echo abcd >f; printf X | dd of=f bs=1 seek=1 status=none; cat f", 0, "aX"),
+    ("for bad in bs=0 bs=1G count=x conv=ucase seek=1 if=nope x; do dd $bad; printf $?; done", 0, "1111111"),
+    ("dd of=f bs=1M seek=99999999999G", 1, ""),
     // pipelines and lists
     ("printf 'b\\na\\nc\\n' | sort | head -n 2", 0, "a\nb\n"),
     ("false || echo or; true && echo and; ! false && echo not", 0, "or\nand\nnot\n"),

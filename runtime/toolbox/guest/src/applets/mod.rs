@@ -10,6 +10,7 @@ use crate::{platform, shell};
 
 mod archive;
 mod awk;
+mod dd;
 mod dig;
 mod dns;
 mod ends;
@@ -177,6 +178,7 @@ static APPLETS: &[(&str, Applet)] = &[
     ("curl", http::curl),
     ("cut", text::cut),
     ("date", report::date),
+    ("dd", dd::dd),
     ("df", pod::df),
     ("dig", dig::dig),
     ("dirname", text::dirname),
@@ -199,6 +201,7 @@ static APPLETS: &[(&str, Applet)] = &[
     ("mount", pod::mount),
     ("mv", tree::mv),
     ("nc", net::nc),
+    ("netstat", pod::netstat),
     ("nslookup", net::nslookup),
     ("printenv", report::printenv),
     ("printf", text::printf),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use domain::base::iana::Class;
 use domain::base::{Name, Rtype};
 
-use super::sockets::{TICK, insist, lookup};
+use super::sockets::{TICK, connect, insist, lookup};
 use super::{Cx, Fail, Options, Outcome, dns, number};
 use crate::platform;
 
@@ -101,7 +101,11 @@ pub(super) fn nc(cx: &mut Cx, args: &[String]) -> Outcome {
     if options.has('u') {
         return datagrams(cx, address, wait);
     }
-    let stream = TcpStream::connect(address).map_err(|error| Fail::Say(format!("{host} ({address}): {error}")))?;
+    let stream = match wait.filter(|wait| !wait.is_zero()) {
+        Some(wait) => connect(address, wait),
+        None => TcpStream::connect(address),
+    };
+    let stream = stream.map_err(|error| Fail::Say(format!("{host} ({address}): {error}")))?;
     if options.has('v') {
         writeln!(cx.stderr, "{host} ({address}) open")?;
     }

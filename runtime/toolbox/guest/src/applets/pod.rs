@@ -1,7 +1,8 @@
-//! `ps` and `top`: the containers of the pod; `df` and `mount`: the volumes and directories of this one. A sandbox cannot see beyond itself; what is shown is
+//! `ps` and `top`: the containers of the pod; `netstat`: its sockets; `df` and `mount`: the volumes and directories of this one. A sandbox cannot see beyond itself; what is shown is
 //! what the node writes into files for as long as a command of the toolbox runs.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::list::human;
@@ -11,6 +12,7 @@ use crate::platform;
 /// Where the node writes.
 const CONTAINERS: &str = "/run/dhow/containers";
 const VOLUMES: &str = "/run/dhow/volumes";
+const SOCKETS: &str = "/run/dhow/sockets";
 /// What a container may use, in the files of Linux' control groups.
 const LIMITS: &str = "/sys/fs/cgroup";
 /// How long the first look lasts; the node writes each second.
@@ -89,6 +91,36 @@ pub(super) fn top(cx: &mut Cx, args: &[String]) -> Outcome {
     Ok(0)
 }
 
+/// Lists the listening sockets of the Pod. The node does not report connections.
+pub(super) fn netstat(cx: &mut Cx, args: &[String]) -> Outcome {
+    let long = [("all", 'a'), ("listening", 'l'), ("numeric", 'n'), ("tcp", 't'), ("udp", 'u')];
+    let options = Options::read(args, "alntupW", &long)?;
+    if !options.has('a') && !options.has('l') {
+        return Err(Fail::Say("only listening sockets can be shown; use -l".to_owned()));
+    }
+    for line in socket_table(&told(cx, SOCKETS)?, &options) {
+        cx.line(&line)?;
+    }
+    Ok(0)
+}
+
+fn socket_table(sockets: &str, options: &Options) -> Vec<String> {
+    let row = |[protocol, queue_in, queue_out, local, foreign, state]: [&str; 6]| {
+        let row = format!("{protocol:5} {queue_in:>6} {queue_out:>6} {local:23} {foreign:23} {state}");
+        row.trim_end().to_owned()
+    };
+    let rows = sockets.lines().filter_map(|line| {
+        let (protocol, address) = line.split_once('\t')?;
+        let address: SocketAddr = address.parse().ok()?;
+        let (own, other, state) = if protocol == "tcp" { ('t', 'u', "LISTEN") } else { ('u', 't', "") };
+        let (local, foreign) =
+            (format!("{}:{}", address.ip(), address.port()), if address.is_ipv4() { "0.0.0.0:*" } else { ":::*" });
+        (options.has(own) || !options.has(other)).then(|| row([protocol, "-", "-", &local, foreign, state]))
+    });
+    let head = row(["Proto", "Recv-Q", "Send-Q", "Local Address", "Foreign Address", "State"]);
+    ["Active Internet connections (only servers)".to_owned(), head].into_iter().chain(rows).collect()
+}
+
 /// One volume: `PATH⇥NAME⇥bytes in all⇥bytes that are free`.
 struct Volume<'a> {
     path: &'a str,
@@ -162,6 +194,16 @@ fn table(volumes: &[&Volume<'_>], in_few_letters: bool) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sockets_are_filtered_by_protocol() {
+        let tcp = "tcp        -      - 127.0.0.1:80            0.0.0.0:*               LISTEN";
+        let udp = "udp        -      - :::53                   :::*";
+        for (flags, expected) in [("-l", &[tcp, udp][..]), ("-lt", &[tcp]), ("-lu", &[udp]), ("-ltu", &[tcp, udp])] {
+            let options = Options::read(&[flags.to_owned()], "ltu", &[]).unwrap();
+            assert_eq!(socket_table("tcp\t127.0.0.1:80\nudp\t[::]:53\nbroken\n", &options)[2..], *expected, "{flags}");
+        }
+    }
 
     #[test]
     fn volumes_are_shown_as_file_systems() {

@@ -31,6 +31,13 @@ pub(super) fn insist<T>(time: Duration, mut act: impl FnMut() -> io::Result<T>) 
     }
 }
 
+/// Connects within a time limit.
+pub(super) fn connect(address: SocketAddr, time: Duration) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect_timeout(&address, time)?;
+    // WASI reports a failed socket as writable, which the standard library takes for success.
+    stream.take_error()?.map_or(Ok(stream), Err)
+}
+
 /// A connection that fails when the other side is silent for too long.
 pub(super) struct Patient {
     stream: TcpStream,
@@ -39,7 +46,7 @@ pub(super) struct Patient {
 
 impl Patient {
     pub(super) fn connect(address: SocketAddr, connect_max: Duration, silence_max: Duration) -> io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, connect_max)?;
+        let stream = connect(address, connect_max)?;
         stream.set_nonblocking(true)?;
         Ok(Self { stream, silence_max })
     }
