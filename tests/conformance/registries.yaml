@@ -2,3 +2,7 @@
 registries:
   - prefix: "*"
     proxy: http://127.0.0.1:1
+  # The registry that the image pull tests start in a Pod.
+  - prefix: localhost:5000
+    plainHttp: true
+    proxy: direct

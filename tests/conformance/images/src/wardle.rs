@@ -14,7 +14,7 @@ use crate::time::{Moment, log, now};
 use crate::{Outcome, tls, web};
 
 const GROUP: &str = "wardle.example.com";
-const VERSION: &str = "v1alpha1";
+const VERSIONS: [&str; 2] = ["v1alpha1", "v1beta1"];
 
 #[derive(Default)]
 struct Store {
@@ -46,11 +46,18 @@ impl Store {
         if request.header("x-remote-user").is_none() {
             return failure(401, "Unauthorized", "Unauthorized");
         }
-        let Some(rest) = path.strip_prefix(&["apis", GROUP, VERSION]) else { return no_such_path() };
+        let (version, rest) = match &path[..] {
+            ["openapi", "v3"] => return shown(200, &openapi_index()),
+            ["openapi", "v3", "apis", GROUP, version] if VERSIONS.contains(version) => {
+                return shown(200, &openapi(version));
+            }
+            ["apis", GROUP, version, rest @ ..] if VERSIONS.contains(version) => (*version, rest),
+            _ => return no_such_path(),
+        };
         match (request.method.as_str(), rest) {
-            ("GET", []) => shown(200, &resources()),
-            ("GET", ["flunders"]) => self.list(None),
-            ("GET", ["namespaces", namespace, "flunders"]) => self.list(Some(namespace)),
+            ("GET", []) => shown(200, &resources(version)),
+            ("GET", ["flunders"]) => self.list(version, None),
+            ("GET", ["namespaces", namespace, "flunders"]) => self.list(version, Some(namespace)),
             ("POST", ["namespaces", namespace, "flunders"]) => self.create(namespace, &request.body),
             ("GET", ["namespaces", namespace, "flunders", name]) => match self.flunders.get(&key(namespace, name)) {
                 Some(flunder) => shown(200, flunder),
@@ -69,11 +76,11 @@ impl Store {
         }
     }
 
-    fn list(&self, namespace: Option<&str>) -> Reply {
+    fn list(&self, version: &str, namespace: Option<&str>) -> Reply {
         let found = self.flunders.iter().filter(|((of, _), _)| namespace.is_none_or(|namespace| namespace == of));
         let items: Vec<&Value> = found.map(|(_, flunder)| flunder).collect();
         let metadata = json!({"resourceVersion": self.revision.to_string()});
-        let list = json!({"kind": "FlunderList", "apiVersion": format!("{GROUP}/{VERSION}"), "metadata": metadata});
+        let list = json!({"kind": "FlunderList", "apiVersion": format!("{GROUP}/{version}"), "metadata": metadata});
         shown(200, &with(list, "items", json!(items)))
     }
 
@@ -114,7 +121,23 @@ fn key(namespace: &str, name: &str) -> (String, String) {
     (namespace.to_owned(), name.to_owned())
 }
 
-fn resources() -> Value {
+fn openapi_index() -> Value {
+    let entry = |version| {
+        let path = format!("apis/{GROUP}/{version}");
+        let url = json!({"serverRelativeURL": format!("/openapi/v3/{path}")});
+        (path, url)
+    };
+    json!({"paths": VERSIONS.map(entry).into_iter().collect::<BTreeMap<_, _>>()})
+}
+
+fn openapi(version: &str) -> Value {
+    let kinds = json!([{"group": GROUP, "version": version, "kind": "Flunder"}]);
+    let schemas = json!({"Flunder": {"type": "object", "x-kubernetes-group-version-kind": kinds}});
+    let info = json!({"title": "Wardle", "version": version});
+    json!({"openapi": "3.0.0", "info": info, "paths": {}, "components": {"schemas": schemas}})
+}
+
+fn resources(version: &str) -> Value {
     let flunders = json!({
         "name": "flunders",
         "singularName": "flunder",
@@ -122,7 +145,7 @@ fn resources() -> Value {
         "kind": "Flunder",
         "verbs": ["create", "delete", "get", "list"],
     });
-    let version = format!("{GROUP}/{VERSION}");
+    let version = format!("{GROUP}/{version}");
     json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": [flunders]})
 }
 
