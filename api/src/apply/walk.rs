@@ -118,6 +118,19 @@ impl<'a> Shape<'a> {
         }
     }
 
+    /// The schema of a custom kind's value at a step, and whether something above it keeps unknown fields.
+    fn schema_at(self, step: &str) -> Option<(&'a structural::Node, bool)> {
+        match (self, step.strip_prefix("f:")) {
+            (Shape::Fields(_, ValueContext { is_object: true, .. }), Some("metadata")) => None,
+            (Shape::Fields(node, around), Some(name)) => match node.known(name) {
+                FieldSchema::As(inner) => Some((inner, around.keeps_unknown)),
+                _ => None,
+            },
+            (Shape::Entries(node, _, around), _) => Some((node.items.as_deref()?, around.keeps_unknown)),
+            _ => None,
+        }
+    }
+
     /// Whether there may be a part at a step.
     fn allows(self, step: &str) -> bool {
         match self {
@@ -222,12 +235,35 @@ fn node(value: &Tree, shape: Shape<'_>, parent: &str) -> Result<Node, String> {
         if step == "k:{}" {
             return Err(format!("{path}: associative list with keys has an element that omits all key fields"));
         }
+        if let (Shape::Whole, Some((schema, keeps_unknown))) = (inner, shape.schema_at(&step)) {
+            check_declared(part, schema, keeps_unknown, &path)?;
+        }
         let mut below = node(part, inner, &path)?;
         let is_empty = part.is_null() || part.as_object().is_some_and(Map::is_empty);
         below.is_member |= !is_known || is_empty;
         found.below.put(step, below);
     }
     Ok(found)
+}
+
+/// Refuses unknown fields within an atomic value of a custom kind. Pruning them would hide a misspelling.
+fn check_declared(value: &Tree, schema: &structural::Node, keeps_unknown: bool, path: &str) -> Result<(), String> {
+    let keeps_unknown = keeps_unknown || schema.preserves_unknown;
+    if let (Tree::Array(list), Some(items)) = (value, schema.items.as_deref()) {
+        let check = |(at, item)| check_declared(item, items, keeps_unknown, &format!("{path}[{at}]"));
+        return list.iter().enumerate().try_for_each(check);
+    }
+    let shape = Shape::Fields(schema, ValueContext { is_object: schema.is_embedded, keeps_unknown });
+    for (step, part) in parts(Some(value), shape) {
+        let path = format!("{path}{}", shown(&step));
+        if !shape.allows(&step) {
+            return Err(format!("{path}: field not declared in schema"));
+        }
+        if let Some((inner, keeps_unknown)) = shape.schema_at(&step) {
+            check_declared(part, inner, keeps_unknown, &path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Finds the lists and objects that can only be replaced as a whole.

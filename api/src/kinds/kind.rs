@@ -334,6 +334,12 @@ impl Kind {
     /// Puts a new object in order: drops its status, sets its first generation.
     pub fn prepare_create(&self, tree: &mut Tree) {
         (self.rules().prepare_create)(tree);
+        // Kubernetes fills in defaults on every read, so a dropped status reappears with its default.
+        if let Kind::Custom(custom) = self
+            && custom.structural().root().field("status").is_some_and(|status| status.default_value().is_some())
+        {
+            custom.structural().fill(tree);
+        }
     }
 
     /// Puts an update in order: keeps the old status, counts the generation.

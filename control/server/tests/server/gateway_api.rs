@@ -70,6 +70,12 @@ async fn objects_get_defaults_and_mistakes_are_refused_with_their_paths() {
             }
         }
     }
+    let (path, misspelled) = object("HTTPRoute", json!({"rules": [{"matchez": []}]}));
+    let body = Some(("application/apply-patch+yaml", misspelled.to_string().into()));
+    let applied = client.json(Method::PATCH, &format!("{path}/x?fieldManager=m"), body).await;
+    assert!(applied.unwrap_err().to_string().contains(".spec.rules[0].matchez: field not declared"));
+    let gateway = json!({"gatewayClassName": "other", "listeners": [{"name": "l", "port": 80, "protocol": "HTTP"}]});
+    assert_eq!(dry_run(&client, "Gateway", gateway).await.1["status"]["conditions"][0]["reason"], "Pending");
     let rules = |count| json!({"rules": vec![json!({"matches": vec![json!({}); 43]}); count]});
     assert_eq!(dry_run(&client, "HTTPRoute", rules(2)).await.0, 201);
     assert!(meta::text(&dry_run(&client, "HTTPRoute", rules(3)).await.1, "message").contains("at most 128 matches"));
