@@ -229,6 +229,9 @@ impl Client {
 
     async fn serve(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response<Counted>, Infallible> {
         let open = Open::new(&self);
+        if self.is_http2 {
+            crate::headers::join_cookies(request.headers_mut());
+        }
         let behind = self.is_trusted.then(|| self.behind(&request));
         let client = behind.as_deref().unwrap_or(&self);
         let mut exchange = Exchange::begin(client, &mut request);

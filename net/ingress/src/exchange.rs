@@ -57,7 +57,9 @@ impl Exchange {
 
     /// Whether the request is within the limits of its rule.
     pub(crate) fn admit(&mut self, client: &Client, rule: &Rule) -> bool {
-        let Some(limits) = &rule.policy.limits else { return true };
+        let Some(limits) = rule.policy.limits.as_ref().filter(|limits| limits.apply_to(client.addr.ip())) else {
+            return true;
+        };
         let admission =
             client.shared.limiter.lock().admit(client.switch.now(), (&rule.origin, limits), client.addr.ip());
         match admission {

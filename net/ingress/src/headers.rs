@@ -29,6 +29,16 @@ impl Forwarded {
     }
 }
 
+/// Joins the cookies that an HTTP/2 client sends in separate fields. HTTP/1 servers read only one line (RFC 9113, 8.2.3).
+pub(crate) fn join_cookies(headers: &mut HeaderMap) {
+    if headers.get_all(header::COOKIE).iter().nth(1).is_some() {
+        let all: Vec<&[u8]> = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
+        if let Ok(joined) = HeaderValue::from_bytes(&all.join(&b"; "[..])) {
+            headers.insert(header::COOKIE, joined);
+        }
+    }
+}
+
 /// Takes away what is for the connection that a message came by. Gives the protocol that it asks to change to.
 pub(crate) fn strip(headers: &mut HeaderMap) -> Option<HeaderValue> {
     let mut upgrade = None;
@@ -60,6 +70,14 @@ pub(crate) fn strip(headers: &mut HeaderMap) -> Option<HeaderValue> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn separate_cookies_become_one_line() {
+        let mut headers: HeaderMap =
+            ["a=1", "b=2"].map(|one| (header::COOKIE, HeaderValue::from_static(one))).into_iter().collect();
+        join_cookies(&mut headers);
+        assert_eq!(headers.get_all(header::COOKIE).iter().collect::<Vec<_>>(), ["a=1; b=2"]);
+    }
 
     #[test]
     fn what_is_for_one_connection_is_not_passed_on() {

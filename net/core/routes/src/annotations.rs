@@ -6,7 +6,7 @@ use crate::host_wide::HostSettings;
 use crate::pattern::{Extent, PatternError, Patterns};
 use crate::policy::HeaderEdits;
 use crate::template::{is_absolute, unknown_variable};
-use crate::tls_annotations::TlsAnnotations;
+use crate::tls_annotations::{TlsAnnotations, Verifies};
 use crate::{
     Affinity, Backend, BasicAuth, Canary, Cors, CorsDialect, Limits, ObjectName, Path, PathRewrite, Policy, Problem,
     Protocol, Redirect, Refusal,
@@ -103,6 +103,8 @@ impl Annotations {
         all.canary = Some(canary);
         let given = meta::annotations(tree).filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.trim())));
         let client_check = meta::annotation(tree, &format!("{PREFIX}auth-tls-verify-client")).unwrap_or("").trim();
+        let backend_check = meta::annotation(tree, &format!("{PREFIX}proxy-ssl-verify")).unwrap_or("").trim();
+        let verifies = Verifies::read(client_check, backend_check);
         for (name, value) in given {
             let understood = all.take(&mut parts, name, value).or_else(|| parts.take(name, value));
             let understood = understood.or_else(|| all.tls.take(meta::namespace(tree), name, value));
@@ -112,7 +114,7 @@ impl Annotations {
                 // Skipping an entry would admit the clients that it was meant for.
                 Some(false) if name == "denylist-source-range" => Closes::Paths,
                 Some(false) if std::mem::take(&mut parts.external_auth.is_invalid) => Closes::Paths,
-                Some(false) => TlsAnnotations::closes(name),
+                Some(false) => verifies.closes(name),
                 Some(true) => Closes::Nothing,
             };
             all.closes = all.closes.max(closes);
@@ -123,9 +125,9 @@ impl Annotations {
                 problems.insert(at, problem);
             }
         }
-        if let Some(name) = all.tls.missing().filter(|name| all.closes < TlsAnnotations::closes(name)) {
-            all.closes = TlsAnnotations::closes(name);
-            let words = format!("annotation `{PREFIX}{name}` is missing: all requests are denied");
+        if let Some(name) = all.tls.missing().or(parts.external_auth.lacks_url().then_some("auth-url")) {
+            all.closes = all.closes.max(Closes::Paths).max(verifies.closes(name));
+            let words = format!("annotation `{PREFIX}{name}` is missing or invalid: all requests are denied");
             problems.insert(0, Problem::new("InvalidAnnotation", words));
         }
         all.policy.client_check = all.tls.client_check();
@@ -247,7 +249,7 @@ impl Annotations {
             }
         }
         self.policy.retry = parts.retry;
-        self.policy.external_auth = parts.external_auth.finish(problems);
+        self.policy.external_auth = parts.external_auth.finish();
         self.policy.limits = parts.limits.finish();
         self.host_settings.redirects_to_https = self.redirects_to_https;
         if parts.is_sticky {

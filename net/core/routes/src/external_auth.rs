@@ -9,9 +9,8 @@ use std::sync::Arc;
 
 /// Names in `auth-response-headers`. Each is looked up for every request, and more close the Ingress.
 const RESPONSE_HEADERS_MAX: usize = 64;
-/// The headers that frame or route a request, which a server's answer must not replace.
-const FRAMING: [HeaderName; 6] =
-    [header::HOST, header::CONTENT_LENGTH, header::TRANSFER_ENCODING, header::CONNECTION, header::UPGRADE, header::TE];
+/// The headers that frame or route a request or detect loops, which a server's answer must not replace.
+const FRAMING: [&str; 7] = ["host", "content-length", "transfer-encoding", "connection", "upgrade", "te", "cdn-loop"];
 
 /// The settings of `auth-url` and its related annotations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,6 +40,7 @@ pub struct ExternalAuth {
 pub(crate) struct AuthParts {
     auth: ExternalAuth,
     has_url: bool,
+    expects_global: bool,
     redirect_param: Option<String>,
     /// Whether the last one has an invalid value that must not be ignored.
     pub(crate) is_invalid: bool,
@@ -76,10 +76,14 @@ impl AuthParts {
             }
             "auth-response-headers" => {
                 let names = value.split(',').map(str::trim).filter(|name| !name.is_empty());
-                let valid = names.clone().filter_map(|name| name.parse().ok()).filter(|name| !FRAMING.contains(name));
+                let valid = names
+                    .clone()
+                    .filter_map(|name| name.parse().ok())
+                    .filter(|name: &HeaderName| !FRAMING.contains(&name.as_str()));
                 auth.response_headers = valid.take(RESPONSE_HEADERS_MAX).collect();
                 auth.response_headers.len() == names.count()
             }
+            "enable-global-auth" => return truth(value, &mut self.expects_global),
             "auth-always-set-cookie" => return truth(value, &mut auth.always_sets_cookies),
             _ => return None,
         };
@@ -87,13 +91,14 @@ impl AuthParts {
         Some(is_valid)
     }
 
+    /// Whether the annotations expect a server that none of them names, as with ingress-nginx's `global-auth-url`.
+    pub(crate) fn lacks_url(&self) -> bool {
+        !self.has_url && (self.expects_global || self.auth.signin.is_some() || !self.auth.response_headers.is_empty())
+    }
+
     /// Returns the settings, if there is an `auth-url`.
-    pub(crate) fn finish(self, problems: &mut Vec<Problem>) -> Option<Arc<ExternalAuth>> {
+    pub(crate) fn finish(self) -> Option<Arc<ExternalAuth>> {
         let Self { mut auth, redirect_param, .. } = self;
-        if !self.has_url && (auth.signin.is_some() || !auth.response_headers.is_empty()) {
-            let words = format!("annotation `{PREFIX}auth-url` is missing: requests are not authenticated");
-            problems.push(Problem::new("InvalidAnnotation", words));
-        }
         if let Some(signin) = &mut auth.signin {
             let param = redirect_param.as_deref().unwrap_or("rd");
             let query = signin.split_once('?').map(|(_, query)| query);

@@ -13,7 +13,6 @@ pub(crate) enum Closes {
 
 /// Classifies an unsupported annotation. `client_check` is the value of `auth-tls-verify-client`.
 pub(crate) fn closes(name: &str, value: &str, client_check: &str) -> Closes {
-    let is_off = ["off", "false", "f", "0"].iter().any(|off| value.eq_ignore_ascii_case(off));
     match name {
         _ if value.is_empty() => Closes::Nothing,
         "auth-tls-error-page" => Closes::Nothing,
@@ -23,7 +22,11 @@ pub(crate) fn closes(name: &str, value: &str, client_check: &str) -> Closes {
         _ if name.starts_with("auth-cache-") || name.starts_with("auth-keepalive") => Closes::Nothing,
         // A snippet can contain any directive, such as `deny all`.
         _ if name.starts_with("auth-") || name.ends_with("-snippet") => Closes::Paths,
-        "enable-modsecurity" | "enable-owasp-core-rules" if !is_off => Closes::Paths,
+        "enable-modsecurity" | "enable-owasp-core-rules" if !is_off(value) => Closes::Paths,
         _ => Closes::Nothing,
     }
+}
+
+pub(crate) fn is_off(value: &str) -> bool {
+    ["off", "false", "f", "0"].iter().any(|off| value.eq_ignore_ascii_case(off))
 }

@@ -4,7 +4,6 @@ use crate::annotations::truth;
 use crate::objects::{HTTP, HTTPS};
 use crate::owners::{CHALLENGES, Usage, User};
 use crate::{Budgets, Builder, Cost, Draft, Host, Https, Ingress, Owners, PathRewrite, Policy, Redirect};
-use dhow_types::Time;
 use http::StatusCode;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +16,7 @@ const ALIASES_MAX: usize = 64;
 pub(crate) struct HostSettings {
     app_root: Option<String>,
     redirects_www: bool,
-    aliases: Vec<Host>,
+    pub(crate) aliases: Vec<Host>,
     /// The hosts of its rules that `spec.tls` covers.
     pub(crate) secured: BTreeSet<Host>,
     /// Whether `ssl-redirect` is on.
@@ -114,8 +113,12 @@ impl<'a> HostWide<'a> {
                 *sum = sum.saturating_add(ingress.cost.bytes / ingress.drafts.len());
             }
         }
-        let claims = served.iter().flat_map(|ingress| &ingress.claims);
-        let mut taken: BTreeSet<&Host> = claims.map(|claim| &claim.host).collect();
+        // A namespace's own rules for a name come before its alias.
+        let claims = |ingress: &&'a Ingress| {
+            let ingress = *ingress;
+            ingress.claims.iter().map(move |claim| (&*ingress.name.namespace, &claim.host))
+        };
+        let mut taken: BTreeSet<(&str, &Host)> = served.iter().flat_map(claims).collect();
         let mut budgets = Budgets::default();
         for ingress in served {
             let mut hosts = ingress.drafts.iter().filter(|draft| !draft.is_default).map(|draft| &draft.host);
@@ -123,10 +126,10 @@ impl<'a> HostWide<'a> {
             let key = (&*ingress.name.namespace, host);
             let cost = Cost { patterns: 0, bytes: bytes.get(&key).copied().unwrap_or(0) };
             for alias in &ingress.host_settings.aliases {
-                let is_free =
-                    !taken.contains(alias) && owners.check(alias, User::of(&ingress.name), Usage::Path).is_ok();
+                let is_free = !taken.contains(&(key.0, alias))
+                    && owners.check(alias, User::of(&ingress.name), Usage::Alias).is_ok();
                 if is_free && budgets.charge(key.0, cost).is_ok() {
-                    taken.insert(alias);
+                    taken.insert((key.0, alias));
                     self.aliases.entry(key).or_default().push(alias);
                 }
             }
@@ -149,9 +152,7 @@ impl<'a> HostWide<'a> {
         }
         builder.add(&[HTTP, HTTPS], &own);
         for alias in self.names(namespace, &draft.host).skip(1) {
-            // An alias owns no host, so it yields to every rule that names the host itself.
-            let created = if draft.is_default { Time::from_ms(i64::MAX) } else { draft.created };
-            builder.add(&[HTTP, HTTPS], &Draft { host: alias.clone(), created, is_default: true, ..(*own).clone() });
+            builder.add(&[HTTP, HTTPS], &Draft { host: alias.clone(), ..(*own).clone() });
         }
     }
 }

@@ -132,7 +132,9 @@ impl Ingress {
         let others = tls.iter().map(|tls| meta::list(tls, "hosts").len().max(1)).sum::<usize>();
         let bytes = paths.saturating_mul(ENTRY_BYTES + annotations.bytes).saturating_add(others * ENTRY_BYTES);
         let claimant = Claimant::read(tree);
-        let claimed = rule_hosts().filter(|_| annotations.canary.is_none()).chain(tls_hosts.iter().cloned());
+        let aliases = &annotations.host_settings.aliases;
+        let named = || rule_hosts().chain(aliases.iter().cloned());
+        let claimed = named().filter(|_| annotations.canary.is_none()).chain(tls_hosts.iter().cloned());
         let claim = |host| HostClaim { one_label: true, ..claimant.claim(host) };
         let claimed: HostSet = claimed.collect();
         let mut ingress = Self {
@@ -143,7 +145,7 @@ impl Ingress {
             class,
             drafts: Vec::new(),
             claims: BTreeSet::new(),
-            hosts: rule_hosts().chain(tls_hosts.iter().cloned()).collect(),
+            hosts: named().chain(tls_hosts.iter().cloned()).collect(),
             host_claims: claimed.iter().map(claim).collect(),
             cost: Cost { patterns: 0, bytes },
             closes: annotations.closes,
@@ -342,6 +344,8 @@ impl Ingress {
             let usage = if draft.rule.path.text().starts_with(CHALLENGES) { Usage::Challenge } else { Usage::Path };
             problems.extend(owners.check(&draft.host, user, usage).err().or_else(|| self.rival(draft, served, owners)));
         }
+        let aliases = self.host_settings.aliases.iter();
+        problems.extend(aliases.filter_map(|alias| owners.check(alias, user, Usage::Alias).err()));
         let siblings = served.iter().filter(|other| other.name.namespace == self.name.namespace);
         for other in siblings.filter(|other| other.closes_hosts() && other.name != self.name) {
             if let Some(host) = self.hosts.iter().find(|host| other.hosts.contains(host)) {

@@ -41,6 +41,11 @@ impl Limits {
         }
     }
 
+    /// Whether the limits apply to a client.
+    pub fn apply_to(&self, client: IpAddr) -> bool {
+        !self.exempt.iter().any(|range| range.contains(client.to_canonical()))
+    }
+
     /// Returns the limits, if any is set.
     pub(crate) fn finish(mut self) -> Option<Arc<Self>> {
         if self.burst_multiplier == 0 {
@@ -89,9 +94,6 @@ impl Limiter {
     /// Decides about a request, and counts it unless it is refused. `now` is monotonic.
     pub fn admit(&mut self, now: Time, (ingress, limits): (&ObjectName, &Limits), client: IpAddr) -> Admission {
         let client = client.to_canonical();
-        if limits.exempt.iter().any(|range| range.contains(client)) {
-            return Admission::Admitted;
-        }
         let client = LimitedClient(network(client), ingress.clone());
         let is_busy = limits.concurrent > 0 && self.open.get(&client).is_some_and(|open| *open >= limits.concurrent);
         let has_rate = limits.per_second > 0 || limits.per_minute > 0;
@@ -187,7 +189,9 @@ mod tests {
             let admitted = [0, 1, 60].map(Time::from_secs).map(|now| {
                 limiter.sweep(now);
                 let decisions = (0..100).map(|_| limiter.admit(now, (&ingress, &limits), [192, 0, 2, 1].into()));
-                decisions.filter(|decision| *decision == Admission::Admitted).count()
+                decisions
+                    .filter(|decision| *decision == Admission::Admitted || !limits.apply_to([192, 0, 2, 1].into()))
+                    .count()
             });
             assert_eq!(admitted, expected, "{annotations:?}");
         }

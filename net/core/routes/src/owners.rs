@@ -121,6 +121,8 @@ pub(crate) enum Usage {
     Path,
     Certificate,
     Challenge,
+    /// As another name for a whole host.
+    Alias,
     /// TLS passthrough on a port where the node also terminates TLS.
     Passthrough,
 }
@@ -177,6 +179,7 @@ impl Owners {
         let why = match usage {
             Usage::Path => "which is strictly isolated",
             Usage::Certificate => "which alone provides its certificate",
+            Usage::Alias => "which alone can make it an alias",
             Usage::Challenge => "which alone answers its ACME challenges",
             Usage::Passthrough => "which alone receives its TLS connections",
         };

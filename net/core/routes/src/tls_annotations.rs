@@ -1,6 +1,6 @@
 //! The ingress-nginx annotations for client certificates (`auth-tls-*`) and for TLS to backends (`proxy-ssl-*`).
 
-use crate::guards::Closes;
+use crate::guards::{Closes, is_off};
 use crate::{ClientCheck, ClientMode, ObjectName, Protocol, ServerCheck, Source, UpstreamTls};
 use dhow_net_types::ServiceId;
 use std::sync::Arc;
@@ -18,6 +18,29 @@ pub(crate) struct TlsAnnotations {
     backend_name: Option<String>,
 }
 
+/// The verifications that an Ingress has not turned off.
+#[derive(Clone, Copy)]
+pub(crate) struct Verifies {
+    clients: bool,
+    backends: bool,
+}
+
+impl Verifies {
+    /// From the values of `auth-tls-verify-client` and `proxy-ssl-verify`.
+    pub(crate) fn read(client_check: &str, backend_check: &str) -> Self {
+        Self { clients: client_check != "off", backends: !backend_check.is_empty() && !is_off(backend_check) }
+    }
+
+    /// The routes that an invalid value of an annotation closes.
+    pub(crate) fn closes(self, name: &str) -> Closes {
+        match name {
+            "auth-tls-secret" | "auth-tls-verify-client" | "auth-tls-verify-depth" if self.clients => Closes::Hosts,
+            "proxy-ssl-secret" | "proxy-ssl-verify" | "proxy-ssl-name" if self.backends => Closes::Paths,
+            _ => Closes::Nothing,
+        }
+    }
+}
+
 impl TlsAnnotations {
     /// Takes one annotation: `None` if it is none of these, else whether its value is valid.
     pub(crate) fn take(&mut self, namespace: &str, name: &str, value: &str) -> Option<bool> {
@@ -26,7 +49,6 @@ impl TlsAnnotations {
             Some((of, name)) => (of == namespace && is_name(name)).then(|| ObjectName::new(namespace, name)),
             None => is_name(value).then(|| ObjectName::new(namespace, value)),
         };
-        let switch = |on: &str, off: &str| [off, on].iter().position(|word| *word == value).map(|at| at == 1);
         let mode = match value {
             "on" => Some(Some(ClientMode::Required)),
             "optional" => Some(Some(ClientMode::Optional)),
@@ -38,22 +60,14 @@ impl TlsAnnotations {
             "auth-tls-secret" => secret().map(|secret| self.client_authorities = Some(secret)),
             "auth-tls-verify-client" => mode.map(|mode| self.client_mode = Some(mode)),
             "auth-tls-verify-depth" => value.parse().ok().map(|depth| self.client_depth = Some(depth)),
-            "auth-tls-pass-certificate-to-upstream" => switch("true", "false").map(|on| self.passes_certificate = on),
+            "auth-tls-pass-certificate-to-upstream" => value.parse().ok().map(|on| self.passes_certificate = on),
             "proxy-ssl-secret" => secret().map(|secret| self.backend_secret = Some(secret)),
-            "proxy-ssl-verify" => switch("on", "off").map(|on| self.verifies_backend = on),
+            "proxy-ssl-verify" => (value == "on" || is_off(value)).then(|| self.verifies_backend = value == "on"),
             "proxy-ssl-name" => is_name(value).then(|| self.backend_name = Some(value.to_owned())),
             _ => return None,
         };
-        Some(taken.is_some())
-    }
-
-    /// The routes that an invalid value of one of these annotations closes.
-    pub(crate) fn closes(name: &str) -> Closes {
-        match name {
-            "auth-tls-secret" | "auth-tls-verify-client" | "auth-tls-verify-depth" => Closes::Hosts,
-            "proxy-ssl-secret" | "proxy-ssl-verify" | "proxy-ssl-name" => Closes::Paths,
-            _ => Closes::Nothing,
-        }
+        // Charts often write an empty value for a setting that is not used.
+        Some(taken.is_some() || value.is_empty())
     }
 
     /// The annotation that the others need in order to verify anything, if it is missing.

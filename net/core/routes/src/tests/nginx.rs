@@ -118,7 +118,11 @@ fn default_backends_and_aliases_belong_to_their_hosts() {
         (vec![rest("a", "x.y/api", "first"), aliased()], "alias.y/", "a"),
         (vec![aliased(), closed], "alias.y/admin", "Closed"),
         (vec![aliased(), ingress("b", "x.y/b", &[])], "alias.y/b", "a"),
-        (vec![aliased(), ingress("b", "alias.y/b", &[])], "alias.y/", "nobody"),
+        (vec![aliased(), ingress("b", "alias.y/b", &[])], "alias.y/", "a"),
+        (vec![aliased(), ingress("b", "alias.y/", &[])], "alias.y/", "a"),
+        (vec![aliased(), ingress("b", "b.y/", &[("server-alias", "alias.y")])], "alias.y/", "a"),
+        (vec![ingress("b", "alias.y/b", &[]), aliased()], "alias.y/", "nobody"),
+        (vec![aliased(), ingress("a", "alias.y/own", &[])], "alias.y/", "nobody"),
         (vec![ingress("strict", "*.y/", &[]), ingress("a", "other/", &[("server-alias", "x.y")])], "x.y/", "strict"),
     ] {
         assert_eq!(answer(&table(&objects), url), expected, "{url} {objects:?}");
@@ -159,6 +163,7 @@ fn external_authentication_has_a_fixed_server_or_closes_the_route() {
         ("x.y", ("auth-method", "get"), "closed"),
         ("x.y", ("auth-response-headers", "X-User, a b"), "closed"),
         ("x.y", ("auth-response-headers", "Content-Length"), "closed"),
+        ("x.y", ("auth-response-headers", "CDN-Loop"), "closed"),
     ] {
         let read = Ingress::read(&ingress("a", &format!("{host}/"), &[("auth-url", "http://sso"), annotation]).1);
         let policy = &read.drafts[0].rule.policy;
