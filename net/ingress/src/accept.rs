@@ -108,10 +108,10 @@ impl Acceptor {
             // A socket on all addresses also serves the dedicated ones, which sort last.
             let has_dedicated = listeners.last_key_value().is_some_and(|(last, _)| last.address.is_some());
             let called = has_dedicated.then(|| socket.local_addr().ok()).flatten().map(|called| called.ip());
-            let dedicated = listeners.get_key_value(&Frontend { address: called, ..self.port });
-            dedicated
-                .or_else(|| listeners.get_key_value(&self.port))
-                .map(|(port, listener)| (*port, listener.is_tls))?
+            let first = listeners.range(Frontend { address: called, ..Frontend::tcp(0) }..).next();
+            let address = called.filter(|_| first.is_some_and(|(first, _)| first.address == called));
+            let port = Frontend { address: address.or(self.port.address), ..self.port };
+            (port, listeners.get(&port)?.is_tls)
         };
         Some(ClientOrigin {
             switch: self.switch.clone(),

@@ -4,6 +4,7 @@ use crate::body::{RequestBody, ResponseBody};
 use crate::client::Client;
 use crate::exchange::Exchange;
 use crate::external_auth::{self, Check, LOOP};
+use crate::handshake::Session;
 use crate::hashing::Busy;
 use crate::headers;
 use crate::mesh::Routed;
@@ -338,8 +339,9 @@ fn prepare(client: &Client, rule: &Rule, host: HeaderValue, request: &mut Reques
     if client.caller().is_none() {
         client.forwarded.tell(headers, host);
     }
-    if let Some(session) = client.session().filter(|_| policy.client_check.is_some()) {
-        session.describe(headers);
+    // A trusted load balancer may have verified the client itself.
+    if policy.client_check.is_some() || (client.caller().is_none() && !client.is_relayed) {
+        Session::describe(client.session().filter(|_| policy.client_check.is_some()), headers);
     }
     if let Some(host) = &policy.host {
         headers.insert(header::HOST, host.clone());

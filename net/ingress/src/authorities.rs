@@ -1,10 +1,13 @@
 //! CA certificates from ConfigMaps and Secrets.
 
+use crate::keys::PROVIDER;
 use dhow_routes::Source;
 use rustls::RootCertStore;
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Certificates in one `ca.crt`: more than a system's bundle has. An object with more is not used.
@@ -13,8 +16,9 @@ const CERTIFICATES_MAX: usize = 256;
 /// The CAs of one object, with their revocation lists.
 #[derive(Debug)]
 pub struct Authorities {
-    roots: RootCertStore,
-    pub(crate) revoked: Vec<CertificateRevocationListDer<'static>>,
+    roots: Arc<RootCertStore>,
+    /// Built once, because parsing a revocation list takes much longer than a handshake.
+    pub(crate) of_clients: Arc<dyn ClientCertVerifier>,
 }
 
 /// The reason that an object's CAs cannot be used.
@@ -27,7 +31,7 @@ pub enum AuthorityError {
     #[error("`ca.crt` has more than {CERTIFICATES_MAX} certificates")]
     TooMany,
     /// A revocation list that cannot be read. Skipping it would admit revoked certificates.
-    #[error("`ca.crl` is not a PEM revocation list")]
+    #[error("`ca.crl` is not a valid PEM revocation list")]
     InvalidRevocations,
 }
 
@@ -40,17 +44,20 @@ impl Authorities {
         );
         let revoked: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(revocations).collect();
         let revoked = revoked.ok().filter(|lists| lists.is_empty() == revocations.trim_ascii().is_empty());
-        match roots.len() {
-            0 => Err(AuthorityError::NoCertificate),
-            1..=CERTIFICATES_MAX => Ok(Self { roots, revoked: revoked.ok_or(AuthorityError::InvalidRevocations)? }),
-            _ => Err(AuthorityError::TooMany),
-        }
+        let roots = match roots.len() {
+            0 => return Err(AuthorityError::NoCertificate),
+            1..=CERTIFICATES_MAX => Arc::new(roots),
+            _ => return Err(AuthorityError::TooMany),
+        };
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), PROVIDER.clone());
+        let of_clients = revoked.and_then(|lists| builder.with_crls(lists).build().ok());
+        Ok(Self { roots, of_clients: of_clients.ok_or(AuthorityError::InvalidRevocations)? })
     }
 }
 
 /// The CAs of those sources that exist.
 pub(crate) fn find(all: &BTreeMap<Source, Arc<Authorities>>, sources: &[Source]) -> Vec<Arc<Authorities>> {
-    sources.iter().filter_map(|source| all.get(source).cloned()).collect()
+    BTreeSet::from_iter(sources).into_iter().filter_map(|source| all.get(source).cloned()).collect()
 }
 
 pub(crate) fn merged(all: &[Arc<Authorities>]) -> RootCertStore {

@@ -1,13 +1,13 @@
 //! TLS handshakes with clients: the certificate for the server name, and the verification of client certificates.
 
-use crate::authorities::{self, verify_handshake_signatures};
+use crate::authorities::{self, Authorities, verify_handshake_signatures};
 use crate::client::ClientOrigin;
 use crate::keys::{Key, PROVIDER};
 use crate::proxy::Routes;
 use dhow_routes::{ClientCheck, ClientMode};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{Acceptor, NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{Acceptor, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, DistinguishedName, ServerConfig};
 use rustls_pki_types::{CertificateDer, UnixTime};
@@ -21,6 +21,8 @@ use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 /// TLS sessions that clients may go on with, by ticket.
 const TICKETS: usize = 2;
+/// Total size of the CA names that clients are told. With more, none is sent: the field has room for 64 KiB.
+const HINT_BYTES_MAX: usize = 8 << 10;
 /// The protocols that are offered to clients and endpoints of HTTP routes.
 pub(crate) const HTTP_ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 /// The headers that describe a client's certificate, with the names that ingress-nginx uses.
@@ -48,9 +50,10 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Replaces the headers that describe the client's certificate.
-    pub(crate) fn describe(&self, headers: &mut HeaderMap) {
-        for (name, value) in HEADERS.iter().zip(&self.identity) {
+    /// Replaces the headers that describe the client's certificate, or removes them if it has not been checked.
+    pub(crate) fn describe(checked: Option<&Self>, headers: &mut HeaderMap) {
+        let unchecked = Default::default();
+        for (name, value) in HEADERS.iter().zip(checked.map_or(&unchecked, |session| &session.identity)) {
             headers.remove(name);
             headers.extend(value.clone().map(|value| (name.clone(), value)));
         }
@@ -107,18 +110,20 @@ impl Handshakes {
 #[derive(Debug)]
 struct Verifier {
     check: Arc<ClientCheck>,
-    /// `None` without usable CAs.
-    authorities: Option<Arc<dyn ClientCertVerifier>>,
+    authorities: Vec<Arc<Authorities>>,
+    hints: Vec<DistinguishedName>,
     result: OnceLock<Result<(), rustls::Error>>,
 }
 
 impl Verifier {
     fn new(check: Arc<ClientCheck>, routes: &Routes) -> Self {
-        let all = authorities::find(&routes.authorities, &check.authorities);
-        let builder =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(authorities::merged(&all)), PROVIDER.clone());
-        let authorities = builder.with_crls(all.iter().flat_map(|one| one.revoked.iter().cloned())).build().ok();
-        Self { check, authorities, result: OnceLock::new() }
+        let authorities = authorities::find(&routes.authorities, &check.authorities);
+        let names = || authorities.iter().flat_map(|one| one.of_clients.root_hint_subjects());
+        // With hints, a client may withhold a certificate of another CA.
+        let has_hints = check.mode != ClientMode::Insecure
+            && names().map(|name| name.as_ref().len()).sum::<usize>() <= HINT_BYTES_MAX;
+        let hints = names().take_while(|_| has_hints).cloned().collect();
+        Self { check, authorities, hints, result: OnceLock::new() }
     }
 
     fn identity(&self, certificate: Option<&CertificateDer<'_>>) -> [Option<HeaderValue>; 4] {
@@ -143,8 +148,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        let hinting = self.authorities.as_ref().filter(|_| self.check.mode != ClientMode::Insecure);
-        hinting.map_or(&[], |authorities| authorities.root_hint_subjects())
+        &self.hints
     }
 
     fn verify_client_cert(
@@ -155,8 +159,11 @@ impl ClientCertVerifier for Verifier {
     ) -> Result<ClientCertVerified, rustls::Error> {
         let intermediates = &intermediates[..intermediates.len().min(self.check.depth_max)];
         let result = self.result.get_or_init(|| {
-            let authorities = self.authorities.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-            authorities.verify_client_cert(certificate, intermediates, now).map(drop)
+            let verify =
+                |one: &Arc<Authorities>| one.of_clients.verify_client_cert(certificate, intermediates, now).map(drop);
+            self.authorities
+                .iter()
+                .fold(Err(CertificateError::UnknownIssuer.into()), |result, one| result.or_else(|_| verify(one)))
         });
         match result {
             Err(error) if self.check.mode != ClientMode::Insecure => Err(error.clone()),

@@ -49,7 +49,11 @@ pub(crate) fn send_copies<'a>(
         if (u64::from(client.draw()) * MILLION) >> 32 >= u64::from(share) {
             continue;
         }
-        let Some(place) = client.copies.places.take(&upstream.backends.service.namespace) else { continue };
+        // A Pod's own route can name any namespace's Service.
+        let payer = client.caller().map(|caller| caller.pod.identity().namespace.as_str());
+        let Some(place) = client.copies.places.take(payer.unwrap_or(&upstream.backends.service.namespace)) else {
+            continue;
+        };
         let mut tasks = client.copies.tasks.lock();
         while tasks.try_join_next().is_some() {}
         let body = if request.body().is_end_stream() {

@@ -1,10 +1,10 @@
 //! The annotations of external authentication: a server decides about each request.
 
-use crate::annotations::{PREFIX, truth};
+use crate::Host;
+use crate::annotations::truth;
 use crate::template::unknown_variable;
-use crate::{Host, Problem};
 use http::uri::Authority;
-use http::{HeaderName, Method, header};
+use http::{HeaderName, Method};
 use std::sync::Arc;
 
 /// Names in `auth-response-headers`. Each is looked up for every request, and more close the Ingress.

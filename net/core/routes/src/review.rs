@@ -51,7 +51,14 @@ impl Objects {
         let Some(ingress) = self.ingresses.get(&name).filter(|_| kind == Kind::Ingress) else {
             let conflicts = self.gateways.resolve(&AssumeResolved, &owners).conflicts.into_iter();
             let own = conflicts.filter(|(of, by, _)| (*of, by) == (kind, &name)).map(|(.., problem)| problem);
-            return self.gateways.problems(kind, &name).iter().cloned().chain(own).collect();
+            return self
+                .gateways
+                .problems(kind, &name)
+                .iter()
+                .cloned()
+                .chain(own)
+                .chain(self.gateways.port_problems(kind, &name))
+                .collect();
         };
         let mut problems = ingress.problems.clone();
         if IngressClasses::read(self.classes.values()).have(ingress) {

@@ -203,7 +203,8 @@ async fn a_gateway_admits_the_clients_that_its_validation_allows() {
             assert!(answer.contains(expected), "{protocol} {mode} {authority}: {answer}");
             assert!(protocol == "TLS" || !answer.contains("FORGED"), "{answer}");
         }
-        assert!(node.get_by_tls(("open.x.test", "open.x.test"), None).await.contains("two for"));
+        let open = node.get_by_tls(("open.x.test", "open.x.test"), None).await;
+        assert!(open.contains("two for") && !open.contains("FORGED"), "{open}");
         assert!(node.get_by_tls(("open.x.test", "in.x.test"), None).await.starts_with("HTTP/1.1 421"));
     }
 }

@@ -63,7 +63,7 @@ fn fitness(secret: &Tree) -> Fitness {
         HASHES.iter().any(|prefix| value.trim_ascii_start().starts_with(prefix.as_bytes()))
     };
     match meta::text(secret, "type") {
-        "kubernetes.io/tls" => Fitness { key: true, passwords: false, authority: true },
+        "kubernetes.io/tls" => Fitness { key: true, passwords: false, authority: has("ca.crt") },
         built_in if built_in.contains("kubernetes.io/") => Fitness { key: false, passwords: false, authority: false },
         _ => Fitness {
             key: has("tls.crt") && has("tls.key"),

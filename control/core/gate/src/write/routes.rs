@@ -77,7 +77,9 @@ fn related(view: &dyn View, hosts: &HostSet, tree: &Tree) -> Objects {
     for kind in [Kind::IngressClass, Kind::GatewayClass, Kind::Ingress].into_iter().chain(Kind::OF_GATEWAYS) {
         let is_filtered = matches!(kind, Kind::Ingress | Kind::Route(_));
         for object in view.list(&kind.stored()).iter().filter(|one| !is_filtered || hosts.may_overlap(one.json())) {
-            objects.put(kind, &object.without(&["metadata.managedFields", "status"]));
+            // The status of a Gateway says whether it shares the nodes' addresses.
+            let status = if kind == Kind::Gateway { "status.listeners" } else { "status" };
+            objects.put(kind, &object.without(&["metadata.managedFields", status]));
             namespaces.insert(object.key.namespace.clone());
         }
     }

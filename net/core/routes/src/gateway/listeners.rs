@@ -6,7 +6,7 @@ use super::status::{Condition, DEDICATED, GatewayStatus, ListenerStatus};
 use super::{Gateways, ParentKind};
 use crate::objects::{HTTP, HTTPS, KeyUse};
 use crate::owners::{Usage, User};
-use crate::{ClientCheck, ClientMode, Frontend, Host, HostSet, ObjectName, Owners, Problem};
+use crate::{ClientCheck, ClientMode, Frontend, Host, HostSet, Kind, ObjectName, Owners, Problem};
 use dhow_net_types::Proto;
 use dhow_types::Time;
 use std::collections::BTreeMap;
@@ -44,7 +44,10 @@ type Taken<'a> = BTreeMap<Port, (ListenerProtocol, BTreeMap<&'a Host, &'a str>)>
 
 /// The use of the nodes' addresses by all Gateways.
 pub(super) struct Shared<'a> {
-    families: BTreeMap<Port, ListenerProtocol>,
+    /// The first listener of each port: its protocol family and its Gateway's namespace.
+    families: BTreeMap<Port, (ListenerProtocol, &'a str)>,
+    /// The verification of clients by the first listener of a namespace, port and host. A handshake can only do one.
+    checks: BTreeMap<(&'a str, u16, &'a Host), Option<Arc<ClientCheck>>>,
     /// The oldest listener with a host name, by port and [`Host::key`].
     hosts: BTreeMap<(u16, &'a str), (Time, &'a Gateway)>,
 }
@@ -62,7 +65,23 @@ impl<'a> Shared<'a> {
         }
         // Ingresses have these.
         let families = [((HTTP, Proto::Tcp), ListenerProtocol::Http), ((HTTPS, Proto::Tcp), ListenerProtocol::Https)];
-        Self { families: families.into(), hosts }
+        Self { families: families.map(|(port, family)| (port, (family, ""))).into(), checks: BTreeMap::new(), hosts }
+    }
+
+    fn reserve_check(
+        &mut self,
+        (gateway, listener): (&'a Gateway, &'a GatewayListener),
+        check: Option<&Arc<ClientCheck>>,
+    ) -> Option<Conflict> {
+        if gateway.addresses != Addresses::Nodes || !listener.protocol.is_some_and(ListenerProtocol::terminates_tls) {
+            return None;
+        }
+        let first = self
+            .checks
+            .entry((&gateway.name.namespace, listener.port, &listener.host))
+            .or_insert_with(|| check.cloned());
+        let words = "an older Gateway has the same host and port with another validation of clients";
+        (first.as_ref() != check).then(|| ("HostnameConflict", words.to_owned()))
     }
 
     /// Checks that no older Gateway of another namespace has a listener for `host` that is at least as close as
@@ -87,6 +106,45 @@ impl<'a> Shared<'a> {
         let words =
             format!("Gateway `{}` has an older listener for host `{host}` on port {}", other.name, listener.port);
         Err(Problem::new("HostTaken", words))
+    }
+}
+
+/// Whether listeners can share a port of the nodes. Without host names, the traffic of two namespaces cannot be told apart.
+fn can_share((family, namespace): (ListenerProtocol, &str), other: (ListenerProtocol, &str)) -> bool {
+    family == other.0 && (namespace == other.1 || !matches!(family, ListenerProtocol::Tcp | ListenerProtocol::Udp))
+}
+
+impl Gateways {
+    /// The listeners of an object whose port on the nodes another namespace uses, whichever is older. Without this check
+    /// in admission, editing an old Gateway would take any port.
+    pub(crate) fn port_problems(&self, kind: Kind, name: &ObjectName) -> Vec<Problem> {
+        fn ports(one: &Gateway) -> impl Iterator<Item = (Port, ListenerProtocol)> {
+            one.listeners.iter().filter_map(|listener| {
+                Some(((listener.port, listener.protocol?.transport()), listener.protocol?.family()))
+            })
+        }
+        let object = self.gateways.get(&(ParentKind::of(kind), name.clone())).filter(|one| one.kind.object() == kind);
+        let Some((object, gateway)) = object.and_then(|one| Some((one, self.accepting_gateway(one)?))) else {
+            return Vec::new();
+        };
+        let own = &*gateway.name.namespace;
+        let others =
+            self.members().filter(|(_, other)| other.addresses == Addresses::Nodes && *other.name.namespace != *own);
+        let mut used: BTreeMap<Port, Vec<(ListenerProtocol, &str)>> = BTreeMap::new();
+        for (one, other) in others {
+            ports(one).for_each(|(port, family)| used.entry(port).or_default().push((family, &other.name.namespace)));
+        }
+        // The protocols of these are fixed, so a listener with another one holds nothing.
+        used.retain(|port, _| ![HTTP, HTTPS].map(|web| (web, Proto::Tcp)).contains(port));
+        let problem = |(port, family): (Port, ListenerProtocol)| {
+            let (_, other) = used.get(&port)?.iter().find(|other| !can_share((family, own), **other))?;
+            let words = format!(
+                "a Gateway of namespace `{other}` uses port {}/{} of the nodes: choose another port",
+                port.0, port.1
+            );
+            Some(Problem::refusal("PortUnavailable", words))
+        };
+        ports(object).filter_map(problem).collect()
     }
 }
 
@@ -190,6 +248,8 @@ impl<'a> Resolver<'a> {
             .err()
             .or_else(|| self.shared.check((gateway, listener), (&listener.host, since), user, self.owners).err());
         let conflict = host_taken.as_ref().map(|why| ("HostnameConflict", why.message.clone())).or(conflict);
+        let (client_check, authority_fault) = self.client_check((object, gateway), listener);
+        let conflict = conflict.or_else(|| self.shared.reserve_check((gateway, listener), client_check.as_ref()));
         let mut accepted = match (refusal, &conflict) {
             (Some(refusal), _) => refusal.clone(),
             (None, Some((reason, words))) => Condition::bad("Accepted", reason, words),
@@ -200,7 +260,6 @@ impl<'a> Resolver<'a> {
         // The routes of a host whose certificate is another namespace's are still served, with the owner's certificate.
         let foreign_key = self.owners.check(&listener.host, user, Usage::Certificate).err();
         let foreign_key = foreign_key.filter(|_| host_taken.is_none() && !listener.certificates.is_empty());
-        let (client_check, authority_fault) = self.client_check((object, gateway), listener);
         if client_check.as_ref().is_some_and(|check| check.authorities.is_empty()) && accepted.holds {
             accepted = Condition::bad("Accepted", "NoValidCACertificate", "no CA certificate can verify clients");
         }
@@ -231,20 +290,15 @@ impl<'a> Resolver<'a> {
         (served, vec![accepted, programmed, resolved.unwrap_or_else(|| Condition::good("ResolvedRefs")), conflicted])
     }
 
-    /// On the nodes' addresses, the first listener decides the protocol of a port.
-    fn reserve_port(&mut self, gateway: &Gateway, listener: &GatewayListener) -> Condition {
+    /// On the nodes' addresses, the first listener of a port decides which others can share it.
+    fn reserve_port(&mut self, gateway: &'a Gateway, listener: &GatewayListener) -> Condition {
         let Some(protocol) = listener.protocol else {
             return Condition::bad("Accepted", "UnsupportedProtocol", "the protocol is not supported");
         };
-        let port = (listener.port, protocol.transport());
-        if gateway.addresses == Addresses::Nodes
-            && *self.shared.families.entry(port).or_insert(protocol.family()) != protocol.family()
-        {
-            return Condition::bad(
-                "Accepted",
-                "PortUnavailable",
-                format!("port {} already uses another protocol", port.0),
-            );
+        let (port, own) = ((listener.port, protocol.transport()), (protocol.family(), &*gateway.name.namespace));
+        if gateway.addresses == Addresses::Nodes && !can_share(own, *self.shared.families.entry(port).or_insert(own)) {
+            let words = format!("port {} is in use by another protocol or namespace", port.0);
+            return Condition::bad("Accepted", "PortUnavailable", words);
         }
         Condition::good("Accepted")
     }

@@ -372,3 +372,32 @@ fn a_route_of_a_service_without_a_port_takes_only_http_ports() {
         assert_eq!(!scopes.is_empty(), expected, "{parent_port:?} {call:?}");
     }
 }
+
+#[test]
+fn gateways_share_a_port_of_the_nodes_only_where_their_traffic_can_be_told_apart() {
+    let guarded = json!({"frontend": {"default": {"validation": {"caCertificateRefs": [{"name": "ca"}]}}}});
+    for (first, namespace, second, tls, is_refused, expected) in [
+        ("HTTP", "b", "HTTP", &Tree::Null, false, ""),
+        ("TCP", "b", "UDP", &Tree::Null, false, ""),
+        ("TCP", "a", "TCP", &Tree::Null, false, ""),
+        ("TCP", "b", "TCP", &Tree::Null, true, "Accepted=PortUnavailable"),
+        ("HTTPS", "b", "TCP", &Tree::Null, true, "Accepted=PortUnavailable"),
+        ("HTTPS", "a", "HTTPS", &guarded, false, "Accepted=HostnameConflict"),
+    ] {
+        let listeners = |protocol: &str| {
+            let keys = (protocol == "HTTPS").then(|| json!({"certificateRefs": [{"name": "k"}]}));
+            json!([{"name": "l", "port": 9000, "protocol": protocol, "tls": keys}])
+        };
+        let (older, mut newer) = (gateway(listeners(first)), gateway(listeners(second)));
+        (newer["metadata"], newer["spec"]["tls"]) = (json!({"namespace": namespace, "name": "h"}), tls.clone());
+        let mut objects = Objects::default();
+        objects.put(Kind::GatewayClass, &class());
+        objects.put(Kind::Gateway, &older);
+        for written in [&newer, &older] {
+            let problems = objects.review(Kind::Gateway, written);
+            assert_eq!(problems.iter().any(|problem| problem.is_refusal), is_refused, "{first} {namespace} {second}");
+        }
+        let statuses = objects.gateways.resolve(&Few, &Owners::default()).statuses.gateways;
+        assert_eq!(bad(&statuses[1].2.listeners[0].conditions[..1]), expected, "{first} {namespace} {second}");
+    }
+}

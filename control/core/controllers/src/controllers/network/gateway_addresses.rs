@@ -25,41 +25,63 @@ pub(super) fn assign(ranges: &[String], gateways: &[&Tree]) -> Vec<Assignment> {
         _ => Vec::new(),
     };
     let held: Vec<Vec<IpAddr>> = gateways.iter().map(&mut reserve).collect();
-    let mut order: Vec<usize> = (0..gateways.len()).collect();
-    // Requests for a certain address come before the others, and older Gateways before newer ones.
-    order.sort_by_cached_key(|at| {
-        (Addresses::requested(gateways[*at]).all(str::is_empty), meta::creation_timestamp(gateways[*at]))
-    });
-    let mut all = vec![(Addresses::Pending, None); gateways.len()];
-    for at in order {
-        all[at] = grant(&mut pool, gateways[at], &held[at]);
-    }
-    all
+    let mut all: Vec<Request<'_>> =
+        gateways.iter().zip(held).map(|(gateway, held)| Request::new(gateway, held)).collect();
+    let mut oldest_first: Vec<&mut Request<'_>> = all.iter_mut().collect();
+    oldest_first.sort_by_key(|request| meta::creation_timestamp(request.gateway));
+    // Named addresses come first, and every Gateway gets one address before any gets several.
+    oldest_first.iter_mut().for_each(|request| request.grant_named(&mut pool));
+    oldest_first
+        .iter_mut()
+        .filter(|request| request.granted.is_empty())
+        .for_each(|request| request.grant_any(&mut pool, 1));
+    oldest_first.iter_mut().for_each(|request| request.grant_any(&mut pool, usize::MAX));
+    all.into_iter()
+        .map(|request| (Addresses::Dedicated(request.granted.into_iter().collect()), request.fault))
+        .collect()
 }
 
-fn grant(pool: &mut Pool, gateway: &Tree, held: &[IpAddr]) -> Assignment {
-    let named: BTreeSet<&str> = Addresses::requested(gateway).filter(|value| !value.is_empty()).collect();
-    let unnamed =
-        Addresses::requested(gateway).filter(|value| value.is_empty()).count().max(usize::from(named.is_empty()));
-    let (mut granted, mut fault) = (Vec::new(), None);
-    for value in named {
-        match value.parse().ok().filter(|ip| held.contains(ip) || pool.take(*ip)) {
-            Some(ip) => granted.push(ip),
-            None => {
-                fault =
-                    Some(("AddressNotUsable", format!("address `{value}` is not in the pool, or is already in use")))
+/// The allocation for one Gateway.
+struct Request<'a> {
+    gateway: &'a Tree,
+    held: Vec<IpAddr>,
+    /// The number of addresses without a value that it still needs.
+    unnamed: usize,
+    granted: BTreeSet<IpAddr>,
+    fault: Option<(&'static str, String)>,
+}
+
+impl<'a> Request<'a> {
+    fn new(gateway: &'a Tree, held: Vec<IpAddr>) -> Self {
+        let unnamed = Addresses::requested(gateway).filter(|value| value.is_empty()).count();
+        let unnamed = if Addresses::requested(gateway).next().is_none() { 1 } else { unnamed };
+        Self { gateway, held, unnamed, granted: BTreeSet::new(), fault: None }
+    }
+
+    fn grant_named(&mut self, pool: &mut Pool) {
+        for value in Addresses::requested(self.gateway).filter(|value| !value.is_empty()) {
+            match value.parse().ok().filter(|ip| self.held.contains(ip) || self.granted.contains(ip) || pool.take(*ip))
+            {
+                Some(ip) => drop(self.granted.insert(ip)),
+                None => {
+                    self.fault = Some((
+                        "AddressNotUsable",
+                        format!("address `{value}` is not in the pool, or is already in use"),
+                    ))
+                }
             }
         }
     }
-    for _ in 0..unnamed {
-        match held.iter().copied().find(|ip| !granted.contains(ip)).or_else(|| pool.take_any()) {
-            Some(ip) => granted.push(ip),
-            None => fault = Some(("AddressNotAssigned", "the pool has no free address".to_owned())),
+
+    fn grant_any(&mut self, pool: &mut Pool, count_max: usize) {
+        for _ in 0..self.unnamed.min(count_max) {
+            self.unnamed -= 1;
+            match self.held.iter().copied().find(|ip| !self.granted.contains(ip)).or_else(|| pool.take_any()) {
+                Some(ip) => drop(self.granted.insert(ip)),
+                None => self.fault = Some(("AddressNotAssigned", "the pool has no free address".to_owned())),
+            }
         }
     }
-    granted.sort_unstable();
-    granted.dedup();
-    (Addresses::Dedicated(granted), fault)
 }
 
 #[cfg(test)]
@@ -97,7 +119,8 @@ mod tests {
             (&["/1", "/1"], "1 2"),
             (&["/9"], "1"),
             (&["93/"], "3AddressNotUsable"),
-            (&["xx2/", "/"], "123 AddressNotAssigned"),
+            (&["xx2/", "/"], "23AddressNotAssigned 1"),
+            (&["xx2/123", "/"], "123 AddressNotAssigned"),
         ] {
             assert_eq!(outcome(&["192.0.2.1-192.0.2.3"], gateways), expected, "{gateways:?}");
         }
