@@ -436,8 +436,12 @@ fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
         faults.push(Fault::invalid(path.field("completions"), value, words));
     }
     let mut before = old.clone();
-    if meta::truth(old, "spec.suspend") && meta::at(old, "status.startTime").is_none() {
+    let is_suspended = |condition: &Tree| condition["type"] == "Suspended" && condition["status"] == "True";
+    let is_idle = meta::list(old, "status.conditions").iter().any(is_suspended)
+        && meta::int(old, "status.active").unwrap_or(0) == 0;
+    if meta::truth(old, "spec.suspend") && (is_idle || meta::at(old, "status.startTime").is_none()) {
         take_over_scheduling(&mut before, new);
+        take_over_resources(&mut before, new);
     }
     validate::immutable(&path.field("template"), at(new, "template"), at(&before, "template"), faults);
     const ONCE: [&str; 6] =
@@ -447,7 +451,20 @@ fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     }
 }
 
-/// Where pods may run can still change while the job has never begun.
+/// The resources of containers can change while the Job is suspended and has no Pods.
+fn take_over_resources(before: &mut Tree, new: &Tree) {
+    for list in ["spec.template.spec.containers", "spec.template.spec.initContainers"] {
+        let containers = meta::at_mut(before, list).and_then(Tree::as_array_mut).into_iter().flatten();
+        for (container, changed) in containers.zip(meta::list(new, list)) {
+            match changed.get("resources") {
+                Some(resources) => meta::set(container, "resources", resources.clone()),
+                None => drop(meta::remove(container, "resources")),
+            }
+        }
+    }
+}
+
+/// So can the placement of its Pods.
 fn take_over_scheduling(before: &mut Tree, new: &Tree) {
     const MAY_CHANGE: [&str; 6] = [
         "metadata.annotations",

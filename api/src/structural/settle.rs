@@ -46,6 +46,18 @@ struct Pruner<'a> {
 }
 
 impl Pruner<'_> {
+    /// Removes the unknown fields from the metadata of the embedded object at `path`.
+    fn prune_metadata(&mut self, metadata: Option<&mut Tree>, path: &Path<'_>) {
+        let (Some(Tree::Object(metadata)), Some(of)) = (metadata, table().get(&format!("{META}.ObjectMeta"))) else {
+            return;
+        };
+        metadata.retain(|name, _| {
+            let is_known = of.field(name).is_some();
+            self.unknown.extend((!is_known).then(|| path.field("metadata").field(name).to_string()));
+            is_known
+        });
+    }
+
     /// Without a node nothing is known. `keeps` is for the entries of a list whose unknown fields stay.
     fn prune(&mut self, value: &mut Tree, node: Option<&Node>, keeps: bool, path: Option<&Path<'_>>) {
         let keeps = keeps || node.is_some_and(|node| node.preserves_unknown);
@@ -55,6 +67,9 @@ impl Pruner<'_> {
         match value {
             Tree::Object(map) => {
                 let is_object = node.is_some_and(|node| node.is_embedded) || (self.is_root && path.is_none());
+                if let Some(path) = path.filter(|_| is_object) {
+                    self.prune_metadata(map.get_mut("metadata"), path);
+                }
                 map.retain(|name, value| {
                     if is_object && is_meta(name) {
                         return true;

@@ -16,6 +16,9 @@ pub(in crate::kinds) fn pod(tree: &mut Tree) {
     let spec = meta::map_of(tree).entry("spec").or_insert(Tree::Null);
     meta::map_of(spec);
     meta::set_default(spec, "enableServiceLinks", true);
+    if meta::int(spec, "terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
+        meta::set(spec, "terminationGracePeriodSeconds", 1);
+    }
     let host_network = meta::truth(spec, "hostNetwork");
     pod_spec(spec);
     for containers in ["containers", "initContainers"] {

@@ -104,6 +104,7 @@ objects! {
             image_pull_secrets: Vec<LocalObjectReference>,
             init_containers: Vec<Container>,
             node_name: String,
+            os: PodOS,
             overhead: BTreeMap<String, Quantity>,
             priority: i32,
             readiness_gates: Vec<PodReadinessGate>,
@@ -133,6 +134,11 @@ objects! {
     struct HostAlias {
         required { ip: String }
         optional { hostnames: Vec<String> }
+    }
+
+    /// The operating system that a Pod is made for.
+    struct PodOS {
+        required { name: String }
     }
 
     /// A condition that must be true for the Pod to be ready.

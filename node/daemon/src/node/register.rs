@@ -421,10 +421,13 @@ impl Registration {
             404 => {}
             status => return Err(refusal(status, &response.body)),
         }
+        let node = self.client.get(&self.path()).await?;
+        let owner =
+            json!({"apiVersion": "v1", "kind": "Node", "name": self.node.as_str(), "uid": dhow_api::meta::uid(&node)});
         let lease = json!({
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
-            "metadata": {"name": self.node.as_str(), "namespace": "kube-node-lease"},
+            "metadata": {"name": self.node.as_str(), "namespace": "kube-node-lease", "ownerReferences": [owner]},
             "spec": {"holderIdentity": self.node.as_str(), "leaseDurationSeconds": LEASE_S, "renewTime": renewed},
         });
         self.client.create(&path(None), &lease).await.map(|_| None)

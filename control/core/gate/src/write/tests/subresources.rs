@@ -184,3 +184,20 @@ fn pod_level_resources_are_resized_within_the_quota() {
         assert!(refused.contains(fault), "{refused}");
     }
 }
+
+#[test]
+fn the_resources_of_a_job_can_change_only_while_it_is_suspended() {
+    for is_suspended in [true, false] {
+        let mut cluster = Cluster::new();
+        let job = |cpu: &str| {
+            let container = json!({"name": "c", "image": "i", "resources": {"requests": {"cpu": cpu}}});
+            let template = json!({"spec": {"restartPolicy": "Never", "containers": [container]}});
+            json!({"metadata": {"name": "j"}, "spec": {"suspend": is_suspended, "template": template}})
+        };
+        cluster.create("jobs.batch", job("1")).unwrap();
+        let (kind, body) = (Kinds::built_in().by_group_resource("jobs.batch").unwrap(), job("2"));
+        let change = Patch { ty: PatchType::Strategic, body: &body, validation: Validation::Strict, of: Part::Main };
+        let changed = cluster.run(|ctx| patch(ctx, kind, Name { namespace: "default", name: "j" }, change));
+        assert_eq!(changed.is_ok(), is_suspended);
+    }
+}

@@ -88,3 +88,13 @@ fn a_bound_pod_is_refused_unless_the_own_scheduler_may_have_found_room() {
         assert_eq!(sim.status()["reason"].as_str(), reason, "{scheduler} {cpu}");
     }
 }
+
+#[test]
+fn a_pod_for_another_operating_system_is_refused() {
+    for (os, reason) in [("linux", None), ("windows", Some("PodOSNotSupported"))] {
+        let mut sim = Sim::new(pod(json!({"os": {"name": os}, "containers": [sized("c", "1m", "64Mi")]})));
+        sim.apply();
+        sim.pass(2_000);
+        assert_eq!(sim.status()["reason"].as_str(), reason, "{os}");
+    }
+}
