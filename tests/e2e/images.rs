@@ -531,3 +531,21 @@ fn status(cluster: &Cluster, pod: &str) -> Value {
     let pod: Value = serde_json::from_str(&cluster.dhow(&["get", "pod", pod, "-o", "json"])).unwrap();
     pod.pointer("/status/containerStatuses/0").cloned().unwrap_or_default()
 }
+
+#[test]
+fn a_pod_uses_the_full_name_under_which_tools_push() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    let image = format!("{}/team/quiet:1", cluster.url().trim_start_matches("https://"));
+    let program = wat::parse_str(r#"(module (memory (export "memory") 1) (func (export "_start")))"#).unwrap();
+    cluster.dhow(&["push", &cluster.file("quiet.wasm", &program), &image]);
+    cluster.dhow(&["inspect", &image]);
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "full"},
+        "spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": image}]}});
+    cluster.dhow(&["apply", "-f", &cluster.file("pod.json", pod.to_string().as_bytes())]);
+    eventually(|| {
+        let pod: Value = serde_json::from_str(&cluster.dhow(&["get", "pod/full", "-o", "json"])).unwrap();
+        if pod["status"]["phase"] == "Succeeded" { Ok(()) } else { Err(pod["status"].to_string()) }
+    });
+    cluster.dhow(&["images", "remove", &image]);
+}

@@ -49,7 +49,7 @@ async fn a_token_speaks_for_its_account_and_opens_next_to_nothing() {
     let keys = format!("{ISSUER}/openid/v1/jwks");
     assert_eq!((&discovery["issuer"], &discovery["jwks_uri"]), (&json!(ISSUER), &json!(keys)), "where pods reach them");
     assert!(holder.get("/apis").await.is_ok() && holder.get("/version").await.is_ok());
-    for path in [PODS, "/api/v1/namespaces/default/secrets", "/dhow/v1/backup", "/v2/"] {
+    for path in [PODS, "/api/v1/namespaces/default/secrets", "/dhow/v1/backup", "/v2/_catalog"] {
         assert!(holder.get(path).await.unwrap_err().is(403), "{path}");
     }
     // `kubectl auth can-i` asks so.

@@ -103,7 +103,8 @@ impl Images {
         wanted: PullRequest<'_>,
         began: impl Future<Output = ()> + Send,
     ) -> Result<(Image, PulledImage), PullFault> {
-        let PullRequest { image: name, policy, pod, warn } = wanted;
+        let PullRequest { image, policy, pod, warn } = wanted;
+        let name = self.registries.short_name(image, &self.client);
         if dhow_toolbox::is_image(name) {
             return self.toolbox.built_in.pulled().await.map_err(|err| PullFault::Failed(err.to_string()));
         }

@@ -1,19 +1,21 @@
 //! Authorizes requests to the cluster's registry. A namespace with strict isolation owns the repositories
 //! `NAMESPACE/…`, and a node pulls only from the repositories that its Pods name.
 
-use super::authorize::contains;
-use super::user::User;
+use super::authorize::{MEMBERS, contains};
+use super::user::{AUTHENTICATED, User};
 use super::{node, rbac};
-use crate::request::{RequestInfo, Target};
+use crate::request::{RequestInfo, Target, Verb};
 use crate::view::View;
 use dhow_api::{Tree, meta};
 use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
 use dhow_state::Key;
 
 /// RBAC, except that an owned repository is open only to those who can create Pods in its namespace, and to rules whose
-/// URL names that namespace. A rule for `/v2/*` does not reach it.
+/// URL names that namespace. A rule for `/v2/*` does not reach it. Every user may read `/v2/`, which is empty: tools
+/// check a login with it.
 pub(super) fn roles_allow(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
     let owner = match &info.target {
+        Target::Path(path) if path == "/v2/" && info.verb == Verb::Get && user.is_in(AUTHENTICATED) => return true,
         Target::Path(path) => parse(path).and_then(|(repository, _)| owner(&repository, view).map(str::to_owned)),
         Target::Resource(_) => None,
     };
@@ -30,18 +32,17 @@ pub(super) fn node_may_pull(node: &str, path: &str, view: &dyn View) -> bool {
         Some(namespace) => view.list_in("pods", namespace),
         None => view.list("pods"),
     };
-    let quoted = format!("\"{repository}");
     part == Part::Content
         && pods.iter().any(|pod| {
             node::runs(node, pod)
-                && contains(pod.json(), quoted.as_bytes())
-                && images(&pod.only("spec")).any(|image| repository_of(image) == Some(&repository))
+                && contains(pod.json(), repository.as_bytes())
+                && images(&pod.only("spec")).any(|image| repository_of(image, view) == Some(&repository))
         })
 }
 
 /// The namespace that owns the repository of an image, if there is one.
 pub(crate) fn owner_of_image<'a>(image: &'a str, view: &dyn View) -> Option<&'a str> {
-    owner(repository_of(image)?, view)
+    owner(repository_of(image, view)?, view)
 }
 
 /// The images of a Pod's containers and volumes.
@@ -57,10 +58,29 @@ fn owner<'a>(repository: &'a str, view: &dyn View) -> Option<&'a str> {
     (found.index.label(ISOLATION_LABEL) == Some(ISOLATION_STRICT)).then_some(namespace)
 }
 
-/// The repository of an image of the cluster's registry; `None` if the name starts with a host.
-fn repository_of(image: &str) -> Option<&str> {
-    let has_host = image.split_once('/').is_some_and(|(host, _)| host.contains(['.', ':']) || host == "localhost");
-    image.split([':', '@']).next().filter(|_| !has_host)
+/// The repository of an image of the cluster's registry; `None` if the name starts with another host.
+fn repository_of<'a>(image: &'a str, view: &dyn View) -> Option<&'a str> {
+    let name = match image.split_once('/') {
+        Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => {
+            is_api_server(host, view).then_some(rest)?
+        }
+        _ => image,
+    };
+    name.split([':', '@']).next()
+}
+
+/// Returns whether `host` or `host:port` names a control node at the port of its API. A name from `--tls-san` also
+/// counts at port 443, where a load balancer may serve it.
+fn is_api_server(authority: &str, view: &dyn View) -> bool {
+    let (host, port) = authority.split_once(':').unwrap_or((authority, "443"));
+    view.list(MEMBERS).iter().any(|member| {
+        let member = member.tree();
+        let (ip, own_port) = meta::text(&member, "spec.address").rsplit_once(':').unwrap_or_default();
+        let is_host = |name: &str| name.eq_ignore_ascii_case(host);
+        let is_extra = meta::list(&member, "spec.names").iter().filter_map(Tree::as_str).any(is_host);
+        let is_own = [ip, meta::text(&member, "spec.host"), "localhost", "127.0.0.1"].into_iter().any(is_host);
+        (port == own_port && (is_own || is_extra)) || (port == "443" && is_extra)
+    })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

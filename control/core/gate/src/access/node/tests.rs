@@ -82,6 +82,29 @@ fn a_node_reads_only_its_own_pods_and_their_accounts_and_images() {
 }
 
 #[test]
+fn the_address_of_a_control_node_means_the_cluster_registry() {
+    let mut state = cluster();
+    let member = json!({"address": "192.0.2.1:6443", "names": ["api.example"], "host": "m1"});
+    put(&mut state, crate::access::authorize::MEMBERS, "1", json!({"spec": member}));
+    for (host, want) in [
+        ("192.0.2.1:6443", true),
+        ("127.0.0.1:6443", true),
+        ("m1:6443", true),
+        ("API.example:6443", true),
+        ("api.example", true),
+        ("api.example:5000", false),
+        ("192.0.2.1", false),
+        ("192.0.2.2:6443", false),
+        ("localhost:5000", false),
+    ] {
+        let image = format!("{host}/a/full:1");
+        put(&mut state, "pods", "a/full", json!({"spec": {"nodeName": "n1", "containers": [{"image": image}]}}));
+        assert_eq!(may(&state, &agent("n1"), "GET", "/v2/a/full/manifests/1"), want, "{host}");
+        assert_eq!(crate::access::registry::owner_of_image(&image, &state), want.then_some("a"), "{host}");
+    }
+}
+
+#[test]
 fn a_strict_namespace_owns_its_repositories() {
     let mut state = cluster();
     let urls = |url: &str| json!({"verbs": ["*"], "nonResourceURLs": [url]});

@@ -187,7 +187,10 @@ const PATHS: &[(&str, &[&str])] = &[
             "/version/",
         ],
     ),
-    ("system:monitoring", &["/healthz", "/healthz/*", "/livez", "/livez/*", "/metrics", "/readyz", "/readyz/*"]),
+    (
+        "system:monitoring",
+        &["/healthz", "/healthz/*", "/livez", "/livez/*", "/metrics", "/metrics/slis", "/readyz", "/readyz/*"],
+    ),
     ("system:public-info-viewer", &["/healthz", "/livez", "/readyz", "/version", "/version/"]),
     ("system:service-account-issuer-discovery", &["/.well-known/openid-configuration", "/openid/v1/jwks"]),
 ];
