@@ -234,8 +234,8 @@ impl Node {
         }
         tasks.spawn(self.clone().choose_server(suspicion));
         let of_proxy = dhow_routes::Kind::ALL.map(|kind| {
-            let (group, version, plural) = kind.resource();
-            resource_path(group, version, plural, None, None)
+            let (group, plural) = kind.resource();
+            resource_path(group, "v1", plural, None, None)
         });
         for path in WATCHED.into_iter().chain(of_proxy.iter().map(String::as_str)) {
             let mut objects = Summary::watch(&self.client, path);
