@@ -471,7 +471,7 @@ mod tests {
 
     #[test]
     fn containers_of_a_pod_share_its_limit() {
-        let pod = Arc::new(PodUsage { memory: Arc::new(MemoryTally::new(None)), cpu: Some(CpuLimit::at(100, MS)) });
+        let pod = Arc::new(PodUsage { memory: Arc::new(MemoryTally::new(None)), cpu: CpuLimit::at(100, MS).into() });
         let container = |limit| Cpu::new((None, limit), Some(pod.clone()), None);
         let (one, other) = (container(None), container(None));
         assert_eq!(one.charge(10 * MS, MS), None, "the burst is one for both");
