@@ -75,6 +75,7 @@ const SCRIPTS: &[(&str, i32, &str)] = &[
     ("expr substr hello 2 3; expr index hello ol; expr substr hello 0 9", 1, "ell\n3\n\n"),
     ("for bad in '1 +' '1 / 0' 'a + 1' '1 2' '( 1' ''; do expr $bad; echo $?; done", 0, "2\n2\n2\n2\n2\n2\n"),
     ("mount; mount -t cgroup2; mount /dev/x /mnt", 1, "wasi on / type wasi\n"),
+    ("touch a b; ls -i a b | cut -d ' ' -f 1 | uniq | grep -c '^[0-9]'; ls -idlh a | cut -d ' ' -f 2", 0, "2\n-\n"),
     // dd
     ("echo abcdefg | dd bs=2 skip=1 count=2 2>e; cat e", 0, "cdef2+0 records in\n2+0 records out\n"),
     ("echo hello | dd of=f conv=fsync 2>&1; cat f", 0, "0+1 records in\n0+1 records out\nhello\n"),

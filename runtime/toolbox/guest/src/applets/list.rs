@@ -9,7 +9,7 @@ use crate::files::{self, Kind, Stat};
 use crate::platform;
 
 pub(super) fn ls(cx: &mut Cx, args: &[String]) -> Outcome {
-    let options = Options::read(args, "alA1dRhtrSnF", &[("all", 'a')])?;
+    let options = Options::read(args, "alA1dRhtrSnFi", &[("all", 'a')])?;
     let own = [".".to_owned()];
     let paths = if options.rest.is_empty() { &own[..] } else { &options.rest };
     let (mut code, mut plain, mut dirs) = (0, Vec::new(), Vec::new());
@@ -84,8 +84,12 @@ fn show(cx: &mut Cx, options: &Options, entries: &mut [(String, String, Stat)]) 
             (true, Kind::Link) => "@",
             _ => "",
         };
+        // A directory that only leads to mounts has no inode.
+        let inode =
+            options.has('i').then(|| platform::inode(full).map_or("? ".to_owned(), |inode| format!("{inode} ")));
+        let inode = inode.unwrap_or_default();
         if !options.has('l') {
-            cx.line(&format!("{name}{mark}"))?;
+            cx.line(&format!("{inode}{name}{mark}"))?;
             continue;
         }
         let target = match stat.kind {
@@ -100,7 +104,7 @@ fn show(cx: &mut Cx, options: &Options, entries: &mut [(String, String, Stat)]) 
             Kind::File => '-',
         };
         let when = stamp("%Y-%m-%d %H:%M", stat.modified);
-        cx.line(&format!("{kind} {size:>width$} {when} {name}{mark}{target}"))?;
+        cx.line(&format!("{inode}{kind} {size:>width$} {when} {name}{mark}{target}"))?;
     }
     Ok(())
 }

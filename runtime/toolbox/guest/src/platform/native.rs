@@ -56,3 +56,8 @@ pub fn symlink(target: &str, link: &str) -> io::Result<()> {
 pub fn exit(code: i32) -> ! {
     std::process::exit(code)
 }
+
+/// Returns the number that identifies a file.
+pub fn inode(path: &str) -> Option<u64> {
+    std::fs::symlink_metadata(path).ok().as_ref().map(std::os::unix::fs::MetadataExt::ino)
+}

@@ -155,6 +155,13 @@ pub fn mounts() -> Vec<String> {
     preopens::get_directories().into_iter().map(|(_, path)| path).collect()
 }
 
+/// Returns the number that identifies a file.
+pub fn inode(path: &str) -> Option<u64> {
+    let (path, mut stat) = (CString::new(path).ok()?, std::mem::MaybeUninit::<libc::stat>::uninit());
+    // SAFETY: the path ends with a zero, and `stat` is read only after the call has filled it.
+    unsafe { (libc::lstat(path.as_ptr(), stat.as_mut_ptr()) == 0).then(|| stat.assume_init().st_ino) }
+}
+
 /// Makes a symbolic link.
 pub fn symlink(target: &str, link: &str) -> io::Result<()> {
     let (target, link) = (CString::new(target)?, CString::new(link)?);
