@@ -6,3 +6,5 @@ registries:
   - prefix: localhost:5000
     plainHttp: true
     proxy: direct
+# The nodes share their compiled code, so a node that removed an unused image would take its code from all of them.
+garbageCollection: { highPercent: 100, lowPercent: 99, minAgeSeconds: 86400 }

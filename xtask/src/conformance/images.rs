@@ -1,7 +1,10 @@
 //! WebAssembly programs under the names of the images that the tests use.
 
 use anyhow::Context as _;
+use serde_json::json;
+use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use crate::cargo;
 use crate::cluster::Cluster;
@@ -34,6 +37,9 @@ const FILES: [(&str, &str, &str); 2] =
 /// What is a shell upstream is the toolbox here.
 const SHELLS: [&str; 5] = ["busybox:1.37.0-1", "nonroot:1.5", "glibc-dns-testing:2.0.0", "ipc-utils:1.4", "perl:5.26"];
 
+/// Time limit for compiling all programs. A debug build on a busy machine needs minutes.
+const COMPILE_TIME_MAX: Duration = Duration::from_secs(900);
+
 /// Pushes all of them.
 pub(super) fn push(cluster: &Cluster, home: &Path) -> anyhow::Result<()> {
     let send = |file: &Path, image: &str| -> anyhow::Result<()> {
@@ -50,6 +56,42 @@ pub(super) fn push(cluster: &Cluster, home: &Path) -> anyhow::Result<()> {
     let mut unpacked = std::fs::File::create(&toolbox).with_context(|| format!("making `{}`", toolbox.display()))?;
     std::io::copy(&mut flate2::read::GzDecoder::new(packed), &mut unpacked).context("unpacking the toolbox")?;
     SHELLS.iter().try_for_each(|image| send(&toolbox, image))
+}
+
+/// Has one node compile the pushed programs, and waits until their code is in `cache`, which all nodes share.
+///
+/// Otherwise each node would compile each program while the first tests wait for their Pods.
+pub(super) fn compile(cluster: &Cluster, home: &Path, cache: &Path) -> anyhow::Result<()> {
+    let programs = cargo::root()?.join("tests/conformance/images");
+    let own = PROGRAMS.map(|(program, images)| (programs.join(program).with_extension("wasm"), images[0]));
+    let mut missing = Vec::new();
+    for (file, image) in own.into_iter().chain([(home.join("toolbox.wasm"), SHELLS[0])]) {
+        let wasm = std::fs::read(&file).with_context(|| format!("reading `{}`", file.display()))?;
+        let digest: String = Sha256::digest(wasm).iter().map(|byte| format!("{byte:02x}")).collect();
+        missing.push((format!("sha256-{digest}."), image));
+    }
+    let is_cached = |prefix: &str| {
+        let mut names = std::fs::read_dir(cache).into_iter().flatten().flatten().map(|entry| entry.file_name());
+        names.any(|name| name.to_str().is_some_and(|name| name.starts_with(prefix) && name.ends_with(".cwasm")))
+    };
+    missing.retain(|(prefix, _)| !is_cached(prefix));
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let container =
+        |(index, (_, image))| json!({"name": format!("c{index}"), "image": format!("{REPOSITORY}/{image}")});
+    let containers: Vec<_> = missing.iter().cloned().enumerate().map(container).collect();
+    let spec = json!({"restartPolicy": "Never", "containers": containers});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "compile"}, "spec": spec});
+    let manifest = home.join("compile.json");
+    std::fs::write(&manifest, pod.to_string()).with_context(|| format!("writing `{}`", manifest.display()))?;
+    cluster.client(&["apply", "-f", &manifest.to_string_lossy()])?;
+    let started = Instant::now();
+    while let Some((_, image)) = missing.iter().find(|(prefix, _)| !is_cached(prefix)) {
+        anyhow::ensure!(started.elapsed() < COMPILE_TIME_MAX, "`{image}` was not compiled into `{}`", cache.display());
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    cluster.client(&["delete", "pod", "compile"])
 }
 
 /// Returns what is pushed of a program: its file, or a directory with it and its files.
