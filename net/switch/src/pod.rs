@@ -435,6 +435,13 @@ impl PodNet {
         Ok(Bound { net: self.clone(), addr })
     }
 
+    /// Returns the addresses of the Pod's TCP listeners and UDP sockets.
+    pub fn listeners(&self) -> Vec<(Proto, SocketAddr)> {
+        let sockets = self.pod.sockets.lock();
+        let tcp = sockets.tcp.iter().filter(|(_, queue)| queue.is_some()).map(|(addr, _)| (Proto::Tcp, *addr));
+        tcp.chain(sockets.udp.iter().map(|(addr, _)| (Proto::Udp, *addr))).collect()
+    }
+
     /// Binds and listens.
     pub fn listen(&self, addr: SocketAddr, backlog: usize) -> Result<Listener, NetError> {
         Ok(self.bind(addr)?.listen(backlog))

@@ -66,6 +66,10 @@ impl<T> Ports<T> {
         self.free(ip).unwrap_or(*EPHEMERAL.start())
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &(SocketAddr, T)> {
+        self.taken.iter()
+    }
+
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = T> {
         std::mem::take(&mut self.taken).into_iter().map(|(_, value)| value)
     }

@@ -125,7 +125,7 @@ pub(crate) async fn start(
              program only serves HTTP requests; try `sh`"
         ));
     }
-    if is_toolbox && matches!(io, Io::Streams { .. }) {
+    if is_toolbox && (matches!(io, Io::Streams { .. }) || toolbox::reads_state(&words)) {
         spec.mounts.extend(toolbox::window(shared, at, attempt, &view).await);
     }
     let missing: Vec<_> = env.into_iter().filter(|(name, _)| !given.iter().any(|(known, _)| known == name)).collect();

@@ -1,4 +1,4 @@
-//! The toolbox on this node: its built-in image, and the data for its `ps`, `top` and `df`.
+//! The toolbox on this node: its built-in image, and the data for its `ps`, `top`, `df` and `netstat`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -108,6 +108,12 @@ pub(crate) fn arguments(mut words: Vec<String>) -> Vec<String> {
     words
 }
 
+/// Returns whether a command names a utility that reads the state files. Other probes and hooks are spared their cost.
+pub(crate) fn reads_state(words: &[String]) -> bool {
+    let mut names = words.iter().flat_map(|word| word.split(|char: char| !char.is_alphanumeric()));
+    names.any(|name| matches!(name, "df" | "netstat" | "ps" | "top"))
+}
+
 /// The directory to mount, so that `ps` and `top` see what the containers of the pod do, and `df` what room there is.
 pub(crate) async fn window(shared: &Shared, at: &ContainerRef, attempt: u32, view: &ContainerFiles) -> Option<Mount> {
     // What is mounted there, or above, is the pod's.
@@ -118,12 +124,16 @@ pub(crate) async fn window(shared: &Shared, at: &ContainerRef, attempt: u32, vie
 /// Writes what the containers of the pod do now, and how full this one's volumes are; gives the directory. Nothing of it is worth failing for.
 async fn tell(shared: &Shared, at: &ContainerRef, attempt: u32) -> Option<Mount> {
     let dir = shared.layout.private(&at.uid, &at.container, attempt)?.on_disk.join("state");
-    let (text, pod, volumes) =
-        shared.sandboxes.with(&at.uid, |sandbox| (state(sandbox), sandbox.pod.clone(), sandbox.volumes.clone()))?;
+    let (text, pod, volumes, net) = shared
+        .sandboxes
+        .with(&at.uid, |sandbox| (state(sandbox), sandbox.pod.clone(), sandbox.volumes.clone(), sandbox.net.clone()))?;
+    let sockets = net.listeners().into_iter().map(|(proto, addr)| format!("{proto}\t{addr}\n").to_lowercase());
+    let sockets: String = sockets.collect();
     let (layout, known, container) = (shared.layout.clone(), shared.meters.disk_of(&at.uid), at.container.clone());
     let rooms = tokio::task::spawn_blocking(move || rooms(&pod, &container, &volumes, &layout, &known));
     let written = async {
         write(&dir, dhow_toolbox::VOLUMES_FILE, rooms.await?).await?;
+        write(&dir, dhow_toolbox::SOCKETS_FILE, sockets).await?;
         write(&dir, dhow_toolbox::STATE_FILE, text).await
     };
     if let Err(err) = written.await {
@@ -235,6 +245,13 @@ mod tests {
         assert_eq!(lines[0], ["/fast", "fast", &size.to_string(), &free.to_string()]);
         assert_eq!((lines.len(), &lines[1][..2]), (2, &["/disk", "disk"][..]), "{text}");
         assert!(lines[1][2].parse::<u64>().unwrap() > size, "the disk's");
+    }
+
+    #[test]
+    fn a_probe_gets_the_state_files_if_it_may_read_them() {
+        for (script, expected) in [("netstat -na|grep 80", true), ("/bin/ps", true), ("wget https://stop", false)] {
+            assert_eq!(reads_state(&["sh", "-c", script].map(str::to_owned)), expected, "{script}");
+        }
     }
 
     #[test]
