@@ -21,6 +21,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const DOCUMENT_BYTES_MAX: usize = 16 << 20;
 /// How often documents are read again: a server may have a newer version.
 const LEARN_EVERY: Duration = Duration::from_secs(60);
+/// The pause after a failed fetch, which doubles up to [`LEARN_EVERY`]. A server that has just started often fails at first.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// What has been learned.
 #[derive(Default)]
@@ -52,6 +54,7 @@ impl Documents {
 /// Learns from all servers until this one stops.
 pub(crate) async fn follow(aggregation: Arc<Aggregation>) {
     let mut remotes = aggregation.store.remotes.subscribe();
+    let mut retry = RETRY_AFTER;
     loop {
         let now = remotes.borrow_and_update().1.clone();
         let is_known = |name: &String| now.all().iter().any(|remote| remote.name == *name);
@@ -62,15 +65,18 @@ pub(crate) async fn follow(aggregation: Arc<Aggregation>) {
         }
         let well = now.all().iter().filter(|remote| remote.is_available);
         let learning = futures_util::future::join_all(well.map(|remote| learn(&aggregation, remote)));
-        if aggregation.store.background_stop.or(learning).await.is_none() {
-            return;
-        }
+        let Some(fetched) = aggregation.store.background_stop.or(learning).await else { return };
+        let pause = if fetched.contains(&false) { retry } else { LEARN_EVERY };
+        retry = (retry * 2).min(LEARN_EVERY);
         // The APIServices of this server itself, and the words of a status, change nothing here.
         let changed = async { remotes.wait_for(|(_, remotes)| remotes.all() != now.all()).await.is_ok() };
         let next = async {
             tokio::select! {
-                is_open = changed => is_open,
-                () = tokio::time::sleep(LEARN_EVERY), if !now.all().is_empty() => true,
+                is_open = changed => {
+                    retry = RETRY_AFTER;
+                    is_open
+                }
+                () = tokio::time::sleep(pause), if !now.all().is_empty() => true,
             }
         };
         if aggregation.store.background_stop.or(next).await != Some(true) {
@@ -79,11 +85,13 @@ pub(crate) async fn follow(aggregation: Arc<Aggregation>) {
     }
 }
 
-async fn learn(aggregation: &Aggregation, remote: &Remote) {
+/// Fetches the documents of a server, and returns whether it got both.
+async fn learn(aggregation: &Aggregation, remote: &Remote) -> bool {
     let (path, documents) = (remote.path(), &aggregation.learned);
     let list = get(aggregation, remote, &path).await.and_then(|text| {
         serde_json::from_slice::<Tree>(&text).map_err(|error| format!("the response is not JSON: {error}"))
     });
+    let has_list = list.is_ok();
     match list {
         Ok(list) => {
             let resources = (aggregated_resources(&list, remote), true);
@@ -100,9 +108,11 @@ async fn learn(aggregation: &Aggregation, remote: &Remote) {
         Ok(text) => {
             let hash: String = Sha256::digest(&text).iter().map(|byte| format!("{byte:02X}")).collect();
             documents.lock().openapi.insert(path[1..].to_owned(), Document { hash, text });
+            has_list
         }
         Err(why) => {
-            tracing::debug!(service = remote.name, why, "fetching the OpenAPI document of an aggregated server failed")
+            tracing::debug!(service = remote.name, why, "fetching the OpenAPI document of an aggregated server failed");
+            false
         }
     }
 }
