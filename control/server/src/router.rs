@@ -82,6 +82,7 @@ pub(crate) async fn handle(
     let mut traced = app.spans.begin(&mut request);
     if let Some(traced) = &mut traced {
         traced.name(span_name(&request));
+        traced.note("url.scheme", "https");
     }
     let span = debug_span!("request", method = %request.method(), path = request.uri().path());
     let encoding = media::status_encoding(header(request.headers(), ACCEPT));

@@ -48,6 +48,7 @@ pub(crate) async fn answer(
     let is_grpc = pages::is_grpc(request.headers());
     let response = respond(client, request, &mut span, exchange).await;
     if let Some(mut span) = span {
+        span.note("url.scheme", if client.is_tls { "https" } else { "http" });
         span.note("client.address", client.addr.ip().to_canonical().to_string());
         span.end(Owner::of_cluster("dhow-ingress"), response.status().as_u16());
     }
