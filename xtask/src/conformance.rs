@@ -17,7 +17,7 @@ use std::num::NonZeroUsize;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::cargo;
 use crate::cluster::Cluster;
@@ -160,9 +160,8 @@ fn run_all(
         let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
         while let Some(row) = next() {
             let _port = row.name.contains(PULL_TESTS).then(|| registry_port.lock());
-            let started = Instant::now();
-            let (outcome, why) = worker.run(&row.name).unwrap_or_else(|error| (Outcome::Fail, format!("{error:#}")));
-            let seconds = started.elapsed().as_secs();
+            let failed = |error: anyhow::Error| (Outcome::Fail, format!("{error:#}"), row.seconds);
+            let (outcome, why, seconds) = worker.run(&row.name).unwrap_or_else(failed);
             say(format!("{outcome}\t{seconds} s\t{}\t{why}", row.name).trim_end());
             save(row.after_run(outcome, seconds))?;
         }

@@ -11,6 +11,7 @@ use std::io::{BufRead, BufReader, ErrorKind, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::catalog::{self, Catalog, ORDER};
@@ -34,6 +35,8 @@ pub(super) struct Suite {
     logs: PathBuf,
     registries: PathBuf,
     timeout: Duration,
+    /// Held while a process starts. If all started at once, they would starve the cluster and the first tests.
+    starting: Mutex<()>,
 }
 
 impl Suite {
@@ -43,7 +46,7 @@ impl Suite {
         let registries = home.join("registries.yaml");
         let text: String = REGISTRIES.iter().map(|registry| format!("{registry}: {REPOSITORY}\n")).collect();
         std::fs::write(&registries, text).with_context(|| format!("writing `{}`", registries.display()))?;
-        Ok(Suite { program, catalog, logs, registries, timeout })
+        Ok(Suite { program, catalog, logs, registries, timeout, starting: Mutex::default() })
     }
 }
 
@@ -62,19 +65,22 @@ impl<'a> Worker<'a> {
         Worker { suite, kubeconfig, output: suite.logs.join(format!("{name}.log")), idle: None }
     }
 
-    /// Runs a test, and returns its outcome and the reason.
-    pub(super) fn run(&mut self, name: &str) -> anyhow::Result<(Outcome, String)> {
+    /// Runs a test, and returns its outcome, the reason, and its duration in seconds.
+    pub(super) fn run(&mut self, name: &str) -> anyhow::Result<(Outcome, String, u64)> {
         let position = self.suite.catalog.position(name)?;
-        let mut process = match (position, self.idle.take()) {
-            (Some(_), Some(process)) => process,
+        let idle = self.idle.take().filter(|_| position.is_some());
+        let starting = idle.is_none().then(|| self.suite.starting.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut process = match (position, idle) {
+            (_, Some(process)) => process,
             (Some(_), None) => self.start(&["--ginkgo.parallel.process=2"])?,
             // The first process runs the serial tests that match, once it gets a position past the end.
-            (None, _) => self.start(&["--ginkgo.parallel.process=1", &format!("--ginkgo.focus={}", pattern(name))])?,
+            (None, None) => {
+                self.start(&["--ginkgo.parallel.process=1", &format!("--ginkgo.focus={}", pattern(name))])?
+            }
         };
-        let deadline = Instant::now() + self.suite.timeout;
-        let report = process.serve(name, position, deadline);
+        let report = process.serve(name, position, self.suite.timeout, starting);
         let report = report.with_context(|| format!("see `{}`", self.output.display()))?;
-        if position.is_some() && Instant::now() < deadline {
+        if position.is_some() && !process.is_aborted {
             self.idle = Some(process);
         }
         let text = |pointer| report.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
@@ -82,7 +88,8 @@ impl<'a> Worker<'a> {
         let log = self.suite.logs.join(log_name(name));
         std::fs::write(&log, format!("{name}\n{}\n", parts.join("\n")))
             .with_context(|| format!("writing `{}`", log.display()))?;
-        Ok(judge(&report))
+        let ((outcome, why), nanos) = (judge(&report), report.get("RunTime").and_then(Value::as_u64));
+        Ok((outcome, why, Duration::from_nanos(nanos.unwrap_or_default()).as_secs()))
     }
 
     fn start(&self, args: &[&str]) -> anyhow::Result<Process> {
@@ -90,7 +97,9 @@ impl<'a> Worker<'a> {
         listener.set_nonblocking(true)?;
         let output = File::options().create(true).append(true).open(&self.output);
         let output = output.with_context(|| format!("opening `{}`", self.output.display()))?;
-        let child = Command::new(&self.suite.program)
+        // At equal priority, the many tests and their `kubectl` processes would starve the cluster until nodes time out.
+        let child = Command::new("nice")
+            .arg(&self.suite.program)
             .current_dir(&self.suite.logs)
             .env("KUBE_TEST_REPO_LIST", &self.suite.registries)
             .env("GINKGO_PARALLEL_PROTOCOL", "HTTP")
@@ -105,7 +114,7 @@ impl<'a> Worker<'a> {
             .stdout(output)
             .spawn()
             .context("starting the test process")?;
-        Ok(Process { child, listener })
+        Ok(Process { child, listener, is_aborted: false })
     }
 }
 
@@ -113,18 +122,36 @@ impl<'a> Worker<'a> {
 struct Process {
     child: Child,
     listener: TcpListener,
+    is_aborted: bool,
 }
 
 impl Process {
     /// Answers the requests of the process until it reports the test.
-    fn serve(&mut self, name: &str, position: Option<usize>, deadline: Instant) -> anyhow::Result<Value> {
+    fn serve(
+        &mut self,
+        name: &str,
+        position: Option<usize>,
+        timeout: Duration,
+        mut starting: Option<MutexGuard<'_, ()>>,
+    ) -> anyhow::Result<Value> {
+        let mut deadline = Instant::now() + timeout;
         let mut counter = Some(format!(r#"{{"Index":{}}}"#, position.unwrap_or(i32::MAX as usize)));
         loop {
             let mut stream = self.accept(deadline + GRACE)?;
             let (path, body) = read_request(BufReader::new(&stream)).context("reading the test process's request")?;
             let (status, answer) = match path.as_str() {
-                "/counter" => (200, counter.take().context("the process ran another test than the requested one")?),
-                "/abort" if Instant::now() >= deadline => (410, String::new()),
+                "/suite-will-begin" => {
+                    drop(starting.take());
+                    (200, String::new())
+                }
+                "/counter" => {
+                    deadline = Instant::now() + timeout;
+                    (200, counter.take().context("the process ran another test than the requested one")?)
+                }
+                "/abort" if Instant::now() >= deadline => {
+                    self.is_aborted = true;
+                    (410, String::new())
+                }
                 "/report-before-suite-state" => (200, r#""passed""#.to_owned()),
                 "/before-suite-state" => (200, r#"{"State":"passed"}"#.to_owned()),
                 _ => (200, "{}".to_owned()),
