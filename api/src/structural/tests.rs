@@ -59,7 +59,7 @@ fn objects_lose_what_is_unknown_and_get_what_is_missing() {
                 "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "creationTimestamp": null, "x": 1}, "spec": {"y": 1}}}),
             json!({"color": "x", "replicas": 1, "template": {
                 "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"y": 1}}}),
-            vec![],
+            vec!["spec.template.metadata.x"],
         ),
     ] {
         let mut tree = json!({"apiVersion": "ex.io/v1", "kind": "Foo", "metadata": {"name": "a"}, "spec": spec, "status": {"x": 1}});

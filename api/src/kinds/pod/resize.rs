@@ -82,6 +82,10 @@ fn pod_resources(new: &Tree, old: &Tree, faults: &mut Faults) {
     if meta::at(old, "resources").is_some() && meta::at(new, "resources").is_none() {
         return faults.push(Fault::forbidden(path, "pod-level resources cannot be removed"));
     }
+    // Only a Pod that started with them reports what it was granted. For another, the scheduler would count the request.
+    if meta::at(old, "resources").is_none() && meta::at(new, "resources").is_some() {
+        return faults.push(Fault::forbidden(path, "pod-level resources cannot be added to an existing Pod"));
+    }
     for map in reduced(new, old) {
         faults.push(Fault::forbidden(path.field(map), format!("pod-level resource {map} cannot be removed")));
     }

@@ -35,7 +35,8 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
 
 /// Whether an object may count for more or less than before. Most changes of pods tell only how they are.
 fn changes_use(seen: &Seen) -> bool {
-    let counted = |pod: &Arc<Pod>| (pod.phase.is_terminal(), pod.deleting(), pod.requests.clone());
+    // A change of the spec, such as `activeDeadlineSeconds`, can move a Pod to another scope.
+    let counted = |pod: &Arc<Pod>| (pod.phase.is_terminal(), pod.deleting(), pod.requests.clone(), pod.generation);
     match seen.views::<Pod>() {
         (None, None) => {
             let has_amounts = seen.is(resource::CLAIMS) || seen.is(resource::SERVICES);

@@ -53,6 +53,7 @@ pub(crate) struct Pod {
     /// The UID of the managing owner.
     pub(crate) controller: Option<String>,
     pub(crate) created: Time,
+    pub(crate) generation: Option<i64>,
     pub(crate) node: Option<NodeName>,
     pub(crate) phase: Phase,
     /// Since when the condition `Ready` is true.
@@ -204,6 +205,7 @@ impl Pod {
             object: Arc::clone(object),
             controller: controller(json.metadata.owner_references),
             created,
+            generation: json.metadata.generation,
             node: json.spec.node_name.filter(|name| !name.is_empty()).map(NodeName::new),
             phase,
             ready_since,

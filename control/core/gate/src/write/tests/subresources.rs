@@ -96,6 +96,7 @@ fn resources_change_by_their_own_door() {
             of("initContainers", "i", json!({"limits": {"cpu": "1"}})),
             "spec: Forbidden: resources for non-sidecar init containers are immutable",
         ),
+        ("p", json!({"spec": {"resources": {"requests": {"cpu": "1000"}}}}), "pod-level resources cannot be added"),
         (
             "p",
             of("containers", "new", equal.clone()),

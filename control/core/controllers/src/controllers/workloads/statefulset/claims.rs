@@ -104,6 +104,8 @@ pub(super) fn own(round: &Round<'_>, pod: &Pod, plan: &mut Plan) {
         } else {
             meta::set(&mut tree, "metadata.ownerReferences", owners);
         }
-        plan.write(Write::Update { tree });
+        let refused =
+            Note::warning(&set.object, "FailedUpdate", format!("updating the owner of claim {}: ", meta::name(&tree)));
+        plan.writes.push(Planned { write: Write::Update { tree }, done: None, refused: Some(refused) });
     }
 }
