@@ -3,7 +3,7 @@
 use crate::body::{RequestBody, ResponseBody};
 use crate::client::Client;
 use crate::exchange::Exchange;
-use crate::external_auth::{self, Check, LOOP};
+use crate::external_auth::{self, Check, Failure, LOOP};
 use crate::handshake::Session;
 use crate::hashing::Busy;
 use crate::headers;
@@ -160,8 +160,8 @@ async fn respond(
 }
 
 /// The rule for a request, and the version of the routes that it is part of.
-fn find_rule(client: &Client, target: &Target<'_>) -> Result<(Arc<Routing>, Arc<Rule>), (StatusCode, &'static str)> {
-    const NO_ROUTE: (StatusCode, &str) = (StatusCode::NOT_FOUND, "no route matches this host and path\n");
+fn find_rule(client: &Client, target: &Target<'_>) -> Result<(Arc<Routing>, Arc<Rule>), Failure> {
+    const NO_ROUTE: Failure = (StatusCode::NOT_FOUND, "no route matches this host and path\n");
     let routing = client.routing();
     if let Some(Routed { routing, scopes }) = client.caller().map(|caller| caller.routed(&routing)) {
         let rule = routing.routes.table.find_in(&scopes, target).ok_or(NO_ROUTE)?.clone();
@@ -340,10 +340,7 @@ fn prepare(client: &Client, rule: &Rule, host: HeaderValue, request: &mut Reques
     if client.caller().is_none() {
         client.forwarded.tell(headers, host);
     }
-    // A trusted load balancer may have verified the client itself.
-    if policy.client_check.is_some() || (client.caller().is_none() && !client.is_relayed) {
-        Session::describe(client.session().filter(|_| policy.client_check.is_some()), headers);
-    }
+    Session::describe(client, policy.client_check.is_some(), headers);
     if let Some(host) = &policy.host {
         headers.insert(header::HOST, host.clone());
     }

@@ -3,6 +3,7 @@
 use crate::backend_tls::Connector;
 use crate::body::{RequestBody, ResponseBody};
 use crate::client::Client;
+use crate::handshake::Session;
 use crate::remote::{REQUESTS_MAX, Remote, count_hop};
 use crate::upstream::{AttemptTimeouts, UpstreamError};
 use crate::{headers, pages};
@@ -17,7 +18,7 @@ use tokio::time::timeout;
 const BODY_BYTES_MAX: usize = 16 << 10;
 const BODY_TIME_MAX: Duration = Duration::from_millis(100);
 
-type Failure = (StatusCode, &'static str);
+pub(crate) type Failure = (StatusCode, &'static str);
 
 const FAILED: Failure = (StatusCode::INTERNAL_SERVER_ERROR, "the authentication server gave no valid answer\n");
 const INVALID: Failure = (StatusCode::BAD_REQUEST, "the request's host or target is not valid\n");
@@ -109,6 +110,7 @@ impl Check<'_> {
             own.remove(name);
         }
         self.client.forwarded.tell(own, value("$http_host")?);
+        Session::describe(self.client, self.rule.policy.client_check.is_some(), own);
         own.insert(header::HOST, HeaderValue::from_str(&self.auth.host).ok()?);
         for (name, template) in [
             ("x-original-url", "$scheme://$http_host$request_uri"),

@@ -1,7 +1,7 @@
 //! TLS handshakes with clients: the certificate for the server name, and the verification of client certificates.
 
 use crate::authorities::{self, Authorities, verify_handshake_signatures};
-use crate::client::ClientOrigin;
+use crate::client::{Client, ClientOrigin};
 use crate::keys::{Key, PROVIDER};
 use crate::proxy::Routes;
 use dhow_routes::{ClientCheck, ClientMode};
@@ -50,12 +50,23 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Replaces the headers that describe the client's certificate, or removes them if it has not been checked.
-    pub(crate) fn describe(checked: Option<&Self>, headers: &mut HeaderMap) {
-        let unchecked = Default::default();
-        for (name, value) in HEADERS.iter().zip(checked.map_or(&unchecked, |session| &session.identity)) {
+    /// Replaces the headers that describe the client's certificate, or removes them if the route has not checked it.
+    pub(crate) fn describe(client: &Client, is_checked: bool, headers: &mut HeaderMap) {
+        // A trusted load balancer may have verified the client itself.
+        if !is_checked && (client.caller().is_some() || client.is_relayed) {
+            return;
+        }
+        // Many frameworks read `_` in a name as `-`.
+        let is_forged = |name: &&HeaderName| {
+            name.as_str().starts_with("ssl")
+                && HEADERS.iter().any(|own| own == name.as_str().replace('_', "-").as_str())
+        };
+        for name in headers.keys().filter(is_forged).cloned().collect::<Vec<_>>() {
             headers.remove(name);
-            headers.extend(value.clone().map(|value| (name.clone(), value)));
+        }
+        if let Some(session) = client.session().filter(|_| is_checked) {
+            let values = HEADERS.iter().zip(&session.identity);
+            headers.extend(values.filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
         }
     }
 }
@@ -161,9 +172,7 @@ impl ClientCertVerifier for Verifier {
         let result = self.result.get_or_init(|| {
             let verify =
                 |one: &Arc<Authorities>| one.of_clients.verify_client_cert(certificate, intermediates, now).map(drop);
-            self.authorities
-                .iter()
-                .fold(Err(CertificateError::UnknownIssuer.into()), |result, one| result.or_else(|_| verify(one)))
+            verdict(self.authorities.iter().map(verify))
         });
         match result {
             Err(error) if self.check.mode != ClientMode::Insecure => Err(error.clone()),
@@ -172,6 +181,18 @@ impl ClientCertVerifier for Verifier {
     }
 
     verify_handshake_signatures!();
+}
+
+/// Accepts a certificate that one set of CAs accepts and none has revoked.
+fn verdict(results: impl Iterator<Item = Result<(), rustls::Error>>) -> Result<(), rustls::Error> {
+    let mut verdict = Err(CertificateError::UnknownIssuer.into());
+    for result in results {
+        if result == Err(CertificateError::Revoked.into()) {
+            return result;
+        }
+        verdict = verdict.or(result);
+    }
+    verdict
 }
 
 /// Formats a name as nginx does. Separators in values are escaped, so that one attribute cannot pass for several.
@@ -190,4 +211,23 @@ fn rfc_2253(name: &X509Name<'_>) -> String {
         name.iter().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+")).collect();
     parts.reverse();
     parts.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revocation_counts_even_if_other_authorities_accept_the_certificate() {
+        let [revoked, unknown] =
+            [CertificateError::Revoked, CertificateError::UnknownIssuer].map(|one| Err(one.into()));
+        for (results, expected) in [
+            (vec![], &unknown),
+            (vec![unknown.clone(), Ok(()), unknown.clone()], &Ok(())),
+            (vec![revoked.clone(), Ok(())], &revoked),
+            (vec![Ok(()), revoked.clone()], &revoked),
+        ] {
+            assert_eq!(verdict(results.iter().cloned()), *expected, "{results:?}");
+        }
+    }
 }

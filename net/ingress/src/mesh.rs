@@ -80,8 +80,10 @@ pub(crate) struct Caller {
     port: ServicePort,
     routed: Mutex<Routed>,
     /// Connections to endpoints carry the Pod's identity, so no other client may use them.
-    peers: Mutex<BTreeMap<(SocketAddr, Protocol, Arc<str>), Arc<Peer>>>,
+    peers: Mutex<BTreeMap<PeerKey, Arc<Peer>>>,
 }
+
+type PeerKey = (SocketAddr, Protocol, Arc<str>);
 
 /// A version of the routes, and its scopes that apply to a connection.
 #[derive(Clone)]

@@ -154,7 +154,9 @@ impl Node {
 
 /// The response, or `closed`.
 async fn get(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), host: &str, path: &str) -> String {
-    let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nssl-client-verify: FORGED\r\n\r\n");
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nhost: {host}\r\nssl-client-verify: FORGED\r\nssl_client-verify: FORGED\r\n\r\n"
+    );
     let (mut response, mut is_open) = (Vec::new(), stream.write_all(request.as_bytes()).await.is_ok());
     while is_open && (!response.ends_with(b"\n") || response.ends_with(b"\r\n")) {
         is_open = stream.read_buf(&mut response).await.is_ok_and(|length| length > 0);

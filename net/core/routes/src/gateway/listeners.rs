@@ -124,7 +124,7 @@ impl Gateways {
             })
         }
         let object = self.gateways.get(&(ParentKind::of(kind), name.clone())).filter(|one| one.kind.object() == kind);
-        let Some((object, gateway)) = object.and_then(|one| Some((one, self.accepting_gateway(one)?))) else {
+        let Some((object, gateway)) = object.and_then(|one| Some((one, self.gateway_of(one)?))) else {
             return Vec::new();
         };
         let own = &*gateway.name.namespace;
@@ -144,7 +144,10 @@ impl Gateways {
             );
             Some(Problem::refusal("PortUnavailable", words))
         };
-        ports(object).filter_map(problem).collect()
+        // A change of `allowedListeners` can attach ListenerSets that exist already.
+        let is_set_of = |(one, of): &(&Gateway, &Gateway)| one.kind != ParentKind::Gateway && std::ptr::eq(*of, object);
+        let sets = self.members().filter(is_set_of).map(|(set, _)| set);
+        [object].into_iter().chain(sets).flat_map(ports).filter_map(problem).collect()
     }
 }
 

@@ -401,3 +401,20 @@ fn gateways_share_a_port_of_the_nodes_only_where_their_traffic_can_be_told_apart
         assert_eq!(bad(&statuses[1].2.listeners[0].conditions[..1]), expected, "{first} {namespace} {second}");
     }
 }
+
+#[test]
+fn a_listener_set_cannot_take_the_port_of_another_namespace() {
+    let tcp = |port: u16| json!([{"name": "l", "port": port, "protocol": "TCP"}]);
+    let mut own = gateway(tcp(9001));
+    own["metadata"]["namespace"] = json!("b");
+    let spec = json!({"parentRef": {"name": "g"}, "listeners": tcp(9000)});
+    let set = json!({"metadata": {"namespace": "b", "name": "s"}, "spec": spec});
+    let mut objects = Objects::default();
+    objects.put(Kind::GatewayClass, &class());
+    objects.put(Kind::Gateway, &gateway(tcp(9000)));
+    let mut is_refused = |kind, tree: &Tree| objects.review(kind, tree).iter().any(|problem| problem.is_refusal);
+    assert!(!is_refused(Kind::Gateway, &own));
+    assert!(is_refused(Kind::ListenerSet, &set));
+    own["spec"]["allowedListeners"] = json!({"namespaces": {"from": "Same"}});
+    assert!(is_refused(Kind::Gateway, &own));
+}
