@@ -308,13 +308,28 @@ fn difference(kind: &Kind, old: &Tree, new: &Tree, subresource: &str) -> Differe
 
 /// Merges the oldest updates into one entry for each API version until at most [`UPDATES_MAX`] are left.
 fn merge_oldest(entries: &mut Vec<Entry>) {
-    let updates = |entries: &[Entry]| entries.iter().filter(|entry| !entry.applies).count();
-    while updates(entries) > UPDATES_MAX {
-        let named = entries.iter().enumerate().filter(|(_, entry)| !entry.applies && entry.name != ANCIENT);
-        let Some((oldest, _)) = named.min_by_key(|(_, entry)| (&entry.time, &entry.name)) else { return };
-        let entry = entries.remove(oldest);
-        add_entry(entries, Entry { name: ANCIENT.to_owned(), subresource: String::new(), ..entry });
+    let is_named = |entry: &Entry| !entry.applies && entry.name != ANCIENT;
+    let mut updates = entries.iter().filter(|entry| !entry.applies).count();
+    if updates <= UPDATES_MAX {
+        return;
     }
+    let mut named: Vec<Entry> = entries.extract_if(.., |entry| is_named(entry)).collect();
+    named.sort_by(|a, b| (&a.time, &a.name).cmp(&(&b.time, &b.name)));
+    let ancient = entries.extract_if(.., |entry| !entry.applies && entry.subresource.is_empty());
+    let mut merged: BTreeMap<String, Entry> = ancient.map(|entry| (entry.api_version.clone(), entry)).collect();
+    for entry in named {
+        if updates <= UPDATES_MAX {
+            entries.push(entry);
+        } else if let Some(ancient) = merged.get_mut(&entry.api_version) {
+            ancient.fields.unite(entry.fields);
+            ancient.time = entry.time;
+            updates -= 1;
+        } else {
+            let ancient = Entry { name: ANCIENT.to_owned(), subresource: String::new(), ..entry };
+            merged.insert(ancient.api_version.clone(), ancient);
+        }
+    }
+    entries.extend(merged.into_values());
 }
 
 /// Puts a configuration over an object, or makes one of it. Gives the object with its entries.

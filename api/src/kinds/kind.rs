@@ -11,7 +11,7 @@ use crate::schema::Schema;
 use crate::status::ApiError;
 use crate::{Tree, meta, validate};
 
-/// Fields that earlier releases stored without validation. Such objects must still be able to scale and to lose finalizers.
+/// Fields that earlier releases stored without validation. Such objects can still be updated, so that they lose finalizers.
 const RATCHETED: [&str; 1] = ["spec.hostnameOverride"];
 
 /// A kind of object, as one version of the API serves it. Cheap to clone.

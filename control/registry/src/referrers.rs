@@ -4,7 +4,7 @@
 
 use crate::disk::{Digest, Disk};
 use crate::route::query_value;
-use crate::sweep::{digest_of, names_in, present};
+use crate::sweep::{names_in, present};
 use crate::{RegistryBody, respond};
 use http::header::{self, HeaderName};
 use http::{Response, StatusCode, Uri};
@@ -57,8 +57,7 @@ impl Disk {
         let mut referrers = BTreeMap::<_, Vec<_>>::new();
         for hex in names_in(&self.manifests_dir(name))? {
             let bytes = present(fs::read(self.root.join("blobs").join(&hex)))?.unwrap_or_default();
-            let manifest: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-            if let Some(subject) = digest_of(&manifest["subject"]) {
+            if let Some(subject) = subject_of(&bytes) {
                 referrers.entry(subject).or_default().push(hex);
             }
         }
@@ -82,4 +81,18 @@ impl Disk {
         }
         Ok(Some(entry))
     }
+}
+
+/// The digest of a manifest's subject in hex. The other fields, which can be large, are skipped.
+fn subject_of(manifest: &[u8]) -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct Manifest {
+        subject: Subject,
+    }
+    #[derive(serde::Deserialize)]
+    struct Subject {
+        digest: String,
+    }
+    let Manifest { subject } = serde_json::from_slice(manifest).ok()?;
+    subject.digest.strip_prefix("sha256:").map(str::to_owned)
 }

@@ -6,12 +6,14 @@ use bytes::Bytes;
 use dhow_api::status::ApiError;
 use dhow_gate::media::Encoding;
 use futures_util::future::{BoxFuture, Shared};
-use futures_util::{SinkExt, Stream, StreamExt};
+use futures_util::{FutureExt, SinkExt, Stream, StreamExt};
 use http::request::Parts;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{self, Message};
@@ -22,11 +24,18 @@ const PROTOCOLS: &[(&str, ())] = &[("", ()), ("binary.k8s.io", ()), ("base64.bin
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The length that precedes each protobuf event in a plain response. Messages have their own.
 const LENGTH_BYTES: usize = 4;
+/// Maximum number of messages from the client. Each ping queues a pong, even if the client does not read.
+const INCOMING_MAX: usize = 4096;
 
 /// Resolves when the connection of a request must close, for example because its certificate is revoked. The HTTP server
 /// no longer enforces that after an upgrade.
 #[derive(Clone)]
-pub(crate) struct Closing(pub(crate) Shared<BoxFuture<'static, ()>>);
+pub(crate) struct Closing {
+    /// Returns the time that the watch still has.
+    pub(crate) signal: Shared<BoxFuture<'static, Duration>>,
+    /// Counts the connection against the server's limit.
+    pub(crate) permit: Arc<OwnedSemaphorePermit>,
+}
 
 /// A request to watch over a WebSocket.
 pub(crate) struct Socket<'a> {
@@ -60,8 +69,9 @@ impl<'a> Socket<'a> {
             Encoding::Json | Encoding::Yaml => Ok(Message::Text(event.try_into()?)),
         });
         streams.tasks.spawn("watch over WebSocket", async move {
+            let Closing { signal, permit: _permit } = closing;
             tokio::select! {
-                () = closing.0 => {}
+                () = signal.then(tokio::time::sleep) => {}
                 result = send(upgrade, messages) => tracing::debug!(?result, "a watch over WebSocket ended"),
             }
         });
@@ -74,7 +84,8 @@ async fn send(
     messages: impl Stream<Item = tungstenite::Result<Message>>,
 ) -> tungstenite::Result<()> {
     let client = TokioIo::new(upgrade.await.map_err(std::io::Error::other)?);
-    let (mut outgoing, mut incoming) = websocket::accept(client).await.split();
+    let (mut outgoing, incoming) = websocket::accept(client).await.split();
+    let mut incoming = incoming.take(INCOMING_MAX);
     // Reading also answers pings and the client's Close frame.
     let mut closed = pin!(async { while let Some(Ok(_ignored)) = incoming.next().await {} });
     // Clients take a Close frame without the normal code for a failure.

@@ -38,6 +38,8 @@ const REVISION: u32 = 2;
 /// The title of each schema, before the revision. Unlike an annotation, it is lost when a user replaces the schema.
 const TITLE: &str = "Built into Dhow, revision ";
 
+type MakeSchema = fn() -> Schema;
+
 /// One kind.
 struct Definition {
     kind: &'static str,
@@ -46,8 +48,8 @@ struct Definition {
     description: &'static str,
     is_namespaced: bool,
     /// The name and the spec of each version, the stored one first.
-    versions: &'static [(&'static str, fn() -> Schema)],
-    status: Option<fn() -> Schema>,
+    versions: &'static [(&'static str, MakeSchema)],
+    status: Option<MakeSchema>,
     /// The name and the JSONPath of each column before the age.
     columns: &'static [(&'static str, &'static str)],
 }

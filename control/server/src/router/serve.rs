@@ -22,7 +22,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
@@ -56,10 +56,7 @@ pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, s
         match accepted {
             Ok((socket, peer)) => {
                 let (app, stop) = (app.clone(), stop.clone());
-                tasks.spawn("connection", async move {
-                    connection((socket, peer.ip()), app, stop).await;
-                    drop(place);
-                });
+                tasks.spawn("connection", connection((socket, peer.ip()), Arc::new(place), app, stop));
             }
             Err(error) => {
                 warn!(%error, "accepting a connection failed");
@@ -69,7 +66,7 @@ pub(crate) async fn accept(listener: TcpListener, app: Arc<App>, tasks: Tasks, s
     }
 }
 
-async fn connection((socket, peer): (TcpStream, IpAddr), app: Arc<App>, stop: Stop) {
+async fn connection((socket, peer): (TcpStream, IpAddr), permit: Arc<OwnedSemaphorePermit>, app: Arc<App>, stop: Stop) {
     if let Err(error) = socket.set_nodelay(true) {
         debug!(%error, "setting TCP_NODELAY failed");
     }
@@ -97,7 +94,7 @@ async fn connection((socket, peer): (TcpStream, IpAddr), app: Arc<App>, stop: St
         }
         if upgrade::is_websocket(request.headers()) {
             let closing = self::closing(&app, certificate.clone(), app.certs.ca_changes(), stop.clone());
-            request.extensions_mut().insert(Closing(closing.map(drop).boxed().shared()));
+            request.extensions_mut().insert(Closing { signal: closing.boxed().shared(), permit: permit.clone() });
         }
         let is_aside = request.version() == Version::HTTP_2 && !is_short(&request);
         let handled = super::handle(app.clone(), certificate.clone(), request);

@@ -33,12 +33,14 @@ pub(super) struct Turn<'a> {
     turns: &'a Turns,
     keys: BTreeSet<Key>,
     held: Vec<OwnedMutexGuard<Instant>>,
+    /// After waiting this long, the write is tried out of turn.
+    pub(super) wait_max: Option<Duration>,
 }
 
 impl Turns {
     /// Starts a write that is in no queue.
     pub(super) fn begin(&self) -> Turn<'_> {
-        Turn { turns: self, keys: BTreeSet::new(), held: Vec::new() }
+        Turn { turns: self, keys: BTreeSet::new(), held: Vec::new(), wait_max: None }
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<Key, Queue>> {
@@ -58,9 +60,17 @@ impl Turn<'_> {
         txn.ops.iter().map(|op| op.key()).find(|key| queues.contains_key(key) && !self.keys.contains(key)).cloned()
     }
 
-    /// Joins the queue of a key, and waits until this write is first in all of its queues.
+    /// Joins the queue of a key, and waits until this write is first in all of its queues, or for `wait_max`.
     pub(super) async fn wait_for(&mut self, key: Key) {
-        if !self.keys.insert(key.clone()) {
+        match self.wait_max {
+            Some(limit) => tokio::time::timeout(limit, self.lock(key)).await.unwrap_or_default(),
+            None => self.lock(key).await,
+        }
+    }
+
+    async fn lock(&mut self, key: Key) {
+        let is_new = self.keys.insert(key.clone());
+        if self.held.len() == self.keys.len() {
             return;
         }
         // All writers lock in the order of the keys, so they cannot deadlock.
@@ -68,7 +78,7 @@ impl Turn<'_> {
         let locks: Vec<_> = {
             let mut queues = self.turns.queues();
             let new = || Queue { writers: 0, lock: Arc::new((Instant::now() + PAUSE_EVERY).into()) };
-            queues.entry(key).or_insert_with(new).writers += 1;
+            queues.entry(key).or_insert_with(new).writers += usize::from(is_new);
             self.keys.iter().filter_map(|key| Some(queues.get(key)?.lock.clone())).collect()
         };
         for lock in locks {
@@ -118,6 +128,21 @@ mod tests {
         });
         assert!(second.is_held());
         drop(second);
+        assert!(turns.queues().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_with_a_wait_limit_passes_a_slow_one() {
+        let (turns, key) = (Turns::default(), Key::new("pods", "default", "a"));
+        let (mut slow, mut fast) = (turns.begin(), turns.begin());
+        slow.wait_for(key.clone()).await;
+        fast.wait_max = Some(Duration::from_secs(1));
+        fast.wait_for(key.clone()).await;
+        assert!(!fast.is_held());
+        drop(slow);
+        fast.wait_for(key).await;
+        assert!(fast.is_held());
+        drop(fast);
         assert!(turns.queues().is_empty());
     }
 }

@@ -25,6 +25,8 @@ use tokio::time::Instant;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum identical rejections in a row. They show that planning again does not help, so the client gets the last one.
 const REPEATS_MAX: usize = 12;
+/// In a cluster with webhooks, a write that has called none waits this long behind writers that may be calling one.
+const WAIT_MAX_WITHOUT_CALLS: Duration = Duration::from_secs(1);
 
 /// A write that has been carried out.
 pub(crate) struct CompletedWrite {
@@ -94,6 +96,7 @@ impl Store {
     ) -> Result<CompletedWrite, ApiError> {
         let (resource, end) = (kind.stored().resource(), Instant::now() + RETRY_TIMEOUT);
         let (mut turn, mut pinned, mut is_settled) = (self.turns.begin(), Pinned::default(), false);
+        turn.wait_max = hooks.consultation().map(|_| WAIT_MAX_WITHOUT_CALLS);
         let (mut last_rejected, mut repeats) = (None, 0);
         let mut moment = (now(), seed()?);
         loop {
@@ -109,6 +112,7 @@ impl Store {
             };
             // The plan is repeated with the same time and seed, so it makes the same calls and finds their results.
             if hooks.resolve().await? {
+                turn.wait_max = None;
                 continue;
             }
             // A refusal, or a write that changes nothing, has no precondition that would show that this member lags.

@@ -27,6 +27,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
+use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{Error as SocketError, Message};
@@ -207,7 +208,10 @@ where
         let mut to_node = Input::new(&mut to_node);
         while let Some(message) = from_client.next().await {
             let message = message.map_err(|error| match error {
-                SocketError::Capacity(_) | SocketError::Utf8(_) => io::Error::new(io::ErrorKind::InvalidData, error),
+                SocketError::Protocol(ProtocolError::ResetWithoutClosingHandshake) => io::Error::other(error),
+                SocketError::Capacity(_) | SocketError::Utf8(_) | SocketError::Protocol(_) => {
+                    io::Error::new(io::ErrorKind::InvalidData, error)
+                }
                 error => io::Error::other(error),
             })?;
             if message.is_close() {
@@ -697,6 +701,15 @@ mod tests {
         assert_eq!(began.elapsed(), CLOSE_DELAY_MAX);
         assert_eq!(session.await.unwrap().unwrap_err().kind(), io::ErrorKind::TimedOut);
         assert_eq!(began.elapsed(), FINISH_TIMEOUT);
+    }
+
+    #[tokio::test]
+    async fn an_invalid_frame_fails_the_session() {
+        let ((mut client, server), (to_node, _at_node)) = (duplex(1 << 16), duplex(1 << 16));
+        // An empty masked frame with a reserved opcode.
+        client.write_all(&[0x83, 0x80, 0, 0, 0, 0]).await.unwrap();
+        let error = messages(server, to_node, BEST, &[Channel::Stdin]).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     }
 
     #[tokio::test]

@@ -18,9 +18,11 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 /// Maximum size of a message on a socket whose input is ignored.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// Maximum size of a message for a Pod, as in Kubernetes. Ansible sends 1 MiB plus the channel's byte, and scripts send
-/// whole files. A larger message ends the session.
-pub(crate) const INPUT_BYTES_MAX: usize = 32 << 20;
+/// Maximum size of a message for a Pod. Ansible sends 1 MiB plus the channel's byte. Each session can hold one message in
+/// the server's memory, and a larger one ends the session.
+pub(crate) const INPUT_BYTES_MAX: usize = 4 << 20;
+/// Maximum unsent data, which exceeds the largest watch event. It bounds the pongs for a client that does not read.
+const UNSENT_BYTES_MAX: usize = 8 << 20;
 /// How much may be on its way between the messages and the session inside.
 const TUNNEL_BYTES: usize = 64 << 10;
 /// A channel is one byte, and a port has two.
@@ -87,6 +89,7 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(stream: S) -> WebS
 /// Accepts a connection whose messages have at most this size.
 pub(crate) async fn accept_up_to<S: AsyncRead + AsyncWrite + Unpin>(stream: S, bytes_max: usize) -> WebSocketStream<S> {
     let config = WebSocketConfig::default().max_message_size(Some(bytes_max)).max_frame_size(Some(bytes_max));
+    let config = config.max_write_buffer_size(UNSENT_BYTES_MAX);
     WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await
 }
 

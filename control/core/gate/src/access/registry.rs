@@ -73,6 +73,8 @@ fn repository_of<'a>(image: &'a str, view: &dyn View) -> Option<&'a str> {
 /// counts at port 443, where a load balancer may serve it.
 fn is_api_server(authority: &str, view: &dyn View) -> bool {
     let (host, port) = authority.split_once(':').unwrap_or((authority, "443"));
+    // Nodes compare ports as numbers.
+    let port = port.trim_start_matches(['+', '0']);
     view.list(MEMBERS).iter().any(|member| {
         let member = member.tree();
         let (ip, own_port) = meta::text(&member, "spec.address").rsplit_once(':').unwrap_or_default();

@@ -139,7 +139,10 @@ impl ServiceRanges {
         }
         let pods = self.pods.iter().flatten().find(|pods| pods.overlaps(range));
         let overlap = pods.map(|pods| format!("may not overlap the range of Pod addresses, {pods}"));
-        overlap.or_else(|| external_ip_fault(range.first()).map(str::to_owned))
+        // The other reserved ranges start at a multiple of the largest size.
+        let link_local = [Ipv4Addr::new(169, 254, 0, 0).into(), Ipv6Addr::from_bits(0xfe80 << 112).into()];
+        let mut samples = link_local.into_iter().filter(|ip| range.contains(*ip)).chain([range.first()]);
+        overlap.or_else(|| samples.find_map(external_ip_fault).map(str::to_owned))
     }
 }
 
