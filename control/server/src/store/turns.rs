@@ -6,6 +6,7 @@
 
 use dhow_state::{Key, Txn};
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
@@ -26,6 +27,8 @@ struct Queue {
     writers: usize,
     /// A fair lock around the time of the next pause.
     lock: Arc<tokio::sync::Mutex<Instant>>,
+    /// Whether the holder has lost a write. No writer may pass it again, or its webhook calls would never be current.
+    is_reserved: bool,
 }
 
 /// The place of one write in the queues.
@@ -33,6 +36,7 @@ pub(super) struct Turn<'a> {
     turns: &'a Turns,
     keys: BTreeSet<Key>,
     held: Vec<OwnedMutexGuard<Instant>>,
+    has_reserved: bool,
     /// After waiting this long, the write is tried out of turn.
     pub(super) wait_max: Option<Duration>,
 }
@@ -40,7 +44,7 @@ pub(super) struct Turn<'a> {
 impl Turns {
     /// Starts a write that is in no queue.
     pub(super) fn begin(&self) -> Turn<'_> {
-        Turn { turns: self, keys: BTreeSet::new(), held: Vec::new(), wait_max: None }
+        Turn { turns: self, keys: BTreeSet::new(), held: Vec::new(), has_reserved: false, wait_max: None }
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<Key, Queue>> {
@@ -62,22 +66,29 @@ impl Turn<'_> {
 
     /// Joins the queue of a key, and waits until this write is first in all of its queues, or for `wait_max`.
     pub(super) async fn wait_for(&mut self, key: Key) {
-        match self.wait_max {
-            Some(limit) => tokio::time::timeout(limit, self.lock(key)).await.unwrap_or_default(),
-            None => self.lock(key).await,
+        let turns = self.turns;
+        if self.keys.contains(&key) && self.held.len() == self.keys.len() {
+            self.has_reserved = true;
+            turns.queues().entry(key).and_modify(|queue| queue.is_reserved = true);
+            return;
+        }
+        let Some(limit) = self.wait_max else { return self.lock(key).await };
+        let mut locked = pin!(self.lock(key.clone()));
+        while tokio::time::timeout(limit, &mut locked).await.is_err() {
+            if turns.queues().get(&key).is_none_or(|queue| !queue.is_reserved) {
+                return;
+            }
         }
     }
 
     async fn lock(&mut self, key: Key) {
         let is_new = self.keys.insert(key.clone());
-        if self.held.len() == self.keys.len() {
-            return;
-        }
         // All writers lock in the order of the keys, so they cannot deadlock.
         self.held.clear();
         let locks: Vec<_> = {
             let mut queues = self.turns.queues();
-            let new = || Queue { writers: 0, lock: Arc::new((Instant::now() + PAUSE_EVERY).into()) };
+            let new =
+                || Queue { writers: 0, lock: Arc::new((Instant::now() + PAUSE_EVERY).into()), is_reserved: false };
             queues.entry(key).or_insert_with(new).writers += usize::from(is_new);
             self.keys.iter().filter_map(|key| Some(queues.get(key)?.lock.clone())).collect()
         };
@@ -98,6 +109,7 @@ impl Drop for Turn<'_> {
             let mut queues = self.turns.queues();
             let Some(queue) = queues.get_mut(key) else { continue };
             queue.writers -= 1;
+            queue.is_reserved &= !self.has_reserved;
             if queue.writers == 0 {
                 queues.remove(key);
             }
@@ -132,13 +144,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_write_with_a_wait_limit_passes_a_slow_one() {
+    async fn a_write_with_a_wait_limit_passes_a_slow_one_once() {
         let (turns, key) = (Turns::default(), Key::new("pods", "default", "a"));
         let (mut slow, mut fast) = (turns.begin(), turns.begin());
         slow.wait_for(key.clone()).await;
         fast.wait_max = Some(Duration::from_secs(1));
         fast.wait_for(key.clone()).await;
         assert!(!fast.is_held());
+        // The slow writer has lost, and asks for its turn again.
+        slow.wait_for(key.clone()).await;
+        assert!(tokio::time::timeout(Duration::from_secs(60), fast.wait_for(key.clone())).await.is_err());
         drop(slow);
         fast.wait_for(key).await;
         assert!(fast.is_held());
