@@ -5,7 +5,7 @@ use super::admission::Attributes;
 use dhow_api::field::{Fault, Faults};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
-use dhow_net_types::{Cidr, external_ip_fault};
+use dhow_net_types::{Cidr, METADATA_ADDRESSES, external_ip_fault};
 use dhow_state::Key;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -139,9 +139,10 @@ impl ServiceRanges {
         }
         let pods = self.pods.iter().flatten().find(|pods| pods.overlaps(range));
         let overlap = pods.map(|pods| format!("may not overlap the range of Pod addresses, {pods}"));
-        // The other reserved ranges start at a multiple of the largest size.
+        // A range that overlaps the loopback or multicast addresses starts within them.
         let link_local = [Ipv4Addr::new(169, 254, 0, 0).into(), Ipv6Addr::from_bits(0xfe80 << 112).into()];
-        let mut samples = link_local.into_iter().filter(|ip| range.contains(*ip)).chain([range.first()]);
+        let mut samples =
+            link_local.into_iter().chain(METADATA_ADDRESSES).filter(|ip| range.contains(*ip)).chain([range.first()]);
         overlap.or_else(|| samples.find_map(external_ip_fault).map(str::to_owned))
     }
 }

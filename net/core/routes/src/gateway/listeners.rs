@@ -136,18 +136,24 @@ impl Gateways {
         }
         // The protocols of these are fixed, so a listener with another one holds nothing.
         used.retain(|port, _| ![HTTP, HTTPS].map(|web| (web, Proto::Tcp)).contains(port));
-        let problem = |(port, family): (Port, ListenerProtocol)| {
+        let problem = |one: &Gateway, (port, family): (Port, ListenerProtocol)| {
             let (_, other) = used.get(&port)?.iter().find(|other| !can_share((family, own), **other))?;
+            let place =
+                if std::ptr::eq(one, object) { String::new() } else { format!(" in ListenerSet `{}`", one.name) };
             let words = format!(
-                "a Gateway of namespace `{other}` uses port {}/{} of the nodes: choose another port",
+                "a Gateway of namespace `{other}` uses port {}/{} of the nodes: choose another port{place}",
                 port.0, port.1
             );
             Some(Problem::refusal("PortUnavailable", words))
         };
-        // A change of `allowedListeners` can attach ListenerSets that exist already.
-        let is_set_of = |(one, of): &(&Gateway, &Gateway)| one.kind != ParentKind::Gateway && std::ptr::eq(*of, object);
-        let sets = self.members().filter(is_set_of).map(|(set, _)| set);
-        [object].into_iter().chain(sets).flat_map(ports).filter_map(problem).collect()
+        // A change of `allowedListeners` can attach existing ListenerSets, and a selector can match them later.
+        let may_attach = |one: &&Gateway| {
+            let is_selected = matches!(object.sets_from, super::From::Selected(_));
+            let parent = if is_selected { self.gateway_of(one) } else { self.accepting_gateway(one) };
+            one.kind != ParentKind::Gateway && parent.is_some_and(|parent| std::ptr::eq(parent, object))
+        };
+        let all = [object].into_iter().chain(self.gateways.values().filter(may_attach));
+        all.flat_map(|one| ports(one).filter_map(|port| problem(one, port))).collect()
     }
 }
 

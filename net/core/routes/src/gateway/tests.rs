@@ -415,6 +415,8 @@ fn a_listener_set_cannot_take_the_port_of_another_namespace() {
     let mut is_refused = |kind, tree: &Tree| objects.review(kind, tree).iter().any(|problem| problem.is_refusal);
     assert!(!is_refused(Kind::Gateway, &own));
     assert!(is_refused(Kind::ListenerSet, &set));
-    own["spec"]["allowedListeners"] = json!({"namespaces": {"from": "Same"}});
-    assert!(is_refused(Kind::Gateway, &own));
+    for allowed in [json!({"from": "Same"}), json!({"from": "Selector", "selector": {"matchLabels": {"x": "y"}}})] {
+        own["spec"]["allowedListeners"] = json!({"namespaces": allowed});
+        assert!(is_refused(Kind::Gateway, &own), "{allowed}");
+    }
 }
