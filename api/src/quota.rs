@@ -31,6 +31,12 @@ impl Amounts for Usage {
 /// Resources that quotas also count by their plain name.
 const ALIASED: [&str; 4] = ["configmaps", "replicationcontrollers", "resourcequotas", "secrets"];
 
+const DEVICE_CLAIMS: &str = "resourceclaims.resource.k8s.io";
+/// Follows the name of a DeviceClass in a quota.
+const DEVICES_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
+/// The most devices that a claim can get, which a request for all devices counts as.
+const DEVICES_MAX: usize = 32;
+
 fn one() -> Quantity {
     Quantity::from_milli(1000)
 }
@@ -46,6 +52,7 @@ pub fn usage(resource: &str, tree: &Tree, now: Time) -> Usage {
         "pods" if !is_over(tree, now) => usage.extend(of_pod(tree)),
         "persistentvolumeclaims" => usage.extend(of_claim(tree)),
         "services" => usage.extend(of_service(tree)),
+        DEVICE_CLAIMS => usage.extend(of_device_claim(tree)),
         _ if ALIASED.contains(&resource) => drop(usage.insert(resource.to_owned(), one())),
         _ => {}
     }
@@ -57,6 +64,7 @@ pub fn resource_of(name: &str) -> &str {
     match name {
         "requests.storage" => "persistentvolumeclaims",
         _ if name.contains(".storageclass.storage.k8s.io/") => "persistentvolumeclaims",
+        _ if name.ends_with(DEVICES_SUFFIX) => DEVICE_CLAIMS,
         _ if name.starts_with("services.") => "services",
         "services" | "persistentvolumeclaims" => name,
         _ if ALIASED.contains(&name) => name,
@@ -84,7 +92,7 @@ fn read(value: &Tree) -> Option<Quantity> {
 }
 
 /// The requests or limits of all containers, or those that the pod has for them together, and its overhead.
-fn of_containers(pod: &Tree, which: &str) -> Usage {
+pub fn of_containers(pod: &Tree, which: &str) -> Usage {
     let own = |container: &Tree| amounts(container, &format!("resources.{which}"));
     let inits = meta::list(pod, "spec.initContainers").iter();
     let inits = inits.map(|init| (meta::at(init, "restartPolicy").and_then(Tree::as_str), own(init)));
@@ -109,6 +117,22 @@ fn of_pod(pod: &Tree) -> Usage {
         if matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") {
             usage.insert(format!("limits.{name}"), amount);
         }
+    }
+    usage
+}
+
+/// The devices of a ResourceClaim by class. Of alternatives, the largest of each class counts.
+fn of_device_claim(claim: &Tree) -> Usage {
+    let mut usage = Usage::new();
+    for request in meta::list(claim, "spec.devices.requests") {
+        let mut largest = Usage::new();
+        for choice in meta::list(request, "firstAvailable").iter().chain(request.get("exactly")) {
+            let is_all = meta::text(choice, "allocationMode") == "All";
+            let devices =
+                if is_all { count(DEVICES_MAX) } else { choice.get("count").and_then(read).unwrap_or_else(one) };
+            largest.at_least(&[(format!("{}{DEVICES_SUFFIX}", meta::text(choice, "deviceClassName")), devices)].into());
+        }
+        usage.add(&largest);
     }
     usage
 }
@@ -247,12 +271,16 @@ mod tests {
         done["status"] = json!({"phase": "Succeeded"});
         let claim = json!({"spec": {"storageClassName": "fast", "resources": {"requests": {"storage": "1Gi"}}}});
         let service = json!({"spec": {"type": "LoadBalancer", "ports": [{}, {}]}});
+        let (two, all) =
+            (json!({"deviceClassName": "a", "count": 2}), json!({"deviceClassName": "a", "allocationMode": "All"}));
+        let devices = json!({"spec": {"devices": {"requests": [{"exactly": two}, {"firstAvailable": [two, all]}]}}});
         let of_class = "fast.storageclass.storage.k8s.io";
         for (resource, tree, want) in [
             ("secrets", json!({}), "count/secrets=1 secrets=1".to_owned()),
             ("jobs.batch", json!({}), "count/jobs.batch=1".to_owned()),
             ("pods", pod, "count/pods=1 cpu=510m memory=1Mi pods=1 requests.cpu=510m requests.memory=1Mi".to_owned()),
             ("pods", done, "count/pods=1".to_owned()),
+            (DEVICE_CLAIMS, devices, format!("a{DEVICES_SUFFIX}=34 count/{DEVICE_CLAIMS}=1")),
             (
                 "persistentvolumeclaims",
                 claim,

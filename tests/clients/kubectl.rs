@@ -169,9 +169,8 @@ fn resizes(client: &Kubectl<'_>) {
     assert_eq!(status("observedGeneration"), get(".metadata.generation"));
     let refused = harness::text(&patch(r#"{"limits":{"cpu":"300m"}}"#).stderr);
     assert!(refused.contains("Pod QOS Class may not change as a result of resizing"), "{refused}");
-    assert!(patch(&same.replace("200m", "5k").replace("32Mi", "33Mi")).status.success());
-    client.ok("wait --for=condition=PodResizePending pod/busy --timeout=60s");
-    assert_eq!(status(r#"conditions[?(@.type=="PodResizePending")].reason"#), "Infeasible");
+    let refused = harness::text(&patch(&same.replace("200m", "5k").replace("32Mi", "33Mi")).stderr);
+    assert!(refused.contains("node didn't have enough allocatable resources: cpu, requested: 5000000,"), "{refused}");
     assert_eq!(status("containerStatuses[0].resources.limits.cpu"), "200m");
     assert_eq!(shown(), "33554432", "what the node has not granted");
 }

@@ -1,12 +1,14 @@
 //! LimitRange admission: default resources for containers, and bounds for containers and PersistentVolumeClaims.
+//! Also the bound that a node sets for a resize.
 
 use super::Part;
 use super::admission::Attributes;
 use dhow_api::kinds::pod_requests;
 use dhow_api::quantity::Quantity;
-use dhow_api::quota::Usage;
-use dhow_api::status::ApiError;
+use dhow_api::quota::{self, Usage};
+use dhow_api::status::{ApiError, Cause};
 use dhow_api::{Tree, meta};
+use dhow_state::Key;
 use dhow_types::Rng;
 
 const LIMITS: &str = "limitranges";
@@ -99,6 +101,28 @@ pub(super) fn admit_pod(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<S
         }
     }
     refuse("pods", pod, faults)
+}
+
+/// Refuses a resize that the Pod's node could not grant even if it were empty.
+pub(super) fn admit_resize(attributes: &Attributes<'_>, pod: &Tree) -> Result<Vec<String>, ApiError> {
+    let is_resized = attributes.part == Part::Resize && attributes.old.is_some_and(|old| old["spec"] != pod["spec"]);
+    let node = is_resized.then(|| attributes.ctx.view.get(&Key::new("nodes", "", meta::text(pod, "spec.nodeName"))));
+    let Some(node) = node.flatten() else { return Ok(Vec::new()) };
+    let (requests, allocatable) = (quota::of_containers(pod, "requests"), amounts(&node.part("status"), "allocatable"));
+    let excess = |name: &str| {
+        let number = if name == "cpu" { Quantity::milli } else { Quantity::value };
+        let (requested, allocatable) = (number(requests.get(name)?), number(allocatable.get(name)?));
+        (requested > allocatable).then(|| format!("{name}, requested: {requested}, allocatable: {allocatable}"))
+    };
+    let faults: Vec<String> = ["cpu", "memory"].into_iter().filter_map(excess).collect();
+    if faults.is_empty() {
+        return Ok(Vec::new());
+    }
+    let why = format!("node didn't have enough allocatable resources: {}", faults.join("; "));
+    let mut error = ApiError::refused("pods", meta::name(pod), &why);
+    let cause = Cause { reason: "NodeCapacity".into(), message: String::new(), field: String::new() };
+    error.details.get_or_insert_default().causes.push(cause);
+    Err(error)
 }
 
 /// Refuses claims that ask for too little or too much.
