@@ -26,7 +26,8 @@ fn control_nodes_find_each_other_by_join() {
     let dir = tempfile::tempdir().unwrap();
     let mut members = form(three(dir.path()));
     let mut agent = members[0].agent("n1").started();
-    members[0].push_image(0);
+    // Images are copied in the background, so this one goes to a member that survives.
+    members[2].push_image(0);
     move_all(&mut members);
     let [a, b, c] = &mut members;
     let (address, reserved) = reserve_port();
