@@ -37,8 +37,8 @@ pub(crate) mod explain;
 pub(crate) mod get;
 #[cfg(feature = "control")]
 pub(crate) mod images;
-#[cfg(feature = "control")]
 mod ingress;
+#[cfg(feature = "control")]
 pub(crate) mod inspect;
 #[cfg(feature = "control")]
 pub(crate) mod logs;
