@@ -121,15 +121,19 @@ fn of_pod(pod: &Tree) -> Usage {
     usage
 }
 
-/// The devices of a ResourceClaim by class. Of alternatives, the largest of each class counts.
+/// The devices of a ResourceClaim by class. Of alternatives, the largest of each class counts. A request
+/// counts for at least one, so that a negative count frees nothing.
 fn of_device_claim(claim: &Tree) -> Usage {
     let mut usage = Usage::new();
     for request in meta::list(claim, "spec.devices.requests") {
         let mut largest = Usage::new();
         for choice in meta::list(request, "firstAvailable").iter().chain(request.get("exactly")) {
             let is_all = meta::text(choice, "allocationMode") == "All";
-            let devices =
-                if is_all { count(DEVICES_MAX) } else { choice.get("count").and_then(read).unwrap_or_else(one) };
+            let devices = if is_all {
+                count(DEVICES_MAX)
+            } else {
+                choice.get("count").and_then(read).unwrap_or_else(one).max(one())
+            };
             largest.at_least(&[(format!("{}{DEVICES_SUFFIX}", meta::text(choice, "deviceClassName")), devices)].into());
         }
         usage.add(&largest);
@@ -273,14 +277,15 @@ mod tests {
         let service = json!({"spec": {"type": "LoadBalancer", "ports": [{}, {}]}});
         let (two, all) =
             (json!({"deviceClassName": "a", "count": 2}), json!({"deviceClassName": "a", "allocationMode": "All"}));
-        let devices = json!({"spec": {"devices": {"requests": [{"exactly": two}, {"firstAvailable": [two, all]}]}}});
+        let negative = json!({"deviceClassName": "a", "count": -9});
+        let devices = json!({"spec": {"devices": {"requests": [{"exactly": two}, {"exactly": negative}, {"firstAvailable": [two, all]}]}}});
         let of_class = "fast.storageclass.storage.k8s.io";
         for (resource, tree, want) in [
             ("secrets", json!({}), "count/secrets=1 secrets=1".to_owned()),
             ("jobs.batch", json!({}), "count/jobs.batch=1".to_owned()),
             ("pods", pod, "count/pods=1 cpu=510m memory=1Mi pods=1 requests.cpu=510m requests.memory=1Mi".to_owned()),
             ("pods", done, "count/pods=1".to_owned()),
-            (DEVICE_CLAIMS, devices, format!("a{DEVICES_SUFFIX}=34 count/{DEVICE_CLAIMS}=1")),
+            (DEVICE_CLAIMS, devices, format!("a{DEVICES_SUFFIX}=35 count/{DEVICE_CLAIMS}=1")),
             (
                 "persistentvolumeclaims",
                 claim,
