@@ -72,9 +72,7 @@ final class Main {
                 .build();
         client.resource(wanted).create();
         PodResource pod = client.pods().inNamespace("default").withName("shell");
-        while (!pod.isReady()) {
-            Thread.sleep(100);
-        }
+        pod.waitUntilReady(60, TimeUnit.SECONDS);
         return pod;
     }
 

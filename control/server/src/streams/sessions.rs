@@ -703,7 +703,7 @@ mod tests {
         assert_eq!(began.elapsed(), FINISH_TIMEOUT);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_invalid_frame_fails_the_session() {
         let ((mut client, server), (to_node, _at_node)) = (duplex(1 << 16), duplex(1 << 16));
         // An empty masked frame with a reserved opcode.
