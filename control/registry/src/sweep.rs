@@ -97,8 +97,8 @@ impl Disk {
         Ok(present(fs::remove_file(path))?.map(|()| found.len()))
     }
 
-    /// What a repository's tags need, the digests in `used`, and the manifests that were touched after `young`. A
-    /// referrer stays as long as its subject.
+    /// Returns the content that a repository's tags need, the digests in `used`, and the manifests that were touched after
+    /// `young`. A referrer stays as long as its subject.
     pub(crate) fn needed(
         &self,
         name: &str,
