@@ -1,7 +1,7 @@
 //! Subcommands for control nodes and for the client.
 
 use crate::kube::Global;
-use crate::verbs;
+use crate::{project, verbs};
 use clap::Subcommand;
 
 /// All but the agent's.
@@ -39,6 +39,12 @@ pub(crate) enum Verb {
     Inspect(verbs::inspect::Args),
     /// Run an image, a Wasm file or a Spin application as a Deployment with a Service, or update it
     Run(verbs::run::Args),
+    /// Build a project with its own toolchain
+    Build(project::Args),
+    /// Build a project and apply it to the current cluster
+    Deploy(verbs::deploy::Args),
+    /// Check that the tools of a project are installed
+    Doctor(project::Args),
     /// List or print objects
     Get(verbs::get::Args),
     /// Show the details of an object, with its events
@@ -94,6 +100,9 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Images(args) => verbs::images::run(args, global).await,
         Verb::Inspect(args) => verbs::inspect::run(args, global).await,
         Verb::Run(args) => verbs::run::run(args, global).await,
+        Verb::Build(args) => verbs::build::run(args).await,
+        Verb::Deploy(args) => verbs::deploy::run(args, global).await,
+        Verb::Doctor(args) => verbs::doctor::run(args, global).await,
         Verb::Get(args) => verbs::get::run(args, global).await,
         Verb::Describe(args) => verbs::describe::run(args, global).await,
         Verb::Explain(args) => verbs::explain::run(args, global).await,

@@ -11,3 +11,21 @@ pub(crate) async fn stop_requested() -> std::io::Result<()> {
         _ = interrupt.recv() => Ok(()),
     }
 }
+
+/// Runs `work`, and drops it with an error at SIGINT, SIGTERM or SIGHUP.
+#[cfg(feature = "control")]
+pub(crate) async fn unless_stopped<T>(work: impl Future<Output = T>) -> Result<T, Interrupted> {
+    let hangup = async { signal(SignalKind::hangup()).ok()?.recv().await };
+    tokio::select! {
+        biased;
+        Ok(()) = stop_requested() => Err(Interrupted),
+        Some(()) = hangup => Err(Interrupted),
+        result = work => Ok(result),
+    }
+}
+
+/// A signal has stopped the work.
+#[cfg(feature = "control")]
+#[derive(Debug, thiserror::Error)]
+#[error("interrupted")]
+pub(crate) struct Interrupted;

@@ -12,6 +12,8 @@ pub(crate) mod background;
 #[cfg(feature = "control")]
 pub(crate) mod backup;
 #[cfg(feature = "control")]
+pub(crate) mod build;
+#[cfg(feature = "control")]
 pub(crate) mod certificate;
 #[cfg(feature = "compiler")]
 pub(crate) mod compile_worker;
@@ -26,7 +28,11 @@ pub(crate) mod cp;
 #[cfg(feature = "control")]
 pub(crate) mod delete;
 #[cfg(feature = "control")]
+pub(crate) mod deploy;
+#[cfg(feature = "control")]
 pub(crate) mod describe;
+#[cfg(feature = "control")]
+pub(crate) mod doctor;
 #[cfg(feature = "control")]
 pub(crate) mod encryption;
 #[cfg(feature = "control")]
@@ -71,7 +77,7 @@ pub(crate) mod server;
 #[cfg(feature = "control")]
 pub(crate) mod set;
 #[cfg(feature = "control")]
-mod site;
+pub(crate) mod site;
 pub(crate) mod spans;
 #[cfg(feature = "control")]
 pub(crate) mod status;

@@ -7,6 +7,7 @@
 //! | `yaml` | YAML as `kubectl` reads and writes it |
 //! | `describe`, `members`, `usage` | output of `describe`, `member`, `status`, `certificate` and `top` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
+//! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
 //!
 //! Invariants: no clock, randomness or I/O; `now` is an argument. Where `kubectl` defines a behavior, this crate
@@ -21,6 +22,7 @@ pub mod kubeconfig;
 pub mod members;
 pub mod ports;
 pub mod problems;
+pub mod project;
 pub mod run;
 pub mod secret;
 pub mod selector;

@@ -87,7 +87,8 @@ pub(crate) async fn apply(session: &Session, paths: &[PathBuf], dry_run: DryRun)
     Ok(())
 }
 
-async fn apply_one(
+/// Applies one manifest, and returns the line to print.
+pub(crate) async fn apply_one(
     session: &Session,
     discovery: &Discovery,
     manifest: &Tree,

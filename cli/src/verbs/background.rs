@@ -5,6 +5,7 @@ use crate::{output, paths};
 use anyhow::{Context as _, bail};
 use dhow_files::{Lock, LockError};
 use rustix::process::{Pid, Signal, kill_process};
+use std::ffi::OsString;
 use std::fs::File;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Which cluster to stop.
-#[derive(clap::Args)]
+#[derive(clap::Args, Default)]
 pub(crate) struct Args {
     /// The cluster's data directory [default: $XDG_DATA_HOME/dhow or ~/.local/share/dhow]
     #[arg(long, value_name = "DIR")]
@@ -30,6 +31,18 @@ pub(crate) struct Args {
 
 /// Starts this command line again as a process that stays, and returns once the cluster is ready.
 pub(crate) async fn start(data_dir: &Path) -> anyhow::Result<()> {
+    let (process, text) = spawn(data_dir, std::env::args_os().skip(1)).await?;
+    output::write_all(text.as_bytes());
+    output::line(format!(
+        "log: {}\nrunning as process {process}; stop it with `dhow down --data-dir {}`",
+        data_dir.join(LOG).display(),
+        data_dir.display()
+    ));
+    Ok(())
+}
+
+/// Starts a cluster with these arguments. Returns its process ID and its output once it is ready.
+pub(crate) async fn spawn(data_dir: &Path, args: impl IntoIterator<Item = OsString>) -> anyhow::Result<(u32, String)> {
     if let Some(process) = owner(data_dir)? {
         let dir = data_dir.display();
         bail!(
@@ -43,21 +56,14 @@ pub(crate) async fn start(data_dir: &Path) -> anyhow::Result<()> {
     let program = std::env::current_exe().context("locating the current executable")?;
     let errors = log.try_clone().context("duplicating the log's file descriptor")?;
     let mut command = Command::new(program);
-    command.args(std::env::args_os().skip(1)).env(paths::FOREGROUND_ENV, "1");
+    command.args(args).env(paths::FOREGROUND_ENV, "1");
     command.stdin(Stdio::null()).stdout(log).stderr(errors);
     // A group of its own: the terminal's Ctrl-C is not for it.
     let mut process = command.process_group(0).spawn().context("starting the cluster's process")?;
     loop {
         let text = std::fs::read_to_string(&path).with_context(|| format!("reading `{}`", path.display()))?;
         if text.lines().any(|line| line.starts_with("ready: ")) {
-            output::write_all(text.as_bytes());
-            output::line(format!(
-                "log: {}\nrunning as process {}; stop it with `dhow down --data-dir {}`",
-                path.display(),
-                process.id(),
-                data_dir.display()
-            ));
-            return Ok(());
+            return Ok((process.id(), text));
         }
         if let Some(status) = process.try_wait().context("checking the cluster's process")? {
             bail!("the cluster did not start ({status}):\n{}", text.trim_end());
@@ -86,7 +92,7 @@ pub(crate) async fn stop(args: Args) -> anyhow::Result<()> {
 }
 
 /// The process that holds the control node's store, if there is one.
-fn owner(data_dir: &Path) -> anyhow::Result<Option<i32>> {
+pub(crate) fn owner(data_dir: &Path) -> anyhow::Result<Option<i32>> {
     let store = server::state_dir(data_dir).join("store");
     if !store.exists() {
         return Ok(None);

@@ -1,0 +1,97 @@
+//! Chooses the Ingress or Service that the local port of `dhow dev` leads to.
+
+use super::name_of;
+use super::objects::images_of;
+use crate::selector;
+use serde_json::Value as Tree;
+
+/// The destination of the local port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// The object's namespace, if its manifest names one.
+    pub namespace: Option<String>,
+    /// The object's name.
+    pub name: String,
+    /// The object's kind, with the settings of that kind.
+    pub kind: Kind,
+}
+
+/// The kind of an [`Endpoint`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// An Ingress, with the host name that replaces `localhost` in requests.
+    Ingress(Option<String>),
+    /// A Service, with its port.
+    Service(u16, Protocol),
+}
+
+/// The unit of forwarding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// Each request goes to the current version.
+    Http,
+    /// Each connection goes to the current version.
+    Tcp,
+}
+
+/// Returns the Service `service` if it is given, else the first Ingress, else the first Service with a TCP port.
+/// `is_handler` checks whether an image is an HTTP handler.
+pub fn choose(objects: &[Tree], service: Option<&str>, is_handler: impl Fn(&str) -> bool) -> Option<Endpoint> {
+    let of_kind = |kind: &'static str| objects.iter().filter(move |object| object["kind"] == kind);
+    let endpoint = |object: &Tree, kind| Endpoint {
+        namespace: object["metadata"]["namespace"].as_str().map(str::to_owned),
+        name: name_of(object).to_owned(),
+        kind,
+    };
+    if let Some(ingress) = of_kind("Ingress").next().filter(|_| service.is_none()) {
+        let host = ingress["spec"]["rules"][0]["host"].as_str().map(|host| host.replace('*', "dev"));
+        return Some(endpoint(ingress, Kind::Ingress(host)));
+    }
+    of_kind("Service").filter(|object| service.is_none_or(|name| name == name_of(object))).find_map(|object| {
+        let selector = selector::of_pods(object)?;
+        let mut ports = object["spec"]["ports"].as_array()?.iter();
+        let port = u16::try_from(ports.find(|port| port["protocol"] != "UDP")?["port"].as_u64()?).ok()?;
+        let pods = objects.iter().map(|it| if it["kind"] == "Pod" { it } else { &it["spec"]["template"] });
+        let is_http = pods.filter(|pod| selector.matches_tree(pod)).flat_map(images_of).any(&is_handler);
+        Some(endpoint(object, Kind::Service(port, if is_http { Protocol::Http } else { Protocol::Tcp })))
+    })
+}
+
+/// Checks whether the `Host` of a request is this machine's own name or a loopback address.
+pub fn is_local_host(host: &str) -> bool {
+    let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
+    matches!(name, "localhost" | "127.0.0.1" | "[::1]")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_ingress_comes_before_the_first_service() {
+        let service = |name: &str, protocol: &str| {
+            json!({"kind": "Service", "metadata": {"name": name},
+                "spec": {"selector": {"app": name}, "ports": [{"port": 80, "protocol": protocol}]}})
+        };
+        let pod = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"image": "handler"}]}});
+        let objects = [
+            service("dns", "UDP"),
+            service("db", "TCP"),
+            service("web", "TCP"),
+            json!({"kind": "Deployment", "spec": {"template": pod}}),
+            json!({"kind": "Ingress", "metadata": {"name": "shop"}, "spec": {"rules": [{"host": "*.shop.test"}]}}),
+        ];
+        for (objects, service, expected) in [
+            (&objects[..], None, Some(("shop", Kind::Ingress(Some("dev.shop.test".to_owned()))))),
+            (&objects[..], Some("web"), Some(("web", Kind::Service(80, Protocol::Http)))),
+            (&objects[..4], None, Some(("db", Kind::Service(80, Protocol::Tcp)))),
+            (&objects[..], Some("dns"), None),
+        ] {
+            let found = choose(objects, service, |image| image == "handler");
+            assert_eq!(found.map(|it| (it.name, it.kind)), expected.map(|(name, kind)| (name.to_owned(), kind)));
+        }
+        assert!(["localhost", "127.0.0.1:3000", "[::1]:1"].into_iter().all(is_local_host));
+        assert!(!["shop.localhost:3000", "localhost.example"].into_iter().any(is_local_host));
+    }
+}

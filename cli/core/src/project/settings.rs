@@ -1,0 +1,39 @@
+//! Parses `dhow.toml`, which overrides how a component is built.
+
+use serde::Deserialize;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Settings {
+    pub(super) name: Option<String>,
+    pub(super) build: Build,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Build {
+    pub(super) command: Option<String>,
+    pub(super) output: Option<String>,
+    pub(super) watch: Vec<String>,
+    pub(super) ignore: Vec<String>,
+    pub(super) timeout_seconds: Option<u32>,
+}
+
+impl Settings {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let settings: Self = toml::from_str(text).map_err(|err| err.to_string().trim_end().to_owned())?;
+        let Build { output, watch, ignore, timeout_seconds, .. } = &settings.build;
+        for pattern in watch.iter().chain(ignore).chain(output) {
+            if pattern.trim().is_empty() || pattern.contains('\\') {
+                return Err(format!(
+                    "`{pattern}` is not a path: it must not be empty, and must use `/` between folders"
+                ));
+            }
+            glob::Pattern::new(pattern).map_err(|err| format!("`{pattern}` is not a valid pattern: {}", err.msg))?;
+        }
+        if *timeout_seconds == Some(0) {
+            return Err("`timeout-seconds` must be at least 1".to_owned());
+        }
+        Ok(settings)
+    }
+}

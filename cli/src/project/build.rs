@@ -1,0 +1,166 @@
+//! Runs the build commands of a component, and finds their result.
+
+use super::Component;
+use super::image::Image;
+use crate::verbs::site;
+use crate::{output, signals};
+use anyhow::{Context as _, anyhow, bail};
+use dhow_cli_core::project::recipe::{Output, SETTINGS, Step};
+use dhow_cli_core::project::tools::Tool;
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::Value as Tree;
+use std::io::{Read as _, Seek as _};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+use tokio::process::Command;
+
+/// The interval of the notes about a command that is still running.
+const REMINDER: Duration = Duration::from_secs(60);
+
+/// The folders that are searched for a result whose location is not given.
+const USUAL_OUTPUTS: [&str; 3] = ["dist", "build", "."];
+
+/// Kills a command with all its children when it is dropped.
+struct ProcessGroup(Pid);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        // The group may have ended already.
+        let _killed = kill_process_group(self.0, Signal::KILL);
+    }
+}
+
+/// Builds a component, and stops its commands at Ctrl-C.
+pub(crate) async fn interruptible(component: &Component) -> anyhow::Result<Image> {
+    signals::unless_stopped(build(component)).await?
+}
+
+/// Builds a component. Dropping the future stops its commands.
+pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
+    let Component { name, directory, recipe } = component;
+    let built = async {
+        if let Some(setup) = &recipe.setup {
+            let (stamp, input) = (directory.join(setup.stamp), setup.input.to_string());
+            if std::fs::read_to_string(&stamp).ok().as_ref() != Some(&input) {
+                output::note(format!("installing the dependencies of {name}"));
+                run(component, &setup.step, std::io::stderr().into()).await?;
+                // A package without dependencies has no such folder yet.
+                std::fs::create_dir_all(stamp.parent().unwrap_or(directory))
+                    .and_then(|()| std::fs::write(&stamp, input))
+                    .with_context(|| format!("writing `{}`", stamp.display()))?;
+            }
+        }
+        output::note(format!("building {name}"));
+        let mut messages = tempfile::tempfile().context("creating a temporary file")?;
+        for step in &recipe.steps {
+            let stdout =
+                if recipe.output == Output::Cargo { messages.try_clone()?.into() } else { std::io::stderr().into() };
+            run(component, step, stdout).await?;
+        }
+        let mut text = String::new();
+        messages.rewind().and_then(|()| messages.read_to_string(&mut text)).context("reading Cargo's messages")?;
+        let result = locate(component, &text)?;
+        if result.join(super::MANIFESTS).is_dir() {
+            bail!(
+                "the image of `{}` would publish the manifests in it\nhint: move the site into a folder such as \
+                 `public`, and set `output = \"public\"` under `[build]` in {SETTINGS}",
+                result.display()
+            );
+        }
+        Image::load(&result).await
+    };
+    built.await.with_context(|| format!("building `{name}`"))
+}
+
+fn shell(directory: &Path, command: &str) -> Command {
+    let mut shell = Command::new("sh");
+    // A command that asks a question fails instead of waiting.
+    shell.args(["-c", command]).current_dir(directory).stdin(Stdio::null());
+    shell
+}
+
+async fn run(component: &Component, step: &Step, stdout: Stdio) -> anyhow::Result<()> {
+    let Component { name, directory, recipe } = component;
+    let workdir = directory.join(&step.directory);
+    let mut command = shell(&workdir, &step.command);
+    command.envs(step.env.iter().cloned()).stdout(stdout).process_group(0);
+    if let Some(environment) = recipe.setup.as_ref().filter(|setup| setup.step != *step).and_then(|it| it.virtual_env) {
+        let (environment, inherited) = (directory.join(environment), std::env::var_os("PATH").unwrap_or_default());
+        let path = std::env::join_paths([environment.join("bin")].into_iter().chain(std::env::split_paths(&inherited)));
+        command.env("PATH", path.context("adding the virtual environment to PATH")?).env("VIRTUAL_ENV", environment);
+    }
+    let mut child = command.spawn().with_context(|| format!("starting `sh` in `{}`", workdir.display()))?;
+    let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)).map(ProcessGroup);
+    let (began, shown) = (Instant::now(), step.command.split(" --config ").next().unwrap_or_default());
+    let status = loop {
+        let left = recipe.timeout.saturating_sub(began.elapsed());
+        match tokio::time::timeout(left.min(REMINDER), child.wait()).await {
+            Ok(status) => break status.context("waiting for the build")?,
+            Err(_) if left > REMINDER => {
+                output::note(format!("still building {name} after {} s", began.elapsed().as_secs()))
+            }
+            Err(_) => bail!(
+                "`{shown}` did not finish within {} s and was stopped\nhint: the command must exit, so turn off its \
+                 watch mode, or raise `timeout-seconds` under `[build]` in {SETTINGS}",
+                recipe.timeout.as_secs()
+            ),
+        }
+    };
+    // Daemons that a finished command leaves, such as compiler caches, keep running.
+    std::mem::forget(group);
+    if status.success() {
+        return Ok(());
+    }
+    let mut message = format!("`{shown}` failed ({status})");
+    for tool in recipe.tools() {
+        if !is_installed(&tool, directory).await {
+            message.push_str(&format!("\nhint: {} is missing: {}", tool.name, tool.install));
+        }
+    }
+    Err(anyhow!(message))
+}
+
+/// Checks a tool in a component's folder, where files such as `rust-toolchain.toml` apply.
+pub(crate) async fn is_installed(tool: &Tool, directory: &Path) -> bool {
+    let status = shell(directory, &tool.check).stdout(Stdio::null()).stderr(Stdio::null()).status().await;
+    status.is_ok_and(|status| status.success())
+}
+
+/// Finds the result of a build. `cargo_messages` is Cargo's JSON output, if it ran.
+pub(crate) fn locate(component: &Component, cargo_messages: &str) -> anyhow::Result<PathBuf> {
+    let directory = &component.directory;
+    let matching = |pattern: &str| -> Vec<PathBuf> {
+        let whole = Path::new(&glob::Pattern::escape(&directory.to_string_lossy())).join(pattern);
+        glob::glob(&whole.to_string_lossy()).into_iter().flatten().flatten().collect()
+    };
+    let (found, expected) = match &component.recipe.output {
+        Output::Cargo => (cargo_artifacts(cargo_messages, directory), "a .wasm file".to_owned()),
+        Output::Path(path) if directory.join(path).exists() => return Ok(directory.join(path).components().collect()),
+        Output::Path(pattern) => (matching(pattern), format!("`{pattern}`")),
+        Output::Search => {
+            let found = USUAL_OUTPUTS.into_iter().map(|folder| match directory.join(folder) {
+                site if folder != "." && site::is_site(&site) => vec![site],
+                _ => matching(&format!("{folder}/*.wasm")),
+            });
+            let found = found.into_iter().find(|found| !found.is_empty()).unwrap_or_default();
+            (found, "a .wasm file in `dist`, `build` or its own folder".to_owned())
+        }
+    };
+    let hint = format!("hint: set `output` under `[build]` in `{}`", directory.join(SETTINGS).display());
+    match found.as_slice() {
+        [only] => Ok(only.components().collect()),
+        [] => bail!("the build did not produce {expected}\n{hint}"),
+        [one, two, ..] => {
+            bail!("the build has several results, such as `{}` and `{}`\n{hint}", one.display(), two.display())
+        }
+    }
+}
+
+fn cargo_artifacts(messages: &str, directory: &Path) -> Vec<PathBuf> {
+    let manifest = directory.join("Cargo.toml");
+    let messages = messages.lines().filter_map(|line| serde_json::from_str::<Tree>(line).ok());
+    let own = messages.filter(|message| message["manifest_path"].as_str().map(Path::new) == Some(&manifest));
+    let files = own.flat_map(|message| message["filenames"].as_array().cloned().unwrap_or_default());
+    files.filter_map(|file| file.as_str().filter(|name| name.ends_with(".wasm")).map(PathBuf::from)).collect()
+}

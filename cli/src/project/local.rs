@@ -1,0 +1,53 @@
+//! Connects to the current cluster, starts the default one if it is not running, and recognizes local clusters.
+
+use crate::kube::{Global, Session, items, name_of};
+use crate::verbs::background;
+use crate::{output, paths};
+use anyhow::Context as _;
+use std::net::{IpAddr, TcpListener, UdpSocket};
+
+/// The default address of `dhow up`. If it is taken, the cluster gets a free port.
+const BIND: &str = "127.0.0.1:6443";
+
+/// Returns a session with the current cluster, after [`start`].
+pub(crate) async fn connect(global: &Global) -> anyhow::Result<Session> {
+    start(global).await?;
+    let session = global.session()?;
+    session.client.get("/version").await?;
+    Ok(session)
+}
+
+/// Starts the cluster of the default data directory in the background, unless it is running or the user has selected
+/// another kubeconfig. Returns `true` if it was started.
+pub(crate) async fn start(global: &Global) -> anyhow::Result<bool> {
+    let from_env = || std::env::var_os("KUBECONFIG").filter(|value| !value.is_empty()).map(Into::into);
+    let selected = global.kubeconfig.clone().or_else(from_env);
+    let Ok(data_dir) = paths::data_dir() else { return Ok(false) };
+    if selected.is_some_and(|path| path != paths::kubeconfig(&data_dir)) || background::owner(&data_dir)?.is_some() {
+        return Ok(false);
+    }
+    let bind = if TcpListener::bind(BIND).is_ok() { BIND } else { "127.0.0.1:0" };
+    background::spawn(&data_dir, ["up", "--bind", bind].map(Into::into)).await?;
+    output::note(format!("started a local cluster in {}", data_dir.display()));
+    Ok(true)
+}
+
+/// Returns the reason for which the cluster is not local. The nodes are checked too, because a tunnel makes a remote
+/// API server look local.
+pub(crate) async fn remoteness(session: &Session) -> anyhow::Result<Option<String>> {
+    let is_own = |ip: IpAddr| UdpSocket::bind((ip, 0)).is_ok();
+    let server: http::Uri = session.client.server().parse().context("parsing the server's URL")?;
+    let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
+    if host != "localhost" && !host.parse().is_ok_and(is_own) {
+        return Ok(Some(format!("its API server is `{host}`")));
+    }
+    let nodes = match session.client.get("/api/v1/nodes").await {
+        Err(err) if err.is(403) => return Ok(Some("you may not list its nodes".to_owned())),
+        nodes => nodes?,
+    };
+    let remote = items(&nodes).iter().find(|node| {
+        let addresses = node["status"]["addresses"].as_array().into_iter().flatten();
+        !addresses.filter_map(|address| address["address"].as_str()?.parse().ok()).any(is_own)
+    });
+    Ok(remote.map(|node| format!("its node `{}` is another machine", name_of(node))))
+}

@@ -1,0 +1,168 @@
+//! Applies a project's objects, and waits for its workloads.
+
+use crate::kube::{Discovery, Resource, Session, escape, items, name_of};
+use crate::output;
+use crate::verbs::apply::{self, DryRun};
+use anyhow::{Context as _, bail};
+use dhow_cli_core::project::objects::{self, Images};
+use dhow_cli_core::project::rollout::{creation_failure, has_images_of, is_complete, is_workload, pod_failure};
+use dhow_cli_core::selector;
+use dhow_client::{Event, resource_path};
+use serde_json::Value as Tree;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The time that the kinds of a new CustomResourceDefinition may take to appear, and the interval of the checks.
+const NEW_KIND_TIMEOUT: Duration = Duration::from_secs(5);
+const NEW_KIND_RETRY: Duration = Duration::from_millis(20);
+
+/// The place of an object in the API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Location {
+    pub(crate) resource: Resource,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
+impl Location {
+    pub(crate) fn path(&self) -> String {
+        self.resource.path(Some(&self.namespace), Some(&self.name))
+    }
+
+    pub(crate) fn label(&self) -> String {
+        self.resource.label(&self.name)
+    }
+}
+
+/// Pins the images of the manifests, and warns about components that they do not use.
+pub(crate) fn plan(manifests: Vec<Tree>, images: &Images) -> Vec<Tree> {
+    let plan = objects::plan(manifests, images);
+    for name in plan.unused {
+        output::note(format!("warning: component `{name}` does not run, because no manifest has `image: {name}`"));
+    }
+    plan.objects
+}
+
+/// One application of a project's objects.
+pub(crate) struct Rollout<'a> {
+    session: &'a Session,
+    discovery: Discovery,
+    has_definitions: bool,
+    workloads: Vec<Workload>,
+}
+
+struct Workload {
+    at: Location,
+    /// The list of its Pods.
+    pods: String,
+    /// The UIDs of its Pods from before a change, whose failures say nothing about the new version.
+    earlier: BTreeSet<String>,
+    manifest: Tree,
+}
+
+impl<'a> Rollout<'a> {
+    pub(crate) async fn begin(session: &'a Session) -> anyhow::Result<Self> {
+        let discovery = Discovery::fetch(&session.client).await?;
+        Ok(Self { session, discovery, has_definitions: false, workloads: Vec::new() })
+    }
+
+    pub(crate) async fn locate(&mut self, object: &Tree) -> anyhow::Result<Location> {
+        let deadline = tokio::time::Instant::now() + NEW_KIND_TIMEOUT;
+        while self.has_definitions && self.discovery.of(object).is_err() && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(NEW_KIND_RETRY).await;
+            self.discovery = Discovery::fetch(&self.session.client).await?;
+        }
+        let resource = self.discovery.of(object)?.clone();
+        anyhow::ensure!(!name_of(object).is_empty(), "a {} has no `metadata.name`", resource.kind);
+        let named = object["metadata"]["namespace"].as_str().filter(|_| resource.namespaced);
+        Ok(Location { namespace: self.session.scope.of(named)?.to_owned(), name: name_of(object).to_owned(), resource })
+    }
+
+    /// Applies an object, and returns the line that `dhow apply` prints for it.
+    pub(crate) async fn apply(&mut self, at: &Location, object: &Tree) -> anyhow::Result<String> {
+        let pods = selector::of_pods(object).filter(|_| is_workload(object)).map(|selector| {
+            let pods = resource_path("", "v1", "pods", Some(&at.namespace), None);
+            format!("{pods}?labelSelector={}", escape(&selector.to_string()))
+        });
+        let before = match &pods {
+            Some(pods) => self.session.client.get(pods).await?,
+            None => Tree::Null,
+        };
+        let applied = apply::apply_one(self.session, &self.discovery, object, DryRun::None).await;
+        let line = applied.with_context(|| format!("applying {}", at.label()))?;
+        self.has_definitions |= object["kind"] == "CustomResourceDefinition";
+        if let Some(pods) = pods {
+            let earlier = items(&before).iter().filter(|_| !line.ends_with("unchanged")).map(uid).collect();
+            self.workloads.push(Workload { at: at.clone(), pods, earlier, manifest: object.clone() });
+        }
+        Ok(line)
+    }
+
+    /// Deletes the failing Pods of StatefulSets that have changed, because such a Pod blocks the update.
+    pub(crate) async fn unblock_stateful_sets(&self) -> anyhow::Result<()> {
+        for workload in self.workloads.iter().filter(|workload| workload.at.resource.kind == "StatefulSet") {
+            let pods = self.session.client.get(&workload.pods).await?;
+            for pod in
+                items(&pods).iter().filter(|pod| workload.earlier.contains(&uid(pod)) && pod_failure(pod).is_some())
+            {
+                let path = resource_path("", "v1", "pods", Some(&workload.at.namespace), Some(name_of(pod)));
+                let only_this = serde_json::json!({"preconditions": {"uid": uid(pod)}});
+                // The controller may have replaced it meanwhile.
+                let _deleted = self.session.client.delete(&path, Some(&only_this)).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until all workloads run their new version, or a Pod of that version fails.
+    pub(crate) async fn wait(&self) -> anyhow::Result<()> {
+        let waits = self.workloads.iter().map(|workload| async {
+            self.wait_for(workload).await.with_context(|| format!("rolling out {}", workload.at.label()))
+        });
+        let mut waits: futures_util::stream::FuturesUnordered<_> = waits.collect();
+        while let Some(result) = futures_util::StreamExt::next(&mut waits).await {
+            result?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for(&self, Workload { at, pods, earlier, manifest }: &Workload) -> anyhow::Result<()> {
+        let collection = at.resource.path(Some(&at.namespace), None);
+        let mut own =
+            self.session.client.watch(&format!("{collection}?fieldSelector=metadata.name%3D{}", escape(&at.name)));
+        let mut pods = self.session.client.watch(pods);
+        loop {
+            tokio::select! {
+                event = own.next() => {
+                    let workload = present(event).pop().context("it was deleted")?;
+                    if is_complete(&workload) {
+                        return Ok(());
+                    }
+                    if let Some(reason) = creation_failure(&workload) {
+                        bail!("{reason}");
+                    }
+                }
+                event = pods.next() => {
+                    let mut new = present(event);
+                    new.retain(|pod| !earlier.contains(&uid(pod)) && has_images_of(manifest, pod));
+                    if let Some(failure) = new.iter().find_map(pod_failure) {
+                        bail!("{failure}");
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The objects that exist according to an event.
+pub(crate) fn present(event: Event) -> Vec<Tree> {
+    match event {
+        Event::Restarted(objects) => objects,
+        Event::Applied(object) => vec![object],
+        Event::Deleted(_) => Vec::new(),
+    }
+}
+
+pub(crate) fn uid(object: &Tree) -> String {
+    object["metadata"]["uid"].as_str().unwrap_or_default().to_owned()
+}

@@ -1,0 +1,63 @@
+//! `dhow deploy`: builds a project, and applies it to the current cluster with images pinned by digest.
+
+use crate::kube::{Global, Session};
+use crate::project::rollout::{self, Rollout};
+use crate::project::{self, Project, build};
+use crate::{output, signals};
+use anyhow::anyhow;
+use dhow_cli_core::project::objects::Images;
+use dhow_cli_core::project::recipe::Profile;
+use serde_json::Value as Tree;
+use std::time::Duration;
+
+/// The project, and the options of its rollout.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    project: project::Args,
+    /// Push the images as PREFIX/NAME, for example under the name of a strictly isolated namespace
+    #[arg(long, value_name = "PREFIX")]
+    image_prefix: Option<String>,
+    /// Do not wait for the rollout
+    #[arg(long)]
+    no_wait: bool,
+    /// The time to wait for the rollout
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    timeout: u32,
+}
+
+pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+    let project = Project::find(&args.project.directory, Profile::Release)?;
+    let (manifests, session) = (project.manifests()?, global.session()?);
+    // Mistakes that need no build are reported first.
+    session.client.get("/version").await?;
+    signals::unless_stopped(deploy(&args, &session, &project, manifests)).await?
+}
+
+async fn deploy(args: &Args, session: &Session, project: &Project, manifests: Vec<Tree>) -> anyhow::Result<()> {
+    let mut built = Vec::new();
+    for component in &project.components {
+        built.push((&component.name, build::build(component).await?));
+    }
+    let prefix = args.image_prefix.as_ref().map(|prefix| format!("{}/", prefix.trim_end_matches('/')));
+    let mut images = Images::new();
+    for (name, image) in built {
+        let pushed = image.push(session, &format!("{}{name}", prefix.as_deref().unwrap_or_default())).await?;
+        output::line(format!("pushed {pushed}"));
+        images.insert(name.clone(), pushed);
+    }
+    let mut rollout = Rollout::begin(session).await?;
+    for object in rollout::plan(manifests, &images) {
+        let at = rollout.locate(&object).await?;
+        output::line(rollout.apply(&at, &object).await?);
+    }
+    if args.no_wait {
+        return Ok(());
+    }
+    let timeout = args.timeout;
+    tokio::time::timeout(Duration::from_secs(timeout.into()), rollout.wait()).await.map_err(|_| {
+        anyhow!("the rollout did not complete within {timeout} s\nhint: `dhow get pods` and `dhow describe pod NAME` show why")
+    })??;
+    output::line(format!("deployed to {}, namespace {}", session.client.server(), session.namespace));
+    Ok(())
+}
