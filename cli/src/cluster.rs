@@ -39,6 +39,8 @@ pub(crate) enum Verb {
     Inspect(verbs::inspect::Args),
     /// Run an image, a Wasm file or a Spin application as a Deployment with a Service, or update it
     Run(verbs::run::Args),
+    /// Run a project on a local cluster, and rebuild it on each save
+    Dev(verbs::dev::Args),
     /// Build a project with its own toolchain
     Build(project::Args),
     /// Build a project and apply it to the current cluster
@@ -100,6 +102,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Images(args) => verbs::images::run(args, global).await,
         Verb::Inspect(args) => verbs::inspect::run(args, global).await,
         Verb::Run(args) => verbs::run::run(args, global).await,
+        Verb::Dev(args) => verbs::dev::run(args, global).await,
         Verb::Build(args) => verbs::build::run(args).await,
         Verb::Deploy(args) => verbs::deploy::run(args, global).await,
         Verb::Doctor(args) => verbs::doctor::run(args, global).await,

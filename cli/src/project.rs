@@ -22,6 +22,7 @@ const DEPTH_MAX: usize = 2;
 
 /// The folder of a project.
 #[derive(clap::Args)]
+#[group(id = "project")]
 pub(crate) struct Args {
     /// The project's folder
     #[arg(default_value = ".", value_name = "DIR")]

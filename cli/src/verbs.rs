@@ -32,6 +32,8 @@ pub(crate) mod deploy;
 #[cfg(feature = "control")]
 pub(crate) mod describe;
 #[cfg(feature = "control")]
+pub(crate) mod dev;
+#[cfg(feature = "control")]
 pub(crate) mod doctor;
 #[cfg(feature = "control")]
 pub(crate) mod encryption;

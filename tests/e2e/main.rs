@@ -7,6 +7,7 @@ mod alone;
 mod buckets;
 mod client;
 mod compiled;
+mod development;
 mod embedded;
 mod families;
 mod harness;

@@ -3,6 +3,7 @@
 //! A *component* is a folder that builds one image. A *project* is a component, or a folder of components, with the
 //! manifests in their `k8s` folders.
 
+pub mod changes;
 pub mod development;
 pub mod endpoint;
 pub mod ignore;

@@ -29,6 +29,11 @@ impl Location {
         self.resource.path(Some(&self.namespace), Some(&self.name))
     }
 
+    /// Compares all but the API version.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.label() == other.label() && self.namespace == other.namespace
+    }
+
     pub(crate) fn label(&self) -> String {
         self.resource.label(&self.name)
     }

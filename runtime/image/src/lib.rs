@@ -40,3 +40,6 @@ pub use store::{Files, Image, Kept, NamedImage, PullPlan, Store};
 
 /// The largest program that is taken in, far above the biggest seen (13 MiB).
 pub const IMAGE_BYTES_MAX: u64 = 256 << 20;
+
+/// The prefix of the repositories of `dhow dev`. Nodes remove these images as soon as no Pod uses them.
+pub const DEVELOPMENT_REPOSITORIES: &str = "dhow-dev/";

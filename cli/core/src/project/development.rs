@@ -33,13 +33,13 @@ pub enum Existing {
 }
 
 impl Development {
-    /// Labels the objects, replaces Pods when their configuration changes, and keeps no old ReplicaSets.
+    /// Labels the objects and their Pods, replaces Pods when their configuration changes, and keeps no old ReplicaSets.
     pub fn adjust(&self, objects: &mut [Tree]) {
         let configuration = objects.iter().filter(|object| object["kind"] == "ConfigMap" || object["kind"] == "Secret");
         let configuration: Vec<(String, String)> =
             configuration.map(|object| (format!("\"{}\"", name_of(object)), object.to_string())).collect();
         for object in objects {
-            if !(self.keeps_volumes && holds_data(object)) {
+            if !(self.keeps_volumes && holds_data(kind_of(object))) {
                 set(object, &["metadata", "labels", OWNER], self.project.clone().into());
             }
             if object["kind"] == "Deployment" {
@@ -49,9 +49,9 @@ impl Development {
             for claim in claims.into_iter().flatten().filter(|_| !self.keeps_volumes) {
                 set(claim, &["metadata", "labels", OWNER], self.project.clone().into());
             }
-            if let Some(template) =
-                object.pointer_mut("/spec/template").filter(|it| it["spec"]["containers"].is_array())
-            {
+            let at = if object["kind"] == "CronJob" { "/spec/jobTemplate/spec/template" } else { "/spec/template" };
+            if let Some(template) = object.pointer_mut(at).filter(|it| it["spec"]["containers"].is_array()) {
+                set(template, &["metadata", "labels", OWNER], self.project.clone().into());
                 let text = template["spec"].to_string();
                 let used: Vec<_> = configuration.iter().filter(|(name, _)| text.contains(name)).collect();
                 if !used.is_empty() {
@@ -69,7 +69,7 @@ impl Development {
 
     /// Decides about an object of the cluster that a manifest also names.
     pub fn existing(&self, object: &Tree) -> Existing {
-        match (self.owns(object), holds_data(object)) {
+        match (self.owns(object), holds_data(kind_of(object))) {
             (true, _) => Existing::Update,
             (false, true) => Existing::Use,
             (false, false) => Existing::Refuse,
@@ -77,9 +77,13 @@ impl Development {
     }
 }
 
-/// Checks whether deleting the object would delete stored data.
-pub fn holds_data(object: &Tree) -> bool {
-    WITH_DATA.iter().any(|kind| object["kind"] == *kind)
+/// Checks whether deleting an object of this kind would delete stored data.
+pub fn holds_data(kind: &str) -> bool {
+    WITH_DATA.contains(&kind)
+}
+
+fn kind_of(object: &Tree) -> &str {
+    object["kind"].as_str().unwrap_or_default()
 }
 
 /// Sets a nested field. A parent of the wrong type stays, so that the server reports it.

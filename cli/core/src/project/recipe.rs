@@ -14,6 +14,10 @@ pub const SETTINGS: &str = "dhow.toml";
 pub const MARKERS: &str =
     "dhow.toml, spin.toml, .wash/config.yaml, Cargo.toml, package.json, pyproject.toml, go.mod or index.html";
 
+/// The files that a recipe is derived from.
+pub const PROJECT_FILES: [&str; 7] =
+    [SETTINGS, "spin.toml", ".wash/config.yaml", "Cargo.toml", "package.json", "pyproject.toml", "go.mod"];
+
 /// The default time limit of one build command, after which it is killed.
 const TIMEOUT: Duration = Duration::from_secs(900);
 
@@ -50,12 +54,10 @@ pub struct Recipe {
     pub steps: Vec<Step>,
     /// The location of the result.
     pub output: Output,
-    /// Patterns of the files to watch. Empty means all that are not ignored.
-    pub watch: Vec<String>,
-    /// Further patterns in the syntax of `.gitignore`.
-    pub ignore: Vec<String>,
     /// The time limit of each command.
     pub timeout: Duration,
+    watch: Vec<String>,
+    ignore: Vec<String>,
     /// Tools beyond those that the commands name.
     tools: Vec<Tool>,
 }
@@ -154,6 +156,27 @@ impl Recipe {
         Ok(Some(Self { name, watch: build.watch, timeout, ..recipe }))
     }
 
+    /// The patterns of the files to watch. Empty means all that are not ignored.
+    pub fn watched(&self) -> Vec<&str> {
+        match &self.output {
+            // Without a build, the result itself is what changes.
+            Output::Path(path) if self.steps.is_empty() && self.watch.is_empty() && !is_source(path) => vec![path],
+            _ => self.watch.iter().map(String::as_str).collect(),
+        }
+    }
+
+    /// The build's results and the user's exclusions, in the syntax of `.gitignore`.
+    pub fn unwatched(&self) -> Vec<String> {
+        let results = match &self.output {
+            Output::Search => ["/dist/", "/build/*.wasm", "/*.wasm"].map(str::to_owned).to_vec(),
+            Output::Path(path) if !self.steps.is_empty() && !is_source(path) => {
+                vec![format!("/{}", path.trim_start_matches("./"))]
+            }
+            Output::Path(_) | Output::Cargo => Vec::new(),
+        };
+        results.into_iter().chain(self.ignore.iter().cloned()).collect()
+    }
+
     /// The tools that the build needs, without duplicates.
     pub fn tools(&self) -> Vec<Tool> {
         let steps = self.setup.iter().map(|setup| &setup.step).chain(&self.steps);
@@ -173,6 +196,11 @@ impl Recipe {
         let steps = commands.iter().map(|command| Step { command: (*command).to_owned(), ..Step::default() }).collect();
         Self { name: None, setup: None, steps, output, watch: vec![], ignore: vec![], timeout: TIMEOUT, tools: vec![] }
     }
+}
+
+/// Checks for an output that is the component itself.
+fn is_source(output: &str) -> bool {
+    matches!(output, "." | "spin.toml")
 }
 
 fn table(text: &str) -> Result<Table, String> {

@@ -18,16 +18,51 @@ use crate::shared::Shared;
 
 /// As a kubelet: each five minutes.
 const EVERY: Duration = Duration::from_secs(300);
+/// The interval at which unused images of `dhow dev` are removed.
+const DEVELOPMENT_EVERY: Duration = Duration::from_secs(10);
 /// As a kubelet: so many images are told of, the largest first.
 const TOLD_MAX: usize = 50;
 
-/// Looks at the disk again and again, until told to stop.
+/// Collects garbage periodically, until told to stop.
 pub(crate) async fn run(shared: Arc<Shared>, stop: Stop) {
-    while stop.or(tokio::time::sleep(EVERY)).await.is_some() {
-        if stop.or(collect(&shared)).await.is_none() {
-            return;
+    let disk = async {
+        loop {
+            tokio::time::sleep(EVERY).await;
+            collect(&shared).await;
         }
+    };
+    let development = async {
+        loop {
+            let checked = SystemTime::now();
+            tokio::time::sleep(DEVELOPMENT_EVERY).await;
+            remove_development_images(&shared, checked).await;
+        }
+    };
+    stop.or(async { tokio::join!(disk, development) }).await;
+}
+
+/// Removes the images of `dhow dev` that no Pod has used since `since`. Each save adds one, with its compiled code.
+async fn remove_development_images(shared: &Shared, since: SystemTime) {
+    let store = shared.images.store();
+    let candidates = store.development_only();
+    if candidates.is_empty() {
+        return;
     }
+    for digest in candidates.difference(&shared.sandboxes.images()) {
+        remove(shared, digest, since).await;
+    }
+}
+
+/// Removes an image and its code, unless it was requested after `used`. Returns `true` if it is gone.
+async fn remove(shared: &Shared, digest: &str, used: SystemTime) -> bool {
+    let removed = shared.images.store().remove(digest, used).await;
+    let is_gone =
+        removed.inspect_err(|err| tracing::warn!(err = %Chain(err), "removing an image failed")).unwrap_or(false);
+    if is_gone {
+        shared.engine.forget(digest).await;
+        tracing::info!(digest, "removed an unused image");
+    }
+    is_gone
 }
 
 /// Removes images if the disk is too full.
@@ -88,14 +123,8 @@ async fn free(shared: &Shared, thresholds: Thresholds) -> Option<(Disk, u64, u64
     for image in &plan.remove {
         // Asked for meanwhile, it stays.
         let used = UNIX_EPOCH + Duration::from_millis(u64::try_from(image.used.as_ms()).unwrap_or(0) + 1);
-        match store.remove(&image.digest, used).await {
-            Ok(false) => continue,
-            Ok(true) => {
-                shared.engine.forget(&image.digest).await;
-                freed += image.bytes;
-                tracing::info!(digest = image.digest, bytes = image.bytes, "removed an unused image");
-            }
-            Err(err) => tracing::warn!(err = %Chain(&err), "removing an image failed"),
+        if remove(shared, &image.digest, used).await {
+            freed += image.bytes;
         }
     }
     Some((disk, plan.wanted, freed))

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use dhow_files::Access;
 
 use super::{BLOBS, NAMES, Record, Store, blocking, hex, io_at};
+use crate::DEVELOPMENT_REPOSITORIES;
 use crate::pull::PullError;
 
 /// A program in the store, or the other files of an image, for those who decide what stays. Images may share a program, an
@@ -43,6 +44,17 @@ impl Store {
             image.names.extend([format!("{}@{manifest}", without_tag(name)), name.clone()]);
         }
         images.into_values().collect()
+    }
+
+    /// The programs and files that only images of `dhow dev` refer to.
+    pub fn development_only(&self) -> BTreeSet<String> {
+        let state = self.inner.state.lock();
+        let of = |is_development: bool| -> BTreeSet<&str> {
+            let names =
+                state.names.iter().filter(|(name, _)| name.starts_with(DEVELOPMENT_REPOSITORIES) == is_development);
+            names.flat_map(|(_, record)| record.parts.kept().into_keys()).collect()
+        };
+        of(true).difference(&of(false)).map(|digest| (*digest).to_owned()).collect()
     }
 
     /// All programs that are here, and all files of images.

@@ -1,0 +1,247 @@
+//! `dhow dev`: runs a project on a local cluster, and replaces it whenever a file is saved.
+
+mod files;
+mod owned;
+mod proxy;
+mod stream;
+
+use crate::kube::{Global, Session, items};
+use crate::project::rollout::{self, Rollout};
+use crate::project::{self, Component, Project, build, local};
+use crate::verbs::background;
+use crate::{output, signals};
+use anyhow::{Context as _, bail};
+use dhow_cli_core::project::changes::LoopGuard;
+use dhow_cli_core::project::development::Development;
+use dhow_cli_core::project::endpoint::{self, Endpoint};
+use dhow_cli_core::project::fingerprint;
+use dhow_cli_core::project::objects::Images;
+use dhow_cli_core::project::recipe::Profile;
+use dhow_runtime_contract::EntryPoint;
+use files::{Change, Files};
+use owned::Owned;
+use proxy::Proxy;
+use serde_json::Value as Tree;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fs::{File, TryLockError};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use stream::Stream;
+
+/// The longest time for which requests wait for a new version. Then they go to any version that is ready.
+const HOLD_MAX: Duration = Duration::from_secs(30);
+
+/// The project, and its local port.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    project: project::Args,
+    /// The local port; 0 picks a free port [default: the first free port from 3000]
+    #[arg(long, value_name = "PORT")]
+    port: Option<u16>,
+    /// Forward the port to this Service [default: the project's first Ingress, or else its first Service]
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    /// Keep the PersistentVolumeClaims at exit, for the next run
+    #[arg(long)]
+    keep_volumes: bool,
+    /// Allow a cluster that is not on this machine
+    #[arg(long)]
+    allow_remote: bool,
+}
+
+pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+    let project = Project::find(&args.project.directory, Profile::Development)?;
+    let folder = File::open(&project.root).with_context(|| format!("opening `{}`", project.root.display()))?;
+    // A file system without locks is no reason to refuse.
+    if let Err(TryLockError::WouldBlock) = folder.try_lock() {
+        bail!("`dhow dev` is already running in `{}`", project.root.display());
+    }
+    let listener = proxy::listen(args.port).await?;
+    let has_started_cluster = local::start(global).await?;
+    let session = Arc::new(global.session()?);
+    check_cluster(&session, &args).await?;
+    let id = format!("{:012x}", fingerprint((&project.root, &session.namespace)) >> 16);
+    let mut owned = Owned::new(session.clone(), Development { project: id, keeps_volumes: args.keep_volumes });
+    let banner =
+        format!("watching {}; Ctrl-C stops and cleans up, and `dhow ui` opens the dashboard", project.root.display());
+    output::note(&banner);
+    let run = Loop {
+        session: &session,
+        service: args.service.as_deref(),
+        files: Files::new(&project, banner),
+        proxy: Proxy::start(listener, session.clone())?,
+        stream: Stream::new(session.clone(), owned.selector()),
+        owned: &mut owned,
+        built: BTreeMap::new(),
+        project,
+    };
+    let Err(signals::Interrupted) = signals::unless_stopped(run.forever()).await;
+    output::note("cleaning up; press Ctrl-C again to skip this");
+    signals::unless_stopped(async {
+        owned.remove_all().await?;
+        if has_started_cluster { stop_cluster(&session).await } else { Ok(()) }
+    })
+    .await?
+}
+
+async fn check_cluster(session: &Session, args: &Args) -> anyhow::Result<()> {
+    let server = session.client.server();
+    if !args.allow_remote
+        && let Some(reason) = local::remoteness(session).await?
+    {
+        bail!(
+            "the cluster at {server} is not local: {reason}\nhint: `dhow dev` creates and deletes objects; unset \
+             KUBECONFIG to use a local cluster, or pass --allow-remote"
+        );
+    }
+    match session.client.get("/dhow/v1/images").await {
+        Err(err) if err.is(404) => bail!("the cluster at {server} is not a Dhow cluster\nhint: unset KUBECONFIG"),
+        Err(err) if !err.is(403) => Err(err.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Stops the cluster that this command has started, unless other Pods use it.
+async fn stop_cluster(session: &Session) -> anyhow::Result<()> {
+    let pods = session.client.get("/api/v1/pods").await?;
+    if items(&pods).iter().all(|pod| !pod["metadata"]["deletionTimestamp"].is_null()) {
+        return background::stop(background::Args::default()).await;
+    }
+    output::note("the cluster keeps running, because it has other Pods; stop it with `dhow down`");
+    Ok(())
+}
+
+/// The state that lasts from one save to the next.
+struct Loop<'a> {
+    session: &'a Session,
+    service: Option<&'a str>,
+    project: Project,
+    files: Files,
+    proxy: Proxy,
+    stream: Stream,
+    owned: &'a mut Owned,
+    built: BTreeMap<String, Built>,
+}
+
+/// The last successful build of a component.
+struct Built {
+    image: String,
+    is_handler: bool,
+    /// The component as it was built, until one of its files changes.
+    source: Option<Component>,
+}
+
+impl Loop<'_> {
+    async fn forever(mut self) -> Infallible {
+        let mut guard = LoopGuard::default();
+        loop {
+            let began = Instant::now();
+            let built = self.build().await;
+            let mut changes = self.files.rewritten();
+            if let Some(path) = guard.built(&changes.iter().map(|change| &change.path).collect::<Vec<_>>()) {
+                output::note(format!(
+                    "warning: `{}` changes during each build, so no further build is started\nhint: if the build \
+                     writes it, add it to .gitignore; otherwise save it again",
+                    path.display()
+                ));
+                changes.clear();
+            }
+            let updated = match built {
+                Ok(is_complete) => self.update(began, is_complete, !changes.is_empty()).await,
+                Err(err) => Err(err),
+            };
+            let mut edits = updated.inspect_err(output::error).unwrap_or_default();
+            if changes.is_empty() && edits.is_empty() {
+                edits = self.files.next().await;
+            }
+            if !edits.is_empty() {
+                guard.edited(edits.iter().map(|change| &change.path));
+            }
+            for change in changes.iter().chain(&edits) {
+                let affected = self.built.iter_mut().filter(|(name, _)| change.affects(name));
+                affected.for_each(|(_, built)| built.source = None);
+            }
+        }
+    }
+
+    /// Builds and pushes the components that have changed. Returns `false` if a build failed.
+    async fn build(&mut self) -> anyhow::Result<bool> {
+        self.project = Project::find(&self.project.root, Profile::Development)?;
+        self.files.follow(&self.project);
+        self.built.retain(|name, _| self.project.components.iter().any(|component| component.name == *name));
+        let mut is_complete = true;
+        for component in &self.project.components {
+            let name = &component.name;
+            if self.built.get(name).is_some_and(|built| built.source.as_ref() == Some(component)) {
+                continue;
+            }
+            match build::build(component).await {
+                Ok(image) => {
+                    let is_handler = image.entry == Some(EntryPoint::Http);
+                    let image = image.push(self.session, &self.owned.repository(name)).await?;
+                    self.built.insert(name.clone(), Built { image, is_handler, source: Some(component.clone()) });
+                }
+                Err(err) => {
+                    output::error(&err);
+                    let state =
+                        if self.built.contains_key(name) { "keeps its previous version" } else { "has not started" };
+                    output::note(format!("{name} {state}; save a file to retry"));
+                    is_complete = false;
+                }
+            }
+        }
+        Ok(is_complete)
+    }
+
+    /// Applies the project and waits for its rollout. Returns the changes that ended the wait early.
+    async fn update(&mut self, began: Instant, is_complete: bool, has_more: bool) -> anyhow::Result<Vec<Change>> {
+        if self.built.len() < self.project.components.len() {
+            return Ok(Vec::new());
+        }
+        let images: Images = self.built.iter().map(|(name, built)| (name.clone(), built.image.clone())).collect();
+        let objects = rollout::plan(self.project.manifests()?, &images);
+        let endpoint = self.endpoint(&objects)?;
+        let mut rollout = Rollout::begin(self.session).await?;
+        let mut hold = Some(self.proxy.hold(endpoint.clone()).await);
+        self.stream.follow(self.owned.apply(&mut rollout, objects).await?);
+        rollout.unblock_stateful_sets().await?;
+        let mut finished = pin!(async {
+            rollout.wait().await?;
+            if let Some(endpoint) = &endpoint {
+                self.proxy.wait_until_reachable(endpoint).await?;
+            }
+            anyhow::Ok(())
+        });
+        loop {
+            tokio::select! {
+                result = &mut finished => break result?,
+                changes = self.files.next() => return Ok(changes),
+                () = tokio::time::sleep(HOLD_MAX), if hold.is_some() => {
+                    hold = None;
+                    if has_more {
+                        return Ok(Vec::new());
+                    }
+                    output::note("still waiting for the new Pods; `dhow get pods` shows their state");
+                }
+            }
+        }
+        drop(hold);
+        self.owned.remove_images(&images).await;
+        if is_complete {
+            let place = endpoint.as_ref().map(|to| format!(" {}", self.proxy.address(to))).unwrap_or_default();
+            output::line(format!("ready:{place} ({:.1} s)", began.elapsed().as_secs_f32()));
+        }
+        Ok(Vec::new())
+    }
+
+    fn endpoint(&self, objects: &[Tree]) -> anyhow::Result<Option<Endpoint>> {
+        let is_handler = |image: &str| self.built.values().any(|built| built.image == image && built.is_handler);
+        match (endpoint::choose(objects, self.service, is_handler), self.service) {
+            (None, Some(name)) => bail!("the project has no Service `{name}` with a selector and a TCP port"),
+            (found, _) => Ok(found),
+        }
+    }
+}

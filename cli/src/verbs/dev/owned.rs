@@ -1,0 +1,182 @@
+//! Creates, updates and deletes the objects and images of `dhow dev`, and leaves all others alone.
+
+use crate::kube::{Session, escape, items, name_of};
+use crate::output;
+use crate::project::rollout::{Location, Rollout, uid};
+use anyhow::{Context as _, bail};
+use dhow_cli_core::project::development::{Development, Existing, OWNER, holds_data};
+use dhow_cli_core::project::objects::Images;
+use dhow_client::{ClientError, Method, resource_path};
+use dhow_image::DEVELOPMENT_REPOSITORIES;
+use serde_json::{Value as Tree, json};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The longest wait for deleted objects to disappear, and the interval of the checks. Pods get 30 s by default.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(45);
+const DELETION_CHECK: Duration = Duration::from_millis(20);
+
+pub(super) struct Owned {
+    session: Arc<Session>,
+    development: Development,
+    /// The objects that have been applied, in order.
+    objects: Vec<Location>,
+    namespaces: BTreeSet<String>,
+}
+
+impl Owned {
+    pub(super) fn new(session: Arc<Session>, development: Development) -> Self {
+        Self { session, development, objects: Vec::new(), namespaces: BTreeSet::new() }
+    }
+
+    /// The query that selects the project's objects.
+    pub(super) fn selector(&self) -> String {
+        format!("labelSelector={}", escape(&format!("{OWNER}={}", self.development.project)))
+    }
+
+    pub(super) fn repository(&self, component: &str) -> String {
+        format!("{DEVELOPMENT_REPOSITORIES}{}/{component}", self.development.project)
+    }
+
+    /// Applies the objects, deletes those whose manifests are gone, and returns the places of all.
+    pub(super) async fn apply(
+        &mut self,
+        rollout: &mut Rollout<'_>,
+        mut objects: Vec<Tree>,
+    ) -> anyhow::Result<Vec<Location>> {
+        let namespace = &self.session.namespace;
+        let is_listed = objects.iter().any(|object| object["kind"] == "Namespace" && name_of(object) == namespace);
+        if !is_listed
+            && self.session.client.get(&format!("/api/v1/namespaces/{namespace}")).await.is_err_and(|err| err.is(404))
+        {
+            objects.insert(0, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}));
+        }
+        self.development.adjust(&mut objects);
+        let mut wanted = Vec::new();
+        for object in &objects {
+            let at = rollout.locate(object).await?;
+            self.apply_one(rollout, &at, object).await?;
+            wanted.push(at);
+        }
+        // A claim outlasts its manifest until the end, so that a slip in the editor deletes no data.
+        let is_gone =
+            |at: &mut Location| !wanted.iter().any(|other| other.is_same(at)) && !holds_data(&at.resource.kind);
+        for at in self.objects.extract_if(.., is_gone).collect::<Vec<_>>() {
+            self.delete(&at).await?;
+        }
+        Ok(wanted)
+    }
+
+    async fn apply_one(&mut self, rollout: &mut Rollout<'_>, at: &Location, object: &Tree) -> anyhow::Result<()> {
+        let existing = self.get(&at.path()).await?;
+        match existing.as_ref().map(|existing| self.development.existing(existing)) {
+            Some(Existing::Use) => return Ok(()),
+            Some(Existing::Refuse) => bail!(
+                "{} exists and was not created by `dhow dev`\nhint: use another namespace with `dhow dev -n NAME`, or \
+                 delete the object",
+                at.label()
+            ),
+            Some(Existing::Update) | None => {}
+        }
+        if !self.objects.iter().any(|known| known.is_same(at)) {
+            self.objects.push(at.clone());
+            self.namespaces.insert(at.namespace.clone());
+        }
+        let is_invalid = |err: &anyhow::Error| err.downcast_ref::<ClientError>().is_some_and(|err| err.is(422));
+        let line = match rollout.apply(at, object).await {
+            // The program of a Job or a Pod cannot be changed.
+            Err(err) if existing.is_some() && is_invalid(&err) && matches!(&*at.resource.kind, "Job" | "Pod") => {
+                self.delete(at).await?;
+                self.wait_until_gone(&at.path()).await?;
+                rollout.apply(at, object).await?
+            }
+            line => line?,
+        };
+        if line.ends_with("created") {
+            output::line(line);
+        }
+        Ok(())
+    }
+
+    /// Deletes all objects and images of the project.
+    pub(super) async fn remove_all(&self) -> anyhow::Result<()> {
+        let mut result = Ok(());
+        for at in self.objects.iter().rev() {
+            result = result.and(self.delete(at).await.with_context(|| format!("deleting {}", at.label())));
+        }
+        result?;
+        for namespace in &self.namespaces {
+            let list =
+                |plural| format!("{}?{}", resource_path("", "v1", plural, Some(namespace), None), self.selector());
+            self.wait_until_gone(&list("pods")).await?;
+            if !self.development.keeps_volumes {
+                // StatefulSets have created some of the claims.
+                self.session.client.delete(&list("persistentvolumeclaims"), None).await?;
+                self.wait_until_gone(&list("persistentvolumeclaims")).await?;
+            }
+        }
+        self.remove_images(&Images::new()).await;
+        Ok(())
+    }
+
+    /// Removes the project's images from the registry, except for the `current` ones.
+    pub(super) async fn remove_images(&self, current: &Images) {
+        let removed = async {
+            let list = self.session.client.get("/dhow/v1/images").await?;
+            for image in list["images"].as_array().into_iter().flatten() {
+                let [name, tag, digest] =
+                    ["name", "tag", "digest"].map(|field| image[field].as_str().unwrap_or_default());
+                let reference = format!("{name}:{tag}@{digest}");
+                if name.starts_with(&self.repository("")) && !current.values().any(|it| *it == reference) {
+                    self.session.client.text(Method::DELETE, &format!("/v2/{name}/manifests/{digest}"), None).await?;
+                }
+            }
+            anyhow::Ok(())
+        };
+        if let Err(err) = removed.await {
+            output::note(format!("warning: removing old images failed: {err:#}"));
+        }
+    }
+
+    /// Deletes an object unless something else, such as `dhow deploy`, has taken it over.
+    async fn delete(&self, at: &Location) -> anyhow::Result<()> {
+        let is_kept = self.development.keeps_volumes && holds_data(&at.resource.kind);
+        let Some(object) = self.get(&at.path()).await?.filter(|it| self.development.owns(it) && !is_kept) else {
+            return Ok(());
+        };
+        let options = json!({"propagationPolicy": "Background", "preconditions": {"uid": uid(&object)}});
+        match self.session.client.delete(&at.path(), Some(&options)).await {
+            Err(err) if !err.is(404) => return Err(err.into()),
+            _ => output::note(format!("{} deleted", at.label())),
+        }
+        Ok(())
+    }
+
+    /// Waits until an object does not exist, or a list is empty.
+    async fn wait_until_gone(&self, path: &str) -> anyhow::Result<()> {
+        let deadline = Instant::now() + DELETION_TIMEOUT;
+        while let Some(found) = self.get(path).await? {
+            let Some(left) = (if found["items"].is_array() { items(&found).first() } else { Some(&found) }) else {
+                break;
+            };
+            if Instant::now() > deadline {
+                output::note(format!(
+                    "warning: `{}` still exists after {} s",
+                    name_of(left),
+                    DELETION_TIMEOUT.as_secs()
+                ));
+                break;
+            }
+            tokio::time::sleep(DELETION_CHECK).await;
+        }
+        Ok(())
+    }
+
+    async fn get(&self, path: &str) -> Result<Option<Tree>, ClientError> {
+        match self.session.client.get(path).await {
+            Err(err) if err.is(404) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Prints the logs, warnings and failures of a project's Pods.
+
+use crate::kube::{Session, escape, name_of};
+use crate::output;
+use crate::project::rollout::{Location, present, uid};
+use dhow_cli_core::project::rollout::container_statuses;
+use dhow_client::{Event, Method, resource_path};
+use http_body_util::BodyExt as _;
+use serde_json::Value as Tree;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+/// The logs that are followed at a time in a namespace. Further containers are named in a warning.
+const FOLLOWED_MAX: usize = 100;
+
+/// The length at which a line without an end is printed.
+const LINE_BYTES_MAX: usize = 64 << 10;
+
+pub(super) struct Stream {
+    session: Arc<Session>,
+    /// The query that selects the project's Pods.
+    selector: String,
+    objects: watch::Sender<Vec<Location>>,
+    namespaces: BTreeSet<String>,
+    tasks: JoinSet<()>,
+}
+
+impl Stream {
+    pub(super) fn new(session: Arc<Session>, selector: String) -> Self {
+        Self {
+            session,
+            selector,
+            objects: watch::Sender::default(),
+            namespaces: BTreeSet::new(),
+            tasks: JoinSet::new(),
+        }
+    }
+
+    /// Follows the namespaces of these objects.
+    pub(super) fn follow(&mut self, objects: Vec<Location>) {
+        let namespaces: Vec<String> = objects.iter().map(|at| at.namespace.clone()).collect();
+        self.objects.send_replace(objects);
+        for namespace in namespaces.into_iter().filter(|namespace| self.namespaces.insert(namespace.clone())) {
+            self.tasks.spawn(events(self.session.clone(), namespace.clone(), self.objects.subscribe()));
+            self.tasks.spawn(logs(self.session.clone(), namespace, self.selector.clone()));
+        }
+    }
+}
+
+/// Prints each warning about the objects once, and about those whose names derive from them.
+async fn events(session: Arc<Session>, namespace: String, objects: watch::Receiver<Vec<Location>>) {
+    let path = resource_path("", "v1", "events", Some(&namespace), None);
+    let mut watcher = session.client.watch(&format!("{path}?fieldSelector=type%3DWarning"));
+    // Events have times in whole seconds, and the first objects were applied just before.
+    let since = crate::clock::now().as_ms() - 2_000;
+    let mut printed = BTreeSet::new();
+    loop {
+        let event = watcher.next().await;
+        if let Event::Deleted(event) = &event {
+            printed.remove(&uid(event));
+        }
+        for event in present(event) {
+            let text = |pointer: &str| event.pointer(pointer).and_then(Tree::as_str).unwrap_or_default();
+            let name = text("/involvedObject/name");
+            let is_own = |at: &Location| {
+                name.strip_prefix(&at.name).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+            };
+            let is_new =
+                dhow_types::Time::parse(text("/metadata/creationTimestamp")).is_ok_and(|at| at.as_ms() >= since);
+            if is_new && objects.borrow().iter().any(is_own) && printed.insert(uid(&event)) {
+                let kind = text("/involvedObject/kind").to_lowercase();
+                output::line(format!("warning: {kind}/{name}: {}: {}", text("/reason"), text("/message")));
+            }
+        }
+    }
+}
+
+/// Follows the log of each run of each container.
+async fn logs(session: Arc<Session>, namespace: String, selector: String) {
+    let pods = resource_path("", "v1", "pods", Some(&namespace), None);
+    let mut watcher = session.client.watch(&format!("{pods}?{selector}"));
+    // The runs that have been followed, by Pod UID.
+    let mut followed: BTreeMap<String, BTreeSet<(String, u64)>> = BTreeMap::new();
+    let mut tasks = JoinSet::new();
+    loop {
+        let event = watcher.next().await;
+        while tasks.try_join_next().is_some() {}
+        if let Event::Deleted(pod) = &event {
+            followed.remove(&uid(pod));
+        }
+        for pod in present(event) {
+            for status in container_statuses(&pod) {
+                let has_run = status["state"]["waiting"].is_null() || status["lastState"]["terminated"].is_object();
+                let container = status["name"].as_str().unwrap_or_default().to_owned();
+                let run = (container.clone(), status["restartCount"].as_u64().unwrap_or(0));
+                if !has_run || !followed.entry(uid(&pod)).or_default().insert(run) {
+                    continue;
+                }
+                if tasks.len() >= FOLLOWED_MAX {
+                    output::note(format!(
+                        "warning: more than {FOLLOWED_MAX} containers run; see `dhow logs {}`",
+                        name_of(&pod)
+                    ));
+                    continue;
+                }
+                let path = format!("{pods}/{}/log?follow=true&container={}", name_of(&pod), escape(&container));
+                tasks.spawn(print_log(session.clone(), path, container));
+            }
+        }
+    }
+}
+
+async fn print_log(session: Arc<Session>, path: String, container: String) {
+    // The Pod may be gone already.
+    let response = session.client.stream(Method::GET, &path, "*/*", None).await;
+    let Some(response) = response.ok().filter(|response| response.status().is_success()) else { return };
+    let print = |line: &[u8]| output::line(format!("{container} | {}", String::from_utf8_lossy(line).trim_end()));
+    let (mut body, mut line) = (response.into_body(), Vec::new());
+    while let Some(Ok(frame)) = body.frame().await {
+        for piece in frame.data_ref().into_iter().flat_map(|data| data.split_inclusive(|byte| *byte == b'\n')) {
+            line.extend_from_slice(piece);
+            if line.ends_with(b"\n") || line.len() >= LINE_BYTES_MAX {
+                print(&std::mem::take(&mut line));
+            }
+        }
+    }
+    if !line.is_empty() {
+        print(&line);
+    }
+}

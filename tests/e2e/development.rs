@@ -1,0 +1,324 @@
+//! `dhow dev`, `build`, `deploy` and `doctor`, with projects whose builds only copy files. `tests/templates` has the
+//! real toolchains.
+
+use crate::harness::{Cluster, Lines, eventually, signal, text};
+use dhow_testing::{ChildExt as _, CommandExt as _, wait_until};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
+const COPY: &str = "[build]\ncommand = 'test ! -e broken && cp src/app.wasm app.wasm'\n";
+const SITE: &str = "[build]\ncommand = 'mkdir -p dist && cp page.html dist/index.html'\n";
+
+/// A project in a folder whose name has spaces.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new(parent: &Path, files: &[(&str, &str)]) -> Self {
+        let folder = Self(parent.join("My Shop [1]"));
+        files.iter().for_each(|(path, text)| folder.save(path, text));
+        folder
+    }
+
+    /// Saves by renaming, as many editors do.
+    fn save(&self, path: &str, content: impl AsRef<[u8]>) {
+        let (path, backup) = (self.0.join(path), self.0.join(format!("{path}~")));
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&backup, content).unwrap();
+        std::fs::rename(backup, path).unwrap();
+    }
+
+    /// Saves a program of the repository, made distinct by a custom section.
+    fn save_program(&self, program: &str, version: u8) {
+        let bytes = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(program)).unwrap();
+        self.save("src/app.wasm", [&bytes[..], &[0, 3, 1, b'v', version]].concat());
+    }
+
+    fn command(&self, cluster: Option<&Cluster>, args: &[&str]) -> Command {
+        let mut command = Command::new(DHOW);
+        command.args(args).current_dir(&self.0).env("XDG_DATA_HOME", self.0.with_file_name("data"));
+        command.env("KUBECONFIG", cluster.map(Cluster::kubeconfig).unwrap_or_default());
+        command
+    }
+
+    /// Returns whether the command succeeded, and all its output.
+    fn run(&self, cluster: Option<&Cluster>, args: &[&str]) -> (bool, String) {
+        let output = self.command(cluster, args).output_in_time().unwrap();
+        (output.status.success(), text(&output.stdout) + &text(&output.stderr))
+    }
+
+    fn dev(&self, cluster: Option<&Cluster>, more: &[&str]) -> Dev {
+        let (reader, writer) = std::io::pipe().unwrap();
+        let mut command = self.command(cluster, &["dev", "--port", "0"]);
+        let process = command.args(more).stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
+        Dev { process, lines: Lines::read("dhow dev", reader) }
+    }
+}
+
+struct Dev {
+    process: Child,
+    lines: Lines,
+}
+
+impl Dev {
+    #[track_caller]
+    fn ready(&self) -> SocketAddr {
+        self.lines.after("ready: ").trim_start_matches("http://").split(' ').next().unwrap().parse().unwrap()
+    }
+
+    fn interrupt(mut self) {
+        signal(&self.process, libc::SIGINT);
+        assert!(self.process.wait_in_time().unwrap().success());
+    }
+}
+
+impl Drop for Dev {
+    fn drop(&mut self) {
+        if self.process.try_wait().unwrap().is_none() {
+            signal(&self.process, libc::SIGINT);
+            let _ended = self.process.wait_in_time();
+        }
+    }
+}
+
+/// One kept-alive connection, which never retries a request.
+struct Browser(BufReader<TcpStream>);
+
+impl Browser {
+    fn at(address: SocketAddr) -> Self {
+        let stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(crate::harness::TIMEOUT)).unwrap();
+        Self(BufReader::new(stream))
+    }
+
+    fn get(&mut self, path: &str) -> (u16, String) {
+        self.0.get_mut().write_all(format!("GET {path} HTTP/1.1\r\nhost: localhost:1\r\n\r\n").as_bytes()).unwrap();
+        let head: Vec<String> = std::iter::repeat_with(|| self.line()).take_while(|line| !line.is_empty()).collect();
+        let body = match head.iter().find_map(|line| line.strip_prefix("content-length: ")) {
+            Some(length) => self.exactly(length.parse().unwrap()),
+            None => std::iter::repeat_with(|| self.chunk()).take_while(|chunk| !chunk.is_empty()).collect(),
+        };
+        (head[0][9..12].parse().unwrap(), body)
+    }
+
+    fn chunk(&mut self) -> String {
+        let length = usize::from_str_radix(&self.line(), 16).unwrap();
+        self.exactly(length + 2)[..length].to_owned()
+    }
+
+    fn line(&mut self) -> String {
+        let mut line = String::new();
+        self.0.read_line(&mut line).unwrap();
+        line.trim_end().to_owned()
+    }
+
+    fn exactly(&mut self, length: usize) -> String {
+        let mut bytes = vec![0; length];
+        self.0.read_exact(&mut bytes).unwrap();
+        text(&bytes)
+    }
+}
+
+fn start_cluster() -> (tempfile::TempDir, Cluster) {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster =
+        Cluster::start(&dir.path().join("cluster"), &["--ingress-http-port", "0", "--ingress-https-port", "0"]);
+    (dir, cluster)
+}
+
+fn visits(parent: &Path) -> Folder {
+    let manifest = include_str!("../../samples/visits/visits.yaml").replace("nodePort: 30091", "");
+    let folder =
+        Folder::new(parent, &[("dhow.toml", &format!("name = 'visits'\n{COPY}")), ("k8s/app.yaml", &manifest)]);
+    folder.save_program("samples/visits/visits.wasm", 0);
+    folder
+}
+
+fn objects(cluster: &Cluster) -> String {
+    cluster.dhow(&["get", "deployments,replicasets,pods,pvc,ingresses,jobs", "-o", "name"])
+}
+
+#[test]
+fn no_request_fails_and_the_volume_keeps_its_data_while_a_deployment_is_recreated() {
+    let (dir, cluster) = start_cluster();
+    let folder = visits(dir.path());
+    let dev = folder.dev(Some(&cluster), &[]);
+    let address = dev.ready();
+    let mut browser = Browser::at(address);
+    std::thread::scope(|scope| {
+        let folder = &folder;
+        let saves = scope.spawn(move || {
+            for version in 1..=5 {
+                folder.save_program("samples/visits/visits.wasm", version);
+                assert_eq!(dev.ready(), address);
+            }
+            dev
+        });
+        for count in (1..).take_while(|_| !saves.is_finished()) {
+            assert_eq!(browser.get("/"), (200, format!("visit {count}\n")));
+        }
+        let dev = saves.join().unwrap();
+        assert_eq!(cluster.dhow(&["images"]).matches("dhow-dev/").count(), 1);
+        wait_until("one ReplicaSet", || objects(&cluster).matches("replicaset").count() == 1);
+
+        folder.save("broken", "");
+        dev.lines.line_with("visits keeps its previous version");
+        assert_eq!(browser.get("/").0, 200);
+        assert!(folder.run(Some(&cluster), &["dev"]).1.contains("already running"));
+        dev.interrupt();
+    });
+    wait_until("no objects", || objects(&cluster).is_empty());
+    assert_eq!(cluster.dhow(&["images"]), "");
+    let blobs = dir.path().join("cluster/nodes/dhow-1/images/sha256");
+    wait_until("the node to remove the images", || std::fs::read_dir(&blobs).unwrap().count() == 0);
+}
+
+#[test]
+fn several_components_run_behind_an_ingress_with_their_logs_and_traps() {
+    let (dir, cluster) = start_cluster();
+    let workload = |name: &str| {
+        format!(
+            "{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: {name}}}, spec: {{selector: {{matchLabels: {{app: \
+             {name}}}}}, template: {{metadata: {{labels: {{app: {name}}}}}, spec: {{containers: [{{name: {name}, image: \
+             {name}, envFrom: [{{configMapRef: {{name: words}}}}]}}]}}}}}}}}\n---\n{{apiVersion: v1, kind: Service, \
+             metadata: {{name: {name}}}, spec: {{selector: {{app: {name}}}, ports: [{{port: 8080}}]}}}}"
+        )
+    };
+    let path = |path: &str, kind: &str, name: &str| {
+        format!("{{path: {path}, pathType: {kind}, backend: {{service: {{name: {name}, port: {{number: 8080}}}}}}}}")
+    };
+    let ingress = format!(
+        "{{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {{name: shop}}, spec: {{rules: [{{host: shop.test, \
+         http: {{paths: [{}, {}]}}}}]}}}}",
+        path("/", "Exact", "web"),
+        path("/", "Prefix", "api")
+    );
+    let words =
+        |word: &str| format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: words}}, data: {{WORD: {word}}}}}");
+    let folder = Folder::new(
+        dir.path(),
+        &[
+            ("web/dhow.toml", SITE),
+            ("web/page.html", "0"),
+            ("web/k8s/web.yaml", &workload("web")),
+            ("services/api/dhow.toml", COPY),
+            ("k8s/api.yaml", &workload("api")),
+            ("k8s/ingress.yaml", &ingress),
+            ("k8s/words.yaml", &words("one")),
+        ],
+    );
+    Folder(folder.0.join("services/api")).save_program("tests/guests/http.wasm", 0);
+    let dev = folder.dev(Some(&cluster), &["-n", "shop"]);
+    let mut browser = Browser::at(dev.ready());
+    for version in ["1", "2", "3"] {
+        folder.save("web/page.html", version);
+        assert_eq!(dev.lines.line_with("building "), "building web");
+        dev.ready();
+        assert_eq!(browser.get("/"), (200, version.to_owned()));
+    }
+    folder.save("k8s/words.yaml", words("two"));
+    dev.ready();
+    assert_eq!(browser.get("/env?WORD"), (200, "two".to_owned()));
+    assert_eq!(browser.get("/panic").0, 500);
+    assert!(dev.lines.line_with("as I was told").starts_with("api | "));
+    dev.lines.line_with("api | wasm backtrace");
+
+    folder.save("k8s/api.yaml", workload("api").replace("name: words", "name: missing"));
+    assert!(dev.lines.line_with("error: rolling out deployment.apps/api").contains("missing"));
+    assert_eq!(browser.get("/env?WORD"), (200, "two".to_owned()));
+    folder.save("k8s/api.yaml", workload("api"));
+    dev.ready();
+    std::fs::remove_file(folder.0.join("k8s/ingress.yaml")).unwrap();
+    dev.lines.line_with("ingress.networking.k8s.io/shop deleted");
+    dev.interrupt();
+    wait_until("no namespace", || !cluster.dhow(&["get", "namespaces"]).contains("shop"));
+}
+
+#[test]
+fn deployed_objects_are_pinned_and_dev_leaves_them_alone() {
+    let (dir, cluster) = start_cluster();
+    let folder = visits(dir.path());
+    let (has_deployed, output) = folder.run(Some(&cluster), &["deploy"]);
+    assert!(has_deployed, "{output}");
+    let image = cluster.dhow(&["get", "deployment/visits", "-o", "jsonpath={.spec.template.spec.containers[0].image}"]);
+    assert!(image.starts_with("visits:") && image.contains("@sha256:"), "{image}");
+    assert_eq!(crate::harness::http_get(cluster.node_port("visits"), "/"), "visit 1\n");
+
+    let dev = folder.dev(Some(&cluster), &[]);
+    dev.lines.line_with("deployment.apps/visits exists and was not created by `dhow dev`");
+    cluster.dhow(&["delete", "deployment/visits", "service/visits"]);
+    folder.save("notes.txt", "");
+    assert_eq!(Browser::at(dev.ready()).get("/"), (200, "visit 2\n".to_owned()));
+    dev.interrupt();
+    wait_until("only the claim", || objects(&cluster) == "persistentvolumeclaim/visits\n");
+
+    folder.save("src/app.wasm", wat::parse_str(r#"(module (memory 1) (func (export "_start") unreachable))"#).unwrap());
+    let (has_deployed, output) = folder.run(Some(&cluster), &["deploy"]);
+    assert!(!has_deployed && output.contains("exited with code 134"), "{output}");
+}
+
+#[test]
+fn dev_starts_and_stops_a_cluster_and_can_keep_volumes() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = visits(dir.path());
+    for count in [1, 2] {
+        let dev = folder.dev(None, &["--keep-volumes"]);
+        assert_eq!(Browser::at(dev.ready()).get("/"), (200, format!("visit {count}\n")));
+        dev.interrupt();
+        assert!(folder.run(None, &["down"]).1.contains("no cluster is running"));
+    }
+}
+
+#[test]
+fn dev_refuses_a_taken_port_and_a_remote_node_and_stops_a_build_loop() {
+    let (dir, cluster) = start_cluster();
+    let stamping = "[build]\ncommand = 'echo x >>builds && mkdir -p dist && cp builds dist/index.html'";
+    let folder = Folder::new(dir.path(), &[("dhow.toml", stamping)]);
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port().to_string();
+    assert!(folder.run(Some(&cluster), &["dev", "--port", &port]).1.contains(&format!("port {port} is in use")));
+
+    cluster.dhow(&[
+        "apply",
+        "-f",
+        &cluster.manifest("node.yaml", "{apiVersion: v1, kind: Node, metadata: {name: far}}"),
+    ]);
+    assert!(folder.run(Some(&cluster), &["dev"]).1.contains("its node `far` is another machine"));
+
+    let dev = folder.dev(Some(&cluster), &["--allow-remote"]);
+    dev.lines.line_with("builds` changes during each build");
+    assert_eq!(Browser::at(dev.ready()).get("/"), (200, "x\nx\nx\n".to_owned()));
+    dev.interrupt();
+    assert_eq!(std::fs::read_to_string(folder.0.join("builds")).unwrap(), "x\nx\nx\n");
+}
+
+#[test]
+fn failed_builds_say_what_to_do() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = Folder::new(dir.path(), &[("a.txt", "")]);
+    assert!(folder.run(None, &["build"]).1.contains("contains no project"));
+    for (build, says) in [
+        ("command = 'no-such-compiler a.c'", "no-such-compiler is missing"),
+        ("command = 'true'", "did not produce a .wasm file"),
+        ("command = 'touch a.wasm b.wasm'", "several results"),
+        ("command = 'read answer'", "failed (exit status: 1)"),
+        ("command = 'mkdir k8s; touch index.html'\noutput = '.'", "would publish the manifests"),
+        ("command = 'sleep 1000 & echo $! >pid; wait'\ntimeout-seconds = 2", "did not finish within 2 s"),
+    ] {
+        folder.save("dhow.toml", format!("[build]\n{build}"));
+        let (has_built, output) = folder.run(None, &["build"]);
+        assert!(!has_built && output.contains(says), "{build}: {output}");
+    }
+    let stat = format!("/proc/{}/stat", std::fs::read_to_string(folder.0.join("pid")).unwrap().trim());
+    eventually(|| std::fs::read_to_string(&stat).ok().filter(|stat| !stat.contains(") Z")).map_or(Ok(()), Err));
+
+    std::fs::remove_dir(folder.0.join("k8s")).unwrap();
+    folder.save("dhow.toml", "build.command = 'cargo build --target wasm32-none'");
+    let (is_healthy, output) = folder.run(None, &["doctor"]);
+    assert!(
+        !is_healthy && output.contains("ok       cargo") && output.contains("rustup target add wasm32-none"),
+        "{output}"
+    );
+}
