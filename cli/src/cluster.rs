@@ -31,6 +31,10 @@ pub(crate) enum Verb {
     Certificate(verbs::certificate::Args),
     /// Rotate the key that encrypts the control nodes' data at rest
     Encryption(verbs::encryption::Args),
+    /// Create a project from a template
+    New(verbs::new::Args),
+    /// Write the WIT files of WASI and of Dhow's own interfaces
+    Wit(verbs::wit::Args),
     /// Push a Wasm file or a Spin application to the cluster's registry
     Push(verbs::push::Args),
     /// List or remove images in the cluster's registry
@@ -90,6 +94,8 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Restore(args) => verbs::restore::run(args).await,
         Verb::Certificate(args) => verbs::certificate::run(args, global).await,
         Verb::Encryption(args) => verbs::encryption::run(args, global).await,
+        Verb::New(args) => verbs::new::run(&args),
+        Verb::Wit(args) => verbs::wit::run(&args),
         Verb::Push(args) => verbs::push::run(args, global).await,
         Verb::Images(args) => verbs::images::run(args, global).await,
         Verb::Inspect(args) => verbs::inspect::run(args, global).await,

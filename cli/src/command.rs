@@ -19,7 +19,7 @@ Environment:
 
 /// Verbs for which a namespace means nothing. The option is taken there, for scripts that always give it, but not shown.
 #[cfg(feature = "control")]
-const WITHOUT_NAMESPACE: [&str; 21] = [
+const WITHOUT_NAMESPACE: [&str; 23] = [
     "up",
     "down",
     "server",
@@ -33,6 +33,8 @@ const WITHOUT_NAMESPACE: [&str; 21] = [
     "recover",
     "certificate",
     "encryption",
+    "new",
+    "wit",
     "push",
     "images",
     "inspect",
@@ -45,7 +47,7 @@ const WITHOUT_NAMESPACE: [&str; 21] = [
 
 /// Verbs that read no kubeconfig.
 #[cfg(feature = "control")]
-const WITHOUT_KUBECONFIG: [&str; 5] = ["down", "agent", "restore", "recover", "completion"];
+const WITHOUT_KUBECONFIG: [&str; 7] = ["down", "agent", "restore", "recover", "new", "wit", "completion"];
 
 /// Verbs of `kubectl` that people try here.
 const KUBECTL_VERBS: [&str; 24] = [

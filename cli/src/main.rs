@@ -21,6 +21,8 @@ mod paths;
 #[cfg(feature = "control")]
 mod print;
 #[cfg(feature = "control")]
+mod scaffold;
+#[cfg(feature = "control")]
 mod session;
 mod signals;
 #[cfg(feature = "control")]

@@ -45,6 +45,8 @@ pub(crate) mod logs;
 #[cfg(feature = "control")]
 pub(crate) mod member;
 #[cfg(feature = "control")]
+pub(crate) mod new;
+#[cfg(feature = "control")]
 pub(crate) mod node;
 #[cfg(feature = "control")]
 pub(crate) mod pools;
@@ -83,3 +85,5 @@ pub(crate) mod top;
 pub(crate) mod up;
 #[cfg(feature = "control")]
 pub(crate) mod version;
+#[cfg(feature = "control")]
+pub(crate) mod wit;

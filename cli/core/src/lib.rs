@@ -7,6 +7,7 @@
 //! | `yaml` | YAML as `kubectl` reads and writes it |
 //! | `describe`, `members`, `usage` | output of `describe`, `member`, `status`, `certificate` and `top` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
+//! | `templates` | the files that `new` and `wit` write |
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
 //!
 //! Invariants: no clock, randomness or I/O; `now` is an argument. Where `kubectl` defines a behavior, this crate
@@ -26,6 +27,7 @@ pub mod secret;
 pub mod selector;
 pub mod session;
 pub mod sort;
+pub mod templates;
 pub mod usage;
 pub mod words;
 pub mod yaml;

@@ -1,0 +1,141 @@
+//! The projects that `dhow new` writes, and the interfaces that `dhow wit` writes.
+//!
+//! `catalog` lists the templates, whose files are in `cli/templates`. Their text may contain `{{name}}` and the other
+//! placeholders of [`Template::render`].
+
+mod catalog;
+#[cfg(test)]
+mod tests;
+
+use catalog::{Source, TEMPLATES, Template};
+
+/// The values of `--lang`.
+pub const LANGUAGES: [&str; 6] = ["rust", "js", "ts", "python", "go", "c"];
+/// The values of `--template`.
+pub const KINDS: [&str; 5] = ["http", "sqlite", "cron", "static", "operator"];
+
+/// The longest name of a CronJob, which is the lowest limit among the templates' objects.
+const NAME_BYTES_MAX: usize = 52;
+
+/// Names that are valid labels but would break a project, with the reason.
+const RESERVED_NAMES: [(&[&str], &str); 3] = [
+    (&["y", "n", "yes", "no", "on", "off", "true", "false", "null"], "YAML does not read it as a string"),
+    (&["kubernetes"], "the API server's Service has that name"),
+    (&["build", "deps", "examples", "incremental"], "Cargo uses it for a build directory"),
+];
+
+/// A file to write.
+#[derive(Debug)]
+pub struct File {
+    /// Relative, with `/` as the separator.
+    pub path: &'static str,
+    pub text: String,
+}
+
+/// The arguments of `dhow new`.
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    pub name: &'a str,
+    pub language: Option<&'a str>,
+    pub kind: &'a str,
+}
+
+/// A new project.
+#[derive(Debug)]
+pub struct Project {
+    pub files: Vec<File>,
+    /// The path of the file to edit first.
+    pub source: &'static str,
+}
+
+/// The reason why no project can be made.
+#[derive(Debug, thiserror::Error)]
+pub enum TemplateError {
+    #[error(
+        "invalid name `{name}`: use up to {NAME_BYTES_MAX} lower-case letters, digits and `-`, starting with a letter \
+         and not ending with `-`, such as `my-app`"
+    )]
+    InvalidName { name: String },
+    #[error("invalid name `{name}`: {reason}; choose another one")]
+    ReservedName { name: String, reason: &'static str },
+    #[error("the template `{kind}` needs `--lang`; these templates exist:\n{}", listing())]
+    NoLanguage { kind: String },
+    #[error("there is no template `{kind}` for `--lang {language}`; these templates exist:\n{}", listing())]
+    NoSuchTemplate { kind: String, language: String },
+}
+
+/// Returns the files of a new project.
+pub fn project(request: Request<'_>) -> Result<Project, TemplateError> {
+    let Request { name, language, kind } = request;
+    check_name(name)?;
+    let found = TEMPLATES.iter().find(|template| template.kind == kind && template.language == language);
+    match (found, language) {
+        (Some(template), _) => Ok(Project { files: template.files(name), source: template.source }),
+        (None, None) => Err(TemplateError::NoLanguage { kind: kind.to_owned() }),
+        (None, Some(language)) => {
+            Err(TemplateError::NoSuchTemplate { kind: kind.to_owned(), language: language.to_owned() })
+        }
+    }
+}
+
+/// Returns the files of the repository's `wit` directory.
+pub fn interfaces() -> Vec<File> {
+    let file = |source: &Source| File { path: source.path.trim_start_matches("wit/"), text: source.text.to_owned() };
+    catalog::WIT.iter().copied().flatten().map(file).collect()
+}
+
+/// Returns the kind and the language of each template.
+pub fn combinations() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
+    TEMPLATES.iter().map(|template| (template.kind, template.language))
+}
+
+/// Lists each kind of template with its languages, one on each line.
+pub fn listing() -> String {
+    let line = |kind: &str| {
+        let of_kind = combinations().filter(|(other, _)| *other == kind);
+        let languages: Vec<_> = of_kind.map(|(_, language)| language.unwrap_or("(without --lang)")).collect();
+        format!("  {kind:<9} {}", languages.join(", "))
+    };
+    KINDS.map(line).join("\n")
+}
+
+/// Checks that the name is valid for a directory, a package, an image and a Service.
+fn check_name(name: &str) -> Result<(), TemplateError> {
+    let is_valid = name.len() <= NAME_BYTES_MAX
+        && name.starts_with(|first: char| first.is_ascii_lowercase())
+        && !name.ends_with('-')
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    if !is_valid {
+        return Err(TemplateError::InvalidName { name: name.to_owned() });
+    }
+    match RESERVED_NAMES.iter().find(|(names, _)| names.contains(&name)) {
+        Some((_, reason)) => Err(TemplateError::ReservedName { name: name.to_owned(), reason }),
+        None => Ok(()),
+    }
+}
+
+impl Template {
+    fn files(&self, name: &str) -> Vec<File> {
+        // The suffix hides files such as `Cargo.toml` and `.gitignore` from the tools of this repository.
+        let file =
+            |source: &Source| File { path: source.path.trim_end_matches(".in"), text: self.render(source.text, name) };
+        let mut files: Vec<_> = self.layers.iter().copied().flatten().map(file).collect();
+        let tests = if self.test.is_empty() { "" } else { catalog::README_TESTS };
+        files.push(File { path: "README.md", text: self.render(&format!("{}{tests}", catalog::README), name) });
+        if let Some(version) = self.wasi_version {
+            for file in files.iter_mut().filter(|file| file.path.starts_with("wit/deps/")) {
+                file.text = file.text.replace(catalog::WASI_VERSION, version);
+            }
+        }
+        files
+    }
+
+    /// Replaces the placeholders. `{{name}}` comes last, because the other values may contain it.
+    fn render(&self, text: &str, name: &str) -> String {
+        text.replace("{{about}}", self.about)
+            .replace("{{source}}", self.source)
+            .replace("{{test}}", self.test)
+            .replace("{{memory}}", self.memory)
+            .replace("{{name}}", name)
+    }
+}

@@ -1,0 +1,29 @@
+//! `dhow new`: writes a project from a template.
+
+use crate::{output, scaffold};
+use clap::builder::PossibleValuesParser;
+use dhow_cli_core::templates::{self, KINDS, LANGUAGES, Request};
+use std::path::Path;
+
+/// The project to create.
+#[derive(clap::Args)]
+#[command(after_help = format!("Templates and their languages:\n{}", templates::listing()))]
+pub(crate) struct Args {
+    /// The name of the new directory, the image and the Kubernetes objects
+    name: String,
+    /// The programming language
+    #[arg(short, long, value_parser = PossibleValuesParser::new(LANGUAGES))]
+    lang: Option<String>,
+    /// The kind of project
+    #[arg(short, long, default_value = "http", value_parser = PossibleValuesParser::new(KINDS))]
+    template: String,
+}
+
+pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
+    let Args { name, lang, template } = args;
+    let project = templates::project(Request { name, language: lang.as_deref(), kind: template })?;
+    scaffold::write(Path::new(name), &project.files)?;
+    output::line(format!("created {name}; the code is in {name}/{}. To run it:\n", project.source));
+    output::line(format!("  cd {name}\n  dhow dev"));
+    Ok(())
+}
