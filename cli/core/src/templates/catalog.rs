@@ -70,9 +70,19 @@ pub(super) const WIT: &[Layer] = &[WIT_IO, WIT_WASI, WIT_DHOW, WIT_EXTRAS, WIT_P
 
 const DEPLOYMENT: Layer = layer!("server": "k8s/deployment.yaml");
 const SERVICE: Layer = layer!("service": "k8s/service.yaml");
+const CRON_JOB: Layer = layer!("cron": "k8s/cronjob.yaml");
+const GO: Layer = layer!("go": ".gitignore.in", "go.mod.in");
 const RUST: Layer = layer!("rust": ".gitignore.in");
 const AXUM: Layer = layer!("rust/axum": "src/main.rs");
-const NODE: Layer = layer!("node": ".gitignore.in", "wit/world.wit");
+const NODE: Layer = layer!("node": ".gitignore.in", "src/wasi.d.ts", "tsconfig.json", "wit/world.wit");
+/// The sample's work queue, and the settings that it is formatted with.
+const CONTROLLER: Layer = &[
+    Source {
+        path: "src/controller.rs",
+        text: include_str!("../../../../samples/operator/controller/src/controller.rs"),
+    },
+    Source { path: "rustfmt.toml", text: include_str!("../../../../rustfmt.toml") },
+];
 
 const RUST_HTTP: Template = Template {
     kind: "http",
@@ -122,4 +132,111 @@ const PYTHON_HTTP: Template = Template {
     ],
 };
 
-pub(super) const TEMPLATES: &[Template] = &[RUST_HTTP, JS_HTTP, PYTHON_HTTP];
+const GO_HTTP: Template = Template {
+    kind: "http",
+    language: Some("go"),
+    about: "An HTTP service in Go, with `net/http`. It needs only the standard Go toolchain.",
+    source: "app.go",
+    test: "go test ./...",
+    memory: "256Mi",
+    wasi_version: None,
+    layers: &[
+        GO,
+        layer!("go/http": "app.go", "app_test.go", "dhow.toml", "main.go", "main_wasip1.go"),
+        layer!("go/http": "internal/wasmhttp/doc.go", "internal/wasmhttp/http_wasip1.go", "internal/wasmhttp/memory_wasip1.go"),
+        DEPLOYMENT,
+        SERVICE,
+    ],
+};
+
+pub(super) const TEMPLATES: &[Template] = &[
+    RUST_HTTP,
+    JS_HTTP,
+    Template {
+        language: Some("ts"),
+        about: "An HTTP service in TypeScript, with Hono. It needs Node.js 20 or newer.",
+        source: "src/app.ts",
+        layers: &[
+            NODE,
+            layer!("ts": "package.json", "src/app.ts", "src/app.test.ts", "src/main.ts"),
+            WIT_IO,
+            WIT_WASI,
+            DEPLOYMENT,
+            SERVICE,
+        ],
+        ..JS_HTTP
+    },
+    PYTHON_HTTP,
+    GO_HTTP,
+    Template {
+        kind: "http",
+        language: Some("c"),
+        about: "An HTTP server in C, on POSIX sockets. It needs `make`, and the WASI SDK in `WASI_SDK_PATH`.",
+        source: "src/app.c",
+        test: "make test",
+        memory: "32Mi",
+        wasi_version: None,
+        layers: &[
+            layer!("c": ".gitignore.in", "Makefile", "app_test.c", "dhow.toml", "src/app.c", "src/app.h", "src/main.c"),
+            DEPLOYMENT,
+            SERVICE,
+        ],
+    },
+    Template {
+        kind: "sqlite",
+        about: "An HTTP service in Rust that keeps notes in SQLite, on a persistent volume. `GET /` lists the notes, \
+                and `POST /` adds the request's body. It needs `rustup target add wasm32-wasip2`.",
+        layers: &[
+            RUST,
+            AXUM,
+            layer!("rust/sqlite": "Cargo.toml.in", "src/app.rs"),
+            layer!("sqlite": "k8s/claim.yaml", "k8s/deployment.yaml", "wit/world.wit"),
+            SERVICE,
+        ],
+        ..RUST_HTTP
+    },
+    Template {
+        kind: "cron",
+        about: "A scheduled job in Rust, which runs every minute. It needs `rustup target add wasm32-wasip2`.",
+        source: "src/main.rs",
+        layers: &[RUST, layer!("rust/cron": "Cargo.toml.in", "src/main.rs"), CRON_JOB],
+        ..RUST_HTTP
+    },
+    Template {
+        kind: "cron",
+        about: "A scheduled job in Go, which runs every minute. It needs only the standard Go toolchain.",
+        source: "main.go",
+        memory: "64Mi",
+        layers: &[GO, layer!("go/cron": "main.go", "main_test.go"), CRON_JOB],
+        ..GO_HTTP
+    },
+    Template {
+        kind: "static",
+        language: None,
+        about: "A static site, served by Dhow's built-in file server. It needs no toolchain.",
+        source: "public/index.html",
+        test: "",
+        memory: "64Mi",
+        wasi_version: None,
+        layers: &[
+            layer!("static": "dhow.toml", "k8s/deployment.yaml", "public/index.html", "public/style.css"),
+            SERVICE,
+        ],
+    },
+    Template {
+        kind: "operator",
+        about: "An operator in Rust that keeps a ConfigMap for each `Greeting`. While it runs, edit \
+                `k8s/greeting.yaml` and look at `dhow get configmap {{name}}-example -o yaml`. It needs \
+                `rustup target add wasm32-wasip2`.",
+        source: "src/main.rs",
+        layers: &[
+            RUST,
+            layer!("rust/operator": "Cargo.toml.in", "src/main.rs", "wit/world.wit"),
+            CONTROLLER,
+            WIT_IO,
+            WIT_DHOW,
+            layer!("operator": "k8s/crd.yaml", "k8s/greeting.yaml", "k8s/operator.yaml"),
+        ],
+        ..RUST_HTTP
+    },
+];

@@ -1,0 +1,10 @@
+package main
+
+import "example.com/{{name}}/internal/wasmhttp"
+
+func init() {
+	wasmhttp.Handle(routes())
+}
+
+// The node never calls main.
+func main() {}
