@@ -8,6 +8,7 @@
 //! | `describe`, `members`, `usage` | output of `describe`, `member`, `status`, `certificate` and `top` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
 //! | `templates` | the files that `new` and `wit` write |
+//! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
 //!
 //! Invariants: no clock, randomness or I/O; `now` is an argument. Where `kubectl` defines a behavior, this crate
@@ -22,6 +23,7 @@ pub mod kubeconfig;
 pub mod members;
 pub mod ports;
 pub mod problems;
+pub mod project;
 pub mod run;
 pub mod secret;
 pub mod selector;
