@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs pinned versions of the tools that tests need into target/guest-tools, or into GUEST_TOOLS if that is set.
-# Usage: toolchains.sh c python js clients java kubectl helm acme operations (or some of these). Go, Python, Node.js, a JDK and
-# Maven must be installed already, and micromamba for `helm` and `operations`.
+# Usage: toolchains.sh c python js clients java kubectl helm acme operations templates (or some of these). Go, Python, Node.js,
+# a JDK and Maven must be installed already, and micromamba for `helm` and `operations`.
 set -euo pipefail
 cd "$(dirname "$0")"
 source toolchain.sh
@@ -48,6 +48,24 @@ unpack_wasi_libc() (
     cp root/usr/lib/llvm-19/lib/clang/19/lib/wasi/libclang_rt.builtins-wasm32.a sysroot/lib/builtins.a
     mv sysroot "$tools/wasi-libc"
 )
+
+# Arranges the parts of a WASI SDK, which no package registry has: Zig's Clang, Debian's wasi-libc and Rust's linker.
+assemble_wasi_sdk() {
+    local sdk=$tools/wasi-sdk zig linkers
+    [[ -d $tools/wasi-libc ]] || unpack_wasi_libc "$(debian_mirror | grep . || echo http://deb.debian.org/debian/)"
+    zig=$("$tools/python/bin/python" -c 'import ziglang; print(ziglang.__path__[0])')
+    linkers=$(rustc --print target-libdir)/../bin
+    rm -rf "$sdk"
+    mkdir -p "$sdk"/{bin,sysroot/lib,resources/lib/wasm32-unknown-wasip2}
+    ln -sr "$tools/wasi-libc/include" "$sdk/sysroot/include"
+    ln -sr "$tools/wasi-libc/lib" "$sdk/sysroot/lib/wasm32-wasip2"
+    ln -sr "$tools/wasi-libc/lib/builtins.a" "$sdk/resources/lib/wasm32-unknown-wasip2/libclang_rt.builtins.a"
+    ln -sr "$zig/lib/include" "$sdk/resources/include"
+    # shellcheck disable=SC2016 # The generated script expands PATH.
+    printf '#!/usr/bin/env bash\nPATH=%q:%q:"$PATH" exec %q clang --sysroot %q -resource-dir %q "$@"\n' \
+        "$linkers" "$linkers/gcc-ld" "$zig/zig" "$sdk/sysroot" "$sdk/resources" >"$sdk/bin/clang"
+    chmod +x "$sdk/bin/clang"
+}
 
 for name in "$@"; do
     case $name in
@@ -111,8 +129,17 @@ for name in "$@"; do
             pebble=github.com/letsencrypt/pebble/v2/cmd
             GOBIN=$tools/bin go install "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
             ;;
+        templates)
+            [[ -d $(rustc --print target-libdir --target wasm32-wasip2) ]] || rustup target add wasm32-wasip2
+            pip_install ziglang==0.17.1 mypy==2.5.0 ruff==0.17.8
+            assemble_wasi_sdk
+            # The TypeScript template's packages include `tsc`, and installing them fills npm's cache for the tests.
+            mkdir -p "$tools/templates"
+            sed 's/{{name}}/templates/' ../../cli/templates/ts/package.json >"$tools/templates/package.json"
+            npm install --no-audit --no-fund --save-exact --loglevel=error --prefix "$tools/templates" @biomejs/biome@2.6.11
+            ;;
         *)
-            echo "unknown tool \`$name\`: expected c, python, js, clients, java, kubectl, helm, acme or operations" >&2
+            echo "unknown tool \`$name\`: expected c, python, js, clients, java, kubectl, helm, acme, operations or templates" >&2
             exit 2
             ;;
     esac

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"unsafe"
 )
 
@@ -18,6 +19,8 @@ var (
 	earlyMemory [3 << 16]byte
 	earlyUsed   uintptr
 
+	// exchange is held while garbage collection is suspended. It guards buffers and gcPercent.
+	exchange  sync.Mutex
 	gcPercent int
 )
 
@@ -50,11 +53,13 @@ func allocate(_, _, align, size uintptr) uint32 {
 
 // suspendGC stops garbage collection while the node may call allocate.
 func suspendGC() {
+	exchange.Lock()
 	gcPercent = debug.SetGCPercent(-1)
 }
 
 func resumeGC() {
 	debug.SetGCPercent(gcPercent)
+	exchange.Unlock()
 }
 
 func store(buffer []byte) uint32 {
