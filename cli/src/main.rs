@@ -23,6 +23,8 @@ mod print;
 #[cfg(feature = "control")]
 mod project;
 #[cfg(feature = "control")]
+mod scaffold;
+#[cfg(feature = "control")]
 mod session;
 mod signals;
 #[cfg(feature = "control")]

@@ -7,6 +7,7 @@
 //! | `yaml` | YAML as `kubectl` reads and writes it |
 //! | `describe`, `members`, `usage` | output of `describe`, `member`, `status`, `certificate` and `top` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
+//! | `templates` | the files that `new` and `wit` write |
 //! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
 //!
@@ -28,6 +29,7 @@ pub mod secret;
 pub mod selector;
 pub mod session;
 pub mod sort;
+pub mod templates;
 pub mod usage;
 pub mod words;
 pub mod yaml;
