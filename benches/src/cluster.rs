@@ -74,7 +74,7 @@ impl Cluster {
         self.dir.path()
     }
 
-    fn kubeconfig(&self) -> PathBuf {
+    pub(crate) fn kubeconfig(&self) -> PathBuf {
         self.dir.path().join("dhow.kubeconfig")
     }
 }

@@ -30,7 +30,8 @@ struct Args {
     /// The benchmark to run
     #[arg(default_value = "all")]
     what: What,
-    /// Number of single-Pod Deployments for `latency` [default: 100], or of rounds per case for `outage` [default: 3]
+    /// Number of single-Pod Deployments for `latency` [default: 100], of rounds per case for `outage` [default: 3], or
+    /// of saves for `reload` [default: 20]
     #[arg(long)]
     rounds: Option<usize>,
     /// For `fleet`: number of simulated agents
@@ -77,6 +78,8 @@ enum What {
     Languages,
     /// Part of `runtime`: processor time from a changed JavaScript component to its first response
     Change,
+    /// Time from saving a file under `dhow dev` to the new response, for Rust and JavaScript
+    Reload,
     /// The agent's size, HTTP, ten thousand idle programs, CPU limits, termination of spinning programs
     Runtime,
     /// Requests per second through an Ingress, compared with `nginx` and `traefik`
@@ -153,6 +156,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Runtime) {
         runtime::measure(args.seconds).await?;
+    }
+    if wants(What::Reload) {
+        runtime::reload(args.rounds.unwrap_or(20).max(1))?;
     }
     if wants(What::Postgres) {
         runtime::postgres(args.seconds).await?;

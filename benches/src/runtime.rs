@@ -8,6 +8,7 @@ mod languages;
 mod limits;
 mod neighbours;
 mod postgres;
+mod reload;
 mod sqlite;
 mod weights;
 
@@ -27,6 +28,7 @@ pub(crate) use languages::{change, http as languages};
 pub(crate) use limits::measure as limits;
 pub(crate) use neighbours::measure as neighbours;
 pub(crate) use postgres::measure as postgres;
+pub(crate) use reload::measure as reload;
 pub(crate) use sqlite::measure as sqlite;
 pub(crate) use weights::measure as weights;
 

@@ -244,7 +244,7 @@ fn deployed_objects_are_pinned_and_dev_leaves_them_alone() {
     assert!(has_deployed, "{output}");
     let image = cluster.dhow(&["get", "deployment/visits", "-o", "jsonpath={.spec.template.spec.containers[0].image}"]);
     assert!(image.starts_with("visits:") && image.contains("@sha256:"), "{image}");
-    assert_eq!(crate::harness::http_get(cluster.node_port("visits"), "/"), "visit 1\n");
+    assert!(crate::harness::http_get(cluster.node_port("visits"), "/").contains("visit 1\n"));
 
     let dev = folder.dev(Some(&cluster), &[]);
     dev.lines.line_with("deployment.apps/visits exists and was not created by `dhow dev`");

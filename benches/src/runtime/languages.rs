@@ -172,13 +172,13 @@ fn has_code(path: &Path) -> bool {
 }
 
 /// Sends one request, which must succeed.
-fn get(port: u16) -> anyhow::Result<()> {
+pub(super) fn get(port: u16) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.write_all(b"GET / HTTP/1.1\r\nhost: bench\r\nconnection: close\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     ensure!(response.starts_with("HTTP/1.1 2"), "the handler responded: {response}");
-    Ok(())
+    Ok(response)
 }
 
 /// Processor seconds so far of the cluster, its finished compilers, and the commands that this process has run.

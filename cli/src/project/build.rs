@@ -52,12 +52,14 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
             }
         }
         output::note(format!("building {name}"));
+        let began = Instant::now();
         let mut messages = tempfile::tempfile().context("creating a temporary file")?;
         for step in &recipe.steps {
             let stdout =
                 if recipe.output == Output::Cargo { messages.try_clone()?.into() } else { std::io::stderr().into() };
             run(component, step, stdout).await?;
         }
+        output::note(format!("built {name} in {:.1} s", began.elapsed().as_secs_f32()));
         let mut text = String::new();
         messages.rewind().and_then(|()| messages.read_to_string(&mut text)).context("reading Cargo's messages")?;
         let result = locate(component, &text)?;

@@ -3,11 +3,12 @@
 use crate::kube::{Discovery, Resource, Session, escape, items, name_of};
 use crate::output;
 use crate::verbs::apply::{self, DryRun};
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use dhow_cli_core::project::objects::{self, Images};
 use dhow_cli_core::project::rollout::{creation_failure, has_images_of, is_complete, is_workload, pod_failure};
 use dhow_cli_core::selector;
 use dhow_client::{Event, resource_path};
+use futures_util::future::try_join_all;
 use serde_json::Value as Tree;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -121,39 +122,44 @@ impl<'a> Rollout<'a> {
 
     /// Waits until all workloads run their new version, or a Pod of that version fails.
     pub(crate) async fn wait(&self) -> anyhow::Result<()> {
-        let waits = self.workloads.iter().map(|workload| async {
-            self.wait_for(workload).await.with_context(|| format!("rolling out {}", workload.at.label()))
+        let completions = self.workloads.iter().map(|workload| async {
+            self.completion(&workload.at).await.with_context(|| format!("rolling out {}", workload.at.label()))
         });
-        let mut waits: futures_util::stream::FuturesUnordered<_> = waits.collect();
-        while let Some(result) = futures_util::StreamExt::next(&mut waits).await {
-            result?;
+        tokio::select! {
+            completed = try_join_all(completions) => completed.map(drop),
+            failure = self.failure() => Err(failure),
         }
-        Ok(())
     }
 
-    async fn wait_for(&self, Workload { at, pods, earlier, manifest }: &Workload) -> anyhow::Result<()> {
+    /// Resolves when a Pod of the new version fails.
+    pub(crate) async fn failure(&self) -> anyhow::Error {
+        let failures = self.workloads.iter().map(|Workload { at, pods, earlier, manifest }| async move {
+            let mut pods = self.session.client.watch(pods);
+            loop {
+                let mut new = present(pods.next().await);
+                new.retain(|pod| !earlier.contains(&uid(pod)) && has_images_of(manifest, pod));
+                if let Some(failure) = new.iter().find_map(pod_failure) {
+                    return Err::<(), _>(anyhow!("rolling out {}: {failure}", at.label()));
+                }
+            }
+        });
+        match try_join_all(failures).await {
+            Err(failure) => failure,
+            Ok(_) => std::future::pending().await,
+        }
+    }
+
+    async fn completion(&self, at: &Location) -> anyhow::Result<()> {
         let collection = at.resource.path(Some(&at.namespace), None);
-        let mut own =
+        let mut watcher =
             self.session.client.watch(&format!("{collection}?fieldSelector=metadata.name%3D{}", escape(&at.name)));
-        let mut pods = self.session.client.watch(pods);
         loop {
-            tokio::select! {
-                event = own.next() => {
-                    let workload = present(event).pop().context("it was deleted")?;
-                    if is_complete(&workload) {
-                        return Ok(());
-                    }
-                    if let Some(reason) = creation_failure(&workload) {
-                        bail!("{reason}");
-                    }
-                }
-                event = pods.next() => {
-                    let mut new = present(event);
-                    new.retain(|pod| !earlier.contains(&uid(pod)) && has_images_of(manifest, pod));
-                    if let Some(failure) = new.iter().find_map(pod_failure) {
-                        bail!("{failure}");
-                    }
-                }
+            let workload = present(watcher.next().await).pop().context("it was deleted")?;
+            if is_complete(&workload) {
+                return Ok(());
+            }
+            if let Some(reason) = creation_failure(&workload) {
+                bail!("{reason}");
             }
         }
     }

@@ -14,7 +14,7 @@ pub(crate) async fn run(args: project::Args) -> anyhow::Result<()> {
         let path =
             std::env::current_dir().ok().and_then(|here| image.path.strip_prefix(here).ok().map(ToOwned::to_owned));
         let path = path.filter(|path| !path.as_os_str().is_empty()).unwrap_or(image.path);
-        output::line(format!("built {}: {}", component.name, path.display()));
+        output::line(format!("{}: {}", component.name, path.display()));
     }
     Ok(())
 }

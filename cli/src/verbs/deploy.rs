@@ -3,10 +3,12 @@
 use crate::kube::{Global, Session};
 use crate::project::rollout::{self, Rollout};
 use crate::project::{self, Project, build};
+use crate::verbs::run::SETTLE_TIME;
 use crate::{output, signals};
 use anyhow::anyhow;
 use dhow_cli_core::project::objects::Images;
 use dhow_cli_core::project::recipe::Profile;
+use dhow_runtime_contract::EntryPoint;
 use serde_json::Value as Tree;
 use std::time::Duration;
 
@@ -39,6 +41,7 @@ async fn deploy(args: &Args, session: &Session, project: &Project, manifests: Ve
     for component in &project.components {
         built.push((&component.name, build::build(component).await?));
     }
+    let has_command = built.iter().any(|(_, image)| image.entry == Some(EntryPoint::Command));
     let prefix = args.image_prefix.as_ref().map(|prefix| format!("{}/", prefix.trim_end_matches('/')));
     let mut images = Images::new();
     for (name, image) in built {
@@ -58,6 +61,10 @@ async fn deploy(args: &Args, session: &Session, project: &Project, manifests: Ve
     tokio::time::timeout(Duration::from_secs(timeout.into()), rollout.wait()).await.map_err(|_| {
         anyhow!("the rollout did not complete within {timeout} s\nhint: `dhow get pods` and `dhow describe pod NAME` show why")
     })??;
+    // A command counts as available while it runs, even if it fails at once.
+    if has_command && let Ok(failure) = tokio::time::timeout(SETTLE_TIME, rollout.failure()).await {
+        return Err(failure);
+    }
     output::line(format!("deployed to {}, namespace {}", session.client.server(), session.namespace));
     Ok(())
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
 
 /// How long a program has to run before it counts as one that goes on.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// How long a node port may take to open once the pods are available.
 const PORT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -77,25 +77,36 @@ async fn events(session: Arc<Session>, namespace: String, objects: watch::Receiv
     }
 }
 
-/// Follows the log of each run of each container.
+/// Prints the log and the exit code of each run of each container.
 async fn logs(session: Arc<Session>, namespace: String, selector: String) {
     let pods = resource_path("", "v1", "pods", Some(&namespace), None);
     let mut watcher = session.client.watch(&format!("{pods}?{selector}"));
-    // The runs that have been followed, by Pod UID.
-    let mut followed: BTreeMap<String, BTreeSet<(String, u64)>> = BTreeMap::new();
+    // The logs and exits that have been printed, by Pod UID.
+    let mut seen: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut tasks = JoinSet::new();
     loop {
         let event = watcher.next().await;
         while tasks.try_join_next().is_some() {}
         if let Event::Deleted(pod) = &event {
-            followed.remove(&uid(pod));
+            seen.remove(&uid(pod));
         }
         for pod in present(event) {
             for status in container_statuses(&pod) {
+                if let Some(code) = status["state"]["terminated"]["exitCode"].as_i64()
+                    && pod["metadata"]["deletionTimestamp"].is_null()
+                    && seen
+                        .entry(uid(&pod))
+                        .or_default()
+                        .insert(format!("exit {} {}", status["name"], status["restartCount"]))
+                {
+                    let [name, reason] = [&status["name"], &status["state"]["terminated"]["reason"]]
+                        .map(|it| it.as_str().unwrap_or_default());
+                    output::line(format!("{name} exited with code {code} ({reason})"));
+                }
                 let has_run = status["state"]["waiting"].is_null() || status["lastState"]["terminated"].is_object();
                 let container = status["name"].as_str().unwrap_or_default().to_owned();
-                let run = (container.clone(), status["restartCount"].as_u64().unwrap_or(0));
-                if !has_run || !followed.entry(uid(&pod)).or_default().insert(run) {
+                let run = format!("log {container} {}", status["restartCount"]);
+                if !has_run || !seen.entry(uid(&pod)).or_default().insert(run) {
                     continue;
                 }
                 if tasks.len() >= FOLLOWED_MAX {
