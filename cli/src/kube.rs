@@ -119,7 +119,7 @@ impl Discovery {
     }
 
     /// Each kind in one version.
-    fn preferred(&self) -> impl Iterator<Item = &Resource> {
+    pub(crate) fn preferred(&self) -> impl Iterator<Item = &Resource> {
         let mut seen = BTreeSet::new();
         self.0.iter().filter(move |resource| seen.insert((&resource.group, &resource.plural)))
     }

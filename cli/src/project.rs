@@ -9,7 +9,7 @@ use crate::kube::{self, Session};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::project::ignore::Rules;
 use dhow_cli_core::project::objects::name_from;
-use dhow_cli_core::project::recipe::{MARKERS, Profile, Recipe, SETTINGS};
+use dhow_cli_core::project::recipe::{MARKERS, PROJECT_FILES, Profile, Recipe, SETTINGS};
 use dhow_cli_core::run::Application;
 use serde_json::Value as Tree;
 use std::path::{Path, PathBuf};
@@ -126,7 +126,9 @@ pub(crate) fn with_gitignore(rules: Rules, directory: &Path) -> Rules {
 }
 
 fn search(at: &Path, rules: Rules, profile: Profile, depth: usize, found: &mut Vec<Component>) -> anyhow::Result<()> {
-    if let Some(component) = Component::at(at, profile)? {
+    // A subfolder with only an `index.html` may be a report or documentation.
+    let is_marked = || PROJECT_FILES.iter().chain(&[MANIFESTS]).any(|file| at.join(file).exists());
+    if let Some(component) = Component::at(at, profile)?.filter(|_| depth == DEPTH_MAX || is_marked()) {
         found.push(component);
     } else if depth > 0 {
         let rules = with_gitignore(rules, at);

@@ -50,8 +50,12 @@ impl Folder {
     }
 
     fn dev(&self, cluster: Option<&Cluster>, more: &[&str]) -> Dev {
+        self.dev_on(0, cluster, more)
+    }
+
+    fn dev_on(&self, port: u16, cluster: Option<&Cluster>, more: &[&str]) -> Dev {
         let (reader, writer) = std::io::pipe().unwrap();
-        let mut command = self.command(cluster, &["dev", "--port", "0"]);
+        let mut command = self.command(cluster, &["dev", "--port", &port.to_string()]);
         let process = command.args(more).stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
         Dev { process, lines: Lines::read("dhow dev", reader) }
     }
@@ -260,6 +264,62 @@ fn deployed_objects_are_pinned_and_dev_leaves_them_alone() {
 }
 
 #[test]
+fn cleanup_covers_a_killed_run_and_spares_what_others_have_added() {
+    let (dir, cluster) = start_cluster();
+    let set = |policy: &str| {
+        format!(
+            "{{apiVersion: apps/v1, kind: StatefulSet, metadata: {{name: db}}, spec: {{podManagementPolicy: {policy}, \
+             selector: {{matchLabels: {{app: visits}}}}, template: {{metadata: {{labels: {{app: visits}}}}, spec: \
+             {{containers: [{{name: db, image: visits, volumeMounts: [{{name: data, mountPath: /data}}]}}]}}}}, \
+             volumeClaimTemplates: [{{metadata: {{name: data}}, spec: {{accessModes: [ReadWriteOnce], resources: \
+             {{requests: {{storage: 1Mi}}}}}}}}]}}}}\n---\n{{apiVersion: v1, kind: Service, metadata: {{name: db}}, spec: \
+             {{selector: {{app: visits}}, ports: [{{port: 8080}}]}}}}"
+        )
+    };
+    let folder = visits(dir.path());
+    let mut killed = folder.dev(Some(&cluster), &["-n", "shop"]);
+    killed.ready();
+    killed.process.kill().unwrap();
+    killed.process.wait_in_time().unwrap();
+    let foreign = cluster.manifest("foreign.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: foreign}}");
+    cluster.dhow(&["apply", "-n", "shop", "-f", &foreign]);
+
+    folder.save("k8s/app.yaml", set("Parallel"));
+    let dev = folder.dev(Some(&cluster), &["-n", "shop"]);
+    dev.lines.line_with("deployment.apps/visits deleted");
+    let address = dev.ready();
+    wait_until("the old Pod to end", || !cluster.dhow(&["get", "-n", "shop", "pods"]).contains("visits-"));
+    assert_eq!(Browser::at(address).get("/"), (200, "visit 1\n".to_owned()));
+    folder.save("k8s/app.yaml", set("Invalid"));
+    dev.lines.line_with("error: applying statefulset.apps/db");
+    assert_eq!(Browser::at(address).get("/"), (200, "visit 2\n".to_owned()));
+    // The field is immutable, so the StatefulSet is replaced.
+    folder.save("k8s/app.yaml", set("OrderedReady"));
+    assert_eq!(Browser::at(dev.ready()).get("/"), (200, "visit 3\n".to_owned()));
+    dev.interrupt();
+    let left = || cluster.dhow(&["get", "-n", "shop", "statefulsets,services,pvc,configmaps", "-o", "name"]);
+    wait_until("only other objects", || left() == "configmap/foreign\nconfigmap/kube-root-ca.crt\n");
+    assert!(cluster.dhow(&["get", "namespace", "shop"]).contains("Active"));
+}
+
+#[test]
+fn a_corrected_command_stops_the_build_and_a_site_publishes_no_ignored_file() {
+    let (dir, cluster) = start_cluster();
+    let files =
+        [("dhow.toml", "build.command = 'false'"), ("index.html", "hi"), ("key.pem", "1"), (".gitignore", "*.pem")];
+    let folder = Folder::new(dir.path(), &files);
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let dev = folder.dev_on(port, Some(&cluster), &[]);
+    dev.lines.line_with("has not started");
+    assert_eq!(Browser::at(([127, 0, 0, 1], port).into()).get("/").0, 502);
+    folder.save("dhow.toml", "build.command = 'echo waiting; sleep 1000'");
+    dev.lines.line_with("waiting");
+    folder.save("dhow.toml", "");
+    let mut browser = Browser::at(dev.ready());
+    assert_eq!(["/", "/key.pem", "/dhow.toml"].map(|path| browser.get(path).0), [200, 404, 404]);
+}
+
+#[test]
 fn dev_starts_and_stops_a_cluster_and_can_keep_volumes() {
     let dir = tempfile::tempdir().unwrap();
     let folder = visits(dir.path());
@@ -288,7 +348,7 @@ fn dev_refuses_a_taken_port_and_a_remote_node_and_stops_a_build_loop() {
     assert!(folder.run(Some(&cluster), &["dev"]).1.contains("its node `far` is another machine"));
 
     let dev = folder.dev(Some(&cluster), &["--allow-remote"]);
-    dev.lines.line_with("builds` changes during each build");
+    dev.lines.line_with("builds` changes with each build");
     assert_eq!(Browser::at(dev.ready()).get("/"), (200, "x\nx\nx\n".to_owned()));
     dev.interrupt();
     assert_eq!(std::fs::read_to_string(folder.0.join("builds")).unwrap(), "x\nx\nx\n");
@@ -304,7 +364,8 @@ fn failed_builds_say_what_to_do() {
         ("command = 'true'", "did not produce a .wasm file"),
         ("command = 'touch a.wasm b.wasm'", "several results"),
         ("command = 'read answer'", "failed (exit status: 1)"),
-        ("command = 'mkdir k8s; touch index.html'\noutput = '.'", "would publish the manifests"),
+        ("command = 'rm b.wasm; mkdir dist; touch dist/old.wasm'", "several results"),
+        ("command = 'mkdir k8s'\noutput = '.'", "would contain the manifests"),
         ("command = 'sleep 1000 & echo $! >pid; wait'\ntimeout-seconds = 2", "did not finish within 2 s"),
     ] {
         folder.save("dhow.toml", format!("[build]\n{build}"));

@@ -1,10 +1,11 @@
 //! Runs the build commands of a component, and finds their result.
 
-use super::Component;
 use super::image::Image;
+use super::{Component, MANIFESTS, with_gitignore};
 use crate::verbs::site;
 use crate::{output, signals};
 use anyhow::{Context as _, anyhow, bail};
+use dhow_cli_core::project::ignore::Rules;
 use dhow_cli_core::project::recipe::{Output, SETTINGS, Step};
 use dhow_cli_core::project::tools::Tool;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -63,16 +64,45 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         let mut text = String::new();
         messages.rewind().and_then(|()| messages.read_to_string(&mut text)).context("reading Cargo's messages")?;
         let result = locate(component, &text)?;
-        if result.join(super::MANIFESTS).is_dir() {
+        if result == *directory && site::is_site(directory) {
+            let published = tempfile::tempdir().context("creating a temporary folder")?;
+            let rules = Rules::default().with(directory, [format!("/{MANIFESTS}/").as_str(), SETTINGS]);
+            copy_site(directory, published.path(), rules).context("collecting the site's files")?;
+            let mut image = Image::load(published.path()).await?;
+            image.path = result;
+            return Ok(image);
+        }
+        if result.join(MANIFESTS).is_dir() {
             bail!(
-                "the image of `{}` would publish the manifests in it\nhint: move the site into a folder such as \
-                 `public`, and set `output = \"public\"` under `[build]` in {SETTINGS}",
+                "the image of `{}` would contain the manifests in it\nhint: set `output` under `[build]` in {SETTINGS} \
+                 to a folder of its own",
                 result.display()
             );
         }
         Image::load(&result).await
     };
     built.await.with_context(|| format!("building `{name}`"))
+}
+
+/// Copies a site that is its own source folder, without ignored files, which may be secrets.
+fn copy_site(from: &Path, to: &Path, rules: Rules) -> std::io::Result<()> {
+    let rules = with_gitignore(rules, from);
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        let (source, target, kind) = (entry.path(), to.join(entry.file_name()), entry.file_type()?);
+        if rules.ignores(&source, kind.is_dir()) {
+            continue;
+        }
+        if kind.is_dir() {
+            std::fs::create_dir(&target)?;
+            copy_site(&source, &target, rules.clone())?;
+        } else if kind.is_symlink() {
+            std::os::unix::fs::symlink(source.read_link()?, target)?;
+        } else if kind.is_file() {
+            std::fs::copy(source, target)?;
+        }
+    }
+    Ok(())
 }
 
 fn shell(directory: &Path, command: &str) -> Command {
@@ -99,9 +129,10 @@ async fn run(component: &Component, step: &Step, stdout: Stdio) -> anyhow::Resul
         let left = recipe.timeout.saturating_sub(began.elapsed());
         match tokio::time::timeout(left.min(REMINDER), child.wait()).await {
             Ok(status) => break status.context("waiting for the build")?,
-            Err(_) if left > REMINDER => {
-                output::note(format!("still building {name} after {} s", began.elapsed().as_secs()))
-            }
+            Err(_) if left > REMINDER => output::note(format!(
+                "still building {name} after {} s; a command in watch mode never finishes",
+                began.elapsed().as_secs()
+            )),
             Err(_) => bail!(
                 "`{shown}` did not finish within {} s and was stopped\nhint: the command must exit, so turn off its \
                  watch mode, or raise `timeout-seconds` under `[build]` in {SETTINGS}",
@@ -109,8 +140,8 @@ async fn run(component: &Component, step: &Step, stdout: Stdio) -> anyhow::Resul
             ),
         }
     };
-    // Daemons that a finished command leaves, such as compiler caches, keep running.
-    std::mem::forget(group);
+    // A process that the command has left behind could write watched files. Daemons have their own process groups.
+    drop(group);
     if status.success() {
         return Ok(());
     }
@@ -145,7 +176,7 @@ pub(crate) fn locate(component: &Component, cargo_messages: &str) -> anyhow::Res
                 site if folder != "." && site::is_site(&site) => vec![site],
                 _ => matching(&format!("{folder}/*.wasm")),
             });
-            let found = found.into_iter().find(|found| !found.is_empty()).unwrap_or_default();
+            let found = found.flatten().collect();
             (found, "a .wasm file in `dist`, `build` or its own folder".to_owned())
         }
     };

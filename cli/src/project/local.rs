@@ -9,6 +9,9 @@ use std::net::{IpAddr, TcpListener, UdpSocket};
 /// The default address of `dhow up`. If it is taken, the cluster gets a free port.
 const BIND: &str = "127.0.0.1:6443";
 
+/// The default threshold of 5% would stop all Pods on a developer's disk that still has many gigabytes free.
+const EVICTION: &str = "memory.available<100Mi,nodefs.available<1Gi";
+
 /// Returns a session with the current cluster, after [`start`].
 pub(crate) async fn connect(global: &Global) -> anyhow::Result<Session> {
     start(global).await?;
@@ -27,7 +30,7 @@ pub(crate) async fn start(global: &Global) -> anyhow::Result<bool> {
         return Ok(false);
     }
     let bind = if TcpListener::bind(BIND).is_ok() { BIND } else { "127.0.0.1:0" };
-    background::spawn(&data_dir, ["up", "--bind", bind].map(Into::into)).await?;
+    background::spawn(&data_dir, ["up", "--bind", bind, "--eviction-hard", EVICTION].map(Into::into)).await?;
     output::note(format!("started a local cluster in {}", data_dir.display()));
     Ok(true)
 }

@@ -108,9 +108,12 @@ impl<'a> Rollout<'a> {
     pub(crate) async fn unblock_stateful_sets(&self) -> anyhow::Result<()> {
         for workload in self.workloads.iter().filter(|workload| workload.at.resource.kind == "StatefulSet") {
             let pods = self.session.client.get(&workload.pods).await?;
-            for pod in
-                items(&pods).iter().filter(|pod| workload.earlier.contains(&uid(pod)) && pod_failure(pod).is_some())
-            {
+            let is_blocking = |pod: &&Tree| {
+                let owner = &pod["metadata"]["ownerReferences"][0];
+                let is_own = owner["kind"] == "StatefulSet" && owner["name"] == *workload.at.name;
+                is_own && workload.earlier.contains(&uid(pod)) && pod_failure(pod).is_some()
+            };
+            for pod in items(&pods).iter().filter(is_blocking) {
                 let path = resource_path("", "v1", "pods", Some(&workload.at.namespace), Some(name_of(pod)));
                 let only_this = serde_json::json!({"preconditions": {"uid": uid(pod)}});
                 // The controller may have replaced it meanwhile.

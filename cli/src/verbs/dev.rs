@@ -1,20 +1,21 @@
 //! `dhow dev`: runs a project on a local cluster, and replaces it whenever a file is saved.
 
 mod files;
+mod inventory;
 mod owned;
 mod proxy;
 mod stream;
 
-use crate::kube::{Global, Session, items};
+use crate::kube::{Global, Session};
 use crate::project::rollout::{self, Rollout};
 use crate::project::{self, Component, Project, build, local};
 use crate::verbs::background;
-use crate::{output, signals};
+use crate::verbs::run::SETTLE_TIME;
+use crate::{output, paths, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::project::changes::LoopGuard;
 use dhow_cli_core::project::development::Development;
 use dhow_cli_core::project::endpoint::{self, Endpoint};
-use dhow_cli_core::project::fingerprint;
 use dhow_cli_core::project::objects::Images;
 use dhow_cli_core::project::recipe::Profile;
 use dhow_runtime_contract::EntryPoint;
@@ -22,9 +23,11 @@ use files::{Change, Files};
 use owned::Owned;
 use proxy::Proxy;
 use serde_json::Value as Tree;
+use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fs::{File, TryLockError};
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,6 +35,9 @@ use stream::Stream;
 
 /// The longest time for which requests wait for a new version. Then they go to any version that is ready.
 const HOLD_MAX: Duration = Duration::from_secs(30);
+
+/// The interval at which a running build is compared with the project files.
+const RECIPE_CHECK: Duration = Duration::from_millis(500);
 
 /// The project, and its local port.
 #[derive(clap::Args)]
@@ -63,11 +69,16 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let has_started_cluster = local::start(global).await?;
     let session = Arc::new(global.session()?);
     check_cluster(&session, &args).await?;
-    let id = format!("{:012x}", fingerprint((&project.root, &session.namespace)) >> 16);
-    let mut owned = Owned::new(session.clone(), Development { project: id, keeps_volumes: args.keep_volumes });
+    // Each run holds a shared lock on the data directory, so that none stops the cluster under another.
+    let users = paths::data_dir().ok().and_then(|path| File::open(path).ok()).filter(|it| it.try_lock_shared().is_ok());
+    let id = format!(
+        "{:.12}",
+        format!("{:x}", Sha256::digest(format!("{}\n{}", project.root.display(), session.namespace)))
+    );
+    let mut owned = Owned::new(session.clone(), Development { project: id, keeps_volumes: args.keep_volumes }).await?;
     let banner =
         format!("watching {}; Ctrl-C stops and cleans up, and `dhow ui` opens the dashboard", project.root.display());
-    output::note(&banner);
+    output::line(&banner);
     let run = Loop {
         session: &session,
         service: args.service.as_deref(),
@@ -82,7 +93,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     output::note("cleaning up; press Ctrl-C again to skip this");
     signals::unless_stopped(async {
         owned.remove_all().await?;
-        if has_started_cluster { stop_cluster(&session).await } else { Ok(()) }
+        if has_started_cluster { stop_cluster(&session, users).await } else { Ok(()) }
     })
     .await?
 }
@@ -104,13 +115,12 @@ async fn check_cluster(session: &Session, args: &Args) -> anyhow::Result<()> {
     }
 }
 
-/// Stops the cluster that this command has started, unless other Pods use it.
-async fn stop_cluster(session: &Session) -> anyhow::Result<()> {
-    let pods = session.client.get("/api/v1/pods").await?;
-    if items(&pods).iter().all(|pod| !pod["metadata"]["deletionTimestamp"].is_null()) {
+/// Stops the cluster that this command has started, unless something else uses it.
+async fn stop_cluster(session: &Session, users: Option<File>) -> anyhow::Result<()> {
+    if users.as_ref().is_none_or(|lock| lock.try_lock().is_ok()) && !inventory::has_workloads(session).await? {
         return background::stop(background::Args::default()).await;
     }
-    output::note("the cluster keeps running, because it has other Pods; stop it with `dhow down`");
+    output::note("the cluster keeps running, because it is in use; stop it with `dhow down`");
     Ok(())
 }
 
@@ -129,7 +139,7 @@ struct Loop<'a> {
 /// The last successful build of a component.
 struct Built {
     image: String,
-    is_handler: bool,
+    entry: Option<EntryPoint>,
     /// The component as it was built, until one of its files changes.
     source: Option<Component>,
 }
@@ -141,12 +151,8 @@ impl Loop<'_> {
             let began = Instant::now();
             let built = self.build().await;
             let mut changes = self.files.rewritten();
-            if let Some(path) = guard.built(&changes.iter().map(|change| &change.path).collect::<Vec<_>>()) {
-                output::note(format!(
-                    "warning: `{}` changes during each build, so no further build is started\nhint: if the build \
-                     writes it, add it to .gitignore; otherwise save it again",
-                    path.display()
-                ));
+            if let Some(path) = guard.built(&paths_of(&changes)) {
+                warn_of_loop(path);
                 changes.clear();
             }
             let updated = match built {
@@ -154,11 +160,15 @@ impl Loop<'_> {
                 Err(err) => Err(err),
             };
             let mut edits = updated.inspect_err(output::error).unwrap_or_default();
-            if changes.is_empty() && edits.is_empty() {
-                edits = self.files.next().await;
-            }
-            if !edits.is_empty() {
-                guard.edited(edits.iter().map(|change| &change.path));
+            self.proxy.stop_waiting_for_start();
+            let ended = Instant::now();
+            while changes.is_empty() || !edits.is_empty() {
+                if edits.is_empty() {
+                    edits = self.files.next().await;
+                }
+                let Some(path) = guard.edited(&paths_of(&edits), ended.elapsed()) else { break };
+                warn_of_loop(path);
+                edits.clear();
             }
             for change in changes.iter().chain(&edits) {
                 let affected = self.built.iter_mut().filter(|(name, _)| change.affects(name));
@@ -170,6 +180,7 @@ impl Loop<'_> {
     /// Builds and pushes the components that have changed. Returns `false` if a build failed.
     async fn build(&mut self) -> anyhow::Result<bool> {
         self.project = Project::find(&self.project.root, Profile::Development)?;
+        self.session.client.get("/version").await?;
         self.files.follow(&self.project);
         self.built.retain(|name, _| self.project.components.iter().any(|component| component.name == *name));
         let mut is_complete = true;
@@ -178,11 +189,18 @@ impl Loop<'_> {
             if self.built.get(name).is_some_and(|built| built.source.as_ref() == Some(component)) {
                 continue;
             }
-            match build::build(component).await {
+            let built = tokio::select! {
+                built = build::build(component) => built,
+                () = recipe_changed(&self.project.root, component) => {
+                    output::note(format!("the build of {name} has changed; stopping it"));
+                    return Ok(false);
+                }
+            };
+            match built {
                 Ok(image) => {
-                    let is_handler = image.entry == Some(EntryPoint::Http);
+                    let entry = image.entry;
                     let image = image.push(self.session, &self.owned.repository(name)).await?;
-                    self.built.insert(name.clone(), Built { image, is_handler, source: Some(component.clone()) });
+                    self.built.insert(name.clone(), Built { image, entry, source: Some(component.clone()) });
                 }
                 Err(err) => {
                     output::error(&err);
@@ -230,6 +248,11 @@ impl Loop<'_> {
         }
         drop(hold);
         self.owned.remove_images(&images).await;
+        if self.built.values().any(|built| built.entry == Some(EntryPoint::Command))
+            && let Ok(failure) = tokio::time::timeout(SETTLE_TIME, rollout.failure()).await
+        {
+            return Err(failure);
+        }
         if is_complete {
             let place = endpoint.as_ref().map(|to| format!(" {}", self.proxy.address(to))).unwrap_or_default();
             output::line(format!("ready:{place} ({:.1} s)", began.elapsed().as_secs_f32()));
@@ -238,10 +261,31 @@ impl Loop<'_> {
     }
 
     fn endpoint(&self, objects: &[Tree]) -> anyhow::Result<Option<Endpoint>> {
-        let is_handler = |image: &str| self.built.values().any(|built| built.image == image && built.is_handler);
+        let is_handler = |image: &str| {
+            self.built.values().any(|built| built.image == image && built.entry == Some(EntryPoint::Http))
+        };
         match (endpoint::choose(objects, self.service, is_handler), self.service) {
             (None, Some(name)) => bail!("the project has no Service `{name}` with a selector and a TCP port"),
             (found, _) => Ok(found),
         }
     }
+}
+
+/// Resolves when the project files describe another build for a component.
+async fn recipe_changed(root: &Path, component: &Component) {
+    while !Project::find(root, Profile::Development).is_ok_and(|project| !project.components.contains(component)) {
+        tokio::time::sleep(RECIPE_CHECK).await;
+    }
+}
+
+fn paths_of(changes: &[Change]) -> Vec<&PathBuf> {
+    changes.iter().map(|change| &change.path).collect()
+}
+
+fn warn_of_loop(path: &Path) {
+    output::note(format!(
+        "warning: `{}` changes with each build, so no further build is started\nhint: if the build writes it, add it \
+         to .gitignore; otherwise save it again",
+        path.display()
+    ));
 }

@@ -45,10 +45,6 @@ impl Development {
             if object["kind"] == "Deployment" {
                 set(object, &["spec", "revisionHistoryLimit"], 0.into());
             }
-            let claims = object.pointer_mut("/spec/volumeClaimTemplates").and_then(Tree::as_array_mut);
-            for claim in claims.into_iter().flatten().filter(|_| !self.keeps_volumes) {
-                set(claim, &["metadata", "labels", OWNER], self.project.clone().into());
-            }
             let at = if object["kind"] == "CronJob" { "/spec/jobTemplate/spec/template" } else { "/spec/template" };
             if let Some(template) = object.pointer_mut(at).filter(|it| it["spec"]["containers"].is_array()) {
                 set(template, &["metadata", "labels", OWNER], self.project.clone().into());
@@ -82,6 +78,21 @@ pub fn holds_data(kind: &str) -> bool {
     WITH_DATA.contains(&kind)
 }
 
+/// Checks for an object that a user has created and not yet deleted, as opposed to one that the cluster generates.
+pub fn is_independent(kind: &str, object: &Tree) -> bool {
+    let is_generated = matches!(
+        (kind, name_of(object)),
+        ("Event" | "Endpoints" | "PodMetrics", _) | ("ServiceAccount", "default") | ("ConfigMap", "kube-root-ca.crt")
+    );
+    !is_generated && ["ownerReferences", "deletionTimestamp"].iter().all(|field| object["metadata"][field].is_null())
+}
+
+/// The names of a StatefulSet's claims, without their ordinals.
+pub fn claim_prefixes(object: &Tree) -> Vec<String> {
+    let templates = object["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten();
+    templates.map(|template| format!("{}-{}-", name_of(template), name_of(object))).collect()
+}
+
 fn kind_of(object: &Tree) -> &str {
     object["kind"].as_str().unwrap_or_default()
 }
@@ -105,7 +116,7 @@ mod tests {
     fn adjusted(keeps_volumes: bool, greeting: &str) -> (Development, Vec<Tree>) {
         let workload = |kind: &str, config: &str| {
             let container = json!({"envFrom": [{"configMapRef": {"name": config}}]});
-            json!({"kind": kind, "spec": {"template": {"spec": {"containers": [container]}}, "volumeClaimTemplates": [{}]}})
+            json!({"kind": kind, "spec": {"template": {"spec": {"containers": [container]}}}})
         };
         let mut objects = vec![
             json!({"kind": "ConfigMap", "metadata": {"name": "words"}, "data": {"a": greeting}}),
@@ -133,7 +144,6 @@ mod tests {
             let (development, objects) = adjusted(keeps_volumes, "");
             let found: Vec<Existing> = objects.iter().map(|object| development.existing(object)).collect();
             assert_eq!(found, [Update, Update, Update, claim, Refuse]);
-            assert_eq!(development.owns(&objects[2]["spec"]["volumeClaimTemplates"][0]), !keeps_volumes);
         }
     }
 }

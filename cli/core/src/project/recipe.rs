@@ -275,8 +275,11 @@ fn node(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String
     Ok(Some(recipe))
 }
 
-fn python(text: &str, _: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
+fn python(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, String> {
     let manifest = table(text)?;
+    if !manifest.contains_key("project") && read(SETTINGS).is_none() {
+        return Ok(None);
+    }
     let listed = manifest.get("project").and_then(|project| project.get("dependencies")?.as_array());
     let mut packages: Vec<&str> = listed.into_iter().flatten().filter_map(Value::as_str).collect();
     if !packages.iter().any(|package| package.starts_with("componentize-py")) {

@@ -53,14 +53,16 @@ impl Tool {
         }
     }
 
-    /// The tools that can be read from a shell command: its first program, and a Rust target.
+    /// The tools that can be read from a shell command: the programs that it starts by name, and Rust targets.
     pub fn of_command(command: &str) -> Vec<Self> {
         let is_plain = |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || "-_+".contains(c));
-        let program = command.split_whitespace().find(|word| !word.contains('=')).filter(is_plain);
-        let mut tools: Vec<Self> = program.map(Self::program).into_iter().collect();
-        if program == Some("cargo") {
-            let targets = command.split([' ', '=']).filter(is_plain).filter(|word| word.starts_with("wasm32-"));
-            tools.extend(targets.map(Self::rust_target));
+        let words = shlex::split(command).unwrap_or_default();
+        let mut tools = Vec::new();
+        for words in words.split(|word| matches!(word.as_str(), "&&" | "||" | "|" | ";")) {
+            let program = words.iter().map(String::as_str).find(|word| !word.contains('='));
+            tools.extend(program.filter(|name| is_plain(name) && *name != "cd").map(Self::program));
+            let parts = words.iter().flat_map(|word| word.split('=')).filter(|_| program == Some("cargo"));
+            tools.extend(parts.filter(|part| is_plain(part) && part.starts_with("wasm32-")).map(Self::rust_target));
         }
         tools
     }
@@ -86,6 +88,7 @@ mod tests {
             ("cargo build --target=wasm32-wasip1", &["cargo", "the Rust target wasm32-wasip1"][..]),
             ("GOOS=wasip1 GOARCH=wasm go build", &["go"]),
             ("clang --target=wasm32-wasip2 a.c", &["clang"]),
+            ("cd a && CFLAGS='-O2 -g' make | tee log", &["make", "tee"]),
             ("./build.sh", &[]),
             ("$(touch x) y", &[]),
             ("", &[]),

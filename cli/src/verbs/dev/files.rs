@@ -8,7 +8,7 @@ use dhow_cli_core::project::fingerprint;
 use dhow_cli_core::project::ignore::{BY_SEGMENT, Rules};
 use dhow_cli_core::project::recipe::PROJECT_FILES;
 use glob::Pattern;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -67,7 +67,7 @@ pub(super) struct Files {
     pending: BTreeMap<Change, Difference>,
     /// A line of this command's output. A file that contains it is a copy of that output, and is not watched.
     banner: String,
-    has_warned: bool,
+    warnings: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +79,7 @@ enum Difference {
 impl Files {
     pub(super) fn new(project: &Project, banner: String) -> Self {
         let (known, pending) = (BTreeMap::new(), BTreeMap::new());
-        let mut files = Self { project: project.clone(), known, pending, banner, has_warned: false };
+        let mut files = Self { project: project.clone(), known, pending, banner, warnings: BTreeSet::new() };
         files.follow(project);
         files
     }
@@ -125,8 +125,11 @@ impl Files {
     fn compare(&mut self) -> bool {
         let mut scan = Scan::default();
         scan.project(&self.project);
-        if scan.entries > ENTRIES_MAX && !std::mem::replace(&mut self.has_warned, true) {
-            output::note(format!("warning: only {ENTRIES_MAX} files are watched; list the others in .gitignore"));
+        let too_many = (scan.entries > ENTRIES_MAX)
+            .then(|| format!("only {ENTRIES_MAX} files are watched; list the others in .gitignore"));
+        let missing = scan.missing.iter().map(|pattern| format!("the watched path `{pattern}` matches nothing"));
+        for warning in missing.chain(too_many).filter(|warning| self.warnings.insert(warning.clone())) {
+            output::note(format!("warning: {warning}"));
         }
         let mut before = std::mem::take(&mut self.known);
         let mut changes = Vec::new();
@@ -138,7 +141,8 @@ impl Files {
             }
             let bytes = (stamp.1 <= COMPARED_BYTES_MAX).then(|| std::fs::read(&file.path).ok()).flatten();
             let content = bytes.as_ref().map_or_else(|| fingerprint(stamp), fingerprint);
-            if !bytes.is_some_and(|bytes| String::from_utf8_lossy(&bytes).contains(&self.banner)) {
+            let is_output = bytes.is_some_and(|bytes| String::from_utf8_lossy(&bytes).contains(&self.banner));
+            if !is_output && !is_standard_error(&file.path) {
                 let is_same = old.is_some_and(|(_, old)| old == content);
                 changes.push((file.clone(), if is_same { Difference::Timestamps } else { Difference::Content }));
             }
@@ -154,10 +158,17 @@ impl Files {
     }
 }
 
+fn is_standard_error(path: &Path) -> bool {
+    let identity = |stat: rustix::fs::Stat| (stat.st_dev, stat.st_ino);
+    rustix::fs::stat(path).is_ok_and(|file| rustix::fs::fstat(std::io::stderr()).map(identity) == Ok(identity(file)))
+}
+
 #[derive(Default)]
 struct Scan {
     found: BTreeMap<Change, Stamp>,
     entries: usize,
+    /// The `watch` patterns whose folder or file does not exist.
+    missing: Vec<String>,
 }
 
 impl Scan {
@@ -196,7 +207,10 @@ impl Scan {
                 .map_or(pattern.len(), |at| pattern[..at].rfind('/').map_or(0, |at| at + 1));
             let (start, rest) =
                 (directory.join(&pattern[..fixed]), Pattern::new(&pattern[fixed..]).unwrap_or_default());
-            let Ok(metadata) = start.metadata() else { continue };
+            let Ok(metadata) = start.metadata() else {
+                self.missing.push(pattern.to_owned());
+                continue;
+            };
             if metadata.is_file() {
                 self.add(start, &role, &metadata);
                 continue;

@@ -1,15 +1,16 @@
 //! Creates, updates and deletes the objects and images of `dhow dev`, and leaves all others alone.
 
+use super::inventory;
 use crate::kube::{Session, escape, items, name_of};
 use crate::output;
 use crate::project::rollout::{Location, Rollout, uid};
 use anyhow::{Context as _, bail};
-use dhow_cli_core::project::development::{Development, Existing, OWNER, holds_data};
+use dhow_cli_core::project::development::{Development, Existing, OWNER, claim_prefixes, holds_data};
 use dhow_cli_core::project::objects::Images;
 use dhow_client::{ClientError, Method, resource_path};
 use dhow_image::DEVELOPMENT_REPOSITORIES;
 use serde_json::{Value as Tree, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,12 +23,21 @@ pub(super) struct Owned {
     development: Development,
     /// The objects that have been applied, in order.
     objects: Vec<Location>,
-    namespaces: BTreeSet<String>,
+    /// The UIDs of the claims that each namespace had when it was first used.
+    earlier_claims: BTreeMap<String, BTreeSet<String>>,
+    /// The StatefulSets that have been applied, each with a prefix of the names of its claims.
+    claim_owners: Vec<(Location, String)>,
+    /// The manifests of the Jobs that have been applied. One that its TTL has removed does not run again.
+    jobs: BTreeMap<String, Tree>,
 }
 
 impl Owned {
-    pub(super) fn new(session: Arc<Session>, development: Development) -> Self {
-        Self { session, development, objects: Vec::new(), namespaces: BTreeSet::new() }
+    /// Takes over the objects that a killed run has left.
+    pub(super) async fn new(session: Arc<Session>, development: Development) -> anyhow::Result<Self> {
+        let (earlier_claims, jobs) = (BTreeMap::new(), BTreeMap::new());
+        let mut owned = Self { session, development, objects: vec![], earlier_claims, claim_owners: vec![], jobs };
+        owned.objects = inventory::search(&owned.session, None, &owned.selector()).await?;
+        Ok(owned)
     }
 
     /// The query that selects the project's objects.
@@ -79,44 +89,101 @@ impl Owned {
             ),
             Some(Existing::Update) | None => {}
         }
-        if !self.objects.iter().any(|known| known.is_same(at)) {
-            self.objects.push(at.clone());
-            self.namespaces.insert(at.namespace.clone());
+        if at.resource.kind == "Job" && self.jobs.get(&at.path()) == Some(object) {
+            return Ok(());
         }
-        let is_invalid = |err: &anyhow::Error| err.downcast_ref::<ClientError>().is_some_and(|err| err.is(422));
+        self.remember(at, object).await?;
         let line = match rollout.apply(at, object).await {
-            // The program of a Job or a Pod cannot be changed.
-            Err(err) if existing.is_some() && is_invalid(&err) && matches!(&*at.resource.kind, "Job" | "Pod") => {
+            Err(err) if existing.is_some() && self.needs_replacement(&err, at, object).await => {
                 self.delete(at).await?;
                 self.wait_until_gone(&at.path()).await?;
                 rollout.apply(at, object).await?
             }
             line => line?,
         };
+        if at.resource.kind == "Job" {
+            self.jobs.insert(at.path(), object.clone());
+        }
         if line.ends_with("created") {
             output::line(line);
         }
         Ok(())
     }
 
+    /// Records an object before it is applied, so that an interruption cannot leave it behind.
+    async fn remember(&mut self, at: &Location, object: &Tree) -> anyhow::Result<()> {
+        if !self.objects.iter().any(|known| known.is_same(at)) {
+            self.objects.push(at.clone());
+        }
+        for owner in claim_prefixes(object).into_iter().map(|prefix| (at.clone(), prefix)) {
+            if !self.earlier_claims.contains_key(&at.namespace) {
+                let claims = self.session.client.get(&list("persistentvolumeclaims", &at.namespace)).await?;
+                self.earlier_claims.insert(at.namespace.clone(), items(&claims).iter().map(uid).collect());
+            }
+            if !self.claim_owners.contains(&owner) {
+                self.claim_owners.push(owner);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks whether an update was refused only because it changes an immutable field.
+    async fn needs_replacement(&self, refusal: &anyhow::Error, at: &Location, object: &Tree) -> bool {
+        let is_invalid = refusal.downcast_ref::<ClientError>().is_some_and(|err| err.is(422));
+        let trial = format!("{}?dryRun=All&fieldValidation=Strict", at.resource.path(Some(&at.namespace), None));
+        // A valid object fails only because its name is taken.
+        is_invalid
+            && !holds_data(&at.resource.kind)
+            && self.session.client.create(&trial, object).await.is_err_and(|err| err.is(409))
+    }
+
     /// Deletes all objects and images of the project.
     pub(super) async fn remove_all(&self) -> anyhow::Result<()> {
+        let is_container = |at: &&Location| matches!(&*at.resource.kind, "Namespace" | "CustomResourceDefinition");
+        let (mut containers, others): (Vec<&Location>, Vec<&Location>) =
+            self.objects.iter().rev().partition(is_container);
         let mut result = Ok(());
-        for at in self.objects.iter().rev() {
+        for at in &others {
             result = result.and(self.delete(at).await.with_context(|| format!("deleting {}", at.label())));
         }
         result?;
-        for namespace in &self.namespaces {
-            let list =
-                |plural| format!("{}?{}", resource_path("", "v1", plural, Some(namespace), None), self.selector());
-            self.wait_until_gone(&list("pods")).await?;
-            if !self.development.keeps_volumes {
-                // StatefulSets have created some of the claims.
-                self.session.client.delete(&list("persistentvolumeclaims"), None).await?;
-                self.wait_until_gone(&list("persistentvolumeclaims")).await?;
+        for namespace in others.iter().map(|at| &at.namespace).collect::<BTreeSet<_>>() {
+            self.wait_until_gone(&format!("{}?{}", list("pods", namespace), self.selector())).await?;
+        }
+        if !self.development.keeps_volumes {
+            self.remove_claims(&others).await?;
+        }
+        containers.sort_by_key(|at| at.resource.kind == "Namespace");
+        for at in containers {
+            match inventory::content(&self.session, at).await? {
+                Some(other) => output::note(format!("{} is kept, because of {other}", at.label())),
+                None => self.delete(at).await?,
             }
         }
         self.remove_images(&Images::new()).await;
+        Ok(())
+    }
+
+    /// Deletes the claims that the project's StatefulSets have created during this run, and waits for all claims.
+    async fn remove_claims(&self, deleted: &[&Location]) -> anyhow::Result<()> {
+        for (owner, prefix) in &self.claim_owners {
+            if self.get(&owner.path()).await?.is_some() {
+                continue;
+            }
+            let collection = list("persistentvolumeclaims", &owner.namespace);
+            for claim in items(&self.session.client.get(&collection).await?) {
+                let is_of_set = name_of(claim).strip_prefix(prefix).is_some_and(|rest| rest.parse::<u32>().is_ok());
+                if is_of_set && self.earlier_claims.get(&owner.namespace).is_some_and(|all| !all.contains(&uid(claim)))
+                {
+                    self.session.client.delete(&format!("{collection}/{}", name_of(claim)), None).await?;
+                    output::note(format!("persistentvolumeclaim/{} deleted", name_of(claim)));
+                }
+            }
+        }
+        for at in deleted.iter().filter(|at| at.resource.kind == "PersistentVolumeClaim") {
+            self.wait_until_gone(&format!("{}?{}", list("persistentvolumeclaims", &at.namespace), self.selector()))
+                .await?;
+        }
         Ok(())
     }
 
@@ -129,7 +196,7 @@ impl Owned {
                     ["name", "tag", "digest"].map(|field| image[field].as_str().unwrap_or_default());
                 let reference = format!("{name}:{tag}@{digest}");
                 if name.starts_with(&self.repository("")) && !current.values().any(|it| *it == reference) {
-                    self.session.client.text(Method::DELETE, &format!("/v2/{name}/manifests/{digest}"), None).await?;
+                    self.session.client.text(Method::DELETE, &format!("/v2/{name}/manifests/{tag}"), None).await?;
                 }
             }
             anyhow::Ok(())
@@ -179,4 +246,8 @@ impl Owned {
             found => found.map(Some),
         }
     }
+}
+
+fn list(plural: &str, namespace: &str) -> String {
+    resource_path("", "v1", plural, Some(namespace), None)
 }

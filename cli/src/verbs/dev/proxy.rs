@@ -52,10 +52,18 @@ pub(super) struct Proxy {
     _accepting: JoinSet<()>,
 }
 
+#[derive(Clone, Default, PartialEq, Eq)]
+enum Destination {
+    #[default]
+    Building,
+    /// The first build has failed, or the project has neither an Ingress nor a Service.
+    Missing,
+    Known(Endpoint),
+}
+
 struct Shared {
     session: Arc<Session>,
-    /// `None` until the first rollout, and for a project without an Ingress or a Service.
-    endpoint: watch::Sender<Option<Endpoint>>,
+    destination: watch::Sender<Destination>,
     /// A rollout takes it for writing, and each request for reading.
     gate: Arc<RwLock<()>>,
 }
@@ -74,7 +82,7 @@ pub(super) async fn listen(port: Option<u16>) -> anyhow::Result<TcpListener> {
 impl Proxy {
     pub(super) fn start(listener: TcpListener, session: Arc<Session>) -> anyhow::Result<Self> {
         let port = listener.local_addr().context("getting the local port")?.port();
-        let shared = Arc::new(Shared { session, endpoint: watch::Sender::default(), gate: Arc::default() });
+        let shared = Arc::new(Shared { session, destination: watch::Sender::default(), gate: Arc::default() });
         let mut accepting = JoinSet::new();
         accepting.spawn(accept(listener, shared.clone()));
         Ok(Self { port, shared, _accepting: accepting })
@@ -83,8 +91,15 @@ impl Proxy {
     /// Holds new requests until the result is dropped. They then go to `endpoint`.
     pub(super) async fn hold(&self, endpoint: Option<Endpoint>) -> OwnedRwLockWriteGuard<()> {
         let hold = self.shared.gate.clone().write_owned().await;
-        self.shared.endpoint.send_replace(endpoint);
+        self.shared.destination.send_replace(endpoint.map_or(Destination::Missing, Destination::Known));
         hold
+    }
+
+    /// Releases the connections that wait for a first version which has failed.
+    pub(super) fn stop_waiting_for_start(&self) {
+        if *self.shared.destination.borrow() == Destination::Building {
+            self.shared.destination.send_replace(Destination::Missing);
+        }
     }
 
     /// Waits until an Ingress has an address.
@@ -120,15 +135,21 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
 }
 
 impl Shared {
-    async fn current(&self) -> anyhow::Result<Endpoint> {
-        let endpoint = self.endpoint.subscribe().wait_for(Option::is_some).await?.clone();
-        endpoint.context("the project has no Ingress or Service")
+    fn endpoint(&self) -> anyhow::Result<Endpoint> {
+        match &*self.destination.borrow() {
+            Destination::Known(endpoint) => Ok(endpoint.clone()),
+            Destination::Building => bail!("the first build is still running"),
+            Destination::Missing => bail!("no Ingress or Service has been applied; see the output of `dhow dev`"),
+        }
     }
 
     async fn serve(self: Arc<Self>, mut client: TcpStream) -> anyhow::Result<()> {
         client.set_nodelay(true)?;
         let mut start = [0; 3];
-        let is_tcp = matches!(self.current().await?.kind, Kind::Service(_, Protocol::Tcp));
+        let mut destination = self.destination.subscribe();
+        let _has_started =
+            timeout(super::HOLD_MAX, destination.wait_for(|it| *it != Destination::Building)).await.is_ok();
+        let is_tcp = self.endpoint().is_ok_and(|endpoint| matches!(endpoint.kind, Kind::Service(_, Protocol::Tcp)));
         // HTTP/2, and with it gRPC, is forwarded by connection too.
         if is_tcp || (client.peek(&mut start).await? == start.len() && start == *b"PRI") {
             let mut server = self.pass(async |endpoint| self.connect(&endpoint).await).await?;
@@ -145,8 +166,7 @@ impl Shared {
     /// Waits for a rollout in progress, then runs `work`.
     async fn pass<T>(&self, work: impl AsyncFnOnce(Endpoint) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let passed = self.gate.read().await;
-        let endpoint = self.endpoint.borrow().clone().context("the project has no Ingress or Service")?;
-        let mut work = pin!(work(endpoint));
+        let mut work = pin!(work(self.endpoint()?));
         if let Ok(result) = timeout(HEAD_START_MAX, &mut work).await {
             return result;
         }

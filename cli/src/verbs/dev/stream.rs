@@ -9,14 +9,20 @@ use http_body_util::BodyExt as _;
 use serde_json::Value as Tree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tracing::instrument::WithSubscriber as _;
+use tracing::subscriber::NoSubscriber;
 
 /// The logs that are followed at a time in a namespace. Further containers are named in a warning.
 const FOLLOWED_MAX: usize = 100;
 
 /// The length at which a line without an end is printed.
 const LINE_BYTES_MAX: usize = 64 << 10;
+
+/// The interval at which the connection to the cluster is checked.
+const OUTAGE_CHECK: Duration = Duration::from_secs(2);
 
 pub(super) struct Stream {
     session: Arc<Session>,
@@ -29,13 +35,9 @@ pub(super) struct Stream {
 
 impl Stream {
     pub(super) fn new(session: Arc<Session>, selector: String) -> Self {
-        Self {
-            session,
-            selector,
-            objects: watch::Sender::default(),
-            namespaces: BTreeSet::new(),
-            tasks: JoinSet::new(),
-        }
+        let mut tasks = JoinSet::new();
+        tasks.spawn(outages(session.clone()));
+        Self { session, selector, objects: watch::Sender::default(), namespaces: BTreeSet::new(), tasks }
     }
 
     /// Follows the namespaces of these objects.
@@ -43,8 +45,27 @@ impl Stream {
         let namespaces: Vec<String> = objects.iter().map(|at| at.namespace.clone()).collect();
         self.objects.send_replace(objects);
         for namespace in namespaces.into_iter().filter(|namespace| self.namespaces.insert(namespace.clone())) {
-            self.tasks.spawn(events(self.session.clone(), namespace.clone(), self.objects.subscribe()));
-            self.tasks.spawn(logs(self.session.clone(), namespace, self.selector.clone()));
+            self.tasks.spawn(
+                events(self.session.clone(), namespace.clone(), self.objects.subscribe())
+                    .with_subscriber(NoSubscriber::new()),
+            );
+            self.tasks.spawn(
+                logs(self.session.clone(), namespace, self.selector.clone()).with_subscriber(NoSubscriber::new()),
+            );
+        }
+    }
+}
+
+/// Reports once that the cluster is unreachable, in place of the warnings that each watch would log at each retry.
+async fn outages(session: Arc<Session>) {
+    let mut was_reachable = true;
+    loop {
+        tokio::time::sleep(OUTAGE_CHECK).await;
+        let is_reachable = session.client.get("/version").await.is_ok();
+        match (std::mem::replace(&mut was_reachable, is_reachable), is_reachable) {
+            (true, false) => output::note("warning: the cluster is unreachable; if it has stopped, run `dhow up -d`"),
+            (false, true) => output::note("the cluster is reachable again"),
+            _ => {}
         }
     }
 }

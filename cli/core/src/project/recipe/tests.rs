@@ -44,6 +44,7 @@ fn workspaces_and_libraries_are_not_components() {
         &[("Cargo.toml", "[workspace]")][..],
         &[("Cargo.toml", "[package]\nname = 'shared'")],
         &[("package.json", r#"{"workspaces": ["a"], "scripts": {"build": "x"}}"#)],
+        &[("pyproject.toml", "[tool.ruff]")],
         &[],
     ] {
         assert_eq!(detect(files, Profile::Release), Ok(None), "{files:?}");
