@@ -101,7 +101,7 @@ fn rust_sqlite() {
     assert_eq!(project.front_page(), "[]");
     assert_eq!(project.request("/", "-d \"it's milk\"").0, 201);
     assert_eq!(project.request("/", "-d ''").0, 400);
-    project.run("dhow delete deployment notes; dhow delete pod -l app=notes; dhow deploy");
+    project.run("dhow rollout restart deployment/notes; dhow rollout status deployment/notes");
     assert_eq!(project.front_page(), r#"[{"id":1,"text":"it's milk"}]"#);
     check_sources(&project, LINT_RUST, "2 passed");
 }

@@ -1,9 +1,10 @@
 """The entry point of the component. The application is in web.py."""
 
-from wasi_wsgi import serve
-from web import app
 from wit_world import exports
 from wit_world.imports.types import IncomingRequest, ResponseOutparam
+
+from wasi_wsgi import serve
+from web import app
 
 
 class IncomingHandler(exports.IncomingHandler):
