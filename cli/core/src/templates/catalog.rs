@@ -116,7 +116,7 @@ const JS_HTTP: Template = Template {
 const PYTHON_HTTP: Template = Template {
     kind: "http",
     language: Some("python"),
-    about: "An HTTP service in Python, with Flask. It needs Python 3.10 or newer, with `venv`.",
+    about: "An HTTP service in Python, with Flask. It needs Python 3.11 or newer, with `venv`.",
     source: "web.py",
     test: "dhow build   # creates .venv\n.venv/bin/python -m unittest",
     memory: "512Mi",
