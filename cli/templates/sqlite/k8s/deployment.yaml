@@ -28,6 +28,7 @@ spec:
             httpGet: {path: /healthz, port: http}
           livenessProbe:
             httpGet: {path: /healthz, port: http}
+            initialDelaySeconds: 10
             timeoutSeconds: 5
           resources:
             requests: {cpu: 10m, memory: 16Mi}

@@ -24,6 +24,7 @@ spec:
             httpGet: {path: /, port: http}
           livenessProbe:
             httpGet: {path: /, port: http}
+            initialDelaySeconds: 10
             timeoutSeconds: 5
           resources:
             requests: {cpu: 10m, memory: 16Mi}
