@@ -25,6 +25,7 @@ spec:
               value: Hello
           readinessProbe:
             httpGet: {path: /healthz, port: http}
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             initialDelaySeconds: 10

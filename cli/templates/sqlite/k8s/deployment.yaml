@@ -26,6 +26,7 @@ spec:
               mountPath: /data
           readinessProbe:
             httpGet: {path: /healthz, port: http}
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             initialDelaySeconds: 10

@@ -22,6 +22,7 @@ spec:
               containerPort: 8080
           readinessProbe:
             httpGet: {path: /, port: http}
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /, port: http}
             initialDelaySeconds: 10
