@@ -26,8 +26,10 @@ spec:
               mountPath: /data
           readinessProbe:
             httpGet: {path: /healthz, port: http}
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /healthz, port: http}
+            initialDelaySeconds: 10
             timeoutSeconds: 5
           resources:
             requests: {cpu: 10m, memory: 16Mi}

@@ -22,8 +22,10 @@ spec:
               containerPort: 8080
           readinessProbe:
             httpGet: {path: /, port: http}
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /, port: http}
+            initialDelaySeconds: 10
             timeoutSeconds: 5
           resources:
             requests: {cpu: 10m, memory: 16Mi}
