@@ -52,7 +52,8 @@ impl Tables {
         let found = if absolute {
             inside.and_then(|rest| self.lookup(rest))
         } else {
-            self.lookup(&format!("{name}.{namespace}.svc"))
+            // Compose services can have `_` in their names. Their Services cannot, and have `-` instead.
+            self.lookup(&format!("{}.{namespace}.svc", name.replace('_', "-")))
                 .or_else(|| self.lookup(&format!("{name}.svc")))
                 .or_else(|| self.lookup(name))
                 .or_else(|| inside.and_then(|rest| self.lookup(rest)))
