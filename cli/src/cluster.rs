@@ -49,6 +49,8 @@ pub(crate) enum Verb {
     Deploy(verbs::deploy::Args),
     /// Check that the tools of a project are installed
     Doctor(project::Args),
+    /// Run a Compose file, or convert it to Kubernetes YAML
+    Compose(verbs::compose::Args),
     /// List or print objects
     Get(verbs::get::Args),
     /// Show the details of an object, with its events
@@ -109,6 +111,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Build(args) => verbs::build::run(args).await,
         Verb::Deploy(args) => verbs::deploy::run(args, global).await,
         Verb::Doctor(args) => verbs::doctor::run(args, global).await,
+        Verb::Compose(args) => verbs::compose::run(args, global).await,
         Verb::Get(args) => verbs::get::run(args, global).await,
         Verb::Describe(args) => verbs::describe::run(args, global).await,
         Verb::Explain(args) => verbs::explain::run(args, global).await,

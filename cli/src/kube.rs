@@ -148,6 +148,11 @@ impl Discovery {
         Ok(found)
     }
 
+    /// Returns every kind in every version.
+    pub(crate) fn resources(&self) -> &[Resource] {
+        &self.0
+    }
+
     /// The kind of a manifest.
     pub(crate) fn of(&self, tree: &Tree) -> anyhow::Result<&Resource> {
         let text = |field: &str| {
@@ -271,6 +276,10 @@ fn documents(text: &str, origin: &str, trees: &mut Vec<Tree>) -> anyhow::Result<
         match tree {
             Tree::Null => {} // an empty document, as after a trailing `---`
             Tree::Object(_) if tree["kind"] == "List" => trees.extend(items(&tree).iter().cloned()),
+            Tree::Object(_) if dhow_cli_core::compose::is_compose_file(&tree) => bail!(
+                "{origin} is a Compose file, not a manifest\nhint: run it with `dhow compose -f {origin} up`, or \
+                 print its manifests with `dhow compose -f {origin} convert`"
+            ),
             Tree::Object(_) => trees.push(tree),
             _ => bail!("document {} of {origin}: a manifest must be a map with `apiVersion` and `kind`", index + 1),
         }

@@ -20,6 +20,8 @@ pub(crate) mod compile_worker;
 #[cfg(feature = "control")]
 pub(crate) mod completion;
 #[cfg(feature = "control")]
+pub(crate) mod compose;
+#[cfg(feature = "control")]
 pub(crate) mod connect;
 #[cfg(feature = "control")]
 pub(crate) mod coredump;

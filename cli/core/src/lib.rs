@@ -9,12 +9,14 @@
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
 //! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `templates` | the files that `new` and `wit` write |
+//! | `compose`, `variables` | Compose files as Kubernetes objects; env files and interpolation |
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
 //!
 //! Invariants: no clock, randomness or I/O; `now` is an argument. Where `kubectl` defines a behavior, this crate
 //! matches it.
 
 pub mod columns;
+pub mod compose;
 pub mod copy;
 pub mod describe;
 pub mod hosts;
@@ -31,6 +33,7 @@ pub mod session;
 pub mod sort;
 pub mod templates;
 pub mod usage;
+pub mod variables;
 pub mod words;
 pub mod yaml;
 

@@ -1,6 +1,8 @@
 //! Builds the objects of `dhow run` (a single-container Deployment and a Service) and the patches that update them, and
 //! interprets a Pod's startup status.
 
+pub mod extras;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Tree, json};
@@ -52,6 +54,9 @@ pub enum RunError {
     /// Something else has it.
     #[error("deployment `{0}` was not created by `dhow run`: choose another name, or update it with `dhow apply`")]
     Foreign(String),
+    /// An Ingress of that name exists.
+    #[error("ingress `{0}` was not created by `dhow run`: omit `--host`, or choose another name")]
+    ForeignIngress(String),
 }
 
 /// A Pod's startup progress, according to its status.

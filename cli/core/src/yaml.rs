@@ -3,6 +3,7 @@
 
 mod read;
 
+pub(crate) use read::{Dialect, MERGE_TAGS, read_as};
 pub use read::{YamlError, read};
 
 use crate::goform;
@@ -29,6 +30,11 @@ pub fn write(tree: &Tree) -> String {
 /// The same, with all fields in the order that the value has.
 pub fn write_in_order(tree: &Tree) -> String {
     document(tree, Order::Given)
+}
+
+/// Writes several values as one stream of documents.
+pub fn write_all<'a>(trees: impl IntoIterator<Item = &'a Tree>) -> String {
+    trees.into_iter().map(write).collect::<Vec<_>>().join("---\n")
 }
 
 fn document(tree: &Tree, order: Order) -> String {

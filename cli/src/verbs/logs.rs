@@ -95,7 +95,7 @@ fn query(args: &Args) -> String {
     query.join("&")
 }
 
-async fn print(client: dhow_client::Client, path: String, prefix: String) -> anyhow::Result<()> {
+pub(crate) async fn print(client: dhow_client::Client, path: String, prefix: String) -> anyhow::Result<()> {
     let mut response = client.stream(Method::GET, &path, "*/*", None).await?;
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {
         // The client goes on to the next control node: this one may be a witness.

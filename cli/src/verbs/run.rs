@@ -3,10 +3,13 @@
 //! Running it again updates both objects. A tag is pinned to its current digest, so that a newer program under the same
 //! tag replaces the Pods.
 
+mod extras;
+
 use crate::kube::{Global, Session, escape, items};
 use crate::output;
 use crate::verbs::{inspect, push, rollout, site};
 use anyhow::{Context as _, bail};
+use dhow_cli_core::run::extras::Extras;
 use dhow_cli_core::run::{Application, RunOptions, StartupState};
 use dhow_client::{ClientError, Event, PatchType, resource_path};
 use dhow_image::{Reference, SpinApp};
@@ -50,6 +53,8 @@ pub(crate) struct Args {
     /// Do not wait for the Pods to become ready
     #[arg(long)]
     no_wait: bool,
+    #[command(flatten)]
+    extras: extras::Args,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
@@ -57,32 +62,51 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let shape = RunOptions { port: args.port, replicas: args.replicas, is_internal: args.internal };
     // A name that the server would refuse is refused before anything is pushed.
     Application::check_name(&args.name)?;
+    let extras = args.extras.extras();
+    let mut env = args.extras.variables()?;
+    env.extend(args.env.iter().cloned());
+    if args.extras.is_dry_run() {
+        let image = unpushed_image(&args);
+        return args.extras.print(&Application { name: args.name, image, shape, env, restarted_at: None });
+    }
     let session = global.session()?;
+    extras::check(&session, &args.name, &extras).await?;
     let program = Program::find(&session, &args).await?;
     let application = Application {
         name: args.name.clone(),
         image: program.image.clone(),
         shape,
-        env: args.env.iter().cloned().collect(),
+        env,
         // Whether the registry has something newer under the name is known to the nodes alone.
         restarted_at: (!program.is_pinned).then(|| crate::clock::now().to_rfc3339()),
     };
-    apply(&session, &application).await?;
+    apply(&session, &application, &extras).await?;
+    extras::apply_ingress(&session, &args.name, &extras).await?;
     if args.no_wait {
         return Ok(());
     }
     let deployments = resource_path("apps", "v1", "deployments", Some(&session.namespace), None);
     tokio::select! {
         done = rollout::status(&session, &deployments, &args.name) => done?,
-        failed = failure(&session, &application) => return Err(failed),
+        failed = failure(&session, &application, &extras) => return Err(failed),
     }
     // A program that is no HTTP component counts as available while it runs, even if it ends at once.
     if program.entry != Some(EntryPoint::Http)
-        && let Ok(failed) = tokio::time::timeout(SETTLE_TIME, failure(&session, &application)).await
+        && let Ok(failed) = tokio::time::timeout(SETTLE_TIME, failure(&session, &application, &extras)).await
     {
         return Err(failed);
     }
-    tell_address(&session, &args, program.entry).await
+    tell_address(&session, &args, program.entry).await?;
+    extras::print_hosts(&session, &args.name, &extras).await
+}
+
+/// Returns the image for a dry run, which pushes nothing.
+fn unpushed_image(Args { name, image, .. }: &Args) -> String {
+    if image.starts_with("file://") || !is_pushed(image) {
+        return image.clone();
+    }
+    output::note(format!("a dry run pushes nothing; push the image with `dhow push {image} {name}:latest`"));
+    format!("{name}:latest")
 }
 
 /// What the pods are to run.
@@ -152,11 +176,16 @@ fn runnable(name: &str, bytes: &[u8]) -> anyhow::Result<Option<EntryPoint>> {
 }
 
 /// Creates the Deployment and the Service, or changes those that an earlier run has made.
-async fn apply(session: &Session, application: &Application) -> anyhow::Result<()> {
+async fn apply(session: &Session, application: &Application, extras: &Extras) -> anyhow::Result<()> {
     let namespace = Some(session.namespace.as_str());
     let name = &application.name;
+    // A Deployment that cannot be updated is refused before claims are created for it.
+    if let Ok(current) = session.client.get(&resource_path("apps", "v1", "deployments", namespace, Some(name))).await {
+        application.deployment_patch(&current)?;
+    }
+    extras::create_claims(session, extras).await?;
     for (label, collection, new) in [
-        ("deployment.apps", ("apps", "v1", "deployments"), application.deployment()),
+        ("deployment.apps", ("apps", "v1", "deployments"), extras.deployment(application)),
         ("service", ("", "v1", "services"), application.service()),
     ] {
         let (group, version, plural) = collection;
@@ -171,7 +200,7 @@ async fn apply(session: &Session, application: &Application) -> anyhow::Result<(
                 let patch = if plural == "services" {
                     application.service_patch(&current)
                 } else {
-                    application.deployment_patch(&current)?
+                    extras.deployment_patch(application, &current)?
                 };
                 let changed = session.client.patch(&path, PatchType::Strategic, &patch).await?;
                 if changed["metadata"]["resourceVersion"] == current["metadata"]["resourceVersion"] {
@@ -187,7 +216,7 @@ async fn apply(session: &Session, application: &Application) -> anyhow::Result<(
 }
 
 /// Resolves when a pod of this application cannot start, with the reason.
-async fn failure(session: &Session, application: &Application) -> anyhow::Error {
+async fn failure(session: &Session, application: &Application, extras: &Extras) -> anyhow::Error {
     let pods = resource_path("", "v1", "pods", Some(&session.namespace), None);
     let selector = escape(&format!("app={}", application.name));
     let mut watcher = session.client.watch(&format!("{pods}?labelSelector={selector}"));
@@ -198,7 +227,7 @@ async fn failure(session: &Session, application: &Application) -> anyhow::Error 
             Event::Applied(pod) => vec![pod],
             Event::Deleted(_) => continue,
         };
-        for pod in pods {
+        for pod in pods.into_iter().filter(|pod| extras.are_in(pod)) {
             match application.startup_state(&pod) {
                 StartupState::Nothing => {}
                 StartupState::Waiting(why) => {
@@ -303,12 +332,15 @@ fn is_taken(at: SocketAddr) -> Option<bool> {
 
 /// Refuses what is a path, but not one that is pushed: no image begins so.
 fn check_image(image: &str) -> anyhow::Result<()> {
-    let path = Path::new(image);
-    let is_pushed = image.ends_with(".wasm") || SpinApp::manifest_at(path).is_some() || site::is_site(path);
-    if image.starts_with(['.', '/']) && !is_pushed {
+    if image.starts_with(['.', '/']) && !is_pushed(image) {
         bail!("`{image}` is neither an image nor a path to a .wasm file, a Spin application or a static site");
     }
     Ok(())
+}
+
+fn is_pushed(image: &str) -> bool {
+    let path = Path::new(image);
+    image.ends_with(".wasm") || SpinApp::manifest_at(path).is_some() || site::is_site(path)
 }
 
 fn parse_variable(text: &str) -> Result<(String, String), &'static str> {

@@ -6,7 +6,7 @@
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 use serde_json::{Map, Number, Value as Tree};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How deep values may be nested. API servers refuse far less.
 const DEPTH_MAX: usize = 1_000;
@@ -16,6 +16,9 @@ const ALIASED_VALUES_MAX: usize = 1_000_000;
 
 /// The prefix of YAML's own tags, which is also written `!!`.
 const TAG_PREFIX: &str = "tag:yaml.org,2002:";
+
+/// Tags that control how Compose files are merged.
+pub(crate) const MERGE_TAGS: [&str; 2] = ["!reset", "!override"];
 
 /// A text that is not YAML, or holds what JSON cannot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +34,21 @@ pub struct YamlError {
 
 /// Reads all documents of a text, which may also be a sequence of JSON objects. An empty document is `Null`.
 pub fn read(text: &str) -> Result<Vec<Tree>, YamlError> {
+    read_as(text, Dialect::Kubectl)
+}
+
+/// The rules of the program that a text was written for.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    #[default]
+    Kubectl,
+    /// Only `true` and `false` are booleans, `<<` replaces no key, and a repeated key is an error. A value with one of
+    /// [`MERGE_TAGS`] becomes a map from the tag to the value.
+    Compose,
+}
+
+/// Reads all documents of a text in a dialect.
+pub(crate) fn read_as(text: &str, dialect: Dialect) -> Result<Vec<Tree>, YamlError> {
     // Editors on Windows write it; it says nothing about the content.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if let Some(documents) = json(text) {
@@ -44,7 +62,7 @@ pub fn read(text: &str) -> Result<Vec<Tree>, YamlError> {
         let scan = |err: ScanError| YamlError { document, line: err.marker().line(), what: err.info().to_owned() };
         let (event, span) = next.map_err(scan)?;
         match event {
-            Event::DocumentStart(_) => loader = Loader::default(),
+            Event::DocumentStart(_) => loader = Loader { dialect, ..Loader::default() },
             Event::DocumentEnd => documents.push(loader.root.take().unwrap_or_default()),
             event => {
                 loader.take(event).map_err(|what| YamlError { document, line: span.start.line(), what })?;
@@ -78,6 +96,7 @@ fn normalize_numbers(tree: &mut Tree) {
 /// Puts one document together.
 #[derive(Default)]
 struct Loader {
+    dialect: Dialect,
     /// The maps and lists that are not complete, the outermost first.
     open: Vec<Open>,
     anchors: BTreeMap<usize, Tree>,
@@ -90,6 +109,9 @@ struct Loader {
 struct Open {
     anchor: usize,
     kind: Kind,
+    merge_tag: Option<String>,
+    /// The keys that the map itself has, in the Compose dialect.
+    own_keys: BTreeSet<String>,
 }
 
 enum Kind {
@@ -109,13 +131,15 @@ impl Loader {
         let (value, anchor) = match event {
             Event::Scalar(text, style, anchor, tag) => {
                 if self.expects_key() {
-                    let key = key(text.clone(), style, tag.as_deref())?;
+                    let key = key(text.clone(), self.style(&text, style), tag.as_deref())?;
                     if anchor > 0 {
                         self.anchors.insert(anchor, Tree::String(text.into_owned()));
                     }
                     return self.set_key(key);
                 }
-                (scalar(text, style, tag.as_deref())?, anchor)
+                let (style, merge_tag) = (self.style(&text, style), self.merge_tag(tag.as_deref()));
+                let value = scalar(text, style, tag.as_deref().filter(|_| merge_tag.is_none()))?;
+                (tagged(value, merge_tag), anchor)
             }
             Event::Alias(anchor) => {
                 let value = self.anchors.get(&anchor).ok_or("an alias refers to a node that contains it")?.clone();
@@ -129,11 +153,17 @@ impl Loader {
                 }
                 (value, 0)
             }
-            Event::SequenceStart(anchor, _) => return self.open(anchor, Kind::List(Vec::new())),
-            Event::MappingStart(anchor, _) => return self.open(anchor, Kind::Map { fields: Map::new(), key: None }),
+            Event::SequenceStart(anchor, tag) => return self.open(anchor, tag.as_deref(), Kind::List(Vec::new())),
+            Event::MappingStart(anchor, tag) => {
+                return self.open(anchor, tag.as_deref(), Kind::Map { fields: Map::new(), key: None });
+            }
             Event::SequenceEnd | Event::MappingEnd => match self.open.pop() {
-                Some(Open { anchor, kind: Kind::List(list) }) => (Tree::Array(list), anchor),
-                Some(Open { anchor, kind: Kind::Map { fields, .. } }) => (Tree::Object(fields), anchor),
+                Some(Open { anchor, kind: Kind::List(list), merge_tag, .. }) => {
+                    (tagged(Tree::Array(list), merge_tag), anchor)
+                }
+                Some(Open { anchor, kind: Kind::Map { fields, .. }, merge_tag, .. }) => {
+                    (tagged(Tree::Object(fields), merge_tag), anchor)
+                }
                 None => return Ok(()),
             },
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentStart(_) | Event::DocumentEnd => {
@@ -146,14 +176,25 @@ impl Loader {
         self.add(value)
     }
 
-    fn open(&mut self, anchor: usize, kind: Kind) -> Result<(), String> {
+    /// Returns a quoted style for the words that are booleans only in YAML 1.1.
+    fn style(&self, text: &str, style: ScalarStyle) -> ScalarStyle {
+        let is_word = || ["y", "yes", "on", "n", "no", "off"].iter().any(|word| text.eq_ignore_ascii_case(word));
+        if self.dialect == Dialect::Compose && is_word() { ScalarStyle::SingleQuoted } else { style }
+    }
+
+    fn merge_tag(&self, tag: Option<&Tag>) -> Option<String> {
+        let tag = tag.filter(|_| self.dialect == Dialect::Compose)?;
+        Some(format!("{}{}", tag.handle, tag.suffix)).filter(|tag| MERGE_TAGS.contains(&tag.as_str()))
+    }
+
+    fn open(&mut self, anchor: usize, tag: Option<&Tag>, kind: Kind) -> Result<(), String> {
         if self.expects_key() {
             return Err("a key is a map or a list".to_owned());
         }
         if self.open.len() == DEPTH_MAX {
             return Err(format!("the document is nested more than {DEPTH_MAX} levels deep"));
         }
-        self.open.push(Open { anchor, kind });
+        self.open.push(Open { anchor, kind, merge_tag: self.merge_tag(tag), own_keys: BTreeSet::new() });
         Ok(())
     }
 
@@ -162,7 +203,12 @@ impl Loader {
     }
 
     fn set_key(&mut self, new: Key) -> Result<(), String> {
-        if let Some(Open { kind: Kind::Map { key, .. }, .. }) = self.open.last_mut() {
+        if let Some(Open { kind: Kind::Map { key, .. }, own_keys, .. }) = self.open.last_mut() {
+            if let (Dialect::Compose, Key::Text(text)) = (self.dialect, &new)
+                && !own_keys.insert(text.clone())
+            {
+                return Err(format!("the key `{text}` is already defined"));
+            }
             *key = Some(new);
         }
         Ok(())
@@ -175,6 +221,11 @@ impl Loader {
             Some(Kind::Map { fields, key }) => match key.take() {
                 // The last of several equal keys counts.
                 Some(Key::Text(key)) => drop(fields.insert(key, value)),
+                Some(Key::Merge) if self.dialect == Dialect::Compose => {
+                    let own = std::mem::take(fields);
+                    merge(fields, value)?;
+                    fields.extend(own);
+                }
                 Some(Key::Merge) => merge(fields, value)?,
                 None => {}
             },
@@ -195,6 +246,13 @@ fn merge(fields: &mut Map<String, Tree>, value: Tree) -> Result<(), String> {
         fields.extend(map);
     }
     Ok(())
+}
+
+fn tagged(value: Tree, merge_tag: Option<String>) -> Tree {
+    match merge_tag {
+        Some(tag) => Tree::Object(Map::from_iter([(tag, value)])),
+        None => value,
+    }
 }
 
 fn values(tree: &Tree) -> usize {

@@ -1,0 +1,232 @@
+//! Converts ports, host names and networks.
+//!
+//! Each name of a service is a headless Service, so that every port is reachable without being declared. Published
+//! ports are a second Service, of type LoadBalancer, which the nodes open.
+
+use super::convert::Context;
+use super::mounts::declared;
+use super::node::Node;
+use super::normalize::port_range;
+use super::select::Selected;
+use super::{PROJECT_LABEL, SERVICE_LABEL, object_name};
+use serde_json::{Value as Tree, json};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// The port on which the node receives messages for a subscriber. A handler must not serve HTTP on it.
+const MESSAGING_PORT: u16 = 4223;
+
+/// The name and the address under which Pods reach the loopback of their node.
+const NODE_LOOPBACK: (&str, &str) = ("host.dhow.internal", "169.254.68.1");
+
+/// A port that is opened outside the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PublishedPort {
+    /// The port of the nodes, unless the cluster chooses it.
+    pub published: Option<u16>,
+    /// The only address to open it on.
+    pub host_ip: Option<IpAddr>,
+    /// The container's port.
+    pub target: u16,
+    /// `TCP` or `UDP`.
+    pub protocol: &'static str,
+}
+
+/// The network side of one service.
+#[derive(Default)]
+pub(super) struct Network {
+    pub(super) published: Vec<PublishedPort>,
+    /// `ports` of the container.
+    pub(super) container_ports: Vec<Tree>,
+    /// Services and the NetworkPolicy.
+    pub(super) objects: Vec<Tree>,
+}
+
+impl Network {
+    pub(super) fn of(context: &Context<'_>, service: &Selected<'_>) -> Self {
+        let Selected { name, node, .. } = service;
+        let published: Vec<_> = node.get("ports").items().iter().filter_map(published_port).collect();
+        let mut declared: BTreeSet<_> = published.iter().map(|port| (port.target, port.protocol)).collect();
+        declared.extend(node.get("expose").items().iter().filter_map(exposed_ports).flatten());
+        let mut network =
+            Self { container_ports: container_ports(&declared, &published), published, ..Self::default() };
+        let selector = json!({PROJECT_LABEL: context.project.name, SERVICE_LABEL: name});
+        let mut add = |object_name: &str, mut spec: Tree| {
+            spec["selector"] = selector.clone();
+            // Compose routes to a container whatever its health is.
+            spec["publishNotReadyAddresses"] = json!(true);
+            let mut object = context.object("Service", object_name, Some(name));
+            object["spec"] = spec;
+            network.objects.push(object);
+        };
+        let ports: Tree = declared.iter().map(|(port, protocol)| service_port(*port, *port, protocol)).collect();
+        for host in host_names(context, service) {
+            add(&host, json!({"clusterIP": "None", "ports": ports}));
+        }
+        for (suffix, kind, is_fixed) in [("published", "LoadBalancer", true), ("node-ports", "NodePort", false)] {
+            let own = network.published.iter().filter(|it| it.host_ip.is_none() && it.published.is_some() == is_fixed);
+            let ports: Vec<_> =
+                own.map(|it| service_port(it.published.unwrap_or(it.target), it.target, it.protocol)).collect();
+            if !ports.is_empty() {
+                add(&object_name(&format!("{name}-{suffix}")), json!({"type": kind, "ports": ports}));
+            }
+        }
+        network.objects.extend(policy(context, service, &network.published));
+        network
+    }
+}
+
+/// Returns the Services that point the names of a service at a host, or the entries of the Pods' hosts files for an
+/// address.
+pub(super) fn external(context: &Context<'_>, service: &Selected<'_>, key: &Node<'_>) -> (Vec<Tree>, Vec<Tree>) {
+    let is_host = |text: &str| {
+        text.split('.').all(|label| !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'))
+    };
+    let parse = |text: &str| (text.parse::<IpAddr>().is_ok() || is_host(text)).then(|| text.to_lowercase());
+    let expected = "a host name or an IP address, without a port";
+    let Some(target) = key.parse(expected, parse) else { return Default::default() };
+    let ip = target.parse::<IpAddr>().ok();
+    let is_local = target == "localhost" || target == NODE_LOOPBACK.0 || ip.is_some_and(|ip| ip.is_loopback());
+    let names = host_names(context, service);
+    if ip.is_some() && !is_local {
+        if service.name.contains('_') {
+            key.error("a service with `_` in its name needs a host name here, not an address");
+        }
+        return (Vec::new(), vec![json!({"ip": target, "hostnames": names})]);
+    }
+    let alias = |name: &String| {
+        let mut object = context.object("Service", name, Some(service.name));
+        object["spec"] =
+            json!({"type": "ExternalName", "externalName": if is_local { NODE_LOOPBACK.0 } else { &target }});
+        object
+    };
+    (names.iter().map(alias).collect(), Vec::new())
+}
+
+/// Converts `extra_hosts` to `hostAliases`.
+pub(super) fn extra_hosts(service: &Node<'_>) -> Vec<Tree> {
+    let parse = |text: &str| {
+        let (host, ip) = text.split_once('=').or_else(|| text.split_once(':'))?;
+        let ip = if ip == "host-gateway" { NODE_LOOPBACK.1 } else { ip.trim_matches(['[', ']']) };
+        Some(json!({"ip": ip.parse::<IpAddr>().ok()?.to_string(), "hostnames": [host.to_lowercase()]}))
+    };
+    service.get("extra_hosts").items().iter().filter_map(|entry| entry.parse("HOST=IP", parse)).collect()
+}
+
+/// Returns the names of the Services through which other services reach a service.
+fn host_names(context: &Context<'_>, service: &Selected<'_>) -> BTreeSet<String> {
+    let mut names = vec![service.name.to_owned()];
+    names.extend(["container_name", "hostname"].iter().filter_map(|key| service.node.get(key).text()));
+    names.extend(service.node.get("networks").entries().iter().flat_map(|(_, entry)| entry.get("aliases").texts()));
+    let links = context.services.iter().flat_map(|other| other.node.get("links").texts());
+    names.extend(links.filter_map(|link| Some(link.strip_prefix(service.name)?.strip_prefix(':')?.to_owned())));
+    let label = |name: &String| {
+        let label = object_name(name);
+        // Nodes ignore case, and take `_` for `-`.
+        if label != name.to_lowercase().replace('_', "-") {
+            service.node.warn(format!("no Service can be named `{name}`: other services must use `{label}`"));
+        }
+        label
+    };
+    names.iter().map(label).collect()
+}
+
+fn published_port(entry: &Node<'_>) -> Option<PublishedPort> {
+    let mode = entry.get("mode");
+    mode.parse("ingress or host", |text| ["ingress", "host"].contains(&text).then_some(()));
+    for key in ["name", "app_protocol"] {
+        entry.get(key).ignore("it only documents the port");
+    }
+    let host_ip = entry.get("host_ip").parse("an IP address", |text| text.parse::<IpAddr>().ok());
+    let host_ip = host_ip.filter(|ip| !ip.is_unspecified());
+    let any = |text: &str| if text.is_empty() || text == "0" { Some(Vec::new()) } else { port_range(text).ok() };
+    let range = entry.get("published").parse("a port from 1 to 65535, or a range", any).unwrap_or_default();
+    if let [first, _, ..] = range[..] {
+        entry.warn(format!("only the first port of the range is used: {first}"));
+    }
+    if host_ip.is_some() && range.is_empty() {
+        entry.error("a port with a host address needs a published port");
+    }
+    let (protocol, target) = (entry.get("protocol").parse("tcp or udp", protocol), entry.get("target"));
+    target.required_text();
+    let target = target.parse("a port from 1 to 65535", |text| text.parse().ok().filter(|port| *port > 0))?;
+    Some(PublishedPort { published: range.first().copied(), host_ip, target, protocol: protocol.unwrap_or("TCP") })
+}
+
+fn exposed_ports(entry: &Node<'_>) -> Option<Vec<(u16, &'static str)>> {
+    entry.parse("PORT[-PORT][/PROTOCOL]", |text| {
+        let (range, name) = text.split_once('/').unwrap_or((text, "tcp"));
+        let protocol = protocol(name)?;
+        Some(port_range(range).ok()?.into_iter().map(|port| (port, protocol)).collect())
+    })
+}
+
+fn protocol(name: &str) -> Option<&'static str> {
+    ["TCP", "UDP"].into_iter().find(|known| known.eq_ignore_ascii_case(name))
+}
+
+fn service_port(port: u16, target: u16, protocol: &str) -> Tree {
+    let name = format!("{}-{port}", protocol.to_lowercase());
+    json!({"name": name, "port": port, "targetPort": target, "protocol": protocol})
+}
+
+/// Returns the container's ports. A Service cannot be limited to one address, so such ports are host ports.
+fn container_ports(declared: &BTreeSet<(u16, &str)>, published: &[PublishedPort]) -> Vec<Tree> {
+    let mut ports = Vec::new();
+    for (target, protocol) in declared.iter().filter(|port| **port != (MESSAGING_PORT, "TCP")) {
+        let plain = json!({"containerPort": target, "protocol": protocol});
+        let before = ports.len();
+        for port in published.iter().filter(|port| (port.target, port.protocol) == (*target, protocol)) {
+            if let Some(ip) = port.host_ip {
+                let mut bound = plain.clone();
+                (bound["hostIP"], bound["hostPort"]) = (json!(ip.to_string()), json!(port.published));
+                ports.push(bound);
+            }
+        }
+        if ports.len() == before {
+            ports.push(plain);
+        }
+    }
+    ports
+}
+
+/// Returns a policy that admits only services with a common network, if any service has none with this one.
+fn policy(context: &Context<'_>, service: &Selected<'_>, published: &[PublishedPort]) -> Option<Tree> {
+    for (name, entry) in service.node.get("networks").entries() {
+        if name != "default"
+            && let Some(definition) = declared(context, "networks", name, &entry)
+        {
+            definition.get("name").ignore("a network belongs to one project");
+        }
+    }
+    if context.root.get("networks").raw().get("default").is_some() {
+        declared(context, "networks", "default", &service.node)?.get("name").ignore("a network belongs to one project");
+    }
+    let networks = |service: &Tree| -> BTreeSet<String> {
+        let own: BTreeSet<_> =
+            service["networks"].as_object().into_iter().flat_map(|all| all.keys().cloned()).collect();
+        if own.is_empty() { ["default".to_owned()].into() } else { own }
+    };
+    let own = networks(service.node.raw());
+    // Services that are not enabled count too, because they can be started later.
+    let all = context.root.raw()["services"].as_object()?;
+    let peers: Vec<_> =
+        all.iter().filter(|(_, other)| !networks(other).is_disjoint(&own)).map(|(name, _)| name).collect();
+    if peers.len() == all.len() {
+        return None;
+    }
+    let mut rules = vec![json!({"from": [{"podSelector": {
+        "matchLabels": {PROJECT_LABEL: context.project.name},
+        "matchExpressions": [{"key": SERVICE_LABEL, "operator": "In", "values": peers}],
+    }}]})];
+    if !published.is_empty() {
+        let ports: Tree =
+            published.iter().map(|port| json!({"port": port.target, "protocol": port.protocol})).collect();
+        rules.push(json!({"ports": ports}));
+    }
+    let mut object = context.object("NetworkPolicy", &object_name(service.name), Some(service.name));
+    object["spec"] = json!({
+        "podSelector": {"matchLabels": object["metadata"]["labels"]}, "policyTypes": ["Ingress"], "ingress": rules,
+    });
+    Some(object)
+}

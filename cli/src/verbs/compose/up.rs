@@ -1,0 +1,286 @@
+//! `dhow compose up`: checks a project against the cluster, builds it, and starts its services in order.
+
+use super::logs;
+use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, POLL_INTERVAL, SERVICES, Stack};
+use crate::kube::{Discovery, Global, name_of};
+use crate::verbs::apply::{self, DryRun};
+use crate::{clock, output, project, signals};
+use anyhow::{Context as _, bail};
+use dhow_cli_core::compose::status::{self, Progress, service_of};
+use dhow_cli_core::compose::{Condition, Dependency, Plan, Project, Service};
+use serde_json::Value as Tree;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::net::{TcpListener, UdpSocket};
+use std::time::{Duration, Instant};
+
+/// The services to start, and the end of the command.
+#[derive(clap::Args)]
+pub(super) struct Args {
+    /// Only these services and their dependencies
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    /// Return when the services have started, instead of following their logs until Ctrl-C
+    #[arg(short, long)]
+    detach: bool,
+    /// Return when the services are running and healthy
+    #[arg(long)]
+    wait: bool,
+    /// Fail if starting takes longer, without the time of builds
+    #[arg(long, default_value_t = 600, value_name = "SECONDS")]
+    wait_timeout: u64,
+    /// Remove the services that are no longer in the files
+    #[arg(long)]
+    remove_orphans: bool,
+    /// Accepted for compatibility: `up` always builds
+    #[arg(long)]
+    build: bool,
+}
+
+pub(super) async fn run(args: &Args, project: &Project, profiles: &[String], global: &Global) -> anyhow::Result<()> {
+    let stack = Stack::new(project::local::connect(global).await?, project.name.clone());
+    let (mut plan, pinned) = super::plan(project, &args.services, profiles, global).await?;
+    check_objects(&stack, &plan).await?;
+    check_host_ports(&stack, &plan).await?;
+    let mut images = BTreeMap::new();
+    for Service { name, image, .. } in &plan.services {
+        let image = match &image.build {
+            Some(directory) => {
+                let built = project::build_image(&stack.session, directory, &image.name).await;
+                Some(built.with_context(|| format!("building the service `{name}`"))?)
+            }
+            None => pinned.get(&image.name).cloned(),
+        };
+        images.extend(image.map(|image| (name.clone(), image)));
+    }
+    plan.set_images(&images);
+    let is_detached = args.detach || args.wait;
+    let work = async {
+        start(&stack, &plan, args).await?;
+        if is_detached { Ok(()) } else { logs::follow(&stack, &plan.selected, "").await }
+    };
+    match signals::unless_stopped(work).await {
+        Ok(ended) => ended,
+        Err(interrupted) if is_detached => Err(interrupted.into()),
+        Err(_) => {
+            output::note("stopping; press Ctrl-C again to exit without waiting");
+            let is_started = |_, object: &Tree| plan.selected.iter().any(|name| name == service_of(object));
+            signals::unless_stopped(stack.remove(is_started)).await?.map(drop)
+        }
+    }
+}
+
+/// Refuses to change an object that belongs to another project or to none.
+async fn check_objects(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
+    let namespace = &stack.session.namespace;
+    let mut foreign = Vec::new();
+    for object in plan.all_objects() {
+        let (kind, name) = (Kind::of(object), name_of(object));
+        if stack.get(kind, name).await?.is_some_and(|current| !stack.owns(&current)) {
+            foreign.push(format!("{}/{name}", kind.name.to_lowercase()));
+        }
+    }
+    if !foreign.is_empty() {
+        bail!(
+            "the namespace `{namespace}` already has objects that are not part of the project `{}`: {}\nhint: choose \
+             another project name with `-p`, or another namespace with `-n`",
+            stack.project,
+            foreign.join(", ")
+        );
+    }
+    for (kind, name) in &plan.required {
+        if stack.get(Kind::named(kind), name).await?.is_none() {
+            bail!("the external {kind} `{name}` does not exist\nhint: create it in the namespace `{namespace}`");
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a port with a host address that is in use on this machine. The node would start the Pod without it.
+async fn check_host_ports(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
+    let pods = stack.list(PODS).await?;
+    let own: Vec<_> =
+        pods.iter().filter_map(|pod| pod["spec"]["containers"][0]["ports"].as_array()).flatten().collect();
+    for service in &plan.services {
+        for port in &service.published {
+            let Some(address) = port.host_ip.zip(port.published) else { continue };
+            let bound =
+                if port.protocol == "UDP" { UdpSocket::bind(address).err() } else { TcpListener::bind(address).err() };
+            if bound.is_some_and(|err| err.kind() == ErrorKind::AddrInUse)
+                && !own.iter().any(|known| known["hostPort"] == address.1)
+                && project::local::remoteness(&stack.session).await?.is_none()
+            {
+                return Err(port_in_use(&service.name, &format!("port {}", address.1)));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn port_in_use(service: &str, port: &str) -> anyhow::Error {
+    anyhow::anyhow!(
+        "the service `{service}` cannot publish {port}: it is in use\nhint: stop the program or the project that has \
+         it, or change `ports`"
+    )
+}
+
+async fn start(stack: &Stack, plan: &Plan, args: &Args) -> anyhow::Result<()> {
+    stack.create_namespace().await?;
+    remove_outdated(stack, plan, args).await?;
+    let discovery = Discovery::fetch(&stack.session.client).await?;
+    let deadline = Instant::now().checked_add(Duration::from_secs(args.wait_timeout));
+    let mut launch = Launch { stack, plan, discovery, deadline, notes: BTreeSet::new() };
+    for object in &plan.objects {
+        launch.apply(object).await?;
+    }
+    let ports = launch.open_ports().await?;
+    launch.start_services(args.wait).await?;
+    ports.iter().for_each(output::line);
+    Ok(())
+}
+
+/// Removes the objects that the selected services no longer have or that cannot be updated, and optionally orphans.
+async fn remove_outdated(stack: &Stack, plan: &Plan, args: &Args) -> anyhow::Result<()> {
+    let is_orphan = |object: &Tree| !plan.defined.iter().any(|name| name == service_of(object));
+    let is_outdated = |kind: Kind, object: &Tree| {
+        let wanted = plan.all_objects().find(|wanted| Kind::of(wanted) == kind && name_of(wanted) == name_of(object));
+        match wanted {
+            Some(wanted) => kind != CLAIMS && status::needs_replacement(object, wanted),
+            None if service_of(object).is_empty() => false,
+            None if is_orphan(object) => args.remove_orphans,
+            None => plan.selected.iter().any(|name| name == service_of(object)),
+        }
+    };
+    stack.remove(is_outdated).await?;
+    let services = stack.list(SERVICES).await?;
+    for orphan in services.iter().filter(|object| is_orphan(object)).map(service_of).collect::<BTreeSet<_>>() {
+        output::note(format!(
+            "warning: the service `{orphan}` is no longer in the files; `--remove-orphans` removes it"
+        ));
+    }
+    Ok(())
+}
+
+/// The creation of a plan's objects.
+struct Launch<'a> {
+    stack: &'a Stack,
+    plan: &'a Plan,
+    discovery: Discovery,
+    deadline: Option<Instant>,
+    /// The notes that were printed, so that each appears once.
+    notes: BTreeSet<String>,
+}
+
+/// The project's workloads and Pods at one moment.
+struct Snapshot {
+    workloads: Vec<Tree>,
+    pods: Vec<Tree>,
+}
+
+impl Launch<'_> {
+    async fn apply(&self, object: &Tree) -> anyhow::Result<()> {
+        let applied = apply::apply_one(&self.stack.session, &self.discovery, object, DryRun::None).await;
+        output::line(applied.with_context(|| format!("applying {} `{}`", Kind::of(object).name, name_of(object)))?);
+        Ok(())
+    }
+
+    /// Waits until the nodes have opened the published ports, and returns a line for each service that has some.
+    async fn open_ports(&self) -> anyhow::Result<Vec<String>> {
+        let mut lines = Vec::new();
+        let is_published =
+            |object: &&Tree| object["spec"]["type"] == "LoadBalancer" || object["spec"]["type"] == "NodePort";
+        for object in self.plan.objects.iter().filter(is_published) {
+            let service = service_of(object);
+            loop {
+                let current = self.stack.get(SERVICES, name_of(object)).await?.unwrap_or_default();
+                match status::open_ports(&current) {
+                    Ok(ports) if ports.is_empty() => self.pause(&format!("the ports of `{service}`")).await?,
+                    Ok(ports) => break lines.push(format!("{service}: {}", ports.join(", "))),
+                    Err(port) => {
+                        // Otherwise the Service would take the port whenever it became free.
+                        self.stack.remove(|kind, it| kind == SERVICES && name_of(it) == name_of(object)).await?;
+                        return Err(port_in_use(service, &port));
+                    }
+                }
+            }
+        }
+        Ok(lines)
+    }
+
+    /// Creates each workload when its dependencies are met, and waits until all have started.
+    async fn start_services(&mut self, waits_for_health: bool) -> anyhow::Result<()> {
+        let mut blocked: Vec<_> = self.plan.services.iter().collect();
+        loop {
+            let workloads = [self.stack.list(DEPLOYMENTS).await?, self.stack.list(JOBS).await?].concat();
+            let snapshot = Snapshot { workloads, pods: self.stack.list(PODS).await? };
+            let mut awaited = Vec::new();
+            for service in &self.plan.services {
+                let name = &service.name;
+                if blocked.iter().any(|it| it.name == *name) {
+                    if self.may_start(service, &blocked, &snapshot)? {
+                        self.apply(&service.workload).await?;
+                        blocked.retain(|it| it.name != *name);
+                    }
+                } else {
+                    // Without a health check, a healthy service is one that runs.
+                    let condition = if waits_for_health { Condition::Healthy } else { Condition::Started };
+                    match self.progress(service, condition, &snapshot) {
+                        Progress::Reached => continue,
+                        Progress::Failed(why) => bail!("the service `{name}` {why}"),
+                        Progress::Pending(_) => {}
+                    }
+                }
+                awaited.push(format!("`{name}`"));
+            }
+            if awaited.is_empty() {
+                return Ok(());
+            }
+            self.pause(&awaited.join(", ")).await?;
+        }
+    }
+
+    fn may_start(&mut self, service: &Service, blocked: &[&Service], snapshot: &Snapshot) -> anyhow::Result<bool> {
+        let name = &service.name;
+        for Dependency { service: other, condition, is_required, .. } in &service.dependencies {
+            // An external service is not in the plan.
+            let Some(dependency) = self.plan.services.iter().find(|it| it.name == *other) else { continue };
+            if blocked.iter().any(|it| it.name == *other) {
+                return Ok(false);
+            }
+            match self.progress(dependency, *condition, snapshot) {
+                Progress::Reached => {}
+                Progress::Pending(_) => return Ok(false),
+                Progress::Failed(why) if *is_required => {
+                    bail!("`{name}` depends on the service `{other}`, which {why}")
+                }
+                Progress::Failed(why) => self.note(format!("warning: `{name}` starts without `{other}`, which {why}")),
+            }
+        }
+        Ok(true)
+    }
+
+    fn progress(&mut self, service: &Service, condition: Condition, snapshot: &Snapshot) -> Progress {
+        let workload = snapshot.workloads.iter().find(|workload| service_of(workload) == service.name);
+        let progress =
+            status::progress(service, condition, workload.unwrap_or(&Tree::Null), &snapshot.pods, clock::now());
+        if let Progress::Pending(Some(why)) = &progress {
+            self.note(format!("{}: {why}", service.name));
+        }
+        progress
+    }
+
+    fn note(&mut self, text: String) {
+        if !self.notes.contains(&text) {
+            output::note(&text);
+            self.notes.insert(text);
+        }
+    }
+
+    async fn pause(&self, awaited: &str) -> anyhow::Result<()> {
+        if self.deadline.is_some_and(|deadline| Instant::now() > deadline) {
+            bail!("timed out waiting for {awaited}\nhint: see `dhow compose ps`, or raise `--wait-timeout`");
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        Ok(())
+    }
+}
