@@ -34,6 +34,8 @@ pub(crate) mod deploy;
 #[cfg(feature = "control")]
 pub(crate) mod describe;
 #[cfg(feature = "control")]
+pub(crate) mod dev;
+#[cfg(feature = "control")]
 pub(crate) mod doctor;
 #[cfg(feature = "control")]
 pub(crate) mod encryption;

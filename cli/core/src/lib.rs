@@ -7,8 +7,8 @@
 //! | `yaml` | YAML as `kubectl` reads and writes it |
 //! | `describe`, `members`, `usage` | output of `describe`, `member`, `status`, `certificate` and `top` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
-//! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `templates` | the files that `new` and `wit` write |
+//! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
 //! | `compose`, `variables` | Compose files as Kubernetes objects; env files and interpolation |
 //! | `copy`, `session` | archives for `cp`, the exit status of `exec` |
 //!
