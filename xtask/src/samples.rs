@@ -57,7 +57,8 @@ fn hashes(root: &Path) -> anyhow::Result<BTreeMap<String, String>> {
         for entry in fs::read_dir(&dir).with_context(|| format!("reading `{}`", dir.display()))? {
             let path = entry?.path();
             if path.is_dir() {
-                if path.file_name().is_none_or(|name| name != "target") {
+                // A sample with a Compose file is built by its users, and has no committed binaries.
+                if path.file_name().is_none_or(|name| name != "target") && !path.join("compose.yaml").exists() {
                     dirs.push(path);
                 }
             } else if path.extension().is_some_and(|ext| KINDS.iter().any(|kind| ext == *kind)) {

@@ -70,12 +70,17 @@ impl Mounts {
                 mount["subPath"] = json!(entry.get("volume").get("subpath").text());
                 self.add(&source, json!({"persistentVolumeClaim": {"claimName": claim}}), mount);
             }
-            ("volume", None) => self.add(last_segment, json!({"emptyDir": {}}), mount),
+            ("volume", None) => {
+                // Its options are checked like those of a named volume.
+                entry.get("volume");
+                self.add(last_segment, json!({"emptyDir": {}}), mount);
+            }
             ("tmpfs", None) => {
                 let size = entry.get("tmpfs").get("size").bytes().map(|size| size.to_canonical());
                 self.add(last_segment, json!({"emptyDir": {"medium": "Memory", "sizeLimit": size}}), mount);
             }
             ("bind", Some(source)) => {
+                entry.get("bind").get("create_host_path").ignore("a bind mount is a copy of existing files");
                 let files = copy(context.read, Path::new(&source))
                     .inspect_err(|why| {
                         entry.error(format!("{why}; bind mounts are copied, so use a named volume for data"))

@@ -210,7 +210,7 @@ fn policy(context: &Context<'_>, service: &Selected<'_>, published: &[PublishedP
     let own = networks(service.node.raw());
     // Services that are not enabled count too, because they can be started later.
     let all = context.root.raw()["services"].as_object()?;
-    let peers: Vec<_> =
+    let peers: BTreeSet<_> =
         all.iter().filter(|(_, other)| !networks(other).is_disjoint(&own)).map(|(name, _)| name).collect();
     if peers.len() == all.len() {
         return None;

@@ -34,7 +34,8 @@ const IGNORED: [(&str, &[&str]); 6] = [
         "the cluster has no such setting",
         &[
             "labels",
-            "bind",
+            "selinux",
+            "propagation",
             "consistency",
             "nocopy",
             "start_interval",
@@ -43,6 +44,15 @@ const IGNORED: [(&str, &[&str]); 6] = [
             "rollback_config",
         ],
     ),
+];
+
+/// Alternatives to keys that are not supported.
+const ALTERNATIVES: [(&[&str], &str); 5] = [
+    (&["include"], "give each file with `-f`, or use `extends`"),
+    (&["network_mode", "ipam", "ipv4_address", "ipv6_address"], "the cluster assigns addresses; use names and `ports`"),
+    (&["volumes_from", "driver_opts"], "use a named volume without options"),
+    (&["devices", "gpus"], "programs cannot open devices"),
+    (&["internal"], "restrict outgoing traffic with a NetworkPolicy"),
 ];
 
 /// The faults found so far, and the values that were read.
@@ -190,7 +200,9 @@ impl<'a> Node<'a> {
             } else if let Some((why, _)) = IGNORED.iter().find(|(_, keys)| keys.contains(&key.as_str())) {
                 child.ignore(why);
             } else if !key.starts_with("x-") || key.starts_with("x-dhow") {
-                child.error("this key is not supported: check its spelling, or remove it");
+                let alternative = ALTERNATIVES.iter().find(|(keys, _)| keys.contains(&key.as_str()));
+                let advice = alternative.map_or("check its spelling, or remove it", |(_, advice)| advice);
+                child.error(format!("this key is not supported: {advice}"));
             }
         }
     }

@@ -1,0 +1,125 @@
+//! Tests `dhow compose` against a cluster.
+
+use crate::harness::{Cluster, Lines, eventually, http_get, signal};
+use dhow_testing::ChildExt as _;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::process::{Command, Stdio};
+
+const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
+
+/// `check` runs once `my_web` is healthy, which needs the file that `prepare` writes before it.
+const SHOP: &str = r#"
+name: shop
+services:
+  check:
+    image: dhow.dev/toolbox
+    restart: "no"
+    command:
+      - sh
+      - -c
+      - >-
+        echo "$$TEXT"; cat /run/secrets/key /data/runs; wget -qO- http://my_web:81/by-name;
+        wget -qO- http://db:$DB_PORT/; wget -qO- http://hidden:8080/ || echo isolated
+    environment: {TEXT: "$$(A) no", A: a}
+    secrets: [key]
+    volumes: ["data:/data"]
+    depends_on:
+      my_web: {condition: service_healthy}
+      hidden: {condition: service_started}
+      db: {condition: service_healthy}
+  my_web:
+    image: hello:1
+    ports: ["$WEB_PORT:81"]
+    deploy: {replicas: 2}
+    volumes: ["data:/data"]
+    healthcheck: {test: "test -f /data/runs && curl -f http://localhost:81/", interval: 1s}
+    depends_on:
+      prepare: {condition: service_completed_successfully}
+  prepare:
+    image: dhow.dev/toolbox
+    command: sh -c 'printf run, >> /data/runs'
+    volumes: ["data:/data"]
+  hidden: {image: "hello:1", networks: [other]}
+  db: {image: "postgres:17", x-dhow-external: localhost}
+volumes: {data: }
+networks: {other: }
+secrets: {key: {environment: KEY}}
+"#;
+
+const FOREIGN: &str = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 1}]}}";
+
+#[test]
+fn a_project_starts_in_order_and_is_removed() {
+    let (dir, database) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let database_port = database.local_addr().unwrap().port().to_string();
+    std::thread::spawn(move || {
+        for mut stream in database.incoming().map(Result::unwrap) {
+            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 8\r\n\r\noutside\n").unwrap();
+        }
+    });
+    let cluster = Cluster::start(dir.path(), &["--allow-loopback-port", &database_port]);
+    cluster.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello:1"]);
+    let web = SocketAddr::new(cluster.address(), cluster.free_port());
+    let file = cluster.manifest("compose.yaml", SHOP);
+    cluster.manifest(".env", &format!("WEB_PORT={}\nDB_PORT={database_port}\nKEY=secret,", web.port()));
+    let compose = |words: &str| cluster.dhow(&[vec!["compose", "-f", &file], words.split(' ').collect()].concat());
+
+    assert!(compose("up -d").contains(&format!("my_web: {web}->81/tcp")));
+    assert!(http_get(web, "/").contains("Hello from my-web-"));
+    let log = compose("logs -f check");
+    for line in ["| $(A) no\n", "| secret,run,Hello from my-web-", "/by-name\n", "| outside\n", "| isolated\n"] {
+        assert!(log.contains(line), "{line}: {log}");
+    }
+    let table = compose("ps");
+    assert_eq!((table.matches("Up (healthy)").count(), table.matches("Exited (0)").count()), (2, 2), "{table}");
+    let taken = cluster.refused(DHOW, &["compose", "-f", &file, "-p", "second", "up", "-d"]);
+    assert!(taken.contains(&format!("`my_web` cannot publish port {}/tcp: it is in use", web.port())), "{taken}");
+    assert!(compose("-p second down -v").contains("namespace/second deleted"));
+
+    // The volume outlasts `down`, and the namespace outlasts `down -v` while it has other objects.
+    compose("down");
+    assert_eq!(cluster.dhow(&["get", "pods,services,secrets", "-n", "shop", "-o", "name"]), "");
+    compose("up -d");
+    assert!(compose("logs -f check").contains("secret,run,run,Hello"));
+    cluster.dhow(&["apply", "-n", "shop", "-f", &cluster.manifest("foreign.yaml", FOREIGN)]);
+    compose("down -v");
+    assert_eq!(cluster.dhow(&["get", "pods,services,pvc", "-n", "shop", "-o", "name"]), "service/web\n");
+
+    let refused = |services: &str| {
+        let file = cluster.manifest("other.yaml", &format!("services: {{{services}}}"));
+        cluster.refused(DHOW, &["compose", "-f", &file, "-p", "shop", "up", "-d"])
+    };
+    for (services, says) in [
+        ("web: {image: 'hello:1'}", "not part of the project `shop`: service/web"),
+        ("db: {image: 'postgres:17'}", "services.db.image: `postgres:17` is not in the cluster's registry"),
+        (
+            "a: {image: dhow.dev/toolbox, command: [sh, -c, exit 1]},
+             b: {image: 'hello:1', depends_on: {a: {condition: service_completed_successfully}}}",
+            "`b` depends on the service `a`, which exited with code 1",
+        ),
+    ] {
+        let errors = refused(services);
+        assert!(errors.contains(says), "{errors}");
+    }
+    assert_eq!(cluster.dhow(&["get", "deployments", "-n", "shop", "-o", "name"]), "");
+    assert!(cluster.refused(DHOW, &["apply", "-f", &file]).contains("hint: run it with `dhow compose -f"));
+
+    // In the foreground, it prints logs until it is interrupted.
+    let text = "services: {a: {image: dhow.dev/toolbox, command: [sh, -c, echo ahoy; sleep 600]}}";
+    let mut up = Command::new(DHOW);
+    up.args(["compose", "-f", &cluster.manifest("other.yaml", text), "-p", "attached", "up"]);
+    let mut up = up.env("KUBECONFIG", cluster.kubeconfig()).stdout(Stdio::piped()).spawn().unwrap();
+    let lines = Lines::read("dhow compose up", up.stdout.take().unwrap());
+    lines.line_with("| ahoy");
+    signal(&up, libc::SIGINT);
+    assert!(up.wait_in_time().unwrap().success());
+    assert_eq!(cluster.dhow(&["get", "pods", "-n", "attached", "-o", "name"]), "");
+
+    // The output of `convert` runs without `up`.
+    let converted = cluster.manifest("converted.yaml", &compose("convert prepare"));
+    cluster.dhow(&["apply", "-f", &converted]);
+    let succeeded = || cluster.dhow(&["get", "job/prepare", "-o", "jsonpath={.status.succeeded}"]);
+    eventually(|| Some(succeeded()).filter(|count| count.trim() == "1").ok_or_else(succeeded));
+}
