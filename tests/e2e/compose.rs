@@ -33,7 +33,7 @@ services:
     ports: ["$WEB_PORT:81"]
     deploy: {replicas: 2}
     volumes: ["data:/data"]
-    healthcheck: {test: "test -f /data/runs && curl -f http://localhost:81/", interval: 1s}
+    healthcheck: {test: "test -n \"$$(cat /data/runs)\" && curl -f http://localhost:81/", interval: 1s}
     depends_on:
       prepare: {condition: service_completed_successfully}
   prepare:
@@ -74,6 +74,11 @@ fn a_project_starts_in_order_and_is_removed() {
     }
     let table = compose("ps");
     assert_eq!((table.matches("Up (healthy)").count(), table.matches("Exited (0)").count()), (2, 2), "{table}");
+    // A second `up` runs the Jobs again, with the new secret, and leaves the rest alone.
+    let variables = std::fs::read_to_string(dir.path().join(".env")).unwrap();
+    cluster.manifest(".env", &variables.replace("secret,", &format!("{}changed,", "x".repeat(300_000))));
+    assert!(compose("up -d").contains("deployment.apps/my-web unchanged"));
+    assert!(compose("logs -f check").contains("changed,run,run,Hello"));
     let taken = cluster.refused(DHOW, &["compose", "-f", &file, "-p", "second", "up", "-d"]);
     assert!(taken.contains(&format!("`my_web` cannot publish port {}/tcp: it is in use", web.port())), "{taken}");
     assert!(compose("-p second down -v").contains("namespace/second deleted"));
@@ -82,7 +87,7 @@ fn a_project_starts_in_order_and_is_removed() {
     compose("down");
     assert_eq!(cluster.dhow(&["get", "pods,services,secrets", "-n", "shop", "-o", "name"]), "");
     compose("up -d");
-    assert!(compose("logs -f check").contains("secret,run,run,Hello"));
+    assert!(compose("logs -f check").contains("changed,run,run,run,Hello"));
     cluster.dhow(&["apply", "-n", "shop", "-f", &cluster.manifest("foreign.yaml", FOREIGN)]);
     compose("down -v");
     assert_eq!(cluster.dhow(&["get", "pods,services,pvc", "-n", "shop", "-o", "name"]), "service/web\n");

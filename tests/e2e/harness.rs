@@ -91,7 +91,13 @@ impl Lines {
     /// Waits for the next line that contains `text`, and returns it.
     #[track_caller]
     pub fn line_with(&self, text: &str) -> String {
-        let (deadline, mut seen) = (Instant::now() + TIMEOUT, Vec::new());
+        self.line_within(text, TIMEOUT)
+    }
+
+    /// Like [`Lines::line_with`], with another timeout.
+    #[track_caller]
+    pub fn line_within(&self, text: &str, timeout: Duration) -> String {
+        let (deadline, mut seen) = (Instant::now() + timeout, Vec::new());
         loop {
             match self.0.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) if line.contains(text) => return line,

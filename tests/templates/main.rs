@@ -8,3 +8,4 @@ mod files;
 mod harness;
 mod project;
 mod running;
+mod sample;

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 pub const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
 
 /// Includes the wait for other tests' builds in Cargo's shared target directory.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Weak, so that the last test to finish stops the cluster.
 static SHARED: Mutex<Weak<Shared>> = Mutex::new(Weak::new());
@@ -48,6 +48,12 @@ impl Project {
     /// Runs `dhow new NAME OPTIONS`. Returns `None`, and reports the test as skipped, if a tool is missing.
     #[track_caller]
     pub fn new(name: &str, options: &str, programs: &[&str]) -> Option<Self> {
+        Self::created_by(&format!("dhow new {name} {options}"), name, programs)
+    }
+
+    /// Like [`Project::new`], with another shell command that creates the directory `name`.
+    #[track_caller]
+    pub fn created_by(command: &str, name: &str, programs: &[&str]) -> Option<Self> {
         if !tools().join("templates/node_modules/.bin/biome").exists() {
             skip("the templates' tools are not installed: run `tests/guests/toolchains.sh templates`");
             return None;
@@ -57,7 +63,7 @@ impl Project {
         }
         let parent = tempfile::Builder::new().prefix("with space").tempdir().unwrap();
         let project = Self { name: name.to_owned(), parent, shared: Shared::get() };
-        project.run_in(project.parent.path(), &format!("dhow new {name} {options}"));
+        project.run_in(project.parent.path(), command);
         Some(project)
     }
 
@@ -121,20 +127,25 @@ impl Project {
         });
     }
 
-    #[track_caller]
-    fn run_in(&self, directory: &Path, command: &str) -> String {
+    /// Returns a shell command with the environment of the tests.
+    pub fn shell(&self, directory: &Path, command: &str) -> Command {
         let path = std::env::var_os("PATH").unwrap();
         let path = [Path::new(DHOW).parent().unwrap().to_owned()].into_iter().chain(std::env::split_paths(&path));
-        let output = Command::new("sh")
+        let mut shell = Command::new("sh");
+        shell
             .args(["-ec", command])
             .current_dir(directory)
             .env("PATH", std::env::join_paths(path).unwrap())
             .env("KUBECONFIG", self.cluster().kubeconfig())
             .env("TOOLS", tools())
             .env("WASI_SDK_PATH", std::env::var_os("WASI_SDK_PATH").unwrap_or_else(|| tools().join("wasi-sdk").into()))
-            .env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("templates"))
-            .output_within(COMMAND_TIMEOUT)
-            .unwrap();
+            .env("CARGO_TARGET_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).join("templates"));
+        shell
+    }
+
+    #[track_caller]
+    fn run_in(&self, directory: &Path, command: &str) -> String {
+        let output = self.shell(directory, command).output_within(COMMAND_TIMEOUT).unwrap();
         assert!(output.status.success(), "`{command}` failed:\n{}{}", text(&output.stdout), text(&output.stderr));
         text(&output.stdout)
     }

@@ -4,10 +4,10 @@ use crate::harness::eventually;
 use crate::project::Project;
 use serde_json::{Value as Json, json};
 
-const LINT_RUST: &str = "cargo fmt --check; cargo clippy --quiet --all-targets -- -D warnings";
-const LINT_NODE: &str = r#"PATH=$TOOLS/templates/node_modules/.bin:$PATH
+pub const LINT_RUST: &str = "cargo fmt --check; cargo clippy --quiet --all-targets -- -D warnings";
+pub const LINT_NODE: &str = r#"PATH=$TOOLS/templates/node_modules/.bin:$PATH
     biome check --error-on-warnings --indent-style=space src; tsc"#;
-const LINT_PYTHON: &str = r#"python=$TOOLS/python/bin/python
+pub const LINT_PYTHON: &str = r#"python=$TOOLS/python/bin/python
     "$python" -m ruff check; "$python" -m ruff format --diff ./*.py
     .venv/bin/componentize-py -d wit -w wasi:http/proxy@0.2.12 bindings .bindings
     "$python" -m mypy --python-executable .venv/bin/python ."#;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Maximum nesting of `${A:-${B}}`, which bounds the recursion. A deeper expression is an error.
 const NESTING_MAX: usize = 32;
 
-/// Maximum growth by interpolation, for one value and for one env file. No object may be larger, and without it a few
-/// lines that double each other would fill the memory.
-const EXPANDED_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of all values that one [`Interpolator`] substitutes. More is an error: without a limit, a few lines that
+/// double each other would fill the memory.
+const EXPANDED_BYTES_MAX: usize = 8 << 20;
 
 /// Variables by name.
 pub type Variables = BTreeMap<String, String>;
@@ -27,7 +27,7 @@ pub enum InterpolationError {
         message: String,
     },
     /// A limit was reached.
-    #[error("variables are nested more than {NESTING_MAX} levels deep, or expand to more than 1 MiB")]
+    #[error("variables are nested more than {NESTING_MAX} levels deep, or expand to more than {} MiB", EXPANDED_BYTES_MAX >> 20)]
     TooLarge,
 }
 
@@ -44,6 +44,7 @@ pub struct EnvFileError {
 /// Substitutes variables, and records the ones that were used without a value or a default.
 pub struct Interpolator<'a> {
     environment: &'a Variables,
+    expanded_bytes: usize,
     /// The variables of the env files read so far. The environment takes precedence in expressions.
     pub defined: Variables,
     /// Variables that were replaced by an empty string because they are not set.
@@ -53,7 +54,7 @@ pub struct Interpolator<'a> {
 impl<'a> Interpolator<'a> {
     /// Starts with the variables of an environment.
     pub fn new(environment: &'a Variables) -> Self {
-        Self { environment, defined: Variables::new(), unset: BTreeSet::new() }
+        Self { environment, expanded_bytes: 0, defined: Variables::new(), unset: BTreeSet::new() }
     }
 
     /// Replaces `$NAME`, `${NAME}`, their forms with `-`, `+` and `?`, and `$$`.
@@ -63,17 +64,13 @@ impl<'a> Interpolator<'a> {
 
     /// Adds the variables of an env file to [`Self::defined`].
     pub fn read_env_file(&mut self, text: &str) -> Result<(), EnvFileError> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n");
-        let (mut rest, mut bytes) = (text.trim_start(), 0);
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n").replace('\r', "\n");
+        let mut rest = text.trim_start();
         while !rest.is_empty() {
             let start = text.len() - rest.len();
             let at = |what: String| EnvFileError { line: text[..start].matches('\n').count() + 1, what };
             let (variable, after) = self.statement(rest).map_err(at)?;
             if let Some((name, value)) = variable {
-                bytes += value.len();
-                if bytes > text.len() + EXPANDED_BYTES_MAX {
-                    return Err(at(InterpolationError::TooLarge.to_string()));
-                }
                 self.defined.insert(name, value);
             }
             rest = after.trim_start();
@@ -138,9 +135,6 @@ impl<'a> Interpolator<'a> {
                 out.push_str(&self.expression(name, depth)?);
                 &after[name.len()..]
             };
-            if out.len() > text.len() + EXPANDED_BYTES_MAX {
-                return Err(InterpolationError::TooLarge);
-            }
         }
         Ok(out + rest)
     }
@@ -152,10 +146,11 @@ impl<'a> Interpolator<'a> {
         if name.is_empty() {
             return Err(invalid());
         }
-        if depth == NESTING_MAX {
+        let value = self.environment.get(name).or_else(|| self.defined.get(name)).cloned();
+        self.expanded_bytes += value.as_ref().map_or(0, String::len);
+        if depth == NESTING_MAX || self.expanded_bytes > EXPANDED_BYTES_MAX {
             return Err(InterpolationError::TooLarge);
         }
-        let value = self.environment.get(name).or_else(|| self.defined.get(name)).cloned();
         if modifier.is_empty() {
             self.unset.extend(value.is_none().then(|| name.to_owned()));
             return Ok(value.unwrap_or_default());
@@ -257,6 +252,7 @@ mod tests {
         for (text, expected) in [
             ("# note\n\nexport A = x y # note\n", Some("x y")),
             ("\u{feff}A=\"x\r\ny\" # note\r\n", Some("x\ny")),
+            ("# note\rA=x\r", Some("x")),
             ("A: x#y", Some("x#y")),
             ("A=", Some("")),
             ("A", None),
@@ -273,7 +269,7 @@ mod tests {
             ("A=1\nB=\"secret", "line 2: the value of `B` has no closing quote"),
             ("A=1\n\ntwo words=1", "line 3: expected NAME=VALUE"),
             ("A=${secret", "line 1: the value of `A` has an invalid"),
-            (&format!("A=x\n{}", "A=$A$A\n".repeat(64)), "more than 1 MiB"),
+            (&format!("A=x\n{}", "A=$A$A\n".repeat(64)), "more than 8 MiB"),
         ] {
             let err = Interpolator::new(&environment()).read_env_file(text).unwrap_err().to_string();
             assert!(err.contains(says) && !err.contains("secret"), "{err}");

@@ -68,7 +68,7 @@ pub(super) fn health(service: &Node<'_>) -> Option<Health> {
         }
     };
     let probe = json!({
-        "exec": {"command": command.iter().map(|word| literal(word)).collect::<Tree>()},
+        "exec": {"command": command},
         "periodSeconds": interval, "timeoutSeconds": timeout, "failureThreshold": retries,
     });
     // The first probe runs at once, and Docker's only after an interval.

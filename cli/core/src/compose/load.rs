@@ -187,7 +187,8 @@ fn required_text(read: Reader<'_>, file: &Path) -> Result<String, Diagnostic> {
 
 fn parse(read: Reader<'_>, file: &Path) -> Result<Vec<Tree>, Diagnostic> {
     let text = required_text(read, file)?;
-    let mut documents = yaml::read_as(&text, Dialect::Compose).map_err(|err| Diagnostic::new(file.display(), err))?;
+    let mut documents = yaml::read_as(&text, Dialect::Compose)
+        .map_err(|err| Diagnostic::new(file.display(), format!("invalid YAML in {err}")))?;
     documents.retain(|document| !document.is_null());
     if !documents.iter().all(Tree::is_object) {
         return Err(Diagnostic::new(file.display(), "expected a map with the key `services`"));

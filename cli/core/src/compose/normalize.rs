@@ -7,8 +7,8 @@ use serde_json::{Map, Value as Tree, json};
 use std::net::IpAddr;
 use std::path::{Component, Path, PathBuf};
 
-/// Maximum number of ports in a range. Each becomes a port of a Service and a socket on every node.
-const PORT_RANGE_MAX: usize = 1024;
+/// Maximum number of ports in a range, and in `ports`. Each becomes a socket on every node. More are an error.
+const PORTS_MAX: usize = 1024;
 
 /// The bases of relative paths and of `~`.
 pub(super) struct Base<'a> {
@@ -92,7 +92,14 @@ fn attribute(key: &str, value: &mut Tree, base: &Base<'_>) -> Result<(), String>
             });
             *value = entries.collect();
         }
-        ("ports", Tree::Array(items)) => *items = items.iter().map(ports).collect::<Result<Vec<_>, _>>()?.concat(),
+        ("ports", Tree::Array(items)) => {
+            for item in std::mem::take(items) {
+                items.extend(ports(&item)?);
+                if items.len() > PORTS_MAX {
+                    return Err(format!("a service can publish at most {PORTS_MAX} ports"));
+                }
+            }
+        }
         ("env_file" | "volumes" | "secrets" | "configs", Tree::Array(items)) => {
             for item in items {
                 file_entry(key, item, base)?;
@@ -205,9 +212,9 @@ fn ports(item: &Tree) -> Result<Vec<Tree>, String> {
 pub(super) fn port_range(text: &str) -> Result<Vec<u16>, String> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (first.parse::<u16>(), last.parse::<u16>()) {
-        (Ok(first @ 1..), Ok(last)) if first <= last && usize::from(last - first) < PORT_RANGE_MAX => {
+        (Ok(first @ 1..), Ok(last)) if first <= last && usize::from(last - first) < PORTS_MAX => {
             Ok((first..=last).collect())
         }
-        _ => Err(format!("`{text}` is not a port from 1 to 65535, or a range of at most {PORT_RANGE_MAX} ports")),
+        _ => Err(format!("`{text}` is not a port from 1 to 65535, or a range of at most {PORTS_MAX} ports")),
     }
 }

@@ -38,7 +38,8 @@ pub fn progress(service: &Service, condition: Condition, workload: &Tree, pods: 
 }
 
 /// Returns whether an object must be deleted before it is applied again. A Job cannot be changed, and one that has
-/// ended runs again. A Service cannot become or stop being headless.
+/// ended runs again. A Service cannot become or stop being headless, and with other ports its old status would
+/// be taken for the new one.
 pub fn needs_replacement(current: &Tree, wanted: &Tree) -> bool {
     let has_ended = |it: &Tree| (it["type"] == "Complete" || it["type"] == "Failed") && it["status"] == "True";
     match text(&wanted["kind"]) {
@@ -47,6 +48,7 @@ pub fn needs_replacement(current: &Tree, wanted: &Tree) -> bool {
                 || current["spec"]["completions"] != wanted["spec"]["completions"]
                 || list(&current["status"]["conditions"]).iter().any(has_ended)
         }
+        "Service" if wanted["spec"]["type"] == "LoadBalancer" => port_names(current) != port_names(wanted),
         "Service" => (current["spec"]["clusterIP"] == "None") != (wanted["spec"]["clusterIP"] == "None"),
         _ => false,
     }
@@ -94,6 +96,12 @@ pub fn open_ports(service: &Tree) -> Result<Vec<String>, String> {
     Ok(open)
 }
 
+/// Returns the host ports of a Pod or a Pod template, in the form of [`open_ports`].
+pub fn host_ports(pod: &Tree) -> Vec<String> {
+    let bound = list(&pod["spec"]["containers"][0]["ports"]).iter().filter(|port| !port["hostPort"].is_null());
+    bound.map(|port| mapping(text(&port["hostIP"]), &port["hostPort"], &port["containerPort"], port)).collect()
+}
+
 /// Returns the table of `ps`, with its heading.
 pub fn rows(pods: &[Tree], services: &[Tree], now: Time) -> Vec<Vec<String>> {
     let mut rows = vec![["NAME", "SERVICE", "STATUS", "RESTARTS", "AGE", "PORTS"].map(str::to_owned).into()];
@@ -103,8 +111,7 @@ pub fn rows(pods: &[Tree], services: &[Tree], now: Time) -> Vec<Vec<String>> {
         let mut ports: Vec<_> = own
             .flat_map(|service| open_ports(service).unwrap_or_else(|port| vec![format!("{port} is in use")]))
             .collect();
-        let bound = list(&container["ports"]).iter().filter(|port| !port["hostPort"].is_null());
-        ports.extend(bound.map(|port| mapping(text(&port["hostIP"]), &port["hostPort"], &port["containerPort"], port)));
+        ports.extend(host_ports(pod));
         let state = &status["state"];
         let state = match (state["running"].is_object(), container["readinessProbe"].is_object()) {
             _ if is_deleted(pod) => "Stopping".to_owned(),
@@ -163,6 +170,10 @@ fn pod_progress(service: &Service, condition: Condition, pod: &Tree, is_job: boo
         }
         reason => Progress::Failed(format!("cannot start: {reason}: {message}")),
     }
+}
+
+fn port_names(service: &Tree) -> Vec<&Tree> {
+    list(&service["spec"]["ports"]).iter().map(|port| &port["name"]).collect()
 }
 
 /// Returns the latest termination of a container.

@@ -127,6 +127,7 @@ fn faults_are_named_with_their_paths() {
         ("x-dhow-external: 'db:5432'", "without a port"),
         ("ports: ['1-3:1-2']", "the ranges differ"),
         ("ports: [70000]", "`70000` is not a port"),
+        ("ports: ['1-1000', '2000-3000']", "at most 1024 ports"),
         ("ports: ['1-65535']", "at most 1024 ports"),
         ("ports: ['127.0.0.1:1:1'], scale: 2", "only one replica"),
         ("mem_limit: lots", "services.web.mem_limit: expected a size"),

@@ -88,6 +88,21 @@ impl Stack {
         self.find(&self.path(kind, Some(name))).await
     }
 
+    /// Creates a ConfigMap or a Secret, or replaces its data. Returns the line to print.
+    pub(super) async fn replace(&self, object: &Tree) -> anyhow::Result<String> {
+        let (kind, name, client) = (Kind::of(object), name_of(object), &self.session.client);
+        let done = match self.get(kind, name).await? {
+            None => client.create(&self.path(kind, None), object).await.map(|_| "created")?,
+            Some(current) if ["data", "binaryData"].iter().all(|key| current[key] == object[key]) => "unchanged",
+            Some(current) => {
+                let mut wanted = object.clone();
+                wanted["metadata"] = current["metadata"].clone();
+                client.update(&self.path(kind, Some(name)), &wanted).await.map(|_| "configured")?
+            }
+        };
+        Ok(format!("{}/{name} {done}", kind.name.to_lowercase()))
+    }
+
     /// Creates the namespace unless it exists. Only then does it get the project's label.
     pub(super) async fn create_namespace(&self) -> anyhow::Result<()> {
         let name = &self.session.namespace;

@@ -136,6 +136,11 @@ async fn start(stack: &Stack, plan: &Plan, args: &Args) -> anyhow::Result<()> {
     let ports = launch.open_ports().await?;
     launch.start_services(args.wait).await?;
     ports.iter().for_each(output::line);
+    for Service { name, workload, .. } in &plan.services {
+        status::host_ports(&workload["spec"]["template"])
+            .iter()
+            .for_each(|port| output::line(format!("{name}: {port}")));
+    }
     Ok(())
 }
 
@@ -179,7 +184,11 @@ struct Snapshot {
 
 impl Launch<'_> {
     async fn apply(&self, object: &Tree) -> anyhow::Result<()> {
-        let applied = apply::apply_one(&self.stack.session, &self.discovery, object, DryRun::None).await;
+        let applied = match Kind::of(object).name {
+            // `apply` keeps a copy in an annotation, which cannot hold a large file.
+            "ConfigMap" | "Secret" => self.stack.replace(object).await,
+            _ => apply::apply_one(&self.stack.session, &self.discovery, object, DryRun::None).await,
+        };
         output::line(applied.with_context(|| format!("applying {} `{}`", Kind::of(object).name, name_of(object)))?);
         Ok(())
     }

@@ -1,0 +1,71 @@
+//! Runs `samples/factors` with `dhow compose up` and with `dhow dev`, and lints its sources.
+
+use crate::harness::{Lines, eventually, signal};
+use crate::project::{COMMAND_TIMEOUT, Project};
+use crate::running::{LINT_NODE, LINT_PYTHON, LINT_RUST};
+use dhow_testing::ChildExt as _;
+use std::process::{Child, Stdio};
+
+/// Copies the sample without the results of earlier builds, and the interfaces that it refers to.
+const COPY: &str = concat!(
+    "cd '",
+    env!("CARGO_MANIFEST_DIR"),
+    "/..'; tar -c --exclude node_modules --exclude .venv --exclude target samples/factors wit rustfmt.toml |
+    tar -x -C \"$OLDPWD\""
+);
+
+/// With an output, `dhow dev` uses the release profile too, so that the API's dependencies are compiled once.
+const RELEASE_ONLY: &str =
+    r#"printf '[build]\noutput = "%s/wasm32-wasip2/release/api.wasm"\n' "$CARGO_TARGET_DIR" >api/dhow.toml"#;
+
+/// A `dhow dev` that is stopped when the test ends.
+struct Dev(Child);
+
+impl Drop for Dev {
+    fn drop(&mut self) {
+        signal(&self.0, libc::SIGINT);
+        self.0.wait_in_time().unwrap();
+    }
+}
+
+#[test]
+fn a_request_reaches_the_worker_both_ways() {
+    let Some(project) = Project::created_by(COPY, "samples/factors", &["cargo", "npm", "python3"]) else { return };
+    project.run(RELEASE_ONLY);
+
+    let (address, port) = (project.cluster().address(), project.cluster().free_port());
+    project.run(&format!("WEB_PORT={port} dhow compose up --wait"));
+    check_page(&project, &format!("http://{address}:{port}"));
+    assert!(project.run("dhow compose logs worker").contains("| 1001 = 7 * 11 * 13"));
+    project.run("dhow compose down -v");
+
+    let mut shell = project.shell(&project.path(""), "exec dhow dev --port 0");
+    let mut dev = Dev(shell.stdout(Stdio::piped()).spawn().unwrap());
+    let lines = Lines::read("dhow dev", dev.0.stdout.take().unwrap());
+    let ready = lines.line_within("ready: ", COMMAND_TIMEOUT);
+    let url = ready.split(' ').nth(1).unwrap();
+    check_page(&project, url);
+    // The Ingress sends this path to the API.
+    let jobs = project.run(&format!("curl -fsS --noproxy '*' {url}/api/jobs"));
+    assert!(jobs.contains(r#""factors":"7 * 11 * 13""#), "{jobs}");
+    drop(dev);
+
+    project.run(&format!("cd api; {LINT_RUST}"));
+    project.run(&format!("cd web; {LINT_NODE}"));
+    project.run(&format!(
+        "cd worker; {}",
+        LINT_PYTHON.replace("-d wit -w wasi:http/proxy@0.2.12", "-d ../wit -w subscriber")
+    ));
+}
+
+/// Submits a number through the front end, and waits until the page shows the worker's answer.
+fn check_page(project: &Project, url: &str) {
+    let curl =
+        |options: &str| project.run(&format!("curl -sS -m 60 --noproxy '*' -w '%{{http_code}}' {options} {url}"));
+    assert!(curl("-d number=one").ends_with("400"));
+    assert_eq!(curl("-d number=1001"), "303");
+    eventually(|| {
+        let page = curl("");
+        page.contains("<li>1001 = 7 * 11 * 13</li>").then_some(()).ok_or(page)
+    });
+}
