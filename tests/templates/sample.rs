@@ -14,9 +14,11 @@ const COPY: &str = concat!(
     tar -x -C \"$OLDPWD\""
 );
 
-/// With an output, `dhow dev` uses the release profile too, so that the API's dependencies are compiled once.
-const RELEASE_ONLY: &str =
-    r#"printf '[build]\noutput = "%s/wasm32-wasip2/release/api.wasm"\n' "$CARGO_TARGET_DIR" >api/dhow.toml"#;
+/// Keeps the programs of the first run for the second. Another build would give other bytes, which the node would
+/// have to compile again.
+const KEEP_PROGRAMS: &str = r#"
+    keep() { printf '[build]\ncommand = "true"\noutput = "%s"\n' "$2" >"$1/dhow.toml"; }
+    keep api "$CARGO_TARGET_DIR/wasm32-wasip2/release/api.wasm"; keep web dist/app.wasm; keep worker app.wasm"#;
 
 /// A `dhow dev` that is stopped when the test ends.
 struct Dev(Child);
@@ -31,7 +33,6 @@ impl Drop for Dev {
 #[test]
 fn a_request_reaches_the_worker_both_ways() {
     let Some(project) = Project::created_by(COPY, "samples/factors", &["cargo", "npm", "python3"]) else { return };
-    project.run(RELEASE_ONLY);
 
     let (address, port) = (project.cluster().address(), project.cluster().free_port());
     project.run(&format!("WEB_PORT={port} dhow compose up --wait"));
@@ -39,6 +40,7 @@ fn a_request_reaches_the_worker_both_ways() {
     assert!(project.run("dhow compose logs worker").contains("| 1001 = 7 * 11 * 13"));
     project.run("dhow compose down -v");
 
+    project.run(KEEP_PROGRAMS);
     let mut shell = project.shell(&project.path(""), "exec dhow dev --port 0");
     let mut dev = Dev(shell.stdout(Stdio::piped()).spawn().unwrap());
     let lines = Lines::read("dhow dev", dev.0.stdout.take().unwrap());

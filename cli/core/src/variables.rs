@@ -12,6 +12,9 @@ const EXPANDED_BYTES_MAX: usize = 8 << 20;
 /// Variables by name.
 pub type Variables = BTreeMap<String, String>;
 
+/// A name and its value.
+type Assignment = (String, String);
+
 /// A value that cannot be interpolated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InterpolationError {
@@ -90,7 +93,7 @@ impl<'a> Interpolator<'a> {
     }
 
     /// Reads one comment or assignment, and returns the text after it.
-    fn statement<'t>(&mut self, text: &'t str) -> Result<(Option<(String, String)>, &'t str), String> {
+    fn statement<'t>(&mut self, text: &'t str) -> Result<(Option<Assignment>, &'t str), String> {
         let (line, next_line) = text.split_once('\n').unwrap_or((text, ""));
         if line.starts_with('#') {
             return Ok((None, next_line));

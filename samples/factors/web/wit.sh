@@ -4,5 +4,5 @@ set -eu
 mkdir -p dist/wit/deps
 cp wit/world.wit dist/wit/
 for package in cli clocks filesystem http io random sockets; do
-    sed 's/@0\.2\.12/@0.2.10/g' "../../../wit/deps/$package.wit" >"dist/wit/deps/$package.wit"
+    sed 's/0\.2\.12/0.2.10/g' "../../../wit/deps/$package.wit" >"dist/wit/deps/$package.wit"
 done
