@@ -282,8 +282,9 @@ fn retries(context: &Context<'_>, service: &Selected<'_>) -> Option<i32> {
     for key in ["delay", "window"] {
         policy.get(key).ignore("the node chooses the delay of a restart");
     }
-    let mut dependencies = context.services.iter().flat_map(|other| &other.dependencies);
-    let is_awaited = dependencies.any(|it| it.service == service.name && it.condition == Condition::Completed);
+    // Services that are not selected count too, so that the kind does not depend on the command line.
+    let mut all = context.root.raw()["services"].as_object().into_iter().flatten();
+    let is_awaited = all.any(|(_, it)| it["depends_on"][service.name]["condition"] == "service_completed_successfully");
     if is_awaited && long.or(short) == Some(None) {
         restart.error("another service waits for this one to complete, so it cannot always restart");
     }

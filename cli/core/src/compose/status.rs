@@ -5,6 +5,10 @@ use dhow_api::table;
 use dhow_types::Time;
 use serde_json::Value as Tree;
 
+/// The time after which a container without a health check counts as healthy, so that one that fails at once does not.
+/// Its start time is rounded down to a second.
+const SETTLE_MS: u64 = 2000;
+
 /// The progress of a service towards a condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
@@ -141,9 +145,10 @@ fn pod_progress(service: &Service, condition: Condition, pod: &Tree, is_job: boo
         return Progress::Reached;
     }
     if let Ok(started) = Time::parse(text(&status["state"]["running"]["startedAt"])) {
+        let is_settled = service.health_seconds.is_some() || now.ms_since(started) >= SETTLE_MS;
         let is_late = service.health_seconds.is_some_and(|seconds| now.ms_since(started) / 1000 > seconds);
         return match condition {
-            Condition::Healthy if status["ready"] == true => Progress::Reached,
+            Condition::Healthy if status["ready"] == true && is_settled => Progress::Reached,
             Condition::Healthy if is_late => {
                 Progress::Failed(format!("is unhealthy: its health check fails\n{see_log}"))
             }
