@@ -9,18 +9,44 @@ use std::time::Duration;
 const GATHER: Duration = Duration::from_secs(5);
 /// How long a collector may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Variables that would change the export in other SDKs and have no effect here.
-const IGNORED: [&str; 9] = [
-    "OTEL_SERVICE_NAME",
-    "OTEL_EXPORTER_OTLP_TIMEOUT",
-    "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT",
-    "OTEL_EXPORTER_OTLP_CERTIFICATE",
-    "OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE",
-    "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE",
-    "OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE",
-    "OTEL_EXPORTER_OTLP_CLIENT_KEY",
-    "OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY",
-];
+/// Variables after `OTEL_EXPORTER_OTLP_` that would change the export in other SDKs and have no effect here.
+const IGNORED: [&str; 4] = ["TIMEOUT", "CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"];
+
+/// The names of the settings for one kind of telemetry.
+struct Signal {
+    /// Its part in the names of variables.
+    name: &'static str,
+    /// Its name in messages.
+    items: &'static str,
+    path: &'static str,
+    flag: &'static str,
+    endpoint: &'static str,
+    protocol: &'static str,
+    compression: &'static str,
+    headers: &'static str,
+}
+
+const TRACES: Signal = Signal {
+    name: "TRACES",
+    items: "spans",
+    path: "/v1/traces",
+    flag: "--otlp-endpoint",
+    endpoint: "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+    protocol: "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
+    compression: "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION",
+    headers: "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
+};
+
+const LOGS: Signal = Signal {
+    name: "LOGS",
+    items: "logs",
+    path: "/v1/logs",
+    flag: "--otlp-logs-endpoint",
+    endpoint: "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT",
+    protocol: "OTEL_EXPORTER_OTLP_LOGS_PROTOCOL",
+    compression: "OTEL_EXPORTER_OTLP_LOGS_COMPRESSION",
+    headers: "OTEL_EXPORTER_OTLP_LOGS_HEADERS",
+};
 
 /// What an exporter has to know.
 #[derive(Clone, Debug)]
@@ -84,16 +110,43 @@ impl std::fmt::Display for Endpoint {
 impl Settings {
     /// `flag` is the value of `--otlp-endpoint`, `variable` looks an environment variable up. `None`: nothing is to be sent.
     pub fn read(flag: Option<&str>, variable: impl Fn(&str) -> Option<String>) -> Result<Option<Self>, SettingsError> {
-        let variable =
-            |name: &str| variable(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
+        let variable = trimmed(variable);
+        let Some(settings) = Self::read_signal(&TRACES, flag, &variable)? else { return Ok(None) };
+        Ok(Some(Self { ratio: ratio(variable)?, ..settings }))
+    }
+
+    /// Reads the settings for logs; `flag` is the value of `--otlp-logs-endpoint`. Logs can be sensitive, so the general
+    /// endpoint variable enables their export only together with `OTEL_LOGS_EXPORTER=otlp`.
+    pub fn read_for_logs(
+        flag: Option<&str>,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<Self>, SettingsError> {
+        const EXPORTER: &str = "OTEL_LOGS_EXPORTER";
+        let variable = trimmed(variable);
+        let is_wanted = variable(EXPORTER).is_some_and(|names| names.split(',').any(|name| name.trim() == "otlp"));
+        if flag.is_none() && variable(LOGS.endpoint).is_none() && !is_wanted {
+            return Ok(None);
+        }
+        let settings = Self::read_signal(&LOGS, flag, &variable)?;
+        if settings.is_none() && is_wanted && variable("OTEL_SDK_DISABLED").is_none() {
+            tracing::warn!("`{EXPORTER}` is `otlp`, but no endpoint is set: logs are not exported");
+        }
+        Ok(settings)
+    }
+
+    fn read_signal(
+        signal: &Signal,
+        flag: Option<&str>,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Option<Self>, SettingsError> {
+        let Signal { name: own, items, .. } = signal;
         let is_off = variable("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"))
-            || variable("OTEL_TRACES_EXPORTER").is_some_and(|value| value == "none");
-        // Of these the base of the address is given; only the variable for traces alone has the whole.
+            || variable(&format!("OTEL_{own}_EXPORTER")).is_some_and(|value| value == "none");
+        // Of these the base of the address is given; only the variable for one signal has the whole.
         const BASE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
-        const WHOLE: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
-        let whole = variable(WHOLE).map(|text| (WHOLE, text));
+        let whole = variable(signal.endpoint).map(|text| (signal.endpoint, text));
         let given = match flag {
-            Some(text) => Some(("--otlp-endpoint", text.to_owned())),
+            Some(text) => Some((signal.flag, text.to_owned())),
             None if is_off => None,
             None => whole.or_else(|| variable(BASE).map(|text| (BASE, text))),
         };
@@ -105,29 +158,30 @@ impl Settings {
             return Err(SettingsError { name, value: format!("…@{rest}"), expected });
         }
         let mut endpoint = Endpoint::parse(&text).ok_or(SettingsError { name, value: text, expected: URL })?;
-        if name != WHOLE {
-            endpoint.path.push_str("/v1/traces");
+        if name != signal.endpoint {
+            endpoint.path.push_str(signal.path);
         }
-        let ignored = IGNORED.iter().filter(|name| variable(name).is_some());
+        let both = |name| [format!("OTEL_EXPORTER_OTLP_{name}"), format!("OTEL_EXPORTER_OTLP_{own}_{name}")];
+        let ignored = ["OTEL_SERVICE_NAME".to_owned()].into_iter().chain(IGNORED.into_iter().flat_map(both));
+        let ignored = ignored.filter(|name| variable(name).is_some());
         let mut warnings: Vec<String> = ignored.map(|name| format!("`{name}` is ignored")).collect();
-        // The variable for traces takes precedence over the general one.
+        // The variable for one signal takes precedence over the general one.
         let either = |names: [&'static str; 2]| names.into_iter().find_map(|name| Some((name, variable(name)?)));
-        match either(["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]) {
+        match either([signal.protocol, "OTEL_EXPORTER_OTLP_PROTOCOL"]) {
             Some((name, value)) if value == "grpc" => {
                 let expected = "`http/json`, which collectors accept on port 4318";
                 return Err(SettingsError { name, value, expected });
             }
             Some((name, value)) if value != "http/json" => {
-                warnings.push(format!("`{name}` is `{value}`, but spans are sent as `http/json`"));
+                warnings.push(format!("`{name}` is `{value}`, but {items} are sent as `http/json`"));
             }
             _ => {}
         }
-        let compression = either(["OTEL_EXPORTER_OTLP_TRACES_COMPRESSION", "OTEL_EXPORTER_OTLP_COMPRESSION"]);
+        let compression = either([signal.compression, "OTEL_EXPORTER_OTLP_COMPRESSION"]);
         if let Some((name, value)) = compression.as_ref().filter(|(_, value)| value != "gzip" && value != "none") {
-            warnings.push(format!("`{name}` is `{value}`, but only `gzip` is supported: spans are not compressed"));
+            warnings.push(format!("`{name}` is `{value}`, but only `gzip` is supported: {items} are not compressed"));
         }
-        let (name, value) =
-            either(["OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"]).unwrap_or_default();
+        let (name, value) = either([signal.headers, "OTEL_EXPORTER_OTLP_HEADERS"]).unwrap_or_default();
         let header = |(name, value): (String, String)| Some((name.parse().ok()?, value.parse().ok()?));
         let headers = pairs(&value).and_then(|pairs| pairs.into_iter().map(header).collect::<Option<_>>());
         // A key may stand in it.
@@ -142,7 +196,7 @@ impl Settings {
         Ok(Some(Self {
             endpoint,
             headers: headers.ok_or_else(hidden)?,
-            ratio: ratio(variable)?,
+            ratio: 1.0,
             attributes: attributes.ok_or_else(malformed)?,
             gzip: compression.is_some_and(|(_, value)| value == "gzip"),
             warnings,
@@ -150,6 +204,11 @@ impl Settings {
             answer_max: ANSWER_MAX,
         }))
     }
+}
+
+/// Treats a variable that is blank as one that is not set.
+fn trimmed(variable: impl Fn(&str) -> Option<String>) -> impl Fn(&str) -> Option<String> {
+    move |name| variable(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
 fn ratio(variable: impl Fn(&str) -> Option<String>) -> Result<f64, SettingsError> {
@@ -184,10 +243,28 @@ fn pairs(text: &str) -> Option<Vec<(String, String)>> {
 mod tests {
     use super::*;
 
+    fn lookup(variables: &[(&str, &str)]) -> impl Fn(&str) -> Option<String> {
+        |name| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+    }
+
     fn read(flag: Option<&str>, variables: &[(&str, &str)]) -> Result<Option<Settings>, SettingsError> {
-        let find =
-            |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned());
-        Settings::read(flag, find)
+        Settings::read(flag, lookup(variables))
+    }
+
+    #[test]
+    fn logs_are_exported_only_on_request() {
+        const BASE: (&str, &str) = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://a");
+        const OWN: (&str, &str) = ("OTEL_EXPORTER_OTLP_LOGS_ENDPOINT", "http://c/x");
+        for (flag, variables, expected) in [
+            (None, &[BASE][..], None),
+            (None, &[BASE, ("OTEL_LOGS_EXPORTER", "otlp")], Some("http://a/v1/logs")),
+            (None, &[BASE, OWN], Some("http://c/x")),
+            (None, &[OWN, ("OTEL_LOGS_EXPORTER", "none")], None),
+            (Some("http://b"), &[OWN, ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "grpc")], Some("http://b/v1/logs")),
+        ] {
+            let read = Settings::read_for_logs(flag, lookup(variables)).unwrap();
+            assert_eq!(read.map(|settings| settings.endpoint.to_string()).as_deref(), expected, "{variables:?}");
+        }
     }
 
     #[test]

@@ -1,0 +1,135 @@
+//! Posts batches to the collector, and retries as OTLP specifies.
+
+use crate::settings::Settings;
+use bytes::Bytes;
+use dhow_http::Transport;
+use dhow_types::{Backoff, Chain};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::{HeaderMap, Request, StatusCode, header};
+use http_body_util::{BodyExt, Full, Limited};
+use std::io::Write;
+use std::time::{Duration, SystemTime};
+use tokio::time::{sleep, timeout};
+
+/// The delays between attempts.
+const RETRY: Backoff = Backoff::from_ms(1000, 8000);
+/// The longest `Retry-After` that is honoured. Whatever exceeds the caller's queue meanwhile is dropped.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+/// The longest answer that is read.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+
+/// Why the collector has not taken a batch.
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error("invalid export request")]
+    Request(#[from] http::Error),
+    #[error("request to the collector failed")]
+    Http(#[from] dhow_http::Error),
+    #[error("compressing the request failed")]
+    Compression(#[from] std::io::Error),
+    #[error("request to the collector timed out")]
+    Late,
+    #[error("the collector returned status {status}")]
+    Refused { status: StatusCode, retry_after: Option<Duration> },
+}
+
+impl ExportError {
+    /// Whether the same batch may be taken later.
+    fn may_pass(&self) -> bool {
+        !matches!(self, Self::Refused { status, .. } if !matches!(status.as_u16(), 429 | 502..=504))
+    }
+}
+
+/// The client of one OTLP endpoint.
+pub struct Collector {
+    settings: Settings,
+    transport: Transport,
+    /// Whether the last attempt has failed, which is logged once.
+    has_failed: bool,
+}
+
+impl Collector {
+    /// Creates a client, and logs the warnings of its settings.
+    pub fn new(settings: Settings) -> Self {
+        settings.warnings.iter().for_each(|setting| tracing::warn!(setting, "a setting for OTLP export has no effect"));
+        let transport = if settings.endpoint.is_secure { Transport::with_system_roots() } else { Transport::Plain };
+        Self { settings, transport, has_failed: false }
+    }
+
+    /// The client's settings.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Sends an export request in JSON, and returns the body of the response. Returns `None` if the collector refuses it
+    /// with a status that rules out a retry, or after `attempts` failures.
+    pub async fn send(&mut self, body: Bytes, attempts: u32) -> Option<Bytes> {
+        let mut backoff = RETRY;
+        for attempt in 1..=attempts {
+            let posted = timeout(self.settings.answer_max, post(&self.settings, &self.transport, body.clone())).await;
+            let error = match posted.unwrap_or(Err(ExportError::Late)) {
+                Ok(answer) => {
+                    if std::mem::replace(&mut self.has_failed, false) {
+                        tracing::info!(endpoint = %self.settings.endpoint, "OTLP export recovered");
+                    }
+                    return Some(answer);
+                }
+                Err(error) => error,
+            };
+            if !std::mem::replace(&mut self.has_failed, true) {
+                let error = Chain(&error);
+                tracing::warn!(%error, endpoint = %self.settings.endpoint, "OTLP export failed; data may be dropped until it recovers");
+            }
+            if !error.may_pass() || attempt == attempts {
+                break;
+            }
+            let asked = if let ExportError::Refused { retry_after, .. } = error { retry_after } else { None };
+            sleep(backoff.next_delay().max(asked.unwrap_or_default())).await;
+        }
+        None
+    }
+}
+
+async fn post(settings: &Settings, transport: &Transport, body: Bytes) -> Result<Bytes, ExportError> {
+    let request = Request::post(settings.endpoint.to_string())
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::CONNECTION, "close");
+    let mut request = if settings.gzip {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&body)?;
+        request.header(header::CONTENT_ENCODING, "gzip").body(Full::from(encoder.finish()?))?
+    } else {
+        request.body(Full::new(body))?
+    };
+    request.headers_mut().extend(settings.headers.iter().cloned());
+    let answer = dhow_http::fetch_with(request, transport, |response| async {
+        let answer = (response.status(), retry_after(response.headers(), SystemTime::now()));
+        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+        (answer, body.map(|body| body.to_bytes()).unwrap_or_default())
+    });
+    let ((status, retry_after), body) = answer.await?;
+    if status.is_success() { Ok(body) } else { Err(ExportError::Refused { status, retry_after }) }
+}
+
+/// Reads `Retry-After`, which is a number of seconds or a date.
+fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let value = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
+    let until_date = || httpdate::parse_http_date(value).ok()?.duration_since(now).ok();
+    Some(value.parse().ok().map(Duration::from_secs).or_else(until_date)?.min(RETRY_AFTER_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_collector_may_ask_for_a_longer_pause() {
+        for (value, seconds) in
+            [("7", Some(7)), ("86400", Some(60)), ("Thu, 01 Jan 1970 00:00:30 GMT", Some(30)), ("-1", None)]
+        {
+            let headers = HeaderMap::from_iter([(header::RETRY_AFTER, value.parse().unwrap())]);
+            assert_eq!(retry_after(&headers, SystemTime::UNIX_EPOCH), seconds.map(Duration::from_secs), "{value}");
+        }
+    }
+}
