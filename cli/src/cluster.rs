@@ -49,7 +49,7 @@ pub(crate) enum Verb {
     Apply(verbs::apply::Args),
     /// Delete objects
     Delete(verbs::delete::Args),
-    /// Print a container's log
+    /// Print a container's log, or search the logs of many Pods
     Logs(verbs::logs::Args),
     /// Run a command in a container
     Exec(verbs::exec::Args),

@@ -46,6 +46,7 @@ pub(crate) mod logs;
 pub(crate) mod member;
 #[cfg(feature = "control")]
 pub(crate) mod node;
+mod node_logs;
 #[cfg(feature = "control")]
 pub(crate) mod pools;
 #[cfg(feature = "control")]

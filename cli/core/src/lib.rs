@@ -18,6 +18,7 @@ pub mod describe;
 pub mod hosts;
 pub mod images;
 pub mod kubeconfig;
+pub mod log_lines;
 pub mod members;
 pub mod ports;
 pub mod problems;

@@ -3,6 +3,7 @@
 #[cfg(feature = "compiler")]
 use crate::verbs::compile_worker;
 use crate::verbs::ingress::IngressArgs;
+use crate::verbs::node_logs::NodeLogArgs;
 use crate::verbs::spans::SpanArgs;
 use crate::{output, paths, signals};
 use anyhow::Context as _;
@@ -81,6 +82,8 @@ pub(crate) struct Args {
     compile: CompileWhere,
     #[command(flatten)]
     spans: SpanArgs,
+    #[command(flatten)]
+    logs: NodeLogArgs,
     /// Run programs in an interpreter instead of as native code: 4 to 11 times slower, but works on any processor
     #[arg(long)]
     pulley: bool,
@@ -120,7 +123,7 @@ pub(crate) fn ingress_ports(http: Option<u16>, https: Option<u16>) -> BTreeMap<u
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let (compile, grace) = (args.compile(), Duration::from_secs(args.shutdown_grace_seconds.into()));
-    let spans = args.spans.start()?;
+    let (spans, logs) = (args.spans.start()?, args.logs.config()?);
     let name = args.name.map_or_else(host_name, Ok)?;
     let data_dir = args.data_dir.map_or_else(|| Ok::<_, anyhow::Error>(paths::data_dir()?.join("agent")), Ok)?;
     let joined = dhow_node::join(&args.server, args.token.as_deref(), &name, &data_dir)
@@ -148,7 +151,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     if let Some(path) = &args.registry_config {
         config.registries = Registries::load(path)?;
     }
-    let node = Node::start(config).await.with_context(|| format!("starting node `{name}`"))?;
+    let node = Node::start_with_logs(config, logs).await.with_context(|| format!("starting node `{name}`"))?;
     let stop = signals::stop_requested();
     tokio::pin!(stop);
     let stopped = tokio::select! {

@@ -1,10 +1,12 @@
 //! `dhow logs`: prints container logs.
 
+mod search;
+
 use crate::kube::{Global, Session, escape, items, name_of, pod_name};
 use crate::output;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use bytes::BytesMut;
-use dhow_client::{refusal, resource_path};
+use dhow_client::{ClientError, refusal, resource_path};
 use http::{Method, StatusCode};
 use http_body_util::BodyExt as _;
 use tokio::task::JoinSet;
@@ -18,8 +20,8 @@ const FOLLOWED_MAX: usize = 5;
 /// Whose log, and how much of it.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A Pod, or TYPE/NAME of an object that owns Pods (`deployment/web`)
-    #[arg(required_unless_present = "selector", conflicts_with = "selector")]
+    /// A Pod, or TYPE/NAME of an object that owns Pods (`deployment/web`); in a search, also a workload's name
+    #[arg(required_unless_present_any = ["selector", "searching"], conflicts_with = "selector")]
     pod: Option<String>,
     /// Print the logs of all Pods that match this label selector
     #[arg(short = 'l', long, value_name = "LABELS")]
@@ -33,7 +35,7 @@ pub(crate) struct Args {
     /// Print the log of the container's previous run
     #[arg(short, long)]
     previous: bool,
-    /// Number of recent lines to print [default: all, or 10 per Pod with --selector]
+    /// Number of recent lines to print [default: all, or 10 per Pod with --selector, or 10000 in a search]
     #[arg(long, value_name = "LINES")]
     tail: Option<u64>,
     /// Only print lines newer than this many seconds
@@ -45,10 +47,15 @@ pub(crate) struct Args {
     /// Prefix each line with the name of its Pod
     #[arg(long)]
     prefix: bool,
+    #[command(flatten)]
+    search: search::SearchArgs,
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
+    if args.search.is_used() {
+        return search::run(&args, &session).await;
+    }
     let pods = match (&args.pod, &args.selector) {
         (Some(pod), _) => vec![pod_name(&session, pod).await?],
         (None, selector) => selected(&session, selector.as_deref().unwrap_or_default()).await?,
@@ -65,13 +72,20 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         if args.follow {
             logs.spawn(log);
         } else {
-            log.await?;
+            log.await.map_err(|error| suggest_search(error, &pod))?;
         }
     }
     while let Some(ended) = logs.join_next().await {
         ended.context("following a log failed")??;
     }
     Ok(())
+}
+
+fn suggest_search(error: anyhow::Error, pod: &str) -> anyhow::Error {
+    if !error.downcast_ref::<ClientError>().is_some_and(|error| error.is(404)) {
+        return error;
+    }
+    anyhow!("{error:#}\nhint: for a deleted Pod or all Pods of a workload, use `dhow logs {pod} --search`")
 }
 
 async fn selected(session: &Session, selector: &str) -> anyhow::Result<Vec<String>> {

@@ -2,6 +2,7 @@
 
 use crate::kube::{Global, items};
 use crate::verbs::ingress::IngressArgs;
+use crate::verbs::node_logs::NodeLogArgs;
 use crate::verbs::server::SchedulerProfile;
 use crate::verbs::spans::SpanArgs;
 use crate::verbs::{access, acme, agent, apply, background, compile_worker, ranges, server};
@@ -10,7 +11,7 @@ use anyhow::Context as _;
 use clap::builder::RangedU64ValueParser;
 use dhow_client::{Client, Event};
 use dhow_image::Registries;
-use dhow_node::{Compile, JoinedIdentity, Node, Thresholds};
+use dhow_node::{Compile, JoinedIdentity, LogConfig, Node, Thresholds};
 use dhow_server::Server;
 use dhow_spans::Tracer;
 use serde_json::Value as Tree;
@@ -55,6 +56,8 @@ pub(crate) struct Args {
     access: access::AccessArgs,
     #[command(flatten)]
     spans: SpanArgs,
+    #[command(flatten)]
+    logs: NodeLogArgs,
     /// Number of node agents to run in this process
     #[arg(long, default_value_t = 1, value_parser = RangedU64ValueParser::<u64>::new().range(1..=NODES_MAX))]
     nodes: u64,
@@ -92,7 +95,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     if args.detach && std::env::var_os(paths::FOREGROUND_ENV).is_none() {
         return background::start(&data_dir).await;
     }
-    let spans = args.spans.start()?;
+    let (spans, logs) = (args.spans.start()?, args.logs.config()?);
     let mut config = dhow_server::Config::new(server::state_dir(&data_dir), args.bind);
     config.spans = spans.tracer.clone();
     config.tls_sans.clone_from(&args.tls_sans);
@@ -103,7 +106,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     args.access.configure(&mut config);
     let server = server::start(config, &kubeconfig).await?;
     let mut nodes = Vec::new();
-    let places = Places { data_dir, kubeconfig, spans: spans.tracer.clone() };
+    let places = Places { data_dir, kubeconfig, spans: spans.tracer.clone(), logs };
     let served = serve(&args, global, &places, &server, &mut nodes).await;
     // The agents go first, so that they can still tell the API server what became of their pods.
     agent::stop(nodes, dhow_node::SHUTDOWN_GRACE).await;
@@ -112,11 +115,12 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     served
 }
 
-/// Where the cluster's files are, and where its spans go.
+/// Where the cluster's files are, and where its spans and logs go.
 struct Places {
     data_dir: PathBuf,
     kubeconfig: PathBuf,
     spans: Tracer,
+    logs: LogConfig,
 }
 
 async fn serve(
@@ -160,7 +164,7 @@ async fn serve(
 async fn start_node(
     args: &Args,
     server: &Server,
-    Places { data_dir, spans, .. }: &Places,
+    Places { data_dir, spans, logs, .. }: &Places,
     name: &str,
     first: bool,
 ) -> anyhow::Result<Node> {
@@ -185,7 +189,7 @@ async fn start_node(
     if let Some(path) = &args.registry_config {
         config.registries = Registries::load(path)?;
     }
-    let node = Node::start(config).await.with_context(|| format!("starting node `{name}`"))?;
+    let node = Node::start_with_logs(config, logs.clone()).await.with_context(|| format!("starting node `{name}`"))?;
     node.allow_loopback_ports(&args.allow_loopback_ports);
     Ok(node)
 }

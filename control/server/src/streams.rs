@@ -3,6 +3,7 @@
 pub(crate) mod html;
 pub(crate) mod kubelet;
 pub(crate) mod liveness;
+pub(crate) mod log_search;
 pub(crate) mod logs;
 pub(crate) mod node_proxy;
 pub(crate) mod nodes;
@@ -15,7 +16,7 @@ pub(crate) mod upgrade;
 pub(crate) mod websocket;
 
 use crate::store::Store;
-use dhow_tasks::Tasks;
+use dhow_tasks::{Shares, Tasks};
 use nodes::Nodes;
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use std::sync::Arc;
 pub(crate) struct Streams {
     pub(crate) store: Arc<Store>,
     pub(crate) nodes: Nodes,
+    pub(crate) log_searches: Shares,
     /// Owns streams that outlive their request. Stopped after the requests, which may need them until they end.
     pub(crate) tasks: Tasks,
 }

@@ -7,6 +7,7 @@
 //! | `GET /metrics`, `/metrics/{resource,cadvisor,probes,slis}` | the same for Prometheus |
 //! | `GET /checkServer` | `ok`; the agent then checks its API server, because a control node has been lost |
 //! | `GET /containerLogs/<ns>/<pod>/<container>?…` | the log, chunked |
+//! | `POST /searchLogs` with a `NodeSearch` | a `NodePage`: the newest matching lines of running and deleted Pods |
 //! | `GET /coreDump/<ns>/<pod>/<container>` | the latest core dump |
 //! | `GET /portForward/<ns>/<pod>/<port>` with `Upgrade: dhow-portforward` | 101, then the bytes of one connection |
 //! | `GET /exec/<ns>/<pod>/<container>?command=…` with `Upgrade: dhow-channels` | 101, then the channels of a command |
@@ -30,13 +31,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use dhow_agent::ContainerRef;
 use dhow_agent::k8s::Pod;
+use dhow_logs::NODE_SEARCH_PATH;
 use dhow_quic::KubeletStream;
 use dhow_tasks::{Share, Shares, Stop, Tasks};
 use dhow_types::{Chain, Uid};
 use futures_util::stream;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, StreamBody};
+use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -47,6 +49,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::clock::now;
 use crate::kubelet::logs::{LogOptions, LogReader, decode};
 use crate::kubelet::sessions::SessionRequest;
+use crate::logs::search::{self, SearchError};
 use crate::pods::toolbox;
 use crate::shared::Shared;
 
@@ -64,6 +67,8 @@ const READER_MAX: Duration = Duration::from_secs(30);
 const ACCEPT_REST: Duration = Duration::from_millis(100);
 /// A core dump is read in pieces of this size.
 const DUMP_PIECE_BYTES: usize = 128 * 1024;
+/// Maximum size of a search request, which lists up to tens of thousands of namespaces. A larger one is refused.
+const SEARCH_BYTES_MAX: usize = 4 << 20;
 /// The protocol that a port-forward is upgraded to.
 const PORT_FORWARD: &str = "dhow-portforward";
 /// The protocol of sessions: frames of several channels.
@@ -169,6 +174,9 @@ async fn answer(
                 shared.control.request_check();
                 Ok(Response::new(full("ok")))
             }
+            (Scope::All(_), &Method::POST, _) if path == NODE_SEARCH_PATH => {
+                search_logs(shared, request.into_body()).await
+            }
             (Scope::All(pools), &Method::GET, [what, namespace, pod, part]) => {
                 answer_for_pod((&shared, &tasks, pools), what, (namespace, pod, part), request).await
             }
@@ -241,7 +249,9 @@ fn metrics_page(shared: &Shared, which: &[&str], request: &Request<Incoming>) ->
         [] => {
             let (edges, calls, paths) = (shared.switch.edges(), shared.switch.calls(), shared.paths.borrow().clone());
             let network = metrics::Network { edges, calls, paths, spans: shared.spans.counts() };
-            metrics::agent(&shared.node, &reading, data_dir, &network, &shared.counters)
+            let mut page = metrics::agent(&shared.node, &reading, data_dir, &network, &shared.counters);
+            shared.logs.add_to(&mut page);
+            page.text()
         }
         ["probes"] => shared.counters.probes(),
         ["slis"] => counters::health_checks(),
@@ -297,6 +307,21 @@ fn container_logs(
     let mut response = Response::new(StreamBody::new(pieces).boxed_unsync());
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static("text/plain"));
     Ok(response)
+}
+
+async fn search_logs(shared: Arc<Shared>, body: Incoming) -> Result<Response<Body>, Refusal> {
+    let bad = |why: String| Refusal(StatusCode::BAD_REQUEST, why);
+    let body = Limited::new(body, SEARCH_BYTES_MAX).collect().await.map_err(|err| bad(err.to_string()))?;
+    let request = serde_json::from_slice(&body.to_bytes()).map_err(|err| bad(err.to_string()))?;
+    let page = search::run(shared, request).await.map_err(|err| {
+        let status = match err {
+            SearchError::Query(_) => StatusCode::BAD_REQUEST,
+            SearchError::Busy => StatusCode::TOO_MANY_REQUESTS,
+            SearchError::Panicked => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Refusal(status, err.to_string())
+    })?;
+    Ok(typed("application/json", &page))
 }
 
 /// The latest dump of a container, piece by piece.

@@ -61,6 +61,26 @@ pub(crate) struct LastKnown {
     hasher: RandomState,
 }
 
+/// The content of the file.
+pub(crate) struct Saved(BTreeMap<String, String>);
+
+impl Saved {
+    /// Returns the Pod with a UID.
+    pub(crate) fn pod(&self, uid: &str) -> Option<Pod> {
+        serde_json::from_str(self.0.get(&format!("{PODS}{uid}"))?).ok()
+    }
+
+    /// Returns all objects of a kind.
+    pub(crate) fn all<T: DeserializeOwned>(&self, kind: &str) -> Vec<T> {
+        all_of(&self.0, kind)
+    }
+}
+
+fn all_of<T: DeserializeOwned>(objects: &BTreeMap<String, String>, kind: &str) -> Vec<T> {
+    let of_kind = objects.range(kind.to_owned()..).take_while(|(key, _)| key.starts_with(kind));
+    of_kind.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect()
+}
+
 impl LastKnown {
     pub(crate) fn new(path: PathBuf) -> Self {
         Self { path, changes: Mutex::default(), left: RwLock::default(), hasher: RandomState::new() }
@@ -77,6 +97,11 @@ impl LastKnown {
         Some(range)
     }
 
+    /// Reads the file, which is that of an earlier agent until a control node has answered. Blocks.
+    pub(crate) fn saved(&self) -> Saved {
+        Saved(read(&self.path).unwrap_or_default())
+    }
+
     /// Whether the node runs without a control node since it was started.
     pub(crate) fn is_offline(&self) -> bool {
         self.left.read().is_some()
@@ -89,9 +114,7 @@ impl LastKnown {
 
     /// All objects of a kind that an earlier agent knew, while the node is alone.
     pub(crate) fn all<T: DeserializeOwned>(&self, kind: &str) -> Option<Vec<T>> {
-        let left = self.left.read();
-        let of_kind = left.as_ref()?.range(kind.to_owned()..).take_while(|(key, _)| key.starts_with(kind));
-        Some(of_kind.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect())
+        Some(all_of(self.left.read().as_ref()?, kind))
     }
 
     /// The node's pods, as the agent keeps them.

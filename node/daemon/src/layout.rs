@@ -15,6 +15,8 @@
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.log  output of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.exit how attempt n ended
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.core core dump of attempt n, if it trapped and the Pod enables dumps
+//! retained-logs/<name of a log>                   a log of a deleted Pod
+//! retained-logs/<uid>.json                        that Pod's name, labels and owners
 //! ```
 //!
 //! `<xx>` is the start of the UID: a directory per Pod would take more space than most Pods write.
@@ -286,11 +288,20 @@ impl Layout {
     }
 
     fn pod_logs(&self, namespace: &str, name: &str, uid: &str) -> Option<ContainerLogs> {
-        let beginning = component(&uid[..uid.floor_char_boundary(2)])?;
         // The uid tells pods apart; their names are for people, and that of a file has no room for a long one.
         let of = format!("{namespace}_{name:.63}_{uid}_");
         component(&of)?;
-        Some(ContainerLogs { dir: self.root.join(format!("logs/{beginning}")), of })
+        Some(ContainerLogs { dir: self.log_dir(uid)?, of })
+    }
+
+    /// Returns the directory with the logs of a Pod, and those of others whose UIDs begin alike.
+    pub(crate) fn log_dir(&self, uid: &str) -> Option<PathBuf> {
+        Some(self.root.join("logs").join(component(&uid[..uid.floor_char_boundary(2)])?))
+    }
+
+    /// Returns the directory with the logs of deleted Pods.
+    pub(crate) fn retained_logs(&self) -> PathBuf {
+        self.root.join("retained-logs")
     }
 
     /// Removes a Pod's own volumes and files, but not its logs.
@@ -374,7 +385,8 @@ fn component(text: &str) -> Option<&str> {
     plain.then_some(text)
 }
 
-fn remove(result: io::Result<()>, path: &Path) {
+/// Logs the failure of a removal, unless the file was gone already.
+pub(crate) fn remove(result: io::Result<()>, path: &Path) {
     match result {
         Err(err) if err.kind() != io::ErrorKind::NotFound => {
             tracing::warn!(path = %path.display(), %err, "removing the files of a Pod failed");

@@ -25,6 +25,7 @@
 //! | `pods` | runs Pods: the loop around the agent, containers, probes, hooks, `exec` |
 //! | `volumes` | creates the volumes of Pods and keeps their content up to date |
 //! | `kubelet` | serves the kubelet API: logs, sessions, port forwarding, statistics, metrics |
+//! | `logs` | retains the logs of deleted Pods, searches logs, exports them by OTLP |
 //! | `network` | feeds Services and endpoints to the Pod network; serves Ingresses, health checks and the local proxy |
 //! | `guests` | shared buckets of `wasi:keyvalue`, and API calls for programs that import `dhow:kubernetes` |
 //! | `compiled` | fetches compiled code from a control node if the agent cannot compile |
@@ -46,6 +47,7 @@ mod guests;
 mod kubelet;
 mod last_known;
 mod layout;
+mod logs;
 mod network;
 mod node;
 mod objects;
@@ -60,6 +62,9 @@ pub use dhow_agent::eviction::Thresholds;
 pub use dhow_engine::{Code, HostInterface, Value};
 pub use dhow_image::Registries;
 pub use dhow_ingress::{AccessLog, Hsts, Settings as IngressSettings};
+pub use dhow_logs::Retention as LogRetention;
 pub use dhow_mesh::Cidr;
+pub use dhow_spans::Settings as OtlpSettings;
+pub use logs::{LogConfig, LogExport, parse_size};
 pub use node::join::{JoinError, JoinedIdentity, join};
 pub use node::{Node, NodeError, SHUTDOWN_GRACE};

@@ -47,6 +47,7 @@ use crate::kubelet;
 use crate::kubelet::usage::UsageMeters;
 use crate::last_known::{self, LastKnown};
 use crate::layout::Layout;
+use crate::logs::{LogConfig, Logs};
 use crate::network::{self, feeds, health_checks, proxy, workloads};
 use crate::node::address::follow_address;
 use crate::node::control_nodes::{ControlNodes, JoinedServer, LinkParts};
@@ -167,14 +168,19 @@ pub struct Node {
 impl Node {
     /// Starts the agent and returns; registering the node and running its pods goes on behind. An API server that
     /// cannot be reached is tried for as long as it takes.
+    pub fn start(config: Config) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Self::start_with_logs(config, LogConfig::default())
+    }
+
+    /// Starts the agent as [`start`](Self::start) does, and lets it retain or export container logs.
     // In a box, because the code of a future is made where it is polled: that would be the binary's crate, which is built for
     // size, and all that runs pods with it.
     #[inline(never)]
-    pub fn start(config: Config) -> BoxFuture<'static, Result<Node, NodeError>> {
-        Box::pin(Self::begin(config))
+    pub fn start_with_logs(config: Config, logs: LogConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Box::pin(Self::begin(config, logs))
     }
 
-    async fn begin(config: Config) -> Result<Node, NodeError> {
+    async fn begin(config: Config, logs: LogConfig) -> Result<Node, NodeError> {
         let (name, data_dir, node_ip) = (config.name.clone(), config.data_dir.clone(), own_address(config.node_ip));
         let layout = Layout::new(&data_dir);
         layout.create().map_err(|source| NodeError::DataDir { path: data_dir.clone(), source })?;
@@ -213,6 +219,7 @@ impl Node {
             host_port_ips: config.host_port_ip.map(both_addresses),
             client: client.clone(),
             control: control.clone(),
+            logs: Logs::start(logs, &layout, &name, &background),
             layout,
             switch: switch.clone(),
             engine: engine.clone(),
@@ -385,6 +392,9 @@ impl Node {
         done("pods");
         // …then the containers end…
         shared.engine.shutdown().await;
+        if let Some(exporter) = &shared.logs.exporter {
+            exporter.finish_all().await;
+        }
         done("containers");
         let (layout, left) = (shared.layout.clone(), shared.sandboxes.known());
         let forget = move || left.iter().for_each(|(uid, pod)| layout.forget_secrets(uid, pod));
@@ -530,6 +540,7 @@ async fn run(
     pods.spawn("deleted volumes", reclaim_volumes(shared.clone(), stop.clone()));
     background.spawn("last known", last_known::keep(shared.clone(), background.stop_token()));
     let is_offline = shared.last_known.is_offline();
+    shared.logs.namespaces.begin_pods();
     pods.spawn("runner", keep_running(shared, ipam, stop));
     let stop = background.stop_token();
     background.spawn("heartbeat", async move {

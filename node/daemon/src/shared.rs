@@ -21,6 +21,7 @@ use crate::kubelet::counters::Counters;
 use crate::kubelet::usage::UsageMeters;
 use crate::last_known::LastKnown;
 use crate::layout::Layout;
+use crate::logs::Logs;
 use crate::network::ingress::selection::Selection;
 use crate::node::control_nodes::ControlNodes;
 use crate::node::events::Recorder;
@@ -46,6 +47,7 @@ pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) control: ControlNodes,
     pub(crate) layout: Layout,
+    pub(crate) logs: Logs,
     pub(crate) switch: Switch,
     pub(crate) engine: Engine,
     pub(crate) images: Images,

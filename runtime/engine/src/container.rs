@@ -169,9 +169,14 @@ impl Container {
         self.shared.cpu()
     }
 
+    /// Returns the number of bytes that have been written to its log.
+    pub fn log_bytes(&self) -> u64 {
+        self.shared.log.as_ref().map_or(0, |log| log.written_bytes())
+    }
+
     /// What it has used so far.
     pub fn usage(&self) -> Usage {
-        let Shared { cpu, accounts: Accounts { memory, files }, requests, log, .. } = &*self.shared;
+        let Shared { cpu, accounts: Accounts { memory, files }, requests, .. } = &*self.shared;
         let (throttling, files) = (cpu.throttling(), files.used());
         Usage {
             cpu_ns: cpu.used_ns(),
@@ -183,7 +188,7 @@ impl Container {
             http_requests: requests.asked.load(Ordering::Relaxed),
             http_failures: requests.failed.load(Ordering::Relaxed),
             clients: (self.shared.entry == EntryPoint::Http).then(|| requests.clients.read()),
-            log_bytes: log.as_ref().map_or(0, |log| log.written_bytes()),
+            log_bytes: self.log_bytes(),
             fs_reads: files.reads,
             fs_read_bytes: files.read_bytes,
             fs_writes: files.writes,

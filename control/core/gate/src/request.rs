@@ -238,6 +238,11 @@ impl<'a> Query<'a> {
         self.get(key).filter(|value| !value.is_empty())
     }
 
+    /// Iterates over all keys with their values.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.pairs.iter().map(|(key, value)| (key.as_ref(), value.as_ref()))
+    }
+
     /// All values of a key.
     pub fn all(&self, key: &str) -> impl Iterator<Item = &str> {
         self.pairs.iter().filter(move |(k, _)| k == key).map(|(_, v)| v.as_ref())

@@ -14,11 +14,12 @@ use crate::protocol::request::{header, style};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
 use crate::store::Store;
+use crate::streams::log_search;
 use bytes::Bytes;
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, discovery, openapi};
-use dhow_gate::authorize::{ISSUER_PATH, JWKS_PATH, RENEW_PATH};
+use dhow_gate::authorize::{ISSUER_PATH, JWKS_PATH, LOGS_PATH, RENEW_PATH};
 use dhow_gate::media::{self, Accepted, Encoding, Endpoint, Shape};
 use dhow_gate::{Query, User};
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
@@ -45,6 +46,9 @@ pub(crate) async fn handle(
     }
     if path == RENEW_PATH && request.method() == Method::POST {
         return renewal::renew(&app.membership, user, certificate, request.into_body()).await;
+    }
+    if path == LOGS_PATH && request.method() == Method::GET {
+        return log_search::search(&app.streams, user, query, request.headers()).await;
     }
     if let Some(step) = path.strip_prefix("/dhow/v1/rotation/") {
         return rotate(app, certificate, request.method(), step).await;
@@ -118,9 +122,10 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         _ if rest == "members" || rest.starts_with("members/") => {
             members::handle(&app.membership, user, &head.method, head.uri.path(), body).await
         }
-        (_, "join" | "renew" | "statuses" | "certificates" | "backup" | "encryption" | "images" | "status") => {
-            Err(ApiError::method_not_allowed_here())
-        }
+        (
+            _,
+            "join" | "renew" | "statuses" | "certificates" | "backup" | "encryption" | "images" | "status" | "logs",
+        ) => Err(ApiError::method_not_allowed_here()),
         _ => Err(ApiError::no_such_path()),
     }
 }

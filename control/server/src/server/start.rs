@@ -31,8 +31,8 @@ use crate::pki::{self, IssuedCertificates, StoreKeys, StoredKeys};
 use crate::router::{App, serve};
 use crate::server::Server;
 use crate::store::{self, Store, cache, expiry};
-use crate::streams::Streams;
 use crate::streams::nodes::Nodes;
+use crate::streams::{Streams, log_search};
 use dhow_gate::aggregation::Remotes;
 use dhow_gate::policies::Policies;
 use dhow_gate::webhook::Webhooks;
@@ -43,7 +43,7 @@ use dhow_quic::Endpoint;
 use dhow_registry::Registry;
 use dhow_state::{Expect, Op, Txn};
 use dhow_store::{OpenError, Replica, Start, Thread};
-use dhow_tasks::{Stop, Tasks};
+use dhow_tasks::{Shares, Stop, Tasks};
 use dhow_types::Chain;
 use dhow_types::clocks::EARLIEST;
 use std::net::{SocketAddr, UdpSocket};
@@ -175,7 +175,9 @@ async fn serve(
 
     let holders = Arc::new(Holders::new(store.clone(), member.witness));
     let access = Arc::new(Access::new(store.clone(), certs.clone(), issuers));
-    let streams = Arc::new(Streams { store: store.clone(), nodes: Nodes::default(), tasks: link_tasks.clone() });
+    let log_searches = Shares::new(log_search::SEARCHES_MAX);
+    let streams =
+        Arc::new(Streams { store: store.clone(), nodes: Nodes::default(), log_searches, tasks: link_tasks.clone() });
     let admission = Arc::new(Admission::new(streams.clone()));
     let aggregation = Arc::new(Aggregation::new(certs.clone(), streams.clone(), admission.clone()));
     let metrics = Arc::new(Metrics::new(certs.clone(), streams.clone(), member.url()));

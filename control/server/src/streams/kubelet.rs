@@ -10,8 +10,8 @@ use dhow_gate::write::{Name, key_of};
 use dhow_tasks::Stop;
 use futures_util::{Stream, StreamExt};
 use http::header::{CONNECTION, HOST, UPGRADE};
-use http::{HeaderMap, HeaderValue, Request, Response};
-use http_body_util::{BodyExt, BodyStream, Empty, Limited};
+use http::{HeaderMap, HeaderValue, Method, Request, Response};
+use http_body_util::{BodyExt, BodyStream, Full, Limited};
 use hyper::body::Incoming;
 use std::time::Duration;
 
@@ -45,6 +45,26 @@ pub(crate) async fn get_with_headers(
     path: &str,
     headers: HeaderMap,
 ) -> Result<Response<Incoming>, ApiError> {
+    send(streams, node, (Method::GET, path), headers, Bytes::new()).await
+}
+
+/// Posts a body to a node.
+pub(crate) async fn post(
+    streams: &Streams,
+    node: &str,
+    path: &str,
+    body: Bytes,
+) -> Result<Response<Incoming>, ApiError> {
+    send(streams, node, (Method::POST, path), HeaderMap::new(), body).await
+}
+
+async fn send(
+    streams: &Streams,
+    node: &str,
+    (method, path): (Method, &str),
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response<Incoming>, ApiError> {
     let stream = streams.nodes.kubelet(node).await?;
     let lost =
         |error: hyper::Error| ApiError::unavailable(format!("the stream to node {node} failed: {error}")).at_once();
@@ -55,7 +75,7 @@ pub(crate) async fn get_with_headers(
             tracing::debug!(%error, "a stream to a node ended");
         }
     });
-    let request = Request::get(path).header(HOST, "node").body(Empty::<Bytes>::new());
+    let request = Request::builder().method(method).uri(path).header(HOST, "node").body(Full::new(body));
     let mut request = request.map_err(|error| ApiError::internal(format!("path `{path}`: {error}")))?;
     request.headers_mut().extend(headers);
     match tokio::time::timeout(ANSWER_TIMEOUT, sender.send_request(request)).await {

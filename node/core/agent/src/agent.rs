@@ -1,9 +1,11 @@
 //! The state machine for all Pods of one node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use dhow_types::{IpPair, Machine, Time, Uid};
 
+use crate::k8s::Pod;
 use crate::message::{In, Out};
 use crate::pod::PodRun;
 use crate::pod::admission::OtherPods;
@@ -70,6 +72,11 @@ impl Agent {
     /// The pods that it knows.
     pub fn pods(&self) -> impl Iterator<Item = &Uid> {
         self.pods.keys()
+    }
+
+    /// Returns the last object of a Pod, which is kept until the Pod has been torn down.
+    pub fn object(&self, uid: &Uid) -> Option<&Arc<Pod>> {
+        self.pods.get(uid).map(|run| &run.pod)
     }
 
     /// How many pods it knows.

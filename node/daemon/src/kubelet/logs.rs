@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dhow_logs::record::Part;
 use dhow_types::Time;
 
 /// How long a follower waits before it looks for more.
@@ -275,7 +276,7 @@ impl LogReader {
     }
 
     fn put_line(options: &LogOptions, at_line_start: &mut bool, line: &[u8], output: &mut Vec<u8>) {
-        let Some(line) = Line::parse(line) else {
+        let Some(line) = Part::parse(line) else {
             output.extend_from_slice(line);
             output.push(b'\n');
             return;
@@ -295,26 +296,6 @@ impl LogReader {
     }
 }
 
-struct Line<'a> {
-    stamp: &'a [u8],
-    full: bool,
-    text: &'a [u8],
-}
-
-impl<'a> Line<'a> {
-    fn parse(line: &'a [u8]) -> Option<Self> {
-        let mut parts = line.splitn(4, |b| *b == b' ');
-        let (stamp, stream, tag) = (parts.next()?, parts.next()?, parts.next()?);
-        let text = parts.next().unwrap_or_default();
-        let known = (stream == b"stdout" || stream == b"stderr") && matches!(tag, b"F" | b"P");
-        known.then_some(Self { stamp, full: tag == b"F", text })
-    }
-
-    fn time(&self) -> Option<Time> {
-        Time::parse(std::str::from_utf8(self.stamp).ok()?).ok()
-    }
-}
-
 /// What a file is, whatever its name.
 fn identity_of(metadata: &Metadata) -> (u64, u64) {
     (metadata.dev(), metadata.ino())
@@ -325,7 +306,7 @@ fn identity(file: &File) -> io::Result<(u64, u64)> {
 }
 
 /// The existing files of a log, oldest first.
-fn files_of(path: &Path) -> io::Result<Vec<File>> {
+pub(crate) fn files_of(path: &Path) -> io::Result<Vec<File>> {
     let mut seen = None;
     loop {
         let files = look_for_files(path)?;

@@ -340,7 +340,7 @@ pub(crate) fn agent(
     data_dir: &Path,
     network: &Network,
     counters: &Counters,
-) -> Result<String, fmt::Error> {
+) -> Page {
     let mut page = Page::default();
     let name = vec![("node", node.as_str().to_owned())];
     page.gauge("kubelet_node_name", "The node's name. The count is always 1.", vec![(name, 1.0)]);
@@ -368,7 +368,7 @@ pub(crate) fn agent(
     let help = "Spans dropped because the queue was full or the collector did not accept them";
     page.counter("dhow_trace_spans_dropped", help, spans(|spans| spans.dropped));
     links(&mut page, &network.paths);
-    page.text()
+    page
 }
 
 /// ClaimedVolume volumes, each once however many pods have it. They share their disk, and nothing bounds one of them.
@@ -471,7 +471,7 @@ mod tests {
         let pages = [
             resource(&reading).unwrap(),
             containers(&reading, data_dir).unwrap(),
-            agent(&node, &reading, data_dir, &network, &Counters::default()).unwrap(),
+            agent(&node, &reading, data_dir, &network, &Counters::default()).text().unwrap(),
         ];
         let device = format!("{{device=\"{}\",", host::device(data_dir).unwrap_or_default());
         let of_edge = |family: &str, more: &str, value: &str| {

@@ -220,6 +220,7 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
         Kind::Namespace => {
             shared.ingress_selection.send_if_modified(|selection| selection.handle_namespace(&tree));
             shared.images.access.put_namespace(&tree);
+            shared.logs.namespaces.put(&tree);
         }
         Kind::Slice => shared.control.slice(&tree),
         Kind::Node => {
@@ -241,7 +242,10 @@ fn remove(shared: &Shared, feed: &Feed, (namespace, name): &(String, String)) {
         }
         Kind::Node if *name == shared.node.as_str() => stand(shared, StoredNodeState::Unknown),
         Kind::Node => shared.roster.remove(&NodeName::new(name.as_str())),
-        Kind::Namespace => shared.images.access.remove_namespace(name),
+        Kind::Namespace => {
+            shared.images.access.remove_namespace(name);
+            shared.logs.namespaces.remove(name);
+        }
         Kind::Slice => shared.control.slice_gone(namespace, name),
         Kind::Policy => {}
     }

@@ -44,10 +44,12 @@ async fn collect(shared: &Shared) {
 }
 
 /// Removes everything that no running container needs, for pods would have to leave else: all unused images, and the logs
-/// of containers that have ended.
+/// of containers that have ended. Of the logs of deleted Pods, a small part stays.
 pub(crate) async fn reclaim(shared: &Shared) {
     let (layout, attempts) = (shared.layout.clone(), shared.sandboxes.attempts());
+    let retained = shared.logs.retained.clone();
     let pruned = tokio::task::spawn_blocking(move || {
+        retained.relieve_pressure();
         for (pod, container, attempt, runs) in attempts {
             let first_kept = if runs { attempt } else { attempt.saturating_add(1) };
             layout.logs(&pod, &container).into_iter().for_each(|logs| logs.prune(first_kept));

@@ -136,6 +136,9 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, mut ipam: Ipam, stop: Stop
         };
         work.shutdown().await;
         shared.engine.shutdown().await;
+        if let Some(exporter) = &shared.logs.exporter {
+            exporter.finish_all().await;
+        }
         for uid in shared.sandboxes.clear() {
             shared.switch.remove_pod(&uid);
         }
@@ -320,13 +323,17 @@ impl Runner {
 
     /// At the first list of a control node: what deleted pods left goes.
     fn take_up(&mut self, pods: &[Arc<Pod>], present: BTreeSet<Uid>) {
-        self.shared.last_known.answered();
         self.reserve_addresses(pods);
         // Found now, before new pods have files, and removed while they start.
-        let orphans = self.shared.layout.orphans(&present.iter().map(|uid| uid.as_str().to_owned()).collect());
+        // Pods that ran offline lose their files when they are torn down.
+        let known = present.iter().chain(self.agent.pods()).map(|uid| uid.as_str().to_owned()).collect();
+        let (orphans, retained) = (self.shared.layout.orphans(&known), self.shared.logs.retained.clone());
+        let saved = (retained.is_enabled() && !orphans.is_empty()).then(|| self.shared.last_known.saved());
+        self.shared.last_known.answered();
         self.exits.retain(|uid, _| present.contains(uid));
         self.shared.sandboxes.inherit(present);
         self.work.spawn_blocking(move || {
+            saved.iter().for_each(|saved| retained.retain_orphans(&orphans, saved));
             layout::remove_orphans(&orphans);
             None
         });
@@ -338,6 +345,7 @@ impl Runner {
             update_network(&self.shared, &Uid::new(uid));
             self.shared.refresh.tell(&Uid::new(uid), &pod);
             self.shared.last_known.put_pod(uid, &pod);
+            self.shared.logs.exporter.iter().for_each(|exporter| exporter.update(&Uid::new(uid), &pod));
             let exits = self.exits.remove(&Uid::new(uid));
             let mut pod = pod;
             exits.into_iter().flatten().for_each(|exit| exit.apply_to(Arc::make_mut(&mut pod)));
@@ -438,7 +446,8 @@ impl Runner {
                 self.leave(async move { Some(hooks::run(&shared, hook).await) });
             }
             Out::TearDown { pod, keep } => {
-                self.leave(async move { Some(tear_down(&shared, pod, keep).await) });
+                let object = self.agent.object(&pod.uid).cloned();
+                self.leave(async move { Some(tear_down(&shared, pod, object, keep).await) });
             }
             Out::WriteStatus { pod, status } => self.news.push((pod, status)),
             Out::DeletePod(pod) => {

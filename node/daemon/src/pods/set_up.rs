@@ -73,8 +73,8 @@ fn dns(pod: &Pod) -> PodDns {
     }
 }
 
-/// Disconnects a pod and removes its files, or those that `keep` does not name.
-pub(crate) async fn tear_down(shared: &Arc<Shared>, pod: PodRef, keep: Keep) -> In {
+/// Disconnects a pod and removes its files, or those that `keep` does not name. Its logs may be retained.
+pub(crate) async fn tear_down(shared: &Arc<Shared>, pod: PodRef, object: Option<Arc<Pod>>, keep: Keep) -> In {
     let volumes = shared.sandboxes.remove(&pod.uid).map(|sandbox| {
         shared.refresh.tell(&pod.uid, &sandbox.pod);
         sandbox.volumes
@@ -86,9 +86,13 @@ pub(crate) async fn tear_down(shared: &Arc<Shared>, pod: PodRef, keep: Keep) -> 
         return In::SandboxRemoved(pod.uid);
     }
     let removal = Removal { layout: shared.layout.clone(), pod: pod.clone(), keep };
-    let removed = tokio::task::spawn_blocking(move || match volumes {
-        Some(volumes) => volumes.remove(removal),
-        None => removal.run(),
+    let (retaining, object) = (shared.clone(), object.filter(|_| keep == Keep::Nothing));
+    let removed = tokio::task::spawn_blocking(move || {
+        object.iter().for_each(|object| retaining.logs.retain(&retaining.layout, object));
+        match volumes {
+            Some(volumes) => volumes.remove(removal),
+            None => removal.run(),
+        }
     });
     if let Err(err) = removed.await {
         tracing::error!(%err, "removing a Pod's files panicked");

@@ -10,6 +10,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::clock::now;
+use crate::logs::export::LogStart;
 use crate::pods::images::PullRequest;
 use crate::pods::panics::catch_panic;
 use crate::pods::prepare::{Prepared, prepare};
@@ -77,7 +78,7 @@ pub(crate) async fn run_container(
     let (running, last_word) = match started {
         Ok(started) => started,
         Err(fault) => {
-            remove_private(&shared, &at, attempt).await;
+            clean_up(&shared, &at, attempt).await;
             return Some(match fault {
                 Fault::Start(fault) => In::StartFailed { at, attempt, fault },
                 Fault::Ended(exit) => In::Exited { at, attempt, exit },
@@ -98,14 +99,17 @@ pub(crate) async fn run_container(
         exit = dhow_agent::exits::interrupted(exit);
     }
     Box::pin(saved_exits::save(&shared, &at, attempt, &exit)).await;
-    remove_private(&shared, &at, attempt).await;
+    clean_up(&shared, &at, attempt).await;
     drop((shared, running));
     answers.send(In::Exited { at, attempt, exit }).await.ok()?;
     None
 }
 
-/// Removes what was made for an attempt alone, which has ended.
-async fn remove_private(shared: &Shared, at: &ContainerRef, attempt: u32) {
+/// Removes what was made for an attempt alone, which has ended, and exports the rest of its log.
+async fn clean_up(shared: &Shared, at: &ContainerRef, attempt: u32) {
+    if let Some(exporter) = &shared.logs.exporter {
+        Box::pin(exporter.finish(at)).await;
+    }
     if let Some(private) = shared.layout.private(&at.uid, &at.container, attempt) {
         private.remove().await;
     }
@@ -130,12 +134,20 @@ async fn start_container(
     pod: Arc<Pod>,
     mut given_up: oneshot::Receiver<()>,
 ) -> Result<(RunningContainer, Option<Box<TerminationMessage>>), Fault> {
+    let exported = shared.logs.exporter.as_ref().map(|exporter| (exporter, pod.clone()));
     let Prepared { program, spec, others, io, net, last_word, permit } = tokio::select! {
         biased;
         _ = &mut given_up => return Err(StartFault::Run("the start was canceled".to_owned()).into()),
         prepared = prepare(shared, starts, answers, (at, attempt), pod) => prepared?,
     };
+    let exported = exported.and_then(|(exporter, pod)| {
+        let path = shared.layout.logs(&pod, &at.container)?.file(attempt);
+        Some((exporter, LogStart::new(shared.sandboxes.object(&at.uid).unwrap_or(pod), path)))
+    });
     let container = shared.engine.start_application((&program, spec), others, io, net);
+    if let Some((exporter, start)) = exported {
+        exporter.follow(at, attempt, container.clone(), start);
+    }
     let running = RunningContainer { attempt, container };
     shared.sandboxes.started(&at.uid, &at.container, running.clone());
     if !matches!(given_up.try_recv(), Err(TryRecvError::Empty)) {

@@ -39,7 +39,7 @@ pub(crate) fn workload(pod: &Pod) -> Workload {
 }
 
 /// The name of the Deployment or whatever made the pod, or the pod's own.
-fn maker(pod: &Pod) -> String {
+pub(crate) fn maker(pod: &Pod) -> String {
     let owners = pod.metadata.owner_references.iter().flatten();
     let Some(owner) = owners.into_iter().find(|owner| owner.controller == Some(true)) else {
         return pod.metadata.name.clone().unwrap_or_default();

@@ -14,12 +14,13 @@ pub type Rule = fn(&User, &RequestInfo, &dyn View) -> bool;
 /// The rules, asked in this order.
 ///
 /// Service accounts get what everybody gets, the keys that their tokens are checked with, and what roles give them.
-pub const RULES: [Rule; 10] = [
+pub const RULES: [Rule; 11] = [
     masters,
     control_nodes,
     public_paths,
     discovery,
     own_review,
+    log_search,
     issuer_discovery,
     bootstrappers,
     nodes,
@@ -118,6 +119,21 @@ fn own_review(user: &User, info: &RequestInfo, _: &dyn View) -> bool {
         && info.verb == Verb::Create
         && resource.subresource.is_empty()
         && OWN_REVIEWS.contains(&(&*resource.group, &*resource.resource))
+}
+
+/// The path of the log search.
+pub const LOGS_PATH: &str = "/dhow/v1/logs";
+
+/// Any authenticated user may start a search. It covers only the logs for which [`authorize_log`] passes.
+fn log_search(user: &User, info: &RequestInfo, _: &dyn View) -> bool {
+    user.is_in(AUTHENTICATED)
+        && info.verb == Verb::Get
+        && matches!(&info.target, Target::Path(path) if path == LOGS_PATH)
+}
+
+/// Authorizes `get` on `pods/log`. An empty name stands for all Pods, and an empty namespace for all namespaces.
+pub fn authorize_log(user: &User, pod: Name<'_>, view: &dyn View) -> Result<(), ApiError> {
+    authorize(user, &super::rbac::ask("get", "", "pods/log", (pod.namespace, pod.name)), view)
 }
 
 /// Where verifiers of tokens read which keys sign them.

@@ -1,0 +1,50 @@
+//! Formats the lines of a log search.
+
+use dhow_logs::Line;
+
+/// The optional parts of a line's prefix.
+#[derive(Clone, Copy, Debug)]
+pub struct Format {
+    /// Whether the prefix names the namespace.
+    pub namespaces: bool,
+    /// Whether the time follows the prefix.
+    pub timestamps: bool,
+}
+
+impl Format {
+    /// Formats a line. The caller must escape the control characters that remain.
+    pub fn line(self, line: &Line) -> String {
+        let Line { namespace, pod, container, time, text, deleted, .. } = line;
+        let namespace = if self.namespaces { format!("{namespace}/") } else { String::new() };
+        let state = if *deleted { " (deleted)" } else { "" };
+        let time = if self.timestamps { format!("{time} ") } else { String::new() };
+        format!("[{namespace}pod/{pod}/{container}{state}] {time}{}", without_colors(text.trim_end_matches('\r')))
+    }
+}
+
+/// Removes the escape sequences that set colors, which would be unreadable once escaped.
+fn without_colors(text: &str) -> String {
+    let mut pieces = text.split("\u{1b}[");
+    let mut plain = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        match piece.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m') {
+            Some(rest) => plain.push_str(rest),
+            None => plain.extend(["\u{1b}[", piece]),
+        }
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_has_a_prefix_and_no_colors() {
+        let [namespace, pod, container, time] = ["shop", "web", "c", "T"].map(str::to_owned);
+        let text = "\u{1b}[1;31mred\u{1b}[0m \u{1b}[2J\r".to_owned();
+        let line = Line { namespace, pod, container, time, text, deleted: true, ..Line::default() };
+        let full = Format { namespaces: true, timestamps: true };
+        assert_eq!(full.line(&line), "[shop/pod/web/c (deleted)] T red \u{1b}[2J");
+    }
+}

@@ -1,0 +1,277 @@
+//! Searches the logs of this node's Pods, running and deleted.
+//!
+//! The newest files are read first, each from its end. A search therefore stops as soon as its page is full, and one that
+//! reaches a limit has covered the most recently written files.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use dhow_logs::record::{Record, first_boundary, records, stamp};
+use dhow_logs::{Filter, Line, Newest, NodePage, NodeSearch, QueryError, Scope, Source};
+
+use crate::clock::now;
+use crate::logs::files::{self, LogFile};
+use crate::shared::Shared;
+
+/// Searches that run at the same time, each on a thread; one caller gets three. Further ones wait for [`WAIT_MAX`].
+pub(super) const SEARCHES_MAX: usize = 4;
+const WAIT_MAX: Duration = Duration::from_secs(3);
+const WAIT_STEP: Duration = Duration::from_millis(20);
+/// The time and the bytes after which a search returns what it has, marked as incomplete.
+const TIME_MAX: Duration = Duration::from_secs(10);
+const BYTES_MAX: u64 = 1 << 30;
+/// The unit in which files are read. It holds the longest record, with room to spare.
+const BLOCK_BYTES: u64 = 128 << 10;
+/// A file's modification time is rounded, so its last line may be newer by this much.
+const MODIFIED_SLACK_MS: u64 = 3000;
+
+/// The reason why a search did not run.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SearchError {
+    #[error(transparent)]
+    Query(#[from] QueryError),
+    #[error("too many searches are running")]
+    Busy,
+    #[error("the search panicked")]
+    Panicked,
+}
+
+/// Runs a search, and returns a [`NodePage`] as JSON.
+pub(crate) async fn run(shared: Arc<Shared>, search: NodeSearch) -> Result<String, SearchError> {
+    let NodeSearch { query, scopes, caller } = search;
+    let filter = Filter::new(query)?;
+    let asked = Instant::now();
+    let share = loop {
+        match shared.logs.searches.take(&caller) {
+            Some(share) => break share,
+            None if asked.elapsed() > WAIT_MAX => return Err(SearchError::Busy),
+            None => tokio::time::sleep(WAIT_STEP).await,
+        }
+    };
+    let work = tokio::task::spawn_blocking(move || {
+        let _share = share;
+        let scan = Scan::new(&filter, Instant::now() + TIME_MAX, BYTES_MAX);
+        let page = scan.run(select(&shared, &filter, &scopes), shared.logs.retained.dir());
+        serde_json::to_string(&page).expect("a page is serializable")
+    });
+    work.await.map_err(|_| SearchError::Panicked)
+}
+
+/// Lists the files of the matching Pods. Retained ones come last, so that a Pod that is deleted meanwhile is not missed.
+fn select(shared: &Shared, filter: &Filter, scopes: &[Scope]) -> Vec<(Arc<Source>, LogFile)> {
+    let sources = shared.sandboxes.known().into_iter().map(|(_, pod)| shared.logs.namespaces.source(&pod));
+    let sources = sources.filter(|source| filter.selects(source, scopes));
+    let live: BTreeMap<_, _> = sources.map(|source| (source.uid.clone(), Arc::new(source))).collect();
+    let dirs: BTreeSet<_> = live.keys().filter_map(|uid| shared.layout.log_dir(uid)).collect();
+    let files = dirs.iter().flat_map(|dir| files::list(dir, |uid| live.contains_key(uid)));
+    let mut selected: Vec<_> = files.map(|file| (live[&file.uid].clone(), file)).collect();
+    for pod in shared.logs.retained.pods(now()).iter().filter(|pod| filter.selects(&pod.source, scopes)) {
+        let source = Arc::new(pod.source.clone());
+        selected.extend(pod.files.iter().map(|file| (source.clone(), file.clone())));
+    }
+    selected.retain(|(_, file)| filter.selects_container(&file.container));
+    selected
+}
+
+/// The state of one search.
+struct Scan<'a> {
+    filter: &'a Filter,
+    newest: Newest,
+    deadline: Instant,
+    bytes_left: u64,
+}
+
+/// The reason why a file was not read to the end.
+enum Halt {
+    Limit,
+    Io(io::Error),
+}
+
+impl<'a> Scan<'a> {
+    fn new(filter: &'a Filter, deadline: Instant, bytes_max: u64) -> Self {
+        Self { filter, newest: Newest::new(filter.query.limit), deadline, bytes_left: bytes_max }
+    }
+
+    fn run(mut self, mut files: Vec<(Arc<Source>, LogFile)>, retained: &Path) -> NodePage {
+        files.sort_by_key(|(_, file)| (Reverse(file.modified), file.rotation));
+        let mut incomplete = None;
+        for (source, log) in &files {
+            if self.is_too_old(&stamp(log.modified + MODIFIED_SLACK_MS)) {
+                break;
+            }
+            match self.scan_file(source, log, retained) {
+                Ok(()) => {}
+                Err(Halt::Io(err)) => {
+                    incomplete = Some(format!("reading the log of Pod {} failed: {err}", source.name))
+                }
+                Err(Halt::Limit) => {
+                    let (seconds, mebibytes) = (TIME_MAX.as_secs(), BYTES_MAX >> 20);
+                    incomplete = Some(format!(
+                        "it reached its limit of {seconds} s or {mebibytes} MiB; search fewer Pods or a shorter time"
+                    ));
+                    break;
+                }
+            }
+        }
+        NodePage { incomplete, ..self.newest.finish() }
+    }
+
+    fn scan_file(&mut self, source: &Source, log: &LogFile, retained: &Path) -> Result<(), Halt> {
+        let Some(file) = log.open(retained).map_err(Halt::Io)? else { return Ok(()) };
+        let mut end = self.find_end(&file, log.bytes)?;
+        while end > 0 {
+            let begin = end.saturating_sub(BLOCK_BYTES);
+            let block = self.read(&file, begin, end)?;
+            let skipped = if begin == 0 { 0 } else { first_boundary(&block) };
+            // A block without a line break holds no record.
+            end = if skipped == block.len() { begin } else { begin + skipped as u64 };
+            let records = records(&block[skipped..]);
+            for record in records.iter().rev() {
+                self.consider(source, log, end + record.offset as u64, record)?;
+            }
+            if records.first().is_some_and(|first| self.is_too_old(first.stamp)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds by bisection a position after which all lines are too new. It errs by a block, because lines are only
+    /// roughly in time order.
+    fn find_end(&mut self, file: &File, length: u64) -> Result<u64, Halt> {
+        let Some(before) = &self.filter.query.before else { return Ok(length) };
+        let (mut low, mut high) = (0, length);
+        while high - low > 2 * BLOCK_BYTES {
+            let middle = low.midpoint(high);
+            let block = self.read(file, middle, middle + BLOCK_BYTES)?;
+            if records(&block[first_boundary(&block)..]).first().is_some_and(|first| first.stamp > before.as_str()) {
+                high = middle;
+            } else {
+                low = middle;
+            }
+        }
+        Ok(length.min(high + 2 * BLOCK_BYTES))
+    }
+
+    fn read(&mut self, file: &File, begin: u64, end: u64) -> Result<Vec<u8>, Halt> {
+        let left = self.bytes_left.checked_sub(end - begin).filter(|_| Instant::now() < self.deadline);
+        self.bytes_left = left.ok_or(Halt::Limit)?;
+        let mut block = vec![0; (end - begin) as usize];
+        file.read_exact_at(&mut block, begin).map_err(Halt::Io)?;
+        Ok(block)
+    }
+
+    fn consider(&mut self, source: &Source, log: &LogFile, position: u64, record: &Record<'_>) -> Result<(), Halt> {
+        let before = self.filter.query.before.as_deref();
+        if self.is_too_old(record.stamp) || before.is_some_and(|before| record.stamp >= before) {
+            return Ok(());
+        }
+        // One block can take seconds with an expensive pattern.
+        if self.filter.query.grep.is_some() && Instant::now() >= self.deadline {
+            return Err(Halt::Limit);
+        }
+        let text = String::from_utf8_lossy(&record.text);
+        if !self.filter.matches(&text) {
+            return Ok(());
+        }
+        let id = format!("{}/{}/{}/{}/{position:08x}", record.stamp, log.uid, log.container, log.attempt);
+        if before.is_none_or(|before| *id < *before) {
+            self.newest.push(Line {
+                id,
+                time: record.stamp.to_owned(),
+                namespace: source.namespace.clone(),
+                pod: source.name.clone(),
+                uid: source.uid.clone(),
+                container: log.container.clone(),
+                stream: record.stream.to_owned(),
+                text: text.into_owned(),
+                ..Line::default()
+            });
+        }
+        Ok(())
+    }
+
+    /// Whether no line with this timestamp or an earlier one can enter the page.
+    fn is_too_old(&self, stamp: &str) -> bool {
+        let cut = self.newest.cut().and_then(|id| Some(id.split_once('/')?.0));
+        self.filter.query.since.as_deref().max(cut).is_some_and(|earliest| stamp < earliest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dhow_logs::Query;
+    use dhow_types::Time;
+
+    const LINES: usize = 12_000;
+
+    fn time_of(number: usize) -> String {
+        // Seven lines share a timestamp, as those of one write do.
+        stamp(Time::from_secs(number as i64 / 7))
+    }
+
+    /// Writes a log of two files, in which every line has two parts.
+    fn write_log(dir: &Path) {
+        let line = |number| format!("{0} stdout P line\n{0} stdout F  {number}\n", time_of(number));
+        let split = 7 * 1000;
+        for (name, numbers) in [("n_p_u_c.0.log.1", 0..split), ("n_p_u_c.0.log", split..LINES)] {
+            std::fs::write(dir.join(name), numbers.map(line).collect::<String>()).unwrap();
+        }
+    }
+
+    fn search(files: &[LogFile], query: Query, bytes_max: u64) -> NodePage {
+        let filter = Filter::new(query).unwrap();
+        let files = files.iter().map(|file| (Arc::default(), file.clone())).collect();
+        Scan::new(&filter, Instant::now() + Duration::from_secs(600), bytes_max).run(files, Path::new("retained"))
+    }
+
+    fn assert_lines(lines: &[Line], numbers: impl Iterator<Item = usize>) {
+        let texts: Vec<_> = lines.iter().map(|line| line.text.clone()).collect();
+        assert_eq!(texts, numbers.map(|number| format!("line {number}")).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn pages_cover_a_log_that_was_rotated_after_its_listing() {
+        let dir = tempfile::tempdir().unwrap();
+        write_log(dir.path());
+        let files = files::list(dir.path(), |_| true);
+        for (from, to) in [("log.1", "log.2"), ("log", "log.1")] {
+            let path = |end: &str| dir.path().join(format!("n_p_u_c.0.{end}"));
+            std::fs::rename(path(from), path(to)).unwrap();
+        }
+        let (mut lines, mut before) = (Vec::new(), None);
+        loop {
+            let page = search(&files, Query { limit: 2500, before, ..Query::default() }, BYTES_MAX);
+            before = Some(page.lines[0].id.clone());
+            lines.splice(..0, page.lines);
+            if page.cut.is_none() {
+                break;
+            }
+        }
+        assert_lines(&lines, 0..LINES);
+    }
+
+    #[test]
+    fn a_search_reads_little_more_than_it_needs_and_reports_its_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        write_log(dir.path());
+        let files = files::list(dir.path(), |_| true);
+        let all = Query { limit: 100, ..Query::default() };
+        let last = search(&files, Query { limit: 3, ..all.clone() }, 2 * BLOCK_BYTES);
+        assert_lines(&last.lines, LINES - 3..LINES);
+        assert_eq!(last.incomplete, None);
+        let window = Query { since: Some(time_of(70)), before: Some(time_of(84)), ..all.clone() };
+        assert_lines(&search(&files, window, BYTES_MAX).lines, 70..84);
+        let rare = Query { grep: Some("^line (5|11999)$".into()), ..all };
+        assert_lines(&search(&files, rare.clone(), BYTES_MAX).lines, [5, 11_999].into_iter());
+        let limited = search(&files, rare, BLOCK_BYTES);
+        assert!(limited.incomplete.unwrap().contains("reached its limit") && limited.lines.len() < 2);
+    }
+}
