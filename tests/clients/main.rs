@@ -7,5 +7,8 @@ mod harness;
 mod helm;
 mod kubectl;
 mod operators;
+mod otlp;
+#[path = "../e2e/printer.rs"]
+mod printer;
 mod programs;
 mod prometheus;

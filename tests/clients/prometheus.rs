@@ -175,7 +175,7 @@ fn write(dir: &Path, name: &str, content: &str) -> String {
 }
 
 /// A child process that is killed when it is dropped.
-struct Process(Child);
+pub struct Process(pub Child);
 
 impl Drop for Process {
     fn drop(&mut self) {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs pinned versions of the tools that tests need into target/guest-tools, or into GUEST_TOOLS if that is set.
-# Usage: toolchains.sh c python js clients java kubectl helm acme operations (or some of these). Go, Python, Node.js, a JDK and
+# Usage: toolchains.sh c python js clients java kubectl helm acme operations otlp (or some of these). Go, Python, Node.js, a JDK and
 # Maven must be installed already, and micromamba for `helm` and `operations`.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -111,8 +111,12 @@ for name in "$@"; do
             pebble=github.com/letsencrypt/pebble/v2/cmd
             GOBIN=$tools/bin go install "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
             ;;
+        otlp)
+            # The OTLP receiver of the OpenTelemetry Collector.
+            go -C ../clients/otlp build -o "$tools/bin/otlp-receiver" .
+            ;;
         *)
-            echo "unknown tool \`$name\`: expected c, python, js, clients, java, kubectl, helm, acme or operations" >&2
+            echo "unknown tool \`$name\`: expected c, python, js, clients, java, kubectl, helm, acme, operations or otlp" >&2
             exit 2
             ;;
     esac

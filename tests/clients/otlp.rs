@@ -1,0 +1,83 @@
+//! Tests the export of logs with the OTLP receiver of the OpenTelemetry Collector.
+
+use crate::harness::{Cluster, Lines, eventually, own_address, tool};
+use crate::printer::{apply, create_namespace, run, spec};
+use crate::prometheus::Process;
+use dhow_client::{Client, Config};
+use dhow_testing::skip;
+use http::Method;
+use serde_json::{Value, json};
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// About 3 MiB, three times the buffer.
+const FLOOD_LINES: u32 = 3000;
+
+#[test]
+fn logs_reach_a_collector_after_its_outage() {
+    let receiver = tool("otlp-receiver");
+    if !Path::new(&receiver).exists() {
+        return skip("the OTLP receiver is not installed: run `tests/guests/toolchains.sh otlp`");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let address = TcpListener::bind((own_address(dir.path()), 0)).unwrap().local_addr().unwrap().to_string();
+    let endpoint = format!("http://{address}");
+    let flags = ["--otlp-logs-endpoint", &endpoint, "--otlp-logs-buffer", "1Mi", "--log-retention", "0"];
+    let cluster = Cluster::start(dir.path(), &flags);
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    let client = Client::new(Config::from_kubeconfig(&cluster.kubeconfig()).unwrap()).unwrap();
+    let metric = |name: &str| {
+        let page = runtime.block_on(client.text(Method::GET, "/api/v1/nodes/dhow-1/proxy/metrics", None)).unwrap();
+        let value = std::str::from_utf8(&page).unwrap().lines().find_map(|line| line.strip_prefix(name));
+        value.unwrap().trim().parse::<f64>().unwrap() as u32
+    };
+
+    // No collector listens yet. The first Pod's line is in the request that is being retried, the second one's in the
+    // buffer, and the third Pod overfills the buffer without having to wait.
+    create_namespace(&cluster, "loud");
+    run(&cluster, ("default", "web-1"), spec(&cluster, "dhow-1", "first\n", 1));
+    run(&cluster, ("default", "web-2"), spec(&cluster, "dhow-1", "second \"é\" \u{1b}\n", 1));
+    run(&cluster, ("loud", "flood"), spec(&cluster, "dhow-1", &format!("{}\n", "x".repeat(1000)), FLOOD_LINES));
+    cluster.dhow(&["delete", "pod", "web-1", "web-2"]);
+    let dropped = metric(r#"dhow_log_records_dropped_total{reason="buffer_full"}"#);
+    assert!(dropped > FLOOD_LINES / 2 && metric("dhow_log_export_buffer_bytes") <= 1 << 20, "{dropped}");
+
+    let mut receiver = Process(Command::new(receiver).arg(address).stdout(Stdio::piped()).spawn().unwrap());
+    let received = Lines::read("collector", receiver.0.stdout.take().unwrap());
+    let record = |text: &str| serde_json::from_str::<Value>(&received.line_with(text)).unwrap();
+    assert_eq!(record("first")["resource"]["k8s.pod.name"], "web-1");
+    assert_eq!(record("second")["body"], "second \"é\" \u{1b}");
+    eventually(|| {
+        let exported = metric("dhow_log_records_exported_total");
+        if exported + dropped == FLOOD_LINES + 2 { Ok(()) } else { Err(format!("{exported} + {dropped}")) }
+    });
+
+    // A container that keeps running.
+    cluster.dhow(&["push", "samples/echo-tcp/echo-tcp.wasm", "echo:1.0"]);
+    let labels = json!({"app": "echo"});
+    let template =
+        json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "echo:1.0"}]}});
+    let spec = json!({"selector": {"matchLabels": labels}, "template": template});
+    apply(
+        &cluster,
+        &json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "echo"}, "spec": spec}),
+    );
+    let record = record("echo");
+    let pod = &runtime.block_on(client.get("/api/v1/namespaces/default/pods")).unwrap()["items"][0]["metadata"];
+    let resource = json!({
+        "service.name": "echo", "service.namespace": "default",
+        "k8s.namespace.name": "default", "k8s.node.name": "dhow-1",
+        "k8s.deployment.name": "echo", "k8s.replicaset.name": pod["ownerReferences"][0]["name"],
+        "k8s.pod.name": pod["name"], "k8s.pod.uid": pod["uid"],
+        "k8s.pod.label.app": "echo", "k8s.pod.label.pod-template-hash": pod["labels"]["pod-template-hash"],
+        "k8s.container.name": "c", "k8s.container.restart_count": 0,
+    });
+    assert_eq!(record["resource"], resource);
+    let line: Value = serde_json::from_str(&cluster.dhow(&["logs", "--json"])).unwrap();
+    assert_eq!((&record["body"], &record["attributes"]["log.iostream"]), (&line["text"], &line["stream"]));
+    // Go leaves out trailing zeros.
+    let digits = |time: &Value| time.as_str().unwrap().trim_end_matches(['Z', '0']).to_owned();
+    assert_eq!(digits(&record["time"]), digits(&line["time"]));
+}

@@ -1,0 +1,171 @@
+//! Tests the search of logs across nodes, the logs of deleted Pods, and the rights that a search needs.
+
+use crate::harness::{Cluster, Lines, eventually, text};
+use crate::printer::{apply, create_namespace, run, spec};
+use dhow_client::{Client, Config};
+use dhow_testing::ChildExt as _;
+use serde_json::{Value, json};
+use std::process::{Command, Stdio};
+
+const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
+
+fn logs(cluster: &Cluster, args: &str) -> String {
+    cluster.dhow(&["logs"].into_iter().chain(args.split(' ')).collect::<Vec<_>>())
+}
+
+#[track_caller]
+fn expect<T: PartialEq<U> + std::fmt::Debug, U>(expected: U, found: impl Fn() -> T) {
+    eventually(|| Some(found()).filter(|found| *found == expected).ok_or_else(|| format!("{:?}", found())));
+}
+
+/// Waits until a node has torn down so many Pods with logs.
+fn wait_for_retained(dir: &std::path::Path, node: &str, pods: usize) {
+    let files = || std::fs::read_dir(dir.join(format!("nodes/{node}/retained-logs"))).map_or(0, Iterator::count);
+    expect(2 * pods, files);
+}
+
+#[test]
+fn a_search_merges_the_logs_of_running_and_deleted_pods() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &["--nodes", "2"]);
+    let print = |name, node, text: &str| run(&cluster, ("default", name), spec(&cluster, node, text, 1));
+    print("web-1", "dhow-1", "start\ndb timeout 1\n");
+    print("web-2", "dhow-2", "db Timeout 2\n");
+    print("db-1", "dhow-2", "timeout \u{1b}[2J\n");
+    print("web-3", "dhow-1", "db timeout 3\n");
+    print("silent", "dhow-1", "");
+    cluster.dhow(&["delete", "pod", "silent", "web-1"]);
+    wait_for_retained(dir.path(), "dhow-1", 1);
+
+    let [start, one] = ["start", "db timeout 1"].map(|text| format!("[pod/web-1/c (deleted)] {text}\n"));
+    let [two, three] = ["[pod/web-2/c] db Timeout 2\n", "[pod/web-3/c] db timeout 3\n"];
+    let second: Value = serde_json::from_str(&logs(&cluster, "pod/web-2 --json")).unwrap();
+    assert_eq!(second["node"], "dhow-2");
+    let time = second["time"].as_str().unwrap();
+    for (args, expected) in [
+        ("-l app=web --since 1h --grep timeout", format!("{one}{three}")),
+        (r"-l app=web --grep timeout.\d -i", format!("{one}{two}{three}")),
+        (&format!("--until {time}"), format!("{start}{one}")),
+        (&format!("-l app=web --since {time}"), format!("{two}{three}")),
+        ("web-1 --search --tail 1", one.clone()),
+        ("-A -l app=db", "[default/pod/db-1/c] timeout \\u{1b}[2J\n".to_owned()),
+        ("--search -c other", String::new()),
+        ("--search -n kube-system", String::new()),
+        ("-l app=web", "db Timeout 2\ndb timeout 3\n".to_owned()),
+    ] {
+        assert_eq!(logs(&cluster, args), expected, "{args}");
+    }
+    assert!(cluster.refused(DHOW, &["logs", "web-1"]).contains("dhow logs web-1 --search"));
+    assert!(cluster.refused(DHOW, &["logs", "--grep", "("]).contains("invalid `grep`"));
+
+    // More lines than a page holds, from a workload that no longer exists.
+    let template = json!({"spec": spec(&cluster, "dhow-2", &"row\n".repeat(1000), 6)});
+    let job = json!({"template": template});
+    apply(&cluster, &json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "report"}, "spec": job}));
+    expect("1", || cluster.dhow(&["get", "job", "report", "-o", "jsonpath={.status.succeeded}"]));
+    cluster.dhow(&["delete", "job", "report"]);
+    wait_for_retained(dir.path(), "dhow-2", 1);
+    assert_eq!(logs(&cluster, "job/report --search").lines().count(), 6000);
+
+    let mut follower = Command::new(DHOW);
+    follower
+        .args(["logs", "-f", "-l", "app=web", "--grep", "db", "--tail", "1"])
+        .env("KUBECONFIG", cluster.kubeconfig());
+    let mut follower = follower.stdout(Stdio::piped()).spawn().unwrap();
+    let followed = Lines::read("dhow logs", follower.stdout.take().unwrap());
+    assert_eq!(followed.line_with("db"), three.trim_end());
+    print("web-4", "dhow-2", "db ready\n");
+    assert_eq!(followed.line_with("db"), "[pod/web-4/c] db ready");
+    follower.kill().unwrap();
+    follower.wait_in_time().unwrap();
+
+    // One node stays away, and one of its Pods is deleted meanwhile.
+    assert!(cluster.stop().success());
+    let cluster = Cluster::start(dir.path(), &[]);
+    expect(format!("{one}{three}"), || logs(&cluster, "-l app=web --grep timeout -i"));
+    let warning = text(&cluster.run(DHOW, &["logs", "--search"]).stderr);
+    assert_eq!(warning, "warning: node dhow-2 is not connected to the control plane\n");
+    cluster.dhow(&["delete", "pod", "web-2"]);
+    assert!(cluster.refused(DHOW, &["get", "pod", "web-2"]).contains("not found"));
+    assert!(cluster.stop().success());
+    let cluster = Cluster::start(dir.path(), &["--nodes", "2"]);
+    wait_for_retained(dir.path(), "dhow-2", 2);
+    expect("[pod/web-2/c (deleted)] db Timeout 2\n", || logs(&cluster, "-l app=web --grep Timeout"));
+}
+
+#[test]
+fn a_search_covers_only_what_the_caller_may_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    let print = |namespace, name: &str| {
+        run(&cluster, (namespace, name), spec(&cluster, "dhow-1", &format!("{namespace}/{name}\n"), 1));
+    };
+    let grant = |account: &str, rule: Value| {
+        let (group, metadata) = ("rbac.authorization.k8s.io", json!({"namespace": "shop", "name": account}));
+        let version = format!("{group}/v1");
+        apply(&cluster, &json!({"apiVersion": version, "kind": "Role", "metadata": metadata, "rules": [rule]}));
+        let binding = json!({"apiVersion": version, "kind": "RoleBinding", "metadata": metadata,
+            "roleRef": {"apiGroup": group, "kind": "Role", "name": account},
+            "subjects": [{"kind": "ServiceAccount", "namespace": "default", "name": account}]});
+        apply(&cluster, &binding);
+    };
+    let rule =
+        |resource, names| json!({"apiGroups": [""], "verbs": ["get"], "resources": [resource], "resourceNames": names});
+    create_namespace(&cluster, "shop");
+    grant("team", rule("pods/log", json!([])));
+    grant("named", rule("pods/log", json!(["web-1", "web"])));
+    grant("viewer", rule("pods", json!([])));
+    [("shop", "web-1"), ("shop", "web-2"), ("default", "web-1")].into_iter().for_each(|(at, name)| print(at, name));
+    cluster.dhow(&["delete", "pod", "web-2", "-n", "shop"]);
+    wait_for_retained(dir.path(), "dhow-1", 1);
+
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let _entered = runtime.enter();
+    let config = Config::from_kubeconfig(&cluster.kubeconfig()).unwrap();
+    let client = |token| Client::new(Config { identity: None, token, ..config.clone() }).unwrap();
+    let admin = Client::new(config.clone()).unwrap();
+    let [team, named, viewer] = ["team", "named", "viewer"].map(|name| {
+        apply(&cluster, &json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}}));
+        let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
+        let path = format!("/api/v1/namespaces/default/serviceaccounts/{name}/token");
+        client(runtime.block_on(admin.create(&path, &request)).unwrap()["status"]["token"].as_str().map(Into::into))
+    });
+    let search = |client: &Client, query: &str| match runtime.block_on(client.get(&format!("/dhow/v1/logs?{query}"))) {
+        Ok(page) => {
+            let texts = page["lines"].as_array().unwrap().iter().map(|line| line["text"].as_str().unwrap());
+            texts.collect::<Vec<_>>().join(" ")
+        }
+        Err(error) => error.status().unwrap().code.to_string(),
+    };
+    for (row, (client, query, expected)) in [
+        (&admin, "", "shop/web-1 shop/web-2 default/web-1"),
+        (&team, "", "shop/web-1 shop/web-2"),
+        (&team, "namespace=shop&labelSelector=app%3Dweb", "shop/web-1 shop/web-2"),
+        (&team, "namespace=default", "403"),
+        (&team, "namespace=absent", "403"),
+        (&named, "namespace=shop&pod=web-1", "shop/web-1"),
+        (&named, "workload=web-1", "shop/web-1"),
+        (&named, "namespace=shop&workload=web", ""),
+        (&named, "namespace=shop&pod=web-2", "403"),
+        (&named, "namespace=shop&pod=web-1&pod=web-2", "403"),
+        (&named, "namespace=shop&labelSelector=app%3Dweb", "403"),
+        (&viewer, "namespace=shop", "403"),
+        (&viewer, "", "403"),
+        (&client(None), "", "403"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        assert_eq!(search(client, query), expected, "row {row}: {query}");
+    }
+
+    // The next owner of the name does not inherit the logs.
+    cluster.dhow(&["delete", "namespace", "shop"]);
+    expect(false, || cluster.dhow(&["get", "namespaces"]).contains("shop"));
+    wait_for_retained(dir.path(), "dhow-1", 2);
+    create_namespace(&cluster, "shop");
+    grant("team", rule("pods/log", json!([])));
+    print("shop", "web-3");
+    assert_eq!(search(&team, "namespace=shop"), "shop/web-3");
+    assert_eq!(search(&admin, "namespace=shop"), "shop/web-1 shop/web-2 shop/web-3");
+}
