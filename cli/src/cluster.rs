@@ -8,7 +8,7 @@ use clap::Subcommand;
 #[derive(Subcommand)]
 pub(crate) enum Verb {
     /// Run a whole cluster in this process
-    Up(verbs::up::Args),
+    Up(Box<verbs::up::Args>),
     /// Stop a cluster that is running in the background
     Down(verbs::background::Args),
     /// Run a control node
@@ -78,7 +78,7 @@ pub(crate) enum Verb {
 /// Runs a verb.
 pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> {
     match verb {
-        Verb::Up(args) => verbs::up::run(args, global).await,
+        Verb::Up(args) => verbs::up::run(*args, global).await,
         Verb::Down(args) => verbs::background::stop(args).await,
         Verb::Server(args) => verbs::server::run(args, global).await,
         Verb::Token(args) => verbs::token::run(args, global).await,
