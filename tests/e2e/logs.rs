@@ -24,6 +24,13 @@ fn wait_for_retained(dir: &std::path::Path, node: &str, pods: usize) {
     expect(2 * pods, files);
 }
 
+fn run_and_delete_job(cluster: &Cluster, (namespace, name): (&str, &str), pod: Value) {
+    let (metadata, spec) = (json!({"namespace": namespace, "name": name}), json!({"template": {"spec": pod}}));
+    apply(cluster, &json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec}));
+    expect("1", || cluster.dhow(&["get", "job", name, "-n", namespace, "-o", "jsonpath={.status.succeeded}"]));
+    cluster.dhow(&["delete", "job", name, "-n", namespace]);
+}
+
 #[test]
 fn a_search_merges_the_logs_of_running_and_deleted_pods() {
     let dir = tempfile::tempdir().unwrap();
@@ -59,11 +66,7 @@ fn a_search_merges_the_logs_of_running_and_deleted_pods() {
     assert!(cluster.refused(DHOW, &["logs", "--grep", "("]).contains("invalid `grep`"));
 
     // More lines than a page holds, from a workload that no longer exists.
-    let template = json!({"spec": spec(&cluster, "dhow-2", &"row\n".repeat(1000), 6)});
-    let job = json!({"template": template});
-    apply(&cluster, &json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "report"}, "spec": job}));
-    expect("1", || cluster.dhow(&["get", "job", "report", "-o", "jsonpath={.status.succeeded}"]));
-    cluster.dhow(&["delete", "job", "report"]);
+    run_and_delete_job(&cluster, ("default", "report"), spec(&cluster, "dhow-2", &"row\n".repeat(1000), 6));
     wait_for_retained(dir.path(), "dhow-2", 1);
     assert_eq!(logs(&cluster, "job/report --search").lines().count(), 6000);
 
@@ -115,8 +118,9 @@ fn a_search_covers_only_what_the_caller_may_read() {
     grant("team", rule("pods/log", json!([])));
     grant("named", rule("pods/log", json!(["web-1", "web"])));
     grant("viewer", rule("pods", json!([])));
-    [("shop", "web-1"), ("shop", "web-2"), ("default", "web-1")].into_iter().for_each(|(at, name)| print(at, name));
-    cluster.dhow(&["delete", "pod", "web-2", "-n", "shop"]);
+    print("shop", "web-1");
+    run_and_delete_job(&cluster, ("shop", "web"), spec(&cluster, "dhow-1", "shop/job\n", 1));
+    print("default", "web-1");
     wait_for_retained(dir.path(), "dhow-1", 1);
 
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
@@ -138,9 +142,9 @@ fn a_search_covers_only_what_the_caller_may_read() {
         Err(error) => error.status().unwrap().code.to_string(),
     };
     for (row, (client, query, expected)) in [
-        (&admin, "", "shop/web-1 shop/web-2 default/web-1"),
-        (&team, "", "shop/web-1 shop/web-2"),
-        (&team, "namespace=shop&labelSelector=app%3Dweb", "shop/web-1 shop/web-2"),
+        (&admin, "", "shop/web-1 shop/job default/web-1"),
+        (&team, "", "shop/web-1 shop/job"),
+        (&team, "namespace=shop&workload=web", "shop/job"),
         (&team, "namespace=default", "403"),
         (&team, "namespace=absent", "403"),
         (&named, "namespace=shop&pod=web-1", "shop/web-1"),
@@ -167,5 +171,5 @@ fn a_search_covers_only_what_the_caller_may_read() {
     grant("team", rule("pods/log", json!([])));
     print("shop", "web-3");
     assert_eq!(search(&team, "namespace=shop"), "shop/web-3");
-    assert_eq!(search(&admin, "namespace=shop"), "shop/web-1 shop/web-2 shop/web-3");
+    assert_eq!(search(&admin, "namespace=shop"), "shop/web-1 shop/job shop/web-3");
 }
