@@ -6,9 +6,10 @@ use clap::Subcommand;
 
 /// All but the agent's.
 #[derive(Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one value of it")]
 pub(crate) enum Verb {
     /// Run a whole cluster in this process
-    Up(Box<verbs::up::Args>),
+    Up(verbs::up::Args),
     /// Stop a cluster that is running in the background
     Down(verbs::background::Args),
     /// Run a control node
@@ -78,7 +79,7 @@ pub(crate) enum Verb {
 /// Runs a verb.
 pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> {
     match verb {
-        Verb::Up(args) => verbs::up::run(*args, global).await,
+        Verb::Up(args) => verbs::up::run(args, global).await,
         Verb::Down(args) => verbs::background::stop(args).await,
         Verb::Server(args) => verbs::server::run(args, global).await,
         Verb::Token(args) => verbs::token::run(args, global).await,
