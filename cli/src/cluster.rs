@@ -6,6 +6,7 @@ use clap::Subcommand;
 
 /// All but the agent's.
 #[derive(Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one value of it")]
 pub(crate) enum Verb {
     /// Run a whole cluster in this process
     Up(verbs::up::Args),
@@ -63,7 +64,7 @@ pub(crate) enum Verb {
     Apply(verbs::apply::Args),
     /// Delete objects
     Delete(verbs::delete::Args),
-    /// Print a container's log
+    /// Print a container's log, or search the logs of many Pods
     Logs(verbs::logs::Args),
     /// Run a command in a container
     Exec(verbs::exec::Args),

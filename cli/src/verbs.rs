@@ -58,6 +58,7 @@ pub(crate) mod member;
 pub(crate) mod new;
 #[cfg(feature = "control")]
 pub(crate) mod node;
+mod node_logs;
 #[cfg(feature = "control")]
 pub(crate) mod pools;
 #[cfg(feature = "control")]

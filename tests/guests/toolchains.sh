@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs pinned versions of the tools that tests need into target/guest-tools, or into GUEST_TOOLS if that is set.
-# Usage: toolchains.sh c python js clients java kubectl helm acme operations templates (or some of these). Go, Python, Node.js,
+# Usage: toolchains.sh c python js clients java kubectl helm acme operations otlp templates (or some of these). Go, Python, Node.js,
 # a JDK and Maven must be installed already, and micromamba for `helm` and `operations`.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -129,6 +129,10 @@ for name in "$@"; do
             pebble=github.com/letsencrypt/pebble/v2/cmd
             GOBIN=$tools/bin go install "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
             ;;
+        otlp)
+            # The OTLP receiver of the OpenTelemetry Collector.
+            go -C ../clients/otlp build -o "$tools/bin/otlp-receiver" .
+            ;;
         templates)
             [[ -d $(rustc --print target-libdir --target wasm32-wasip2) ]] || rustup target add wasm32-wasip2
             pip_install ziglang==0.17.1 mypy==2.5.0 ruff==0.17.8
@@ -139,7 +143,7 @@ for name in "$@"; do
             npm install --no-audit --no-fund --save-exact --loglevel=error --prefix "$tools/templates" @biomejs/biome@2.6.11
             ;;
         *)
-            echo "unknown tool \`$name\`: expected c, python, js, clients, java, kubectl, helm, acme, operations or templates" >&2
+            echo "unknown tool \`$name\`: expected c, python, js, clients, java, kubectl, helm, acme, operations, otlp or templates" >&2
             exit 2
             ;;
     esac
