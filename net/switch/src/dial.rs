@@ -7,7 +7,7 @@ use crate::error::NetError;
 use crate::held::ServiceWatch;
 use crate::host_stream::HostStream;
 use crate::pod::{Pod, caller_of};
-use crate::policy::{Contact, Verdict};
+use crate::policy::Contact;
 use crate::splice::splice;
 use crate::stream::{Ends, Stream};
 use crate::switch::{Duplex, Switch};
@@ -226,20 +226,17 @@ impl Dial {
 
     /// Whether the policies allow a connection that stays on this node.
     pub(crate) fn admit(&self, hop: &Hop) -> Result<(), NetError> {
-        let enters = match (&hop.target, &self.source) {
+        match (&hop.target, &self.source) {
             (Target::Pod(pod), Some(source)) if Arc::ptr_eq(source, pod) => return Ok(()),
-            (Target::Pod(pod), _) => {
-                let contact = match self.origin {
-                    Origin::Inside => Contact::from,
-                    Origin::Outside => Contact::from_outside,
-                };
-                Some(self.switch.judge(pod, &contact(self.client, hop.addr.port(), Proto::Tcp)))
-            }
-            _ => None,
+            (_, Some(source)) => self.switch.admit(source, &Contact::to(hop.addr, Proto::Tcp))?,
+            (_, None) => {}
+        }
+        let Target::Pod(pod) = &hop.target else { return Ok(()) };
+        let contact = match self.origin {
+            Origin::Inside => Contact::from,
+            Origin::Outside => Contact::from_outside,
         };
-        let leaves = self.source.as_ref().map(|pod| self.switch.judge(pod, &Contact::to(hop.addr, Proto::Tcp)));
-        let is_allowed = |verdict: Option<Verdict>| verdict.is_none_or(|verdict| verdict == Verdict::Allowed);
-        if is_allowed(leaves) && is_allowed(enters) { Ok(()) } else { Err(NetError::Denied) }
+        self.switch.admit(pod, &contact(self.client, hop.addr.port(), Proto::Tcp))
     }
 
     fn try_here(&self, mut hop: Hop, from: SocketAddr) -> Tried {

@@ -11,6 +11,7 @@
 //! addresses, or an unassigned cluster address, except for the ports that are opened to it. Locks are held for lookups
 //! and for moving bytes, never across an await or a waker call. The crate knows nothing about WASI, HTTP or QUIC.
 
+mod denials;
 mod dial;
 mod dns;
 mod edges;
@@ -34,6 +35,7 @@ mod stream;
 mod switch;
 mod udp;
 
+pub use denials::Denial;
 pub use edges::{Edge, EdgeReading, WorkloadName};
 pub use egress::Egress;
 pub use error::{NetError, ReadError, Reset};

@@ -4,6 +4,7 @@
 //! identity of a remote Pod comes from its node, and counts once the [`Verifier`] has confirmed that the node runs such
 //! a Pod.
 
+use crate::denials::{Denial, Denials};
 use crate::edges::{Edge, EdgeReading, Edges};
 use crate::error::NetError;
 use crate::pod::Pod;
@@ -109,9 +110,10 @@ pub(crate) struct PolicyCache {
     verifier: OnceLock<Verifier>,
     held: Arc<Semaphore>,
     dns: Arc<Workload>,
-    /// Stand for callers that are no pods: nodes, the world outside, and who is not known.
-    nobodies: [Arc<Workload>; 3],
+    /// Stand for callers that are not Pods: nodes, their Ingress proxies, external clients and unidentified ones.
+    nobodies: [Arc<Workload>; 4],
     edges: Edges,
+    denials: Denials,
 }
 
 impl Default for PolicyCache {
@@ -125,9 +127,10 @@ impl Default for PolicyCache {
             verifier: OnceLock::new(),
             held: Arc::new(Semaphore::new(HELD_MAX)),
             dns: Arc::new(Workload::dns()),
-            nobodies: ["node", "outside", "unknown"]
+            nobodies: ["node", "ingress", "outside", "unknown"]
                 .map(|name| Arc::new(Workload { name: name.to_owned(), ..Workload::default() })),
             edges: Edges::default(),
+            denials: Denials::default(),
         }
     }
 }
@@ -217,20 +220,50 @@ impl Switch {
 
     /// The counters for a connection that came to a pod.
     pub(crate) fn edge(&self, pod: &Pod, stream: &Stream) -> Arc<Edge> {
-        let [node, outside, unknown] = &self.known().nobodies;
-        let source = match self.party(stream.peer_addr().ip(), !stream.is_in_memory()) {
-            Party::Pod(workload) => workload,
-            Party::Node => node.clone(),
-            Party::Address => outside.clone(),
-            // It may have been heard of: nothing depends on its labels here.
-            Party::Far(_) => {
-                let heard = self.known().last_heard(stream.peer_addr().ip()).flatten();
-                heard.unwrap_or_else(|| unknown.clone())
-            }
+        let [_, ingress, ..] = &self.known().nobodies;
+        let source = match stream.is_in_memory() && self.is_ingress(stream.peer_addr()) {
+            true => ingress.clone(),
+            false => self.workload_in_metrics(stream.peer_addr().ip(), !stream.is_in_memory()),
         };
         let edge = pod.edge(&source, |own| self.known().edges.between(&source, own));
         edge.count_connection();
         edge
+    }
+
+    /// Returns how often this node's policies denied each kind of traffic.
+    pub fn denials(&self) -> Vec<(Denial, u64)> {
+        self.known().denials.read()
+    }
+
+    /// Counts traffic that the policies of a Pod denied.
+    fn count_denial(&self, pod: &Pod, contact: &Contact) {
+        let name = |workload: Arc<Workload>| (workload.namespace.clone(), workload.name.clone());
+        let (own, peer) = (name(pod.workload()), name(self.workload_in_metrics(contact.peer, contact.is_outside)));
+        let (source, destination) = match contact.direction {
+            Direction::Egress => (own, peer),
+            Direction::Ingress => (peer, own),
+        };
+        self.known().denials.count(Denial { source, destination, direction: contact.direction, port: contact.port });
+    }
+
+    fn workload_in_metrics(&self, ip: IpAddr, is_outside: bool) -> Arc<Workload> {
+        let [node, _, outside, unknown] = &self.known().nobodies;
+        match self.party(ip, is_outside) {
+            Party::Pod(workload) => workload,
+            Party::Node => node.clone(),
+            Party::Address => outside.clone(),
+            // It may have been heard of: nothing depends on its labels here.
+            Party::Far(_) => self.known().last_heard(ip).flatten().unwrap_or_else(|| unknown.clone()),
+        }
+    }
+
+    /// Decides about a connection without asking another node, and counts it if it is denied.
+    pub(crate) fn admit(&self, pod: &Pod, contact: &Contact) -> Result<(), NetError> {
+        if self.judge(pod, contact) == Verdict::Allowed {
+            return Ok(());
+        }
+        self.count_denial(pod, contact);
+        Err(NetError::Denied)
     }
 
     /// Fetches the identity of a Pod that calls for the first time, for metrics. It is not verified here, so that
@@ -283,12 +316,12 @@ impl Switch {
 
     /// Decides, and asks the other end's node who that is if need be.
     pub(crate) async fn settle(&self, pod: &Pod, contact: &Contact) -> Result<(), NetError> {
-        let mut verdict = self.judge(pod, contact);
-        if let Verdict::Unknown(node) = &verdict {
-            self.ask(node, contact.peer).await;
-            verdict = self.judge(pod, contact);
+        match self.judge(pod, contact) {
+            Verdict::Allowed => return Ok(()),
+            Verdict::Unknown(node) => self.ask(&node, contact.peer).await,
+            Verdict::Denied => {}
         }
-        if verdict == Verdict::Allowed { Ok(()) } else { Err(NetError::Denied) }
+        self.admit(pod, contact)
     }
 
     /// Decides about one datagram. Who was allowed to ask gets the answer.
@@ -304,13 +337,13 @@ impl Switch {
             ConversationState::Began(began) => began,
             ConversationState::New => direction,
         };
+        let contact = |began| match began {
+            Direction::Ingress => Contact::from(peer.ip(), own, Proto::Udp),
+            Direction::Egress => Contact::to(peer, Proto::Udp),
+        };
         // A conversation that may not go on may still begin anew from the other side.
         for began in [began, direction] {
-            let contact = match began {
-                Direction::Ingress => Contact::from(peer.ip(), own, Proto::Udp),
-                Direction::Egress => Contact::to(peer, Proto::Udp),
-            };
-            match self.judge(pod, &contact) {
+            match self.judge(pod, &contact(began)) {
                 Verdict::Allowed => {
                     pod.conversations().allow(now, pair, began, version);
                     return Verdict::Allowed;
@@ -320,6 +353,7 @@ impl Switch {
             }
         }
         pod.conversations().end(pair);
+        self.count_denial(pod, &contact(direction));
         Verdict::Denied
     }
 
@@ -403,11 +437,24 @@ impl Switch {
         if is_own || guard.allows_name(name) || name.parse::<IpAddr>().is_ok() {
             return true;
         }
-        let servers = if dns.policy == DnsPolicy::Own { dns.servers } else { self.dns_ip().into_iter().collect() };
-        servers.into_iter().map(|ip| SocketAddr::new(ip, crate::dns::PORT)).any(|server| {
+        self.dns_servers(pod).any(|server| {
             let by = |proto| self.judge_by(&guard, &Contact::to(server, proto)) == Verdict::Allowed;
             by(Proto::Udp) || by(Proto::Tcp)
         })
+    }
+
+    /// Counts a lookup that [`Switch::may_resolve`] refused as traffic to the Pod's DNS server, and returns its error.
+    pub(crate) fn deny_lookup(&self, pod: &Pod) -> NetError {
+        if let Some(server) = self.dns_servers(pod).next() {
+            self.count_denial(pod, &Contact::to(server, Proto::Udp));
+        }
+        NetError::Denied
+    }
+
+    fn dns_servers(&self, pod: &Pod) -> impl Iterator<Item = SocketAddr> {
+        let dns = pod.dns();
+        let servers = if dns.policy == DnsPolicy::Own { dns.servers } else { self.dns_ip().into_iter().collect() };
+        servers.into_iter().map(|ip| SocketAddr::new(ip, crate::dns::PORT))
     }
 
     /// Counts a change that may decide otherwise about open connections, and has them looked at.

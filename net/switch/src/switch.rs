@@ -403,7 +403,7 @@ impl Switch {
         let known = match name {
             name if !name.is_empty() && name == identity.hostname => Ok(identity.ips.iter().collect()),
             name if !pod.host(name).is_empty() => Ok(pod.host(name)),
-            name if !self.may_resolve(pod, name) => Err(NetError::Denied),
+            name if !self.may_resolve(pod, name) => Err(self.deny_lookup(pod)),
             name => match self.question(pod, name) {
                 Ok(question) if question.names.is_empty() || self.is_closed() => Err(NetError::NameNotFound),
                 Ok(question) => {

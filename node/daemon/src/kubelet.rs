@@ -240,7 +240,13 @@ fn metrics_page(shared: &Shared, which: &[&str], request: &Request<Incoming>) ->
     let page = match which {
         [] => {
             let (edges, calls, paths) = (shared.switch.edges(), shared.switch.calls(), shared.paths.borrow().clone());
-            let network = metrics::Network { edges, calls, paths, spans: shared.spans.counts() };
+            let network = metrics::Network {
+                edges,
+                denials: shared.switch.denials(),
+                calls,
+                paths,
+                spans: shared.spans.counts(),
+            };
             metrics::agent(&shared.node, &reading, data_dir, &network, &shared.counters)
         }
         ["probes"] => shared.counters.probes(),

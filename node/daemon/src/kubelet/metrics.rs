@@ -15,11 +15,11 @@ use std::path::Path;
 use dhow_agent::k8s::Container;
 use dhow_agent::spec;
 use dhow_api::quantity::Quantity;
-use dhow_mesh::{CallsReading, ServiceId};
+use dhow_mesh::{CallsReading, Direction, ServiceId};
 use dhow_metrics::{Family, Histogram, Labels, Page, plain};
 use dhow_quic::Path as LinkPath;
 use dhow_runtime_contract::Usage;
-use dhow_switch::EdgeReading;
+use dhow_switch::{Denial, EdgeReading, WorkloadName};
 use dhow_types::NodeName;
 
 use crate::kubelet::counters::Counters;
@@ -270,15 +270,7 @@ fn throttling(page: &mut Page, reading: &Reading) {
 
 /// What workloads ask of those on this node.
 fn traffic(page: &mut Page, edges: &[EdgeReading]) {
-    let labels = |edge: &EdgeReading| -> Labels {
-        let (source, destination) = (edge.source.clone(), edge.destination.clone());
-        vec![
-            ("source_namespace", source.0),
-            ("source_workload", source.1),
-            ("destination_namespace", destination.0),
-            ("destination_workload", destination.1),
-        ]
-    };
+    let labels = |edge: &EdgeReading| ends(&edge.source, &edge.destination);
     let mut counter = |name, help, value: fn(&EdgeReading) -> u64| {
         page.counter(name, help, edges.iter().map(|edge| (labels(edge), value(edge) as f64)).collect());
     };
@@ -291,6 +283,29 @@ fn traffic(page: &mut Page, edges: &[EdgeReading]) {
     let times = asked
         .map(|edge| (labels(edge), Histogram { sum: edge.seconds, count: edge.requests, buckets: edge.times.clone() }));
     page.histogram("dhow_traffic_answer_seconds", "Time until the start of the HTTP response", times.collect());
+}
+
+fn denials(page: &mut Page, denials: &[(Denial, u64)]) {
+    let series = |(denial, count): &(Denial, u64)| {
+        let direction = match denial.direction {
+            Direction::Ingress => "ingress",
+            Direction::Egress => "egress",
+        };
+        let mut labels = ends(&denial.source, &denial.destination);
+        labels.extend([("direction", direction.to_owned()), ("port", denial.port.to_string())]);
+        (labels, *count as f64)
+    };
+    let help = "Connections, datagrams and DNS lookups that network policies denied";
+    page.counter("dhow_traffic_denied", help, denials.iter().map(series).collect());
+}
+
+fn ends(source: &WorkloadName, destination: &WorkloadName) -> Labels {
+    vec![
+        ("source_namespace", source.0.clone()),
+        ("source_workload", source.1.clone()),
+        ("destination_namespace", destination.0.clone()),
+        ("destination_workload", destination.1.clone()),
+    ]
 }
 
 /// By which path other nodes are linked.
@@ -309,6 +324,7 @@ fn links(page: &mut Page, paths: &Paths) {
 #[derive(Debug, Default)]
 pub(crate) struct Network {
     pub(crate) edges: Vec<EdgeReading>,
+    pub(crate) denials: Vec<(Denial, u64)>,
     /// By service and port.
     pub(crate) calls: Vec<(ServiceId, u16, CallsReading)>,
     /// To other nodes.
@@ -362,6 +378,7 @@ pub(crate) fn agent(
         plain(disk.map(|disk| disk.available as f64)),
     );
     traffic(&mut page, &network.edges);
+    denials(&mut page, &network.denials);
     calls(&mut page, &network.calls);
     let spans = |value: fn(&dhow_spans::Counts) -> u64| plain(network.spans.as_ref().map(|spans| value(spans) as f64));
     page.counter("dhow_trace_spans_exported", "Spans accepted by the collector", spans(|spans| spans.exported));
@@ -467,7 +484,7 @@ mod tests {
         };
         let paths = Paths::from([(NodeName::new("n2"), LinkPath::Relayed)]);
         let calls = (ServiceId::new("shop", "db"), 80, CallsReading { retries: 4, ..CallsReading::default() });
-        let network = Network { edges: vec![edge], calls: vec![calls], paths, spans: None };
+        let network = Network { edges: vec![edge], calls: vec![calls], paths, ..Network::default() };
         let pages = [
             resource(&reading).unwrap(),
             containers(&reading, data_dir).unwrap(),
