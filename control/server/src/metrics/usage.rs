@@ -133,11 +133,12 @@ pub(crate) async fn handle(
     let said = metrics.usage.all(metrics, nodes).await;
     let word = if of_nodes { "Node" } else { "Pod" };
     let api_version = format!("{}/{}", discovery::METRICS_GROUP, discovery::METRICS_VERSION);
+    let pods = by_uid(&said);
     let mut items = Vec::new();
     for object in &found {
         let Some(summary) = said.get(&node_of(object)) else { continue };
         let tree = object.tree();
-        items.extend(if of_nodes { node_metrics(&tree, summary) } else { pod_metrics(&tree, summary) });
+        items.extend(if of_nodes { node_metrics(&tree, summary) } else { pod_metrics(&tree, &pods) });
     }
     if single {
         let resource = if of_nodes { "nodemetrics" } else { "podmetrics" };
@@ -186,9 +187,18 @@ fn node_metrics(node: &Tree, summary: &Tree) -> Option<Tree> {
     Some(Tree::Object(metrics))
 }
 
-fn pod_metrics(pod: &Tree, summary: &Tree) -> Option<Tree> {
-    let uid = meta::text(pod, "metadata.uid");
-    let said = meta::list(summary, "pods").iter().find(|said| meta::text(said, "podRef.uid") == uid)?;
+/// Indexes the Pods of the nodes' summaries by node and UID.
+fn by_uid(summaries: &BTreeMap<String, Arc<Tree>>) -> BTreeMap<(&str, &str), &Tree> {
+    let mut pods = BTreeMap::new();
+    for (node, summary) in summaries {
+        let own = meta::list(summary, "pods").iter();
+        pods.extend(own.map(|pod| ((node.as_str(), meta::text(pod, "podRef.uid")), pod)));
+    }
+    pods
+}
+
+fn pod_metrics(pod: &Tree, pods: &BTreeMap<(&str, &str), &Tree>) -> Option<Tree> {
+    let said = *pods.get(&(meta::text(pod, "spec.nodeName"), meta::uid(pod)))?;
     let containers: Option<Vec<Tree>> = meta::list(said, "containers")
         .iter()
         .map(|container| Some(json!({"name": meta::text(container, "name"), "usage": usage_of(container)?})))
@@ -254,6 +264,9 @@ mod tests {
         said["containers"] = json!([container]);
         let summary = json!({"node": part(1_500_000_000, 1000), "pods": [said]});
         let object = json!({"metadata": {"name": "web", "namespace": "shop", "uid": "u1", "labels": {"app": "web"}}});
+        let pod_metrics = |pod: &Tree, summary: &Tree| {
+            pod_metrics(pod, &by_uid(&BTreeMap::from([(String::new(), Arc::new(summary.clone()))])))
+        };
         assert_eq!(
             pod_metrics(&object, &summary).unwrap().to_string(),
             r#"{"metadata":{"name":"web","namespace":"shop","creationTimestamp":"2026-01-02T03:04:05Z","labels":{"app":"web"}},"timestamp":"2026-01-02T03:04:05Z","window":"15.02s","containers":[{"name":"c","usage":{"cpu":"12345678n","memory":"3Mi"}}]}"#
