@@ -61,6 +61,8 @@ pub(crate) enum Verb {
     Connect(verbs::connect::Args),
     /// Show the CPU and memory usage of nodes or Pods
     Top(verbs::top::Args),
+    /// Open the web dashboard
+    Ui(verbs::ui::Args),
     /// Download the core dump of a container that trapped
     Coredump(verbs::coredump::Args),
     /// Set the number of replicas
@@ -105,6 +107,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::PortForward(args) => verbs::port_forward::run(args, global).await,
         Verb::Connect(args) => verbs::connect::run(args, global).await,
         Verb::Top(args) => verbs::top::run(args, global).await,
+        Verb::Ui(args) => verbs::ui::run(args, global).await,
         Verb::Coredump(args) => verbs::coredump::run(args, global).await,
         Verb::Scale(args) => verbs::scale::run(args, global).await,
         Verb::Rollout(args) => verbs::rollout::run(args, global).await,

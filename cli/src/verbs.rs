@@ -80,6 +80,8 @@ pub(crate) mod token;
 #[cfg(feature = "control")]
 pub(crate) mod top;
 #[cfg(feature = "control")]
+pub(crate) mod ui;
+#[cfg(feature = "control")]
 pub(crate) mod up;
 #[cfg(feature = "control")]
 pub(crate) mod version;

@@ -40,7 +40,34 @@ struct Found {
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    let all = match source(&args.program) {
+    for (number, found) in find(&args, global).await?.iter().enumerate() {
+        let description = dhow_engine::describe(&found.bytes).with_context(|| format!("`{}`", args.program))?;
+        if args.json {
+            output::document(&document(&description, found).to_string());
+        } else {
+            let gap = if number == 0 { "" } else { "\n" };
+            output::page(&format!("{gap}{}", page(&args.program, &description, found)));
+        }
+        dhow_engine::check(&found.bytes).with_context(|| format!("`{}`", args.program))?;
+    }
+    Ok(())
+}
+
+/// Describes the programs of a Pod's image, as `--json` does. A Pod cannot make it read a file of this machine.
+pub(crate) async fn documents(image: &str, global: &Global) -> anyhow::Result<Vec<Tree>> {
+    if image.starts_with("file://") {
+        bail!("the program is a file on its node; run `dhow inspect` there");
+    }
+    let args = Args { program: image.to_owned(), registry_config: None, auth_file: None, json: true };
+    let all = match source(image) {
+        Source::File(_) => pull(&args, global).await?,
+        _ => find(&args, global).await?,
+    };
+    all.iter().map(|found| Ok(document(&dhow_engine::describe(&found.bytes)?, found))).collect()
+}
+
+async fn find(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
+    Ok(match source(&args.program) {
         Source::File(path) if path.is_dir() => {
             bail!("`{}` is a directory: specify a Wasm file in it, or an image", path.display());
         }
@@ -53,19 +80,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             let image = (static_server::IMAGE.to_owned(), static_server::digest());
             vec![Found { bytes: static_server::wasm(), image: Some(image), ..Found::default() }]
         }
-        Source::Image => pull(&args, global).await?,
-    };
-    for (number, found) in all.iter().enumerate() {
-        let description = dhow_engine::describe(&found.bytes).with_context(|| format!("`{}`", args.program))?;
-        if args.json {
-            output::document(&document(&description, found).to_string());
-        } else {
-            let gap = if number == 0 { "" } else { "\n" };
-            output::page(&format!("{gap}{}", page(&args.program, &description, found)));
-        }
-        dhow_engine::check(&found.bytes).with_context(|| format!("`{}`", args.program))?;
-    }
-    Ok(())
+        Source::Image => pull(args, global).await?,
+    })
 }
 
 /// What a word names.

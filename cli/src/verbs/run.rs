@@ -139,7 +139,7 @@ impl Program {
 }
 
 /// How a program is called. One that cannot run is refused before anything is changed.
-fn runnable(name: &str, bytes: &[u8]) -> anyhow::Result<Option<EntryPoint>> {
+pub(crate) fn runnable(name: &str, bytes: &[u8]) -> anyhow::Result<Option<EntryPoint>> {
     let description = dhow_engine::describe(bytes).with_context(|| format!("`{name}`"))?;
     if description.entry.is_none() {
         bail!("`{name}` cannot run: it was built as a library\nhint: `dhow inspect {name}` shows what it exports");

@@ -144,6 +144,7 @@ async fn serve(
     if let Some(address) = nodes.iter().find_map(Node::proxy_addr) {
         output::line(format!("proxy: http://{address} and socks5h://{address}"));
     }
+    output::line("dashboard: run `dhow ui`");
     output::line(format!("ready: {}", server.url()));
     if !args.apply.is_empty()
         && let Err(err) = apply::apply(&session, &args.apply, apply::DryRun::None).await

@@ -1,0 +1,53 @@
+//! Reads the same page of metrics from every node, through the API. These pages never reach the browser.
+
+use crate::response::Failure;
+use dhow_api::meta;
+use dhow_client::{Client, Method, refusal, resource_path};
+use futures_util::{StreamExt, stream};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::timeout;
+
+pub(crate) const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";
+/// Nodes that are read at the same time.
+const NODES_AT_ONCE: usize = 16;
+/// A node that takes longer is left out, and named in the notice.
+const NODE_TIMEOUT: Duration = Duration::from_secs(4);
+
+pub(crate) struct Pages<T> {
+    pub(crate) by_node: BTreeMap<String, T>,
+    /// Says which nodes are missing.
+    pub(crate) notice: Option<String>,
+}
+
+/// Fails if the caller may not list the nodes or read their pages.
+pub(crate) async fn read_all<T>(
+    client: &Client,
+    page: &str,
+    parse: fn(&[u8]) -> Option<T>,
+) -> Result<Pages<T>, Failure> {
+    let nodes = client.get_as("/api/v1/nodes", METADATA_LIST).await?;
+    let names: Vec<String> = meta::list(&nodes, "items").iter().map(|node| meta::name(node).to_owned()).collect();
+    let read = |name: String| async move {
+        let path = format!("{}/proxy/{page}", resource_path("", "v1", "nodes", None, Some(&name)));
+        (name, timeout(NODE_TIMEOUT, client.request(Method::GET, &path, "*/*", None)).await)
+    };
+    let mut answers = stream::iter(names).map(read).buffer_unordered(NODES_AT_ONCE);
+    let (mut by_node, mut missing) = (BTreeMap::new(), Vec::new());
+    while let Some((name, answer)) = answers.next().await {
+        let parsed = match answer {
+            Ok(Ok(answer)) if answer.status == 403 => return Err(refusal(403, &answer.body).into()),
+            Ok(Ok(answer)) if answer.status.is_success() => parse(&answer.body),
+            _ => None,
+        };
+        match parsed {
+            Some(parsed) => drop(by_node.insert(name, parsed)),
+            None => missing.push(name),
+        }
+    }
+    let notice = missing.iter().min().map(|first| match missing.len() {
+        1 => format!("The node {first} did not respond, so its figures are missing."),
+        count => format!("{count} nodes, such as {first}, did not respond, so their figures are missing."),
+    });
+    Ok(Pages { by_node, notice })
+}

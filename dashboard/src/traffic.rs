@@ -1,0 +1,155 @@
+//! Builds the traffic map from the nodes' counters, the routes into the cluster and the network policies.
+
+mod counters;
+mod routes;
+
+use crate::nodes;
+use crate::pod_cache::CachedPod;
+use crate::response::{Failure, without_nulls};
+use crate::server::{Shared, now};
+use crate::watch::take_list;
+use counters::{Counter, Pair, Totals, Window, Workload};
+use dhow_api::selector::LabelSelector;
+use dhow_api::{Tree, meta};
+use dhow_client::Client;
+use routes::Route;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// Minimum time between two readings of the nodes, however many pages ask.
+const SAMPLE_INTERVAL_MS: u64 = 1_000;
+const FORBIDDEN: &str = "The traffic map is built from the nodes' metrics, which cover all namespaces. It needs the \
+    rights to list nodes and to get nodes/proxy.";
+
+/// The labels of each workload's Pods.
+type Labels<'a> = BTreeMap<Workload, BTreeSet<&'a [(String, String)]>>;
+
+/// The nodes are read only while a page shows the map.
+#[derive(Default)]
+pub(crate) struct Traffic(Mutex<(Window, Option<String>)>);
+
+impl Traffic {
+    /// Returns `Traffic` of `protocol.ts`.
+    pub(crate) async fn map(&self, shared: &Shared, namespace: Option<&str>) -> Result<Tree, Failure> {
+        let (totals, notice) = match self.totals(&shared.client).await {
+            Err(failure) if failure.code == 403 => {
+                return Ok(json!({"windowMs": 0, "nodes": [], "edges": [], "notice": FORBIDDEN}));
+            }
+            totals => totals?,
+        };
+        let list = async |path: &str| {
+            // A resource that is not installed, or that the caller may not list, only leaves out names.
+            shared.client.get(path).await.map(|mut list| take_list(&mut list, "items")).unwrap_or_default()
+        };
+        let (services, ingresses, http_routes, grpc_routes, policies) = tokio::join!(
+            list("/api/v1/services"),
+            list("/apis/networking.k8s.io/v1/ingresses"),
+            list("/apis/gateway.networking.k8s.io/v1/httproutes"),
+            list("/apis/gateway.networking.k8s.io/v1/grpcroutes"),
+            list("/apis/networking.k8s.io/v1/networkpolicies"),
+        );
+        let pods = shared.pods.all().unwrap_or_default();
+        let labels = labels_of(pods.values());
+        let routes = routes::find(&ingresses, &[http_routes, grpc_routes].concat(), &services, &labels);
+        let mut map = Map { routes: &routes, policies: &policies, labels: &labels, namespace }.draw(&totals);
+        map["notice"] = notice.into();
+        Ok(without_nulls(map))
+    }
+
+    async fn totals(&self, client: &Client) -> Result<(Totals, Option<String>), Failure> {
+        // Held while the nodes are read, so that concurrent requests share one reading.
+        let (window, notice) = &mut *self.0.lock().await;
+        // The first view takes two readings, to have rates at once.
+        for is_second in [false, true] {
+            if is_second && window.totals().window_ms == 0 {
+                tokio::time::sleep(Duration::from_millis(SAMPLE_INTERVAL_MS)).await;
+            } else if is_second || window.age_ms(now()) < SAMPLE_INTERVAL_MS {
+                continue;
+            }
+            let pages = nodes::read_all(client, "metrics", |page| Some(counters::parse(page))).await?;
+            window.record(now(), pages.by_node);
+            *notice = pages.notice;
+        }
+        Ok((window.totals(), notice.clone()))
+    }
+}
+
+fn labels_of<'a>(pods: impl Iterator<Item = &'a Arc<CachedPod>>) -> Labels<'a> {
+    let mut labels = Labels::new();
+    for pod in pods {
+        labels.entry((pod.namespace.clone(), pod.workload.clone())).or_default().insert(&pod.labels);
+    }
+    labels
+}
+
+struct Map<'a> {
+    routes: &'a [Route],
+    policies: &'a [Tree],
+    labels: &'a Labels<'a>,
+    namespace: Option<&'a str>,
+}
+
+impl Map<'_> {
+    fn draw(&self, totals: &Totals) -> Tree {
+        let idle = BTreeMap::new();
+        let mut pairs: BTreeMap<Pair, _> = totals.pairs.iter().map(|(pair, counts)| (pair.clone(), counts)).collect();
+        // A route is shown before its first request.
+        for workload in self.routes.iter().flat_map(|route| &route.workloads) {
+            pairs.entry(((String::new(), "ingress".to_owned()), workload.clone())).or_insert(&idle);
+        }
+        let (mut nodes, mut edges) = (BTreeMap::new(), Vec::new());
+        for (pair, counts) in pairs.iter().filter(|(pair, counts)| self.shows(pair, counts)) {
+            let ends = [self.node(&pair.0, &pair.1), self.node(&pair.1, &pair.1)];
+            let mut edge = counters::rates(counts, totals.window_ms);
+            (edge["source"], edge["destination"]) = (ends[0]["id"].clone(), ends[1]["id"].clone());
+            edge["denied"] = counts.iter().filter_map(|(counter, count)| self.denial(pair, counter, count)).collect();
+            edges.push(without_nulls(edge));
+            nodes.extend(ends.map(|node| (meta::text(&node, "id").to_owned(), node)));
+        }
+        json!({"windowMs": totals.window_ms, "nodes": nodes.into_values().collect::<Vec<_>>(), "edges": edges})
+    }
+
+    /// Nodes keep counters after a workload is deleted, so an idle edge is shown only while both its ends exist.
+    fn shows(&self, (source, destination): &Pair, counts: &BTreeMap<Counter, counters::Count>) -> bool {
+        let is_dns = |end: &Workload| end.0 == "kube-system" && end.1 == "kube-dns";
+        let exists = |end: &Workload| end.0.is_empty() || is_dns(end) || self.labels.contains_key(end);
+        let is_active = counts.values().any(|count| count.recent > 0.0);
+        self.namespace.is_none_or(|namespace| source.0 == namespace || destination.0 == namespace)
+            && (is_active || (exists(source) && exists(destination)))
+    }
+
+    fn node(&self, (namespace, name): &Workload, destination: &Workload) -> Tree {
+        let kind = match name.as_str() {
+            _ if !namespace.is_empty() => {
+                let id = format!("workload/{namespace}/{name}");
+                return json!({"id": id, "kind": "workload", "namespace": namespace, "name": name});
+            }
+            "ingress" => return routes::node(self.routes, destination),
+            kind @ ("node" | "outside") => kind,
+            _ => "other",
+        };
+        json!({"id": name, "kind": kind, "name": name})
+    }
+
+    fn denial(&self, (source, destination): &Pair, counter: &Counter, count: &counters::Count) -> Option<Tree> {
+        let Counter::Denied { direction, port } = counter else { return None };
+        let (guarded, policy_type) = if direction == "egress" { (source, "Egress") } else { (destination, "Ingress") };
+        let applies = |policy: &&Tree| {
+            let selects = |selector: LabelSelector| {
+                self.labels.get(guarded).is_some_and(|all| all.iter().any(|labels| selector.matches_labels(labels)))
+            };
+            meta::namespace(policy) == guarded.0
+                && meta::list(policy, "spec.policyTypes").iter().any(|own| own == policy_type)
+                && match meta::at(policy, "spec.podSelector") {
+                    Some(selector) => LabelSelector::from_tree(selector).is_ok_and(selects),
+                    None => true,
+                }
+        };
+        let policies: Vec<&str> = self.policies.iter().filter(applies).map(meta::name).collect();
+        let (total, recent) = (count.total as u64, count.recent as u64);
+        Some(json!({"direction": direction, "port": port, "total": total, "recent": recent, "policies": policies}))
+    }
+}

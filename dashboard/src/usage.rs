@@ -1,0 +1,206 @@
+//! Samples the usage of Pods and nodes for the charts.
+//!
+//! The nodes' summaries have all figures. A caller who may not read them gets processor and memory from
+//! `metrics.k8s.io`, for the namespaces whose charts were opened.
+
+use crate::history::{Chart, History, Point, STEP_MS, Subject};
+use crate::nodes::{self, METADATA_LIST};
+use crate::pod_cache::CachedPod;
+use crate::pod_row::workload;
+use crate::response::{Failure, required};
+use crate::server::{Shared, now};
+use dhow_api::quantity::Quantity;
+use dhow_api::{Tree, meta};
+use dhow_client::{Client, resource_path};
+use dhow_gate::Query;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+const STEP: Duration = Duration::from_millis(STEP_MS);
+/// Lets the Pod cache fill before the first sample.
+const FIRST_DELAY: Duration = Duration::from_millis(500);
+const LIMITED: &str = "Request rates and the usage of nodes need the rights to list nodes and all Pods, and to get \
+    nodes/proxy.";
+
+#[derive(Default)]
+pub(crate) struct Usage(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    history: History,
+    /// Explains what the last sample lacks in general, and for single namespaces.
+    notice: Option<String>,
+    notices: BTreeMap<String, String>,
+}
+
+#[derive(Default)]
+struct Sample {
+    points: BTreeMap<Subject, Point>,
+    notice: Option<String>,
+    notices: BTreeMap<String, String>,
+}
+
+impl Usage {
+    pub(crate) fn history(&self, query: &Query<'_>) -> Result<Chart, Failure> {
+        let namespace = || required(query, "namespace").map(str::to_owned);
+        let get = |key| query.non_empty(key).map(str::to_owned);
+        let subject = match (get("node"), get("pod"), get("workload"), get("namespace")) {
+            (Some(node), ..) => Subject::Node(node),
+            (_, Some(name), ..) => Subject::Pod { namespace: namespace()?, name },
+            (_, _, Some(name), _) => Subject::Workload { namespace: namespace()?, name },
+            (.., Some(namespace)) => Subject::Namespace(namespace),
+            _ => Subject::Cluster,
+        };
+        let mut state = self.0.lock();
+        let mut chart = state.history.chart(&subject);
+        let own = subject.namespace().and_then(|namespace| state.notices.get(namespace));
+        chart.notice = own.or(state.notice.as_ref()).cloned();
+        Ok(chart)
+    }
+
+    pub(crate) async fn sample(&self, shared: &Shared) -> Infallible {
+        let mut start = Instant::now() + FIRST_DELAY;
+        loop {
+            sleep_until(start).await;
+            start = Instant::now() + STEP;
+            let taken = timeout_at(start, self.take_sample(shared)).await;
+            let sample = taken.unwrap_or_else(|_| Err(Failure::unreachable("the cluster did not respond in time")));
+            let Sample { points, notice, notices } = sample.unwrap_or_else(|failure| Sample {
+                notice: Some(format!("The last sample failed: {}", failure.message)),
+                ..Sample::default()
+            });
+            let mut state = self.0.lock();
+            state.history.record(now().as_ms(), points);
+            (state.notice, state.notices) = (notice, notices);
+        }
+    }
+
+    async fn take_sample(&self, shared: &Shared) -> Result<Sample, Failure> {
+        let mut namespaces = BTreeSet::from([Some(shared.namespace.clone())]);
+        if let Some(pods) = shared.pods.all() {
+            match from_nodes(&shared.client, &pods).await {
+                Err(failure) if failure.code == 403 => namespaces = BTreeSet::from([None]),
+                sample => return sample,
+            }
+        } else {
+            let state = self.0.lock();
+            namespaces.extend(state.history.wanted().filter_map(Subject::namespace).map(|name| Some(name.to_owned())));
+        }
+        let mut sample = Sample { notice: Some(LIMITED.to_owned()), ..Sample::default() };
+        for namespace in namespaces {
+            match sample.add_metrics(&shared.client, namespace.as_deref()).await {
+                Err(failure) if failure.is_transient() => return Err(failure),
+                Err(failure) => drop(sample.notices.insert(namespace.unwrap_or_default(), failure.message)),
+                Ok(()) => {}
+            }
+        }
+        Ok(sample)
+    }
+}
+
+async fn from_nodes(client: &Client, pods: &BTreeMap<Arc<str>, Arc<CachedPod>>) -> Result<Sample, Failure> {
+    let parse = |body: &[u8]| serde_json::from_slice::<Summary>(body).ok();
+    let pages = nodes::read_all(client, "stats/summary?only_cpu_and_memory=true", parse).await?;
+    let mut sample = Sample { notice: pages.notice, ..Sample::default() };
+    sample.points.insert(Subject::Cluster, [0.0; 4]);
+    for (node, summary) in pages.by_node {
+        let mut of_node = summary.node.point();
+        for stats in summary.pods {
+            let Some(pod) = pods.get(stats.pod_ref.uid.as_str()) else { continue };
+            let point = stats.containers.iter().map(Stats::point).fold([0.0; 4], sum);
+            sample.add(&pod.namespace, &stats.pod_ref.name, &pod.workload, point);
+            of_node = sum(of_node, [0.0, 0.0, point[2], point[3]]);
+        }
+        sample.points.insert(Subject::Node(node), of_node);
+    }
+    Ok(sample)
+}
+
+impl Sample {
+    async fn add_metrics(&mut self, client: &Client, namespace: Option<&str>) -> Result<(), Failure> {
+        let metrics = client.get(&resource_path("metrics.k8s.io", "v1beta1", "pods", namespace, None)).await?;
+        let pods = client.get_as(&resource_path("", "v1", "pods", namespace, None), METADATA_LIST).await?;
+        let key = |pod| (meta::namespace(pod), meta::name(pod));
+        let workloads: BTreeMap<_, _> =
+            meta::list(&pods, "items").iter().map(|pod| (key(pod), workload(pod))).collect();
+        for pod in meta::list(&metrics, "items") {
+            let Some(workload) = workloads.get(&key(pod)) else { continue };
+            let total = |path: &str| -> f64 {
+                let amount = |container: &Tree| Quantity::parse(meta::text(container, path)).ok();
+                meta::list(pod, "containers").iter().filter_map(amount).map(|amount| amount.as_f64()).sum()
+            };
+            let point = [(total("usage.cpu") * 1e3) as f32, total("usage.memory") as f32, f32::NAN, f32::NAN];
+            self.add(meta::namespace(pod), meta::name(pod), workload, point);
+        }
+        Ok(())
+    }
+
+    /// Adds the usage of a Pod to all subjects that include it.
+    fn add(&mut self, namespace: &str, pod: &str, workload: &str, point: Point) {
+        for subject in [
+            Subject::Cluster,
+            Subject::Namespace(namespace.to_owned()),
+            Subject::Workload { namespace: namespace.to_owned(), name: workload.to_owned() },
+            Subject::Pod { namespace: namespace.to_owned(), name: pod.to_owned() },
+        ] {
+            let total = self.points.entry(subject).or_default();
+            *total = sum(*total, point);
+        }
+    }
+}
+
+fn sum(a: Point, b: Point) -> Point {
+    std::array::from_fn(|at| a[at] + b[at])
+}
+
+/// The parts of a node's `/stats/summary` that the charts need.
+#[derive(serde::Deserialize)]
+struct Summary {
+    node: Stats,
+    pods: Vec<PodStats>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PodStats {
+    pod_ref: PodRef,
+    containers: Vec<Stats>,
+}
+
+#[derive(serde::Deserialize)]
+struct PodRef {
+    name: String,
+    uid: String,
+}
+
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+struct Stats {
+    cpu: Figures,
+    memory: Figures,
+    http: Figures,
+}
+
+#[derive(Default, serde::Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Figures {
+    usage_nano_cores: u64,
+    working_set_bytes: u64,
+    milli_requests_per_second: u64,
+    milli_errors_per_second: u64,
+}
+
+impl Stats {
+    fn point(&self) -> Point {
+        [
+            self.cpu.usage_nano_cores as f32 / 1e6,
+            self.memory.working_set_bytes as f32,
+            self.http.milli_requests_per_second as f32 / 1e3,
+            self.http.milli_errors_per_second as f32 / 1e3,
+        ]
+    }
+}
