@@ -8,6 +8,7 @@
 mod api;
 mod cluster;
 mod control;
+mod dashboard;
 mod fleet;
 mod heap;
 mod kubernetes;
@@ -36,7 +37,7 @@ struct Args {
     /// For `fleet`: number of simulated agents
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=4000))]
     agents: u16,
-    /// Number of replicas in the large Deployment [default: 1000; 10000 on the simulated nodes of `workloads`]
+    /// Number of replicas in the large Deployment [default: 1000; 10000 for `workloads` and `dashboard`]
     #[arg(long)]
     replicas: Option<u32>,
     /// For `workloads`: number of simulated nodes
@@ -117,6 +118,8 @@ enum What {
     Outage,
     /// Simulated agents join three control nodes and survive a change of leader; memory and processor time
     Fleet,
+    /// The web dashboard in Chromium, with 10,000 Pods and during a rollout
+    Dashboard,
 }
 
 #[tokio::main]
@@ -176,6 +179,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Fleet) {
         fleet::measure(args.agents.into()).await?;
+    }
+    if wants(What::Dashboard) {
+        dashboard::measure(args.replicas.unwrap_or(10_000))?;
     }
     Ok(())
 }

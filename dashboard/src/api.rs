@@ -17,8 +17,17 @@ const TIMEOUT: Duration = Duration::from_secs(70);
 
 const SUBRESOURCES: [&str; 6] = ["", "status", "scale", "log", "eviction", "resize"];
 /// Paths that name no resource. They can only be read.
-const PATHS: [&str; 9] =
-    ["/api", "/apis", "/openapi", "/version", "/healthz", "/readyz", "/dhow/v1/status", "/dhow/v1/members", "/dhow/v1/logs"];
+const PATHS: [&str; 9] = [
+    "/api",
+    "/apis",
+    "/openapi",
+    "/version",
+    "/healthz",
+    "/readyz",
+    "/dhow/v1/status",
+    "/dhow/v1/members",
+    "/dhow/v1/logs",
+];
 /// Creating one of these stores nothing: it asks about the caller.
 const SELF_REVIEWS: [&str; 3] = [
     "selfsubjectaccessreviews.authorization.k8s.io",

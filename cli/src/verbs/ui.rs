@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use dhow_cli_core::run::{Application, RunOptions};
 use dhow_dashboard::{Access, Config, Dashboard, Images};
-use dhow_image::Upload;
+use dhow_image::{PullError, Upload};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde_json::{Value as Tree, json};
@@ -94,11 +94,23 @@ struct ClusterImages(Global);
 
 impl Images for ClusterImages {
     fn describe<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<Vec<Tree>, String>> {
-        inspect::documents(image, &self.0).map(|found| found.map_err(|err| format!("{err:#}"))).boxed()
+        inspect::documents(image, &self.0).map(|found| found.map_err(unreadable)).boxed()
     }
 
     fn upload<'a>(&'a self, name: &'a str, program: Bytes) -> BoxFuture<'a, Result<Tree, String>> {
         upload(&self.0, name, program).map(|done| done.map_err(|err| format!("{err:#}"))).boxed()
+    }
+}
+
+/// Explains why an image cannot be described. The registry's own refusal is worded for nodes.
+fn unreadable(err: anyhow::Error) -> String {
+    match err.downcast_ref() {
+        Some(PullError::Unauthorized { .. }) => {
+            "You may not pull this image, so its imports and exports cannot be shown. The cluster's registry needs \
+             `get` on `/v2/*`; other registries are read without credentials."
+                .to_owned()
+        }
+        _ => format!("{err:#}"),
     }
 }
 

@@ -105,6 +105,33 @@ async fn connections_are_judged_when_they_are_made_and_when_the_policies_change(
     drop(listener);
 }
 
+#[tokio::test]
+async fn denials_are_counted_once_by_workload_direction_and_port() {
+    let switch = switch();
+    let [server, client, caged] = [(2, "server"), (3, "client"), (4, "caged")].map(|(n, app)| pod(&switch, n, app));
+    let _listener = server.listen(at("0.0.0.0:80"), 64).unwrap();
+    service(&switch, "web", "10.43.0.7", at("10.64.0.2:80"));
+    assert!(client.connect(at("10.43.0.7:80")).await.is_ok());
+    apply(&switch, "server", json!({"podSelector": selector("server"), "policyTypes": ["Ingress"]}));
+    apply(&switch, "caged", json!({"podSelector": selector("caged"), "policyTypes": ["Egress"]}));
+    for (from, to) in [(&client, "10.43.0.7:80"), (&client, "10.64.0.2:80"), (&caged, "10.64.0.2:80")] {
+        assert_eq!(from.connect(at(to)).await.err(), Some(NetError::Denied), "{to}");
+    }
+    assert_eq!(caged.resolve("web").await.err(), Some(NetError::Denied));
+    let socket = client.udp_bind(at("0.0.0.0:4000")).unwrap();
+    assert_eq!(socket.try_send_to(Bytes::from_static(b"x"), at("10.64.0.2:514")), Ok(true));
+    let counted: Vec<String> = (switch.denials().iter())
+        .map(|(it, count)| format!("{} to {}:{} {:?} {count}", it.source.1, it.destination.1, it.port, it.direction))
+        .collect();
+    let expected = [
+        "caged to server:80 Egress 1",
+        "caged to kube-dns:53 Egress 1",
+        "client to server:80 Ingress 2",
+        "client to server:514 Ingress 1",
+    ];
+    assert_eq!(counted, expected);
+}
+
 /// Says a word and tells whether it was heard.
 fn says(from: &UdpSocket, to: SocketAddr, ear: &UdpSocket) -> (Result<bool, NetError>, bool) {
     let sent = from.try_send_to(Bytes::from_static(b"x"), to);
