@@ -1,0 +1,241 @@
+// The parts of Kubernetes objects that the pages read.
+
+export type Labels = Record<string, string>;
+
+export interface OwnerReference {
+  apiVersion: string;
+  kind: string;
+  name: string;
+  uid: string;
+  controller?: boolean;
+}
+
+export interface Metadata {
+  name: string;
+  namespace?: string;
+  uid?: string;
+  resourceVersion?: string;
+  generation?: number;
+  creationTimestamp?: string;
+  deletionTimestamp?: string;
+  labels?: Labels;
+  annotations?: Labels;
+  finalizers?: string[];
+  ownerReferences?: OwnerReference[];
+  managedFields?: unknown;
+}
+
+export interface Condition {
+  type: string;
+  status: string;
+  reason?: string;
+  message?: string;
+  lastTransitionTime?: string;
+}
+
+export interface KubeObject {
+  apiVersion?: string;
+  kind?: string;
+  metadata: Metadata;
+  spec?: object;
+  status?: { conditions?: Condition[] };
+}
+
+export interface Selector {
+  matchLabels?: Labels;
+  matchExpressions?: { key: string; operator: string; values?: string[] }[];
+}
+
+export interface Container {
+  name: string;
+  image?: string;
+  command?: string[];
+  args?: string[];
+  ports?: { name?: string; containerPort: number; protocol?: string }[];
+  resources?: { requests?: Labels; limits?: Labels };
+}
+
+export interface PodSpec {
+  nodeName?: string;
+  serviceAccountName?: string;
+  containers: Container[];
+  initContainers?: Container[];
+  ephemeralContainers?: Container[];
+}
+
+export interface Termination {
+  exitCode: number;
+  reason?: string;
+  message?: string;
+  finishedAt?: string;
+}
+
+export interface ContainerState {
+  waiting?: { reason?: string; message?: string };
+  running?: { startedAt?: string };
+  terminated?: Termination;
+}
+
+export interface ContainerStatus {
+  name: string;
+  ready: boolean;
+  restartCount: number;
+  imageID?: string;
+  state?: ContainerState;
+  lastState?: ContainerState;
+}
+
+export interface Pod extends KubeObject {
+  spec: PodSpec;
+  status?: {
+    phase?: string;
+    reason?: string;
+    message?: string;
+    podIP?: string;
+    qosClass?: string;
+    conditions?: Condition[];
+    containerStatuses?: ContainerStatus[];
+    initContainerStatuses?: ContainerStatus[];
+  };
+}
+
+export interface PodTemplate {
+  metadata?: { labels?: Labels; annotations?: Labels };
+  spec: PodSpec;
+}
+
+/** Any of the kinds that own Pods. Each kind has some of these fields. */
+export interface Workload extends KubeObject {
+  spec: {
+    replicas?: number;
+    paused?: boolean;
+    suspend?: boolean;
+    schedule?: string;
+    completions?: number;
+    selector?: Selector;
+    strategy?: { type?: string };
+    updateStrategy?: { type?: string; rollingUpdate?: { partition?: number } };
+    template?: PodTemplate;
+    jobTemplate?: { metadata?: { labels?: Labels; annotations?: Labels }; spec: { template: PodTemplate } };
+  };
+  status?: {
+    observedGeneration?: number;
+    replicas?: number;
+    readyReplicas?: number;
+    updatedReplicas?: number;
+    desiredNumberScheduled?: number;
+    currentNumberScheduled?: number;
+    updatedNumberScheduled?: number;
+    numberReady?: number;
+    succeeded?: number;
+    active?: number | unknown[];
+    lastScheduleTime?: string;
+    conditions?: Condition[];
+  };
+}
+
+export interface ControllerRevision extends KubeObject {
+  revision: number;
+  data?: { spec?: { template?: PodTemplate } };
+}
+
+export interface Node extends KubeObject {
+  spec?: { unschedulable?: boolean; taints?: { key: string; value?: string; effect: string }[] };
+  status?: {
+    conditions?: Condition[];
+    allocatable?: Labels;
+    addresses?: { type: string; address: string }[];
+    nodeInfo?: { kubeletVersion?: string; architecture?: string; containerRuntimeVersion?: string };
+  };
+}
+
+export interface Service extends KubeObject {
+  spec: {
+    type?: string;
+    clusterIP?: string;
+    selector?: Labels;
+    ports?: { name?: string; port: number; targetPort?: number | string; nodePort?: number; protocol?: string }[];
+  };
+}
+
+interface IngressBackend {
+  service?: { name: string };
+}
+
+export interface Ingress extends KubeObject {
+  spec: {
+    defaultBackend?: IngressBackend;
+    rules?: { host?: string; http?: { paths: { path?: string; backend: IngressBackend }[] } }[];
+  };
+}
+
+export interface Peer {
+  podSelector?: Selector;
+  namespaceSelector?: Selector;
+  ipBlock?: { cidr: string };
+}
+
+export interface PolicyRule {
+  from?: Peer[];
+  to?: Peer[];
+  ports?: { port?: number | string; endPort?: number; protocol?: string }[];
+}
+
+export interface NetworkPolicy extends KubeObject {
+  spec: { podSelector?: Selector; policyTypes?: string[]; ingress?: PolicyRule[]; egress?: PolicyRule[] };
+}
+
+export interface KubeEvent extends KubeObject {
+  type?: string;
+  reason?: string;
+  message?: string;
+  count?: number;
+  lastTimestamp?: string;
+  eventTime?: string;
+  series?: { count?: number; lastObservedTime?: string };
+  involvedObject: { apiVersion?: string; kind?: string; name?: string; namespace?: string; uid?: string };
+}
+
+export function condition(object: KubeObject, type: string): Condition | undefined {
+  return object.status?.conditions?.find((entry) => entry.type === type);
+}
+
+export function controllerOf(metadata: Metadata): OwnerReference | undefined {
+  return metadata.ownerReferences?.find((owner) => owner.controller);
+}
+
+export function templateOf(workload: Workload): PodTemplate | undefined {
+  return workload.spec.template ?? workload.spec.jobTemplate?.spec.template;
+}
+
+export function containerStatuses(pod: Pod): ContainerStatus[] {
+  return [...(pod.status?.initContainerStatuses ?? []), ...(pod.status?.containerStatuses ?? [])];
+}
+
+export function eventTime(event: KubeEvent): string {
+  return event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp ?? "";
+}
+
+/** Formats a selector for the API's `labelSelector` parameter. */
+export function selectorText(selector: Selector | undefined): string {
+  const labels = Object.entries(selector?.matchLabels ?? {}).map(([key, value]) => `${key}=${value}`);
+  const expressions = (selector?.matchExpressions ?? []).map(({ key, operator, values = [] }) => {
+    if (operator === "Exists") return key;
+    if (operator === "DoesNotExist") return `!${key}`;
+    return `${key} ${operator.toLowerCase()} (${values.join(",")})`;
+  });
+  return [...labels, ...expressions].join(",");
+}
+
+export function selects(selector: Selector | undefined, labels: Labels = {}): boolean {
+  const equal = Object.entries(selector?.matchLabels ?? {}).every(([key, value]) => labels[key] === value);
+  return (
+    equal &&
+    (selector?.matchExpressions ?? []).every(({ key, operator, values = [] }) => {
+      const value = Object.hasOwn(labels, key) ? labels[key] : undefined;
+      if (operator === "Exists") return value !== undefined;
+      if (operator === "DoesNotExist") return value === undefined;
+      return (value !== undefined && values.includes(value)) === (operator === "In");
+    })
+  );
+}

@@ -1,0 +1,40 @@
+// The merged log of several containers.
+import type { LogLine } from "../protocol.ts";
+import { compare, visible } from "./format.ts";
+
+/** The lines that the page keeps. Older ones are dropped. */
+export const LINES_MAX = 10_000;
+
+export interface Line extends LogLine {
+  /** Unique, and in time order when sorted as text. */
+  id: string;
+  namespace?: string;
+  deleted?: boolean;
+}
+
+/** Gives followed lines their IDs. Lines with equal times keep the order in which they arrived. */
+export function identify(lines: LogLine[], received: number): Line[] {
+  return lines.map((line, index) => {
+    const [whole, fraction = ""] = line.time.replace("Z", "").split(".");
+    return { ...line, id: `${whole}.${fraction.padEnd(9, "0")}/${String(received + index).padStart(12, "0")}` };
+  });
+}
+
+/** Merges lines by time, without repeating any. */
+export function merge(lines: Line[], added: Line[]): Line[] {
+  const known = new Set(lines.map(({ id }) => id));
+  const fresh = added
+    .filter(({ id }) => !known.has(id))
+    .map((line) => ({ ...line, text: visible(line.text.replace(/\r?\n?$/, "")) }));
+  return fresh.length === 0
+    ? lines
+    : lines
+        .concat(fresh)
+        .sort((a, b) => compare(a.id, b.id))
+        .slice(-LINES_MAX);
+}
+
+/** Splits text at the matches of a search. The parts at odd positions are the matches. */
+export function splitMatches(text: string, query: string): string[] {
+  return query ? text.split(new RegExp(`(${query.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`, "i")) : [text];
+}

@@ -1,0 +1,88 @@
+// Objects as the user edits and reviews them.
+import type { KubeObject, Labels } from "./kube.ts";
+
+type Tree = Record<string, unknown>;
+
+export const LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration";
+
+function isTree(value: unknown): value is Tree {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/** Returns the JSON merge patch (RFC 7386) that turns `before` into `after`, or `undefined` if they are equal. */
+export function mergePatch(before: unknown, after: unknown): unknown {
+  if (!isTree(before) || !isTree(after)) return JSON.stringify(before) === JSON.stringify(after) ? undefined : after;
+  const own = (tree: Tree, key: string): unknown => (Object.hasOwn(tree, key) ? tree[key] : undefined);
+  const changes = [...new Set([...Object.keys(before), ...Object.keys(after)])]
+    .map((key) => [key, Object.hasOwn(after, key) ? mergePatch(own(before, key), after[key]) : null])
+    .filter(([, change]) => change !== undefined);
+  return changes.length > 0 ? Object.fromEntries(changes) : undefined;
+}
+
+/** Removes the fields that the server maintains, so that a diff shows only the intended change. */
+export function intent(object: KubeObject): KubeObject {
+  const { status: _status, metadata, ...rest } = object;
+  const { managedFields: _f, resourceVersion: _r, generation: _g, uid: _u, creationTimestamp: _c, ...kept } = metadata;
+  const { apiVersion, kind, ...body } = rest;
+  return { apiVersion, kind, metadata: kept, ...body };
+}
+
+export interface DataObject extends KubeObject {
+  type?: string;
+  data?: Labels;
+  binaryData?: Labels;
+}
+
+/** Replaces the values of a Secret, and marks those that differ from `earlier`. Other kinds are returned unchanged. */
+export function conceal(object: DataObject, earlier?: DataObject): DataObject {
+  if (object.kind !== "Secret" || object.apiVersion !== "v1") return object;
+  const entries = Object.entries(object.data ?? {});
+  const data = entries.map(([key, value]) => [key, earlier && earlier.data?.[key] !== value ? "(hidden, changed)" : "(hidden)"]);
+  const { [LAST_APPLIED]: _applied, ...annotations } = object.metadata.annotations ?? {};
+  const metadata = { ...object.metadata, annotations: Object.keys(annotations).length > 0 ? annotations : undefined };
+  return { ...object, metadata, data: Object.fromEntries(data) };
+}
+
+/** Decodes a value of a Secret, or returns `undefined` if it is not text. */
+export function decodeText(base64: string): string | undefined {
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(
+      Uint8Array.from(atob(base64), (character) => character.charCodeAt(0)),
+    );
+  } catch {
+    return undefined;
+  }
+}
+
+/** Checks that each document is an object with a kind and a name, and expands lists. */
+export function objectsOf(documents: unknown[]): KubeObject[] {
+  const all = documents.flatMap((entry): unknown[] =>
+    isTree(entry) && entry.kind === "List" && Array.isArray(entry.items) ? entry.items : [entry],
+  );
+  return all.map((entry, index) => {
+    const place = all.length > 1 ? `Document ${index + 1}` : "The document";
+    if (!isTree(entry)) throw new Error(`${place} is not a Kubernetes object. It needs apiVersion, kind and metadata.name.`);
+    const fields = {
+      apiVersion: entry.apiVersion,
+      kind: entry.kind,
+      "metadata.name": isTree(entry.metadata) && entry.metadata.name,
+    };
+    const missing = Object.entries(fields).flatMap(([name, value]) => (typeof value === "string" && value ? [] : name));
+    if (missing.length > 0) throw new Error(`${place} needs a string in ${missing.join(" and ")}.`);
+    return entry as unknown as KubeObject;
+  });
+}
+
+/** Derives a valid Service name from the name of a file. */
+export function nameFromFile(file: string): string {
+  const name = file
+    .toLowerCase()
+    .replace(/\.wasm$/, "")
+    .replace(/[^a-z0-9]+/g, "-");
+  return (
+    name
+      .replace(/^[^a-z]+/, "")
+      .slice(0, 52)
+      .replace(/-$/, "") || "app"
+  );
+}

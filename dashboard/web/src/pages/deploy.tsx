@@ -1,0 +1,133 @@
+// Deployment of a dropped `.wasm` file or a pasted manifest.
+import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { asError, request } from "../client/api.ts";
+import { type Change, loadYaml, reviewManifest } from "../client/apply.ts";
+import { useCell } from "../client/cell.ts";
+import { useCluster } from "../client/cluster.ts";
+import { deploy, draft } from "../client/draft.ts";
+import { navigate } from "../client/router.ts";
+import { bytes } from "../core/format.ts";
+import { nameFromFile, objectsOf } from "../core/manifest.ts";
+import { findKind, pagePath, withQuery } from "../core/resources.ts";
+import { ROUTES, type Upload } from "../protocol.ts";
+import { Button, Empty, Notice, Page } from "../ui/basics.tsx";
+import { Editor } from "../ui/editor.tsx";
+import { Icon } from "../ui/icon.tsx";
+import { Review } from "../ui/review.tsx";
+
+/** The size of the largest manifest file that is opened in the editor. */
+const MANIFEST_BYTES_MAX = 4 * 1024 * 1024;
+
+interface State {
+  busy?: string;
+  error?: string;
+  upload?: Upload;
+  changes?: Change[];
+}
+
+/** Returns the manifest for a file. A program is pushed to the cluster's registry first. */
+async function read(file: File): Promise<{ text: string; upload?: Upload }> {
+  if (/\.wasm$/i.test(file.name)) {
+    const upload = await request<Upload>(withQuery(ROUTES.upload, { name: nameFromFile(file.name) }), {
+      body: file,
+      type: "application/wasm",
+    });
+    return { text: upload.objects.map((await loadYaml()).print).join("---\n"), upload };
+  }
+  if (!/\.(ya?ml|json)$/i.test(file.name)) throw new Error(`\`${file.name}\` is not a .wasm, .yaml or .json file.`);
+  if (file.size > MANIFEST_BYTES_MAX)
+    throw new Error(`\`${file.name}\` is larger than ${bytes(MANIFEST_BYTES_MAX)}. Use \`dhow apply -f\`.`);
+  return { text: await file.text() };
+}
+
+export function Deploy(): JSX.Element {
+  const { info, namespace: selected, resources } = useCluster();
+  const namespace = selected || info.namespace;
+  const { text, file } = useCell(draft);
+  const [{ busy, error, upload, changes }, setState] = useState<State>({});
+  useEffect(() => {
+    if (!file || info.readOnly) return;
+    setState({ busy: `Reading ${file.name} (${bytes(file.size)})…` });
+    const finish = (state: State, manifest: string): void => {
+      if (draft.value.file !== file) return;
+      draft.set({ text: manifest });
+      setState(state);
+    };
+    read(file).then(
+      (result) => finish({ upload: result.upload }, result.text),
+      (thrown) => finish({ error: asError(thrown).message }, draft.value.text),
+    );
+  }, [file, info.readOnly]);
+  if (info.readOnly) {
+    return (
+      <Page title="Deploy">
+        <Empty icon="lock" title="This dashboard is read-only">
+          <p>
+            Start <code>dhow ui</code> without <code>--read-only</code> to make changes.
+          </p>
+        </Empty>
+      </Page>
+    );
+  }
+  const review = async (): Promise<void> => {
+    setState({ upload, busy: "Running a dry run…" });
+    try {
+      const objects = objectsOf((await loadYaml()).parse(draft.value.text));
+      if (objects.length === 0) throw new Error("The manifest has no objects.");
+      setState({ upload, changes: await reviewManifest(objects, namespace) });
+    } catch (thrown) {
+      setState({ upload, error: asError(thrown).message });
+    }
+  };
+  const done = (): void => {
+    const objects = changes?.map(({ object }) => object) ?? [];
+    const main = objects.find(({ apiVersion }) => /^(apps|batch)\//.test(apiVersion ?? "")) ?? objects[0];
+    const resource = findKind(resources, main?.apiVersion, main?.kind);
+    draft.set({ text: "" });
+    if (main && resource) navigate(pagePath(resource, main.metadata));
+  };
+  const choose = (input: HTMLInputElement): void => {
+    if (input.files?.[0]) deploy(input.files[0]);
+    input.value = "";
+  };
+  const missing = upload?.program.missing ?? [];
+  return (
+    <Page title="Deploy" fill>
+      <label class="dropzone">
+        <Icon name="upload" />
+        <span>
+          <strong>Drop a .wasm file or a manifest, or choose a file</strong>
+          <span class="muted">A program is pushed to the cluster's registry. You review its manifest before it runs.</span>
+        </span>
+        <input type="file" class="offscreen" accept=".wasm,.yaml,.yml,.json" onChange={(event) => choose(event.currentTarget)} />
+      </label>
+      <Notice
+        tone="ok"
+        text={upload && `Pushed \`${upload.image}\`, a ${upload.program.kind} of ${bytes(upload.program.size)}.`}
+      />
+      <Notice
+        tone="warn"
+        text={missing.length > 0 ? `No node provides these imports, so the program will not start: ${missing.join(", ")}` : ""}
+      />
+      <Notice tone="bad" text={error} />
+      <Editor
+        text={text}
+        label="Manifest"
+        hint="Or paste YAML here"
+        readOnly={false}
+        onChange={(changed) => draft.set({ text: changed })}
+        onSubmit={review}
+      />
+      <div class="tools">
+        <span class="muted spacer" role="status">
+          {busy ?? `Objects without a namespace go to ${namespace}.`}
+        </span>
+        <Button look="primary" disabled={!text.trim() || !!busy} onClick={review}>
+          Review changes
+        </Button>
+      </div>
+      {changes && <Review changes={changes} verb="Apply" onDone={done} onClose={() => setState({ upload })} />}
+    </Page>
+  );
+}

@@ -1,0 +1,162 @@
+// The list of any kind, with the columns of the server's table, and the index of all kinds.
+import type { ComponentChildren, JSX } from "preact";
+import { useMemo } from "preact/hooks";
+import { useCluster } from "../client/cluster.ts";
+import { useParameter } from "../client/router.ts";
+import { useTable } from "../client/watch.ts";
+import { compare, number, visible } from "../core/format.ts";
+import { statusTone } from "../core/health.ts";
+import { apiVersionOf, browsable, pagePath, pluralName, type Query, type Resource } from "../core/resources.ts";
+import { matcher } from "../core/search.ts";
+import type { Column as ServerColumn, TableRow } from "../protocol.ts";
+import { Age, Button, Empty, Filter, Link, Page, Pending, Status } from "../ui/basics.tsx";
+import { type Column, Table } from "../ui/table.tsx";
+
+/** The rows whose text decides the width of a column. */
+const MEASURED_ROWS = 200;
+
+export function List({ resource }: { resource: Resource }): JSX.Element {
+  return (
+    <Page title={pluralName(resource)} fill>
+      <ObjectTable resource={resource} namespace={useCluster().namespace} />
+    </Page>
+  );
+}
+
+export function ObjectTable({
+  resource,
+  namespace,
+  query,
+}: {
+  resource: Resource;
+  namespace?: string;
+  query?: Query;
+}): JSX.Element {
+  const { items, columns = [], synced, error } = useTable(resource, namespace, query);
+  const [filter, setFilter] = useParameter("q");
+  const [wide, setWide] = useParameter("wide");
+  const rows = useMemo(() => {
+    const matches = matcher(filter);
+    const labels = ({ metadata }: TableRow): string[] => Object.entries(metadata.labels ?? {}).map((pair) => pair.join("="));
+    return items
+      .filter((row) => !filter || matches([row.metadata.namespace, ...row.cells, ...labels(row)].join(" ")))
+      .sort(({ metadata: a }, { metadata: b }) => compare(a.namespace ?? "", b.namespace ?? "") || compare(a.name, b.name));
+  }, [items, filter]);
+  const name = pluralName(resource);
+  const shown: Column<TableRow>[] = [
+    {
+      name: "Name",
+      width: Math.min(
+        260,
+        widthOf("Name", items, ({ metadata }) => metadata.name),
+      ),
+      grow: true,
+      sort: ({ metadata }) => metadata.name,
+      cell: ({ metadata }) => (
+        <Link to={pagePath(resource, metadata)} row>
+          {visible(metadata.name)}
+        </Link>
+      ),
+    },
+    ...(resource.namespaced && !namespace
+      ? [{ name: "Namespace", width: widthOf("Namespace", items, namespaceOf), sort: namespaceOf, cell: namespaceOf }]
+      : []),
+    ...columns.flatMap((column, index) =>
+      column.name === "Name" || (column.priority && !wide) ? [] : serverColumn(column, index, items),
+    ),
+  ];
+  return (
+    <>
+      <div class="tools toolbar">
+        <Filter label="Filter by name, value or label" value={filter} onChange={setFilter} />
+        {columns.some(({ priority }) => priority) && (
+          <Button pressed={!!wide} onClick={() => setWide(wide ? "" : "1")}>
+            All columns
+          </Button>
+        )}
+        <span class="muted spacer">{synced ? `${number(rows.length)} of ${number(items.length)}` : !error && "Loading…"}</span>
+      </div>
+      {rows.length > 0 ? (
+        <Table label={name} columns={shown} rows={rows} rowKey={({ metadata }) => metadata.uid} />
+      ) : synced ? (
+        <Empty
+          icon="search"
+          title={filter ? `No ${name} match` : `No ${name}${namespace && resource.namespaced ? ` in ${namespace}` : ""}`}
+        />
+      ) : (
+        <Pending error={error} />
+      )}
+    </>
+  );
+}
+
+function namespaceOf({ metadata }: TableRow): string {
+  return metadata.namespace ?? "";
+}
+
+function widthOf(title: string, rows: TableRow[], text: (row: TableRow) => string): number {
+  const longest = Math.max(title.length + 1, ...rows.slice(0, MEASURED_ROWS).map((row) => text(row).length));
+  return Math.min(360, 32 + Math.ceil(longest / 2) * 15);
+}
+
+function serverColumn({ name }: ServerColumn, index: number, rows: TableRow[]): Column<TableRow> {
+  if (name === "Age") {
+    const created = ({ metadata }: TableRow): number => Date.parse(metadata.creationTimestamp ?? "");
+    return { name, width: 70, numeric: true, sort: (row) => -created(row), cell: (row) => <Age since={created(row)} /> };
+  }
+  const text = ({ cells }: TableRow): string => {
+    const value = cells[index] ?? "";
+    const printed = typeof value === "object" ? JSON.stringify(value) : String(value);
+    // The time since the last restart is only right at the moment when the row was printed.
+    return name === "Restarts" ? printed.replace(/ \(.*/, "") : printed;
+  };
+  const cell = (row: TableRow): ComponentChildren => {
+    const label = visible(text(row));
+    const tone = name === "Status" || name === "Phase" ? statusTone(label) : undefined;
+    if (tone) return <Status health={{ tone, label }} />;
+    return label === "<none>" ? <span class="muted">–</span> : label;
+  };
+  // Padding makes numbers sort by value.
+  const sort = (row: TableRow): string => text(row).replace(/^\d+/, (digits) => digits.padStart(16, "0"));
+  return { name, width: widthOf(name, rows, text) + (name === "Status" ? 16 : 0), sort, cell };
+}
+
+const KIND_COLUMNS: Column<Resource>[] = [
+  {
+    name: "Kind",
+    width: 240,
+    grow: true,
+    sort: (resource) => resource.kind,
+    cell: (resource) => (
+      <Link to={pagePath(resource)} row>
+        {pluralName(resource)}
+      </Link>
+    ),
+  },
+  { name: "API version", width: 300, minor: true, sort: apiVersionOf, cell: apiVersionOf },
+  { name: "Short names", width: 140, minor: true, cell: (resource) => resource.shortNames?.join(", ") },
+  { name: "Scope", width: 110, cell: (resource) => (resource.namespaced ? "Namespace" : "Cluster") },
+];
+
+export function Kinds(): JSX.Element {
+  const { resources } = useCluster();
+  const [query, setQuery] = useParameter("q");
+  const matches = matcher(query);
+  const rows = browsable(resources)
+    .filter((resource) => matches([resource.kind, resource.plural, resource.group, resource.shortNames].join(" ")))
+    .sort((a, b) => compare(a.plural, b.plural));
+  return (
+    <Page title="All kinds" fill>
+      <div class="tools toolbar">
+        <Filter label="Filter kinds" value={query} onChange={setQuery} />
+      </div>
+      {rows.length > 0 ? (
+        <Table label="Kinds" columns={KIND_COLUMNS} rows={rows} rowKey={(resource) => pagePath(resource)} />
+      ) : resources.length > 0 ? (
+        <Empty icon="search" title="No kinds match" />
+      ) : (
+        <Pending />
+      )}
+    </Page>
+  );
+}

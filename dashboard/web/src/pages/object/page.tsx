@@ -1,0 +1,186 @@
+// The page of one object of any kind.
+import type { JSX } from "preact";
+import { useCan } from "../../client/cluster.ts";
+import { scoped, useParameter } from "../../client/router.ts";
+import { useObject, useTree } from "../../client/watch.ts";
+import { visible } from "../../core/format.ts";
+import { type Health, nodeHealth, podHealth } from "../../core/health.ts";
+import { type KubeObject, type Node, type Pod, selectorText, templateOf, type Workload } from "../../core/kube.ts";
+import { isKind, KINDS, pagePath, pluralName, type Resource, WORKLOAD_KINDS } from "../../core/resources.ts";
+import { type Branch, findBranch } from "../../core/tree.ts";
+import { Empty, Link, Page, Pending, Status } from "../../ui/basics.tsx";
+import { Charts } from "../../ui/charts.tsx";
+import { EventList } from "../events.tsx";
+import { ObjectTable } from "../list.tsx";
+import { Actions } from "./actions.tsx";
+import { ObjectLogs, searchPath } from "./logs.tsx";
+import { Programs } from "./program.tsx";
+import { SchedulingTab } from "./scheduling.tsx";
+import { Shell } from "./shell.tsx";
+import { PodSummary, Summary } from "./summary.tsx";
+import { WorkloadSummary } from "./workload.tsx";
+import { Yaml } from "./yaml.tsx";
+
+export interface Subject<T extends KubeObject = KubeObject> {
+  resource: Resource;
+  object: T;
+}
+
+interface Tab {
+  name: string;
+  /** Makes the tab as high as the window, with its own scroll bar. */
+  fill?: boolean;
+  content: JSX.Element;
+}
+
+export function ObjectPage({ resource, namespace, name }: { resource: Resource; namespace?: string; name: string }): JSX.Element {
+  const { object, synced, error } = useObject(resource, namespace, name);
+  if (!object) {
+    return (
+      <Page title={visible(name)}>
+        {synced ? (
+          <Empty icon="search" title={`This ${resource.kind} does not exist`}>
+            <p>It may have been deleted. It appears here if it is created again.</p>
+            <div class="tools">
+              <Link to={pagePath(resource)} look="button">
+                All {pluralName(resource)}
+              </Link>
+              {isKind(resource, "Pod", ...WORKLOAD_KINDS) && (
+                <Link to={searchPath({ name, namespace })} look="button">
+                  Search its logs
+                </Link>
+              )}
+            </div>
+          </Empty>
+        ) : (
+          <Pending error={error} />
+        )}
+      </Page>
+    );
+  }
+  if (isKind(resource, "Pod")) return <PodPage resource={resource} object={object as Pod} />;
+  if (isKind(resource, ...WORKLOAD_KINDS)) return <WorkloadPage resource={resource} object={object as Workload} />;
+  const tabs: Tab[] = [{ name: "Summary", content: <Summary resource={resource} object={object} /> }];
+  if (!isKind(resource, "Node")) return <Frame resource={resource} object={object} tabs={tabs} />;
+  tabs.push(
+    {
+      name: "Pods",
+      fill: true,
+      content: <ObjectTable resource={KINDS.Pod} query={{ fieldSelector: `spec.nodeName=${name}` }} />,
+    },
+    { name: "Metrics", content: <Charts query={{ node: name }} /> },
+  );
+  return <Frame resource={resource} object={object} tabs={tabs} health={nodeHealth(object as Node)} />;
+}
+
+function PodPage({ resource, object: pod }: Subject<Pod>): JSX.Element {
+  const { namespace = "", name } = pod.metadata;
+  const logs = useCan("get", resource, { namespace, name, subresource: "log" });
+  const shell = useCan("create", resource, { namespace, name, subresource: "exec" });
+  const tabs = [
+    { name: "Summary", content: <PodSummary pod={pod} /> },
+    logs !== false && {
+      name: "Logs",
+      fill: true,
+      content: <ObjectLogs metadata={pod.metadata} spec={pod.spec} source={{ pod: name }} />,
+    },
+    shell && { name: "Shell", fill: true, content: <Shell pod={pod} /> },
+    { name: "Program", content: <Programs namespace={namespace} pod={name} /> },
+    { name: "Scheduling", content: <SchedulingTab pod={pod} /> },
+    { name: "Metrics", content: <Charts query={{ namespace, pod: name }} /> },
+  ];
+  return <Frame resource={resource} object={pod} tabs={tabs} health={podHealth(pod)} />;
+}
+
+function WorkloadPage({ resource, object: workload }: Subject<Workload>): JSX.Element {
+  const { namespace = "", name, uid = "" } = workload.metadata;
+  const tree = useTree(namespace, { labelSelector: selectorText(workload.spec.selector) });
+  const branch = findBranch(tree.roots, uid);
+  const logs = useCan("get", KINDS.Pod, { namespace, subresource: "log" });
+  const spec = templateOf(workload)?.spec;
+  const selector = selectorOf(workload, branch);
+  const pod = branch?.pods.find(({ health }) => health === "failing") ?? branch?.pods[0];
+  const noPods = tree.pods.synced ? <Empty icon="pod" title="There are no Pods" /> : <Pending error={tree.pods.error} />;
+  const family = new Set([
+    uid,
+    ...(branch?.children ?? []).map((child) => child.uid),
+    ...(branch?.pods ?? []).map((child) => child.uid),
+  ]);
+  const tabs = [
+    { name: "Summary", content: <WorkloadSummary resource={resource} object={workload} branch={branch} empty={noPods} /> },
+    logs !== false && {
+      name: "Logs",
+      fill: true,
+      content: spec && selector ? <ObjectLogs metadata={workload.metadata} spec={spec} source={{ selector }} /> : noPods,
+    },
+    { name: "Program", content: pod ? <Programs namespace={namespace} pod={pod.name} /> : noPods },
+    { name: "Metrics", content: <Charts query={{ namespace, workload: pod?.workload ?? name }} /> },
+  ];
+  const events = <EventList namespace={namespace} keep={({ involvedObject }) => family.has(involvedObject.uid ?? "")} objects />;
+  return <Frame resource={resource} object={workload} tabs={tabs} health={branch?.health} events={events} />;
+}
+
+/** Returns the selector of a workload's Pods. A CronJob has none, so its Jobs are named instead. */
+function selectorOf(workload: Workload, branch: Branch | undefined): string {
+  const jobs = branch?.children.map(({ name }) => name).sort() ?? [];
+  return selectorText(workload.spec.selector) || (jobs.length > 0 ? `job-name in (${jobs.join(",")})` : "");
+}
+
+interface FrameProps extends Subject {
+  tabs: (Tab | false | undefined)[];
+  health?: Health;
+  events?: JSX.Element;
+}
+
+function Frame({ resource, object, tabs, health, events }: FrameProps): JSX.Element {
+  const { metadata } = object;
+  const [selected] = useParameter("tab");
+  // Events name a node by its name, not by its UID.
+  const fieldSelector = isKind(resource, "Node")
+    ? `involvedObject.kind=Node,involvedObject.name=${metadata.name}`
+    : `involvedObject.uid=${metadata.uid}`;
+  const all: Tab[] = [
+    ...tabs.flatMap((tab) => tab || []),
+    { name: "Events", content: events ?? <EventList namespace={metadata.namespace} fieldSelector={fieldSelector} /> },
+    { name: "YAML", fill: true, content: <Yaml resource={resource} object={object} /> },
+  ];
+  const current = all.find(({ name }) => name.toLowerCase() === selected) ?? all[0];
+  const heading = (
+    <div>
+      <p class="crumbs">
+        <Link to={pagePath(resource)}>{pluralName(resource)}</Link>
+        {metadata.namespace && (
+          <>
+            {" "}
+            / <Link to={`/workloads?ns=${metadata.namespace}`}>{metadata.namespace}</Link>
+          </>
+        )}
+      </p>
+      <div class="title">
+        <h1>{visible(metadata.name)}</h1>
+        {health && <Status health={health} />}
+      </div>
+    </div>
+  );
+  return (
+    <Page
+      title={visible(metadata.name)}
+      heading={heading}
+      tools={<Actions resource={resource} object={object} />}
+      fill={current?.fill}
+    >
+      <nav class="tabs" aria-label="Views of this object">
+        {all.map((tab, index) => (
+          <a
+            key={tab.name}
+            href={scoped(pagePath(resource, metadata, index > 0 ? tab.name.toLowerCase() : undefined))}
+            aria-current={tab === current ? "page" : undefined}
+          >
+            {tab.name}
+          </a>
+        ))}
+      </nav>
+      {current?.content}
+    </Page>
+  );
+}

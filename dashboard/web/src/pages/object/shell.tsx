@@ -1,0 +1,99 @@
+// A terminal in a container.
+import type { JSX } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { openSocket } from "../../client/api.ts";
+import { loadStyles, useLoad } from "../../client/load.ts";
+import { useParameter } from "../../client/router.ts";
+import type { Pod } from "../../core/kube.ts";
+import { withQuery } from "../../core/resources.ts";
+import { type ExecEnd, ROUTES } from "../../protocol.ts";
+import { Button, Empty, Pending, Prose, Select } from "../../ui/basics.tsx";
+
+type Library = typeof import("../../vendor/terminal.ts");
+
+export function Shell({ pod }: { pod: Pod }): JSX.Element {
+  const [chosen, setChosen] = useParameter("container");
+  const running = pod.status?.containerStatuses?.filter(({ state }) => state?.running).map(({ name }) => name) ?? [];
+  const container = running.includes(chosen) ? chosen : running[0];
+  const { value: library, error } = useLoad("terminal", () =>
+    Promise.all([import("../../vendor/terminal.ts"), loadStyles("terminal")]),
+  );
+  const parent = useRef<HTMLDivElement>(null);
+  const [sessions, setSessions] = useState(0);
+  const [ended, setEnded] = useState("");
+  const { namespace, name } = pod.metadata;
+  // "New session" opens another one.
+  useEffect(() => {
+    if (!library || !parent.current || !container) return;
+    setEnded("");
+    return open(library[0], parent.current, withQuery(ROUTES.exec, { namespace, pod: name, container }), setEnded);
+  }, [library, namespace, name, container, sessions]);
+  if (!container) {
+    return (
+      <Empty icon="terminal" title="No container is running">
+        <p>A shell needs a running container. The Summary tab explains the Pod's state.</p>
+      </Empty>
+    );
+  }
+  return (
+    <>
+      <div class="tools toolbar">
+        {running.length > 1 && (
+          <Select label="Container" value={container} options={running.map((entry) => [entry, entry])} onChange={setChosen} />
+        )}
+        <span class="muted spacer" role="status">
+          <Prose text={ended || "`help` lists the utilities. Shift+Tab leaves the terminal."} />
+        </span>
+        <Button icon="restart" look={ended ? "primary" : undefined} onClick={() => setSessions(sessions + 1)}>
+          New session
+        </Button>
+      </div>
+      {library ? (
+        <div class="shell">
+          <div ref={parent} />
+        </div>
+      ) : (
+        <Pending error={error} />
+      )}
+    </>
+  );
+}
+
+/** Connects a new terminal to a shell, and returns the function that ends both. */
+function open({ Terminal, FitAddon }: Library, parent: HTMLElement, path: string, onEnd: (text: string) => void): () => void {
+  const terminal = new Terminal({
+    fontFamily: getComputedStyle(parent).fontFamily,
+    fontSize: 13,
+    lineHeight: 1.2,
+    scrollback: 5000,
+    theme: { background: "#0c0e13", foreground: "#e4e7ee" },
+    // Output is untrusted, so the links that it may contain do nothing.
+    linkHandler: { activate: () => undefined },
+  });
+  const fit = new FitAddon();
+  terminal.loadAddon(fit);
+  terminal.open(parent);
+  terminal.attachCustomKeyEventHandler((event) => !(event.key === "Tab" && event.shiftKey));
+  fit.fit();
+  const observer = new ResizeObserver(() => fit.fit());
+  observer.observe(parent);
+
+  const socket = openSocket(withQuery(path, { cols: String(terminal.cols), rows: String(terminal.rows) }));
+  socket.binaryType = "arraybuffer";
+  let end: ExecEnd | undefined;
+  socket.onopen = () => terminal.focus();
+  socket.onmessage = ({ data }: MessageEvent<string | ArrayBuffer>) => {
+    if (typeof data === "string") end = JSON.parse(data) as ExecEnd;
+    else terminal.write(new Uint8Array(data));
+  };
+  socket.onclose = () =>
+    onEnd(end?.error?.message ?? (end ? `The shell exited with code ${end.exitCode ?? 0}.` : "The connection was lost."));
+  terminal.onData((text) => socket.readyState === WebSocket.OPEN && socket.send(new TextEncoder().encode(text)));
+  return () => {
+    socket.onclose = null;
+    socket.onmessage = null;
+    socket.close();
+    observer.disconnect();
+    terminal.dispose();
+  };
+}

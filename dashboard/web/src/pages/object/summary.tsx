@@ -1,0 +1,276 @@
+// The summaries of Pods and of all kinds that are not workloads.
+import type { ComponentChildren, JSX } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import { kube } from "../../client/api.ts";
+import { useTraffic } from "../../client/cluster.ts";
+import { useLoad } from "../../client/load.ts";
+import { usePods, useTable, useWorkloads } from "../../client/watch.ts";
+import { bytes, cores, quantity, shortImage, visible } from "../../core/format.ts";
+import { type Health, statusTone } from "../../core/health.ts";
+import {
+  type Container,
+  type ContainerStatus,
+  containerStatuses,
+  type KubeObject,
+  type Labels,
+  type Node,
+  type Pod,
+  type Service,
+  selectorText,
+} from "../../core/kube.ts";
+import { type DataObject, decodeText, LAST_APPLIED } from "../../core/manifest.ts";
+import { nodeProblem } from "../../core/problems.ts";
+import { apiPath, isKind, KINDS, nameSelector, pagePath } from "../../core/resources.ts";
+import { buildTree } from "../../core/tree.ts";
+import { Age, Button, chips, Facts, Link, Notice, Pending, Reference, Section, Status } from "../../ui/basics.tsx";
+import { DenialCard, Evidence, LastOutput, ProblemCard, recentDenials, usePodProblem } from "../../ui/problem.tsx";
+import { TreeTable } from "../workloads.tsx";
+import type { Subject } from "./page.tsx";
+
+/** The characters of a ConfigMap's or Secret's value that the summary shows. The YAML tab has all. */
+const VALUE_CHARACTERS_MAX = 4000;
+
+type Entries = [string, ComponentChildren][];
+
+export function Summary({ resource, object }: Subject): JSX.Element {
+  const { namespace, name } = object.metadata;
+  // The server's table knows the important fields of every kind, including custom ones.
+  const { items, columns = [] } = useTable(resource, namespace, { fieldSelector: nameSelector(name) });
+  const printed = columns.flatMap((column, index): Entries => {
+    const value = String(items[0]?.cells[index] ?? "");
+    return column.name === "Name" || column.name === "Age" || /^<.*>$/.test(value) ? [] : [[column.name, value]];
+  });
+  const node = isKind(resource, "Node") ? (object as Node) : undefined;
+  const problem = node && nodeProblem(node);
+  const selector = isKind(resource, "Service") && selectorText({ matchLabels: (object as Service).spec.selector });
+  return (
+    <>
+      {problem && (
+        <div class="card">
+          <ProblemCard problem={problem} />
+        </div>
+      )}
+      <Details object={object} entries={node ? [...printed, ...nodeEntries(node)] : printed} />
+      {isKind(resource, "Secret", "ConfigMap") && <Data resource={resource} object={object} />}
+      {selector && <SelectedPods namespace={namespace} selector={selector} />}
+      <Conditions object={object} />
+    </>
+  );
+}
+
+function nodeEntries({ spec, status }: Node): Entries {
+  const { cpu, memory, pods } = status?.allocatable ?? {};
+  return [
+    ["Allocatable", status?.allocatable && `${cores(quantity(cpu))}, ${bytes(quantity(memory))}, ${pods} Pods`],
+    ["Taints", spec?.taints?.map(({ key, value, effect }) => `${key}${value ? `=${value}` : ""}:${effect}`).join(", ")],
+  ];
+}
+
+export function Details({ object: { metadata }, entries }: { object: KubeObject; entries: Entries }): JSX.Element {
+  const { [LAST_APPLIED]: _applied, ...annotations } = metadata.annotations ?? {};
+  const owners = metadata.ownerReferences?.map((owner) => (
+    <p key={owner.uid}>
+      <Reference {...owner} namespace={metadata.namespace} />
+    </p>
+  ));
+  const waiting = metadata.deletionTimestamp && metadata.finalizers?.join(", ");
+  return (
+    <Section title="Details">
+      <Notice tone="warn" text={waiting && `The object is being deleted, and waits for these finalizers: ${waiting}`} />
+      <div class="card panel">
+        <Facts
+          entries={[
+            ...entries,
+            [
+              "Created",
+              <>
+                <Age since={metadata.creationTimestamp} /> ago
+              </>,
+            ],
+            ["Owner", owners],
+          ]}
+        />
+        <Facts
+          entries={[
+            ["Labels", chips(metadata.labels)],
+            ["Annotations", chips(annotations)],
+          ]}
+        />
+      </div>
+    </Section>
+  );
+}
+
+export function Conditions({ object }: { object: KubeObject }): JSX.Element | null {
+  // A custom resource may use the field for something else.
+  const conditions = Array.isArray(object.status?.conditions) ? object.status.conditions.filter((entry) => entry?.type) : [];
+  if (conditions.length === 0) return null;
+  return (
+    <Section title="Conditions">
+      <ul class="card events">
+        {conditions.map(({ type, status, reason, message, lastTransitionTime }) => (
+          <li key={type}>
+            <span>
+              {visible(String(type))}: <b>{visible(String(status))}</b>
+            </span>
+            <p class="muted">{visible([reason, message].filter(Boolean).join(": "))}</p>
+            <span class="muted">
+              <Age since={lastTransitionTime} />
+            </span>
+          </li>
+        ))}
+      </ul>
+    </Section>
+  );
+}
+
+function Data({ resource, object }: Subject<DataObject>): JSX.Element {
+  const { namespace, name, resourceVersion } = object.metadata;
+  const secret = isKind(resource, "Secret");
+  const [revealing, setRevealing] = useState(false);
+  const revealed = useLoad(revealing ? resourceVersion : undefined, () => kube<DataObject>(apiPath(resource, namespace, name)));
+  const text = (key: string): string => {
+    if (!secret) return object.data?.[key] ?? "(binary data)";
+    return revealed.value ? (decodeText(revealed.value.data?.[key] ?? "") ?? "(binary data)") : "••••••••";
+  };
+  const keys = Object.keys({ ...object.data, ...object.binaryData });
+  const reveal = secret && keys.length > 0 && (
+    <Button icon="eye" onClick={() => setRevealing(!revealing)}>
+      {revealing ? "Hide values" : "Reveal values"}
+    </Button>
+  );
+  return (
+    <Section title="Data" aside={reveal}>
+      <Notice tone="bad" text={revealed.error?.message} />
+      <div class="card panel">
+        {keys.length === 0 && <p class="muted">There are no keys.</p>}
+        {keys.map((key) => (
+          <div key={key}>
+            <h3>{key}</h3>
+            <pre class="output">
+              {visible(text(key).slice(0, VALUE_CHARACTERS_MAX))}
+              {text(key).length > VALUE_CHARACTERS_MAX && "…"}
+            </pre>
+          </div>
+        ))}
+      </div>
+    </Section>
+  );
+}
+
+function SelectedPods({ namespace, selector }: { namespace?: string; selector: string }): JSX.Element {
+  const { items, synced, error } = usePods(namespace, { labelSelector: selector });
+  return (
+    <Section title="Pods">
+      {items.length > 0 ? (
+        <TreeTable label="Pods" branches={buildTree([], items)} />
+      ) : synced ? (
+        <Notice tone="warn" text={`No Pod has the labels \`${selector}\`, so the Service has no endpoints.`} />
+      ) : (
+        <Pending error={error} />
+      )}
+    </Section>
+  );
+}
+
+/** Explains the denied connections from and to a workload. */
+export function Denials({ namespace = "", workload }: { namespace?: string; workload: string }): JSX.Element | null {
+  const { lists } = useWorkloads(namespace);
+  const roots = useMemo(() => buildTree(lists, []), [lists]);
+  const denials = recentDenials(useTraffic(namespace).value).filter(({ source, destination }) =>
+    [source, destination].some((end) => end.kind === "workload" && end.namespace === namespace && end.name === workload),
+  );
+  return denials.length > 0 ? (
+    <div class="card">
+      {denials.slice(0, 4).map((denied) => (
+        <DenialCard key={denied.key} denied={denied} roots={roots} />
+      ))}
+    </div>
+  ) : null;
+}
+
+/** `plain` leaves out the link to the evidence. */
+export function PodProblem({ pod, plain }: { pod: Pod; plain?: boolean }): JSX.Element | null {
+  const problem = usePodProblem(pod);
+  if (!problem) return null;
+  return (
+    <div class="card">
+      <ProblemCard
+        problem={problem}
+        actions={!plain && <Evidence problem={problem} page={(tab) => pagePath(KINDS.Pod, pod.metadata, tab)} />}
+      >
+        <LastOutput pod={pod} problem={problem} />
+      </ProblemCard>
+    </div>
+  );
+}
+
+export function PodSummary({ pod }: { pod: Pod }): JSX.Element {
+  const { spec, status } = pod;
+  const statuses = containerStatuses(pod);
+  return (
+    <>
+      <PodProblem pod={pod} />
+      <Section title="Containers">
+        {[...(spec.initContainers ?? []), ...spec.containers].map((container) => (
+          <ContainerCard
+            key={container.name}
+            container={container}
+            status={statuses.find(({ name }) => name === container.name)}
+          />
+        ))}
+      </Section>
+      <Details
+        object={pod}
+        entries={[
+          ["Node", spec.nodeName && <Link to={pagePath(KINDS.Node, { name: spec.nodeName })}>{spec.nodeName}</Link>],
+          ["Address", status?.podIP],
+          ["Service account", spec.serviceAccountName],
+          ["QoS class", status?.qosClass],
+        ]}
+      />
+      <Conditions object={pod} />
+    </>
+  );
+}
+
+function containerHealth(status: ContainerStatus | undefined): Health {
+  if (status?.state?.running) return status.ready ? { tone: "ok", label: "Running" } : { tone: "warn", label: "Not ready" };
+  const label = status?.state?.waiting?.reason ?? status?.state?.terminated?.reason ?? "Not started";
+  return { tone: statusTone(label) ?? "idle", label };
+}
+
+function ContainerCard({ container, status }: { container: Container; status?: ContainerStatus }): JSX.Element {
+  const amounts = (labels: Labels = {}): string =>
+    Object.entries(labels)
+      .map((pair) => pair.join(" "))
+      .join(", ");
+  const last = status?.state?.terminated ?? status?.lastState?.terminated;
+  const command = [...(container.command ?? []), ...(container.args ?? [])].join(" ");
+  return (
+    <div class="card panel">
+      <div class="section-head">
+        <h3>{container.name}</h3>
+        <Status health={containerHealth(status)} />
+      </div>
+      <Facts
+        entries={[
+          ["Image", shortImage(container.image ?? "")],
+          ["Ports", container.ports?.map(({ containerPort, protocol = "TCP" }) => `${containerPort}/${protocol}`).join(", ")],
+          ["Requests", amounts(container.resources?.requests)],
+          ["Limits", amounts(container.resources?.limits)],
+          ["Restarts", status?.restartCount],
+          [
+            "Last exit",
+            last && (
+              <>
+                Code {last.exitCode} ({last.reason}), <Age since={last.finishedAt} /> ago
+              </>
+            ),
+          ],
+        ]}
+      />
+      {command && <pre class="output">{visible(command)}</pre>}
+    </div>
+  );
+}

@@ -1,0 +1,276 @@
+// The map of calls between workloads.
+import type { JSX } from "preact";
+import { useMemo } from "preact/hooks";
+import { useCluster, useTraffic } from "../client/cluster.ts";
+import { useLoad } from "../client/load.ts";
+import { useParameter } from "../client/router.ts";
+import { useWorkloads } from "../client/watch.ts";
+import { peerName } from "../core/denial.ts";
+import { bytes, count, number, percent, seconds } from "../core/format.ts";
+import type { Health } from "../core/health.ts";
+import { KINDS, pagePath } from "../core/resources.ts";
+import { matcher } from "../core/search.ts";
+import { type Branch, buildTree } from "../core/tree.ts";
+import type { TrafficEdge, TrafficNode } from "../protocol.ts";
+import { Empty, Filter, Link, Notice, Page, Pending, Section, Status } from "../ui/basics.tsx";
+import { perSecond } from "../ui/charts.tsx";
+import { Icon, type IconName } from "../ui/icon.tsx";
+import { branchOf, DenialCard, recentDenials } from "../ui/problem.tsx";
+import { type Column, Table } from "../ui/table.tsx";
+
+/** The calls that the map draws. More are unreadable and slow to lay out; the table has them all. */
+const MAP_EDGES_MAX = 80;
+const DENIALS_SHOWN = 8;
+const BOX = { width: 184, height: 54 };
+const LABEL = { width: 104, height: 38 };
+const ICONS: Record<TrafficNode["kind"], IconName> = {
+  workload: "pod",
+  ingress: "service",
+  route: "service",
+  node: "node",
+  outside: "globe",
+  other: "globe",
+};
+
+interface Call extends TrafficEdge {
+  key: string;
+  from: TrafficNode;
+  to: TrafficNode;
+  health: Health;
+}
+
+function edgeHealth({ denied, errors, requests, connections, bytes: transferred }: TrafficEdge): Health {
+  if (denied.some(({ recent }) => recent > 0)) return { tone: "bad", label: "Denied" };
+  if (errors > 0) return { tone: "warn", label: `${percent(Math.min(1, errors / (requests || errors)))} errors` };
+  if (requests + connections + transferred > 0) return { tone: "ok", label: "Active" };
+  return { tone: "idle", label: denied.length > 0 ? "Denied earlier" : "Idle" };
+}
+
+export function TrafficPage(): JSX.Element {
+  const { namespace } = useCluster();
+  const { value: traffic, error } = useTraffic(namespace);
+  const { lists } = useWorkloads(namespace);
+  const roots = useMemo(() => buildTree(lists, []), [lists]);
+  const [query, setQuery] = useParameter("q");
+  const matches = matcher(query);
+  const nodes = new Map(traffic?.nodes.map((node) => [node.id, node]));
+  const calls = (traffic?.edges ?? []).flatMap((edge): Call[] => {
+    const [from, to] = [nodes.get(edge.source), nodes.get(edge.destination)];
+    if (!from || !to || !matches(`${from.namespace ?? ""}/${peerName(from)} ${to.namespace ?? ""}/${peerName(to)}`)) return [];
+    return [{ ...edge, key: `${from.id} ${to.id}`, from, to, health: edgeHealth(edge) }];
+  });
+  const weight = (call: Call): number => (call.health.tone === "bad" ? 1e9 : call.requests + call.connections);
+  const drawn = new Set(calls.toSorted((a, b) => weight(b) - weight(a)).slice(0, MAP_EDGES_MAX));
+  const denials = recentDenials(traffic);
+  const window = traffic?.windowMs ? `Rates over the last ${Math.round(traffic.windowMs / 1000)} s` : "Collecting samples…";
+  return (
+    <Page title="Traffic">
+      <div class="tools toolbar">
+        <Filter label="Filter by workload" value={query} onChange={setQuery} />
+        <span class="muted spacer">{traffic && window}</span>
+      </div>
+      <Notice tone="idle" text={traffic?.notice} />
+      {calls.length > drawn.size && (
+        <Notice
+          tone="idle"
+          text={`The map shows the ${drawn.size} busiest of ${calls.length} calls. Filter to see the others.`}
+        />
+      )}
+      {!traffic ? (
+        <Pending error={error} />
+      ) : calls.length === 0 ? (
+        <Empty icon="traffic" title={query ? "No calls match" : "No traffic yet"}>
+          <p>Each node counts the calls to its Pods. Send a request to a Service or an Ingress, and it appears here.</p>
+        </Empty>
+      ) : (
+        <>
+          <TrafficMap calls={calls.filter((call) => drawn.has(call))} roots={roots} />
+          {denials.length > 0 && (
+            <Section title={count(denials.length, "denied connection")}>
+              <div class="card">
+                {denials.slice(0, DENIALS_SHOWN).map((denied) => (
+                  <DenialCard key={denied.key} denied={denied} roots={roots} />
+                ))}
+              </div>
+            </Section>
+          )}
+          <Section title="Calls">
+            <Table label="Calls" columns={COLUMNS} rows={calls} rowKey={(call) => call.key} />
+          </Section>
+        </>
+      )}
+    </Page>
+  );
+}
+
+interface Point {
+  x: number;
+  y: number;
+}
+
+interface Layout {
+  width: number;
+  height: number;
+  box(id: string): Point;
+  label(call: Call): Point;
+}
+
+function arrange({ Graph, layout }: typeof import("../vendor/layout.ts"), pairs: [string, string][]): Layout {
+  const graph = new Graph();
+  graph.setGraph({ rankdir: "LR", nodesep: 26, ranksep: 56, edgesep: 14, marginx: 24, marginy: 28 });
+  for (const [source, destination] of pairs) {
+    graph.setNode(source, { ...BOX }).setNode(destination, { ...BOX });
+    graph.setEdge(source, destination, { ...LABEL, labelpos: "c" });
+  }
+  layout(graph);
+  const { width = 0, height = 0 } = graph.graph();
+  return { width, height, box: (id) => graph.node(id), label: (call) => graph.edge(call.source, call.destination) };
+}
+
+/** Returns a curve from the side of one box through the label to the side of the other. */
+function curve(from: Point, label: Point, to: Point): string {
+  const side = (box: Point, gap: number): Point => ({ x: box.x + Math.sign(label.x - box.x) * (BOX.width / 2 + gap), y: box.y });
+  const [start, end] = [side(from, 0), side(to, 3)];
+  const reach = (Math.sign(end.x - start.x) * LABEL.width) / 2;
+  const bend = (a: Point, b: Point): string => `C${(a.x + b.x) / 2} ${a.y} ${(a.x + b.x) / 2} ${b.y} ${b.x} ${b.y}`;
+  const [enter, leave] = [
+    { x: label.x - reach, y: label.y },
+    { x: label.x + reach, y: label.y },
+  ];
+  return `M${start.x} ${start.y}${bend(start, enter)}L${leave.x} ${leave.y}${bend(leave, end)}`;
+}
+
+function TrafficMap({ calls, roots }: { calls: Call[]; roots: Branch[] }): JSX.Element {
+  const { value: library, error } = useLoad("layout", () => import("../vendor/layout.ts"));
+  // The boxes move only when a call appears or disappears.
+  const shape = JSON.stringify(calls.map(({ source, destination }) => [source, destination]).sort());
+  const layout = useMemo(() => library && arrange(library, JSON.parse(shape)), [library, shape]);
+  if (!layout) return <Pending error={error} />;
+  const nodes = new Map(
+    calls.flatMap(({ from, to }) => [
+      [from.id, from],
+      [to.id, to],
+    ]),
+  );
+  const place = ({ x, y }: Point, size: typeof BOX): Record<string, number> => ({
+    x: x - size.width / 2,
+    y: y - size.height / 2,
+    ...size,
+  });
+  return (
+    <section class="card map" aria-label="Traffic map" tabIndex={0}>
+      <svg
+        viewBox={`0 0 ${layout.width} ${layout.height}`}
+        style={{ maxWidth: `${layout.width}px`, minWidth: `${layout.width * 0.7}px` }}
+        role="presentation"
+      >
+        {["ok", "warn", "bad", "idle"].map((tone) => (
+          <marker
+            key={tone}
+            id={`arrow-${tone}`}
+            class={tone}
+            viewBox="0 0 8 8"
+            refX="6"
+            refY="4"
+            markerWidth="9"
+            markerHeight="9"
+            markerUnits="userSpaceOnUse"
+            orient="auto"
+          >
+            <path d="M0 0l8 4-8 4z" />
+          </marker>
+        ))}
+        {calls.map((call) => (
+          <path
+            key={call.key}
+            class={`edge ${call.health.tone}`}
+            d={curve(layout.box(call.source), layout.label(call), layout.box(call.destination))}
+            stroke-width={Math.min(4, 1.25 + Math.log10(1 + call.requests))}
+            marker-end={`url(#arrow-${call.health.tone})`}
+          />
+        ))}
+        {calls.map((call) => (
+          <foreignObject key={call.key} {...place(layout.label(call), LABEL)}>
+            <EdgeLabel call={call} />
+          </foreignObject>
+        ))}
+        {[...nodes.values()].map((node) => (
+          <foreignObject key={node.id} {...place(layout.box(node.id), BOX)}>
+            <Box node={node} branch={branchOf(roots, node)} />
+          </foreignObject>
+        ))}
+      </svg>
+    </section>
+  );
+}
+
+function EdgeLabel({ call: { health, requests, connections, bytes: transferred, p95, denied } }: { call: Call }): JSX.Element {
+  const rate =
+    requests > 0 ? `${number(requests)} req/s` : connections > 0 ? `${number(connections)} conn/s` : `${bytes(transferred)}/s`;
+  const ports = [...new Set(denied.map(({ port }) => port))].join(", ");
+  const [first, second] = {
+    bad: [health.label, `port ${ports}`],
+    warn: [rate, health.label],
+    ok: [rate, p95 === undefined ? "" : `p95 ${latency(p95)}`],
+    busy: [],
+    idle: [health.label],
+  }[health.tone];
+  return (
+    <div class={`edge-label ${health.tone}`}>
+      <span>
+        <b>{first}</b>
+        {second}
+      </span>
+    </div>
+  );
+}
+
+function Box({ node, branch }: { node: TrafficNode; branch?: Branch }): JSX.Element {
+  const kind = node.kind === "ingress" ? "Ingress" : node.kind === "route" ? "Route" : "";
+  const detail = [kind, node.hosts?.join(", ") || node.namespace].filter(Boolean).join(" · ");
+  const content = (
+    <>
+      <Icon name={ICONS[node.kind]} />
+      <span title={`${peerName(node)} ${detail}`}>
+        <b>{peerName(node)}</b>
+        <small>{branch && branch.health.tone !== "ok" ? `${detail} · ${branch.health.label}` : detail}</small>
+      </span>
+    </>
+  );
+  const to = branch ? pagePath(KINDS[branch.kind], branch) : node.kind === "ingress" && pagePath(KINDS.Ingress, node);
+  const look = `box ${branch?.health.tone ?? "idle"}`;
+  return to ? (
+    <Link to={to} look={look} row>
+      {content}
+    </Link>
+  ) : (
+    <div class={look}>{content}</div>
+  );
+}
+
+function latency(milliseconds: number | undefined): string {
+  return milliseconds === undefined ? "–" : seconds(milliseconds / 1000);
+}
+
+function peer(name: string, end: "from" | "to"): Column<Call> {
+  const text = (call: Call): string => (call[end].namespace ? `${call[end].namespace}/${call[end].name}` : peerName(call[end]));
+  return { name, width: 150, grow: true, sort: text, cell: text };
+}
+
+const COLUMNS: Column<Call>[] = [
+  peer("From", "from"),
+  peer("To", "to"),
+  { name: "Status", width: 140, sort: (call) => call.health.label, cell: (call) => <Status health={call.health} /> },
+  { name: "Requests", width: 96, numeric: true, sort: (call) => -call.requests, cell: (call) => perSecond(call.requests) },
+  ...(["p50", "p95", "p99"] as const).map(
+    (name): Column<Call> => ({
+      name,
+      width: 86,
+      numeric: true,
+      minor: true,
+      sort: (call) => -(call[name] ?? 0),
+      cell: (call) => latency(call[name]),
+    }),
+  ),
+  { name: "Data", width: 104, numeric: true, minor: true, sort: (call) => -call.bytes, cell: (call) => `${bytes(call.bytes)}/s` },
+];
