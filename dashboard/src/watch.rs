@@ -8,8 +8,9 @@ use dhow_api::{Tree, meta};
 use dhow_client::{Client, escape};
 use dhow_types::Backoff;
 
-/// Objects in one page of a list.
-const PAGE_ITEMS: usize = 1000;
+/// Objects in one page of a list. The first page is small, so that a screen of rows appears at once.
+const FIRST_PAGE_ITEMS: usize = 100;
+const PAGE_ITEMS: usize = 2000;
 /// Maximum size of a watch event: an object of 1.5 MiB, and room.
 const EVENT_BYTES_MAX: usize = 4 << 20;
 /// Short, because a user is waiting for the page to recover.
@@ -94,7 +95,8 @@ async fn list(
 ) -> Result<String, Failure> {
     let mut next = String::new();
     loop {
-        let mut page = client.get_as(&format!("{path}limit={PAGE_ITEMS}{next}"), form.accept()).await?;
+        let limit = if next.is_empty() { FIRST_PAGE_ITEMS } else { PAGE_ITEMS };
+        let mut page = client.get_as(&format!("{path}limit={limit}{next}"), form.accept()).await?;
         if next.is_empty() {
             report(Update::Reset(meta::remove(&mut page, "columnDefinitions")));
         }

@@ -1,0 +1,386 @@
+// Tests the dashboard as a user sees it: in Chromium, through `dhow ui`, against a cluster that runs shop.yaml.
+// The tests share the cluster and run in order; those that change the application come last.
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { after, afterEach, before, test } from "node:test";
+import axe from "axe-core";
+import { eventually, launchBrowser, logIn, ROOT } from "./harness.mjs";
+import { startShop, visitStorefront } from "./shop.mjs";
+
+const CALLER = "/r/apps/v1/deployments/shop/caller";
+const CRASHER = "/r/apps/v1/deployments/shop/crasher";
+const WEB = "/r/apps/v1/deployments/shop/web";
+const GIANT = "/r/core/v1/pods/shop/giant";
+const HOSTILE = '<img src=x onerror="window.pwned=1">';
+
+let browser;
+let cluster;
+let dashboard;
+let viewerDashboard;
+/** The administrator's page. */
+let page;
+/** Uncaught exceptions, violations of the content security policy, and requests to other origins. */
+const faults = [];
+const pendingReviews = new Set();
+
+before(async () => {
+  [browser, cluster] = await Promise.all([launchBrowser(), startShop()]);
+  dashboard = cluster.dashboard();
+  viewerDashboard = cluster.dashboard([], await cluster.kubeconfigOf("shop", "viewer"));
+  page = await open(dashboard);
+});
+afterEach(() => assert.deepEqual(faults.splice(0), []));
+after(() => Promise.all([browser?.close(), cluster?.remove()]));
+
+async function open(server) {
+  const opened = await logIn(browser, await server.link());
+  const { origin } = new URL(opened.url());
+  opened.on("pageerror", (error) => faults.push(error.stack));
+  opened.on("console", (message) => /Content Security Policy/.test(message.text()) && faults.push(message.text()));
+  opened.on("request", (request) => new URL(request.url()).origin !== origin && faults.push(request.url()));
+  opened.on("request", (request) => request.url().endsWith("reviews") && pendingReviews.add(request));
+  for (const end of ["requestfinished", "requestfailed"]) opened.on(end, (request) => pendingReviews.delete(request));
+  opened.on("load", () => pendingReviews.clear());
+  return opened;
+}
+
+/** Waits until an element's text has all of these strings and patterns. */
+function shows(locator, ...parts) {
+  return eventually(async () => {
+    const text = (await locator.allInnerTexts()).join("\n");
+    for (const part of parts) {
+      assert.ok(typeof part === "string" ? text.includes(part) : part.test(text), `${part} is not in:\n${text}`);
+    }
+  });
+}
+
+async function visit(on, path, ...parts) {
+  await on.goto(path);
+  await shows(on.getByRole("main"), ...parts);
+}
+
+const main = () => page.getByRole("main");
+const button = (name, within = page) => within.getByRole("button", { name, exact: true });
+const link = (name, within = main()) => within.getByRole("link", { name, exact: true });
+const row = (text) => main().getByRole("row").filter({ hasText: text });
+const problem = (text) => main().getByRole("article").filter({ hasText: text });
+
+/** Confirms the open dialog. */
+async function confirm(verb) {
+  await button(verb, page.getByRole("dialog")).click();
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+}
+
+async function podsOf(app) {
+  return (await cluster.get("pods", "-n", "shop", "-l", `app=${app}`)).items.map(({ metadata }) => metadata.name);
+}
+
+/** Runs axe-core on the current page. */
+async function assertAccessible(on = page) {
+  await on.evaluate(axe.source);
+  const { violations } = await on.evaluate(() => window.axe.run({ resultTypes: ["violations"] }));
+  const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
+  const found = serious.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html}: ${node.failureSummary}`));
+  assert.deepEqual(found, [], on.url());
+}
+
+test("a session survives a reload and a second tab, and a link works once", async () => {
+  const address = await dashboard.link();
+  const first = await logIn(browser, address);
+  assert.equal(new URL(first.url()).hash, "");
+  assert.deepEqual(await first.context().cookies(), []);
+  await first.reload();
+  await shows(first.getByRole("main"), "Overview");
+  await visit(await first.context().newPage(), "/workloads", "crasher");
+
+  const stranger = await browser.newPage();
+  await visit(stranger, address, "Open the link from your terminal");
+  await assertAccessible(stranger);
+  await visit(stranger, await dashboard.link(), "Overview");
+  await Promise.all([first.context().close(), stranger.close()]);
+});
+
+test("the overview leads from a crash loop to the trap and its stack", async () => {
+  await visit(page, "/", "dhow-1", "dhow-2");
+  await shows(problem("shop/crasher"), "Crash loop", "load_config", "unreachable", "Next step");
+  await assertAccessible();
+  await link("View program", problem("shop/crasher")).click();
+  await shows(page.getByRole("list", { name: "Stack trace" }), /load_config\s+main/);
+  await shows(main(), "exit code 134", "Compiled", "86 B");
+  await assertAccessible();
+});
+
+test("the overview leads from a Pending Pod to each node's reason", async () => {
+  await page.goto("/");
+  await shows(problem("shop/giant"), "Insufficient cpu", "resources.requests.cpu");
+  await link("See each node", problem("shop/giant")).click();
+  await shows(main(), /dhow-1\s+Insufficient cpu \(requested/, /dhow-2\s+Insufficient cpu \(requested/);
+  await assertAccessible();
+});
+
+test("the traffic map has rates from the Ingress inwards, and explains a denied connection", async () => {
+  await page.goto("/traffic");
+  await shows(page.getByRole("region", { name: "Traffic map" }), "storefront", "shop.example.com", "caller", "ledger");
+  await eventually(async () => {
+    await visitStorefront(cluster);
+    assert.match(await row("shop/storefront").innerText(), /shop\/web\s+Active/);
+  });
+  await shows(row("shop/caller"), /shop\/web\s+Active\s+[\d.]+\/s\s+[\d.]+ m?s/, /shop\/ledger\s+Denied/);
+  await shows(problem("denied"), "shop/caller", "ledger on port 8080", "only-from-web", "app=web");
+  await assertAccessible();
+});
+
+test("a program's imports and exports are listed", async () => {
+  await page.goto(`${WEB}?tab=program`);
+  await shows(page.getByRole("list", { name: "Exports" }), "wasi:http/incoming-handler");
+  await shows(page.getByRole("list", { name: "Imports" }), "wasi:http/types");
+});
+
+test("the logs of a workload are merged, followed and filtered", async () => {
+  const pods = await podsOf("caller");
+  const log = page.getByRole("log");
+  await page.goto(`${CALLER}?tab=logs`);
+  await shows(log, ...pods.map((pod) => `round 1 of ${pod}`));
+  const last = Math.max(...(await log.innerText()).match(/(?<=round )\d+/g));
+  await shows(log, `round ${last + 1} of`);
+  await assertAccessible();
+  await page.getByRole("searchbox", { name: "Search logs" }).fill("round 1 of");
+  await shows(main(), /\b2 lines/);
+});
+
+test("a shell runs commands in a Pod", async () => {
+  const [pod] = await podsOf("web");
+  await visit(page, `/r/core/v1/pods/shop/${pod}?tab=shell`, "/ #");
+  await page.keyboard.type("echo $((6 * 7)) in $HOSTNAME\n");
+  await shows(main(), `42 in ${pod}`);
+  await assertAccessible();
+  await page.keyboard.type("exit 3\n");
+  await shows(main(), "exited with code 3");
+});
+
+test("charts show a workload's processor time and requests", async () => {
+  await page.goto(`${WEB}?tab=metrics`);
+  await shows(main().getByRole("figure"), /CPU\s+[\d.]*[1-9]/, "Memory", /Requests\s+[\d.]*[1-9][\d.]*\/s/);
+  await main().locator("canvas").first().waitFor();
+  await assertAccessible();
+});
+
+test("a custom object has the server's columns, and an edit is tried before it is saved", async () => {
+  await page.goto("/resources?q=boat");
+  await link("Boats").click();
+  await shows(main().getByRole("table"), "Masts", /boom\s+shop\s+2/);
+  await assertAccessible();
+  await link("boom").click();
+  await link("YAML").click();
+  const editor = page.getByRole("textbox", { name: "YAML" });
+  const propose = async (masts) => {
+    await editor.getByText("masts").click();
+    await page.keyboard.press("End");
+    await page.keyboard.press("Shift+Home");
+    await page.keyboard.insertText(`masts: ${masts}`);
+    await button("Review changes").click();
+  };
+  await propose("many");
+  await shows(page.getByRole("main").or(page.getByRole("dialog")), /spec\.masts.*integer/);
+  await page.keyboard.press("Escape");
+  await propose("3");
+  await shows(page.getByRole("dialog"), /-\s+masts: 2/, /\+\s+masts: 3/);
+  await assertAccessible();
+  const masts = async () => (await cluster.get("boat", "boom", "-n", "shop")).spec.masts;
+  assert.equal(await masts(), 2);
+  await confirm("Save");
+  assert.equal(await masts(), 3);
+  await assertAccessible();
+});
+
+test("a Secret's values do not reach the browser until they are asked for", async () => {
+  const received = [];
+  const tab = await page.context().newPage();
+  tab.on("websocket", (socket) => socket.on("framereceived", ({ payload }) => received.push(payload)));
+  await tab.route("**/k8s/**", async (route) => {
+    const response = await route.fetch();
+    received.push(await response.text());
+    await route.fulfill({ response });
+  });
+  await visit(tab, "/r/core/v1/secrets", "password");
+  await link("password", tab).click();
+  await shows(tab.getByRole("main"), "admin", "Reveal values");
+  const value = new RegExp(`correct-horse|${btoa("correct-horse")}`);
+  assert.doesNotMatch(received.join(), value);
+  await button("Reveal values", tab).click();
+  await shows(tab.getByRole("main"), "correct-horse");
+  assert.match(received.join(), value);
+  await tab.unrouteAll({ behavior: "ignoreErrors" });
+  await tab.close();
+});
+
+test("hostile names, annotations, events and logs stay text", async () => {
+  const name = `${HOSTILE}hostile name`;
+  for (const [path, ...parts] of [
+    ["/r/rbac.authorization.k8s.io/v1/roles?ns=shop", name],
+    [`/r/rbac.authorization.k8s.io/v1/roles/shop/${encodeURIComponent(name)}`, name, "Created"],
+    ["/r/core/v1/configmaps/shop/hostile", `${HOSTILE}hostile annotation`, "<script>window.pwned=1</script>"],
+    ["/events?q=hostile", HOSTILE, "hostile event", "<b>Bold</b>"],
+    [`${CALLER}?tab=logs&q=hostile`, HOSTILE, "hostile log"],
+    ["/logs?q=hostile", HOSTILE, "hostile log"],
+  ]) {
+    await visit(page, path, ...parts);
+    assert.equal(await page.locator('img[src="x"], main script, a[href^="javascript:"]').count(), 0, path);
+    assert.ok(!(await main().innerText()).includes("\x1b"), path);
+    assert.equal(await page.evaluate(() => window.pwned), undefined, path);
+  }
+});
+
+test("the keyboard alone reaches pages and objects", async () => {
+  await visit(page, "/", "Overview");
+  await page.keyboard.type("gw");
+  await shows(main(), "Workloads", "ledger");
+  await page.keyboard.press("Control+k");
+  await page.keyboard.type("giant");
+  await shows(page.getByRole("dialog"), "Pod in shop");
+  await assertAccessible();
+  await page.keyboard.press("Enter");
+  await page.waitForURL(`**${GIANT}`);
+});
+
+test("the dark theme and a narrow screen are accessible, and need no sideways scrolling", async () => {
+  const phone = await page.context().newPage();
+  await phone.setViewportSize({ width: 390, height: 800 });
+  await phone.emulateMedia({ colorScheme: "dark" });
+  for (const [path, text] of [
+    ["/", "load_config"],
+    ["/workloads", "ledger"],
+    ["/events", "hostile event"],
+    [`${CRASHER}?tab=yaml`, "apiVersion"],
+  ]) {
+    await visit(phone, path, text);
+    await assertAccessible(phone);
+    assert.ok(await phone.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path);
+  }
+  await phone.close();
+});
+
+test("a user who may only view one namespace gets its data, explanations and no actions", async () => {
+  const viewer = await open(viewerDashboard);
+  const [pod] = await podsOf("web");
+  for (const [path, ...parts] of [
+    ["/", "shop/crasher", "load_config", "shop/giant"],
+    ["/workloads", "web", "ledger"],
+    ["/workloads?ns=kube-system", "You do not have access"],
+    ["/events?q=hostile", "hostile event"],
+    ["/logs?q=hostile", "hostile log"],
+    [`${CALLER}?tab=logs`, /round \d+ of/],
+    [`${WEB}?tab=metrics`, /CPU\s+[\d.]*[1-9]/, "nodes/proxy"],
+    [`${WEB}?tab=yaml`, "apiVersion", "Read-only"],
+    [`${CRASHER}?tab=program`, "load_config", "may not pull this image"],
+    [`${GIANT}?tab=scheduling`, "Insufficient cpu", "right to list nodes"],
+    [`/r/core/v1/pods/shop/${pod}?tab=shell`, "Running"],
+    ["/traffic", "nodes/proxy"],
+    ["/r/core/v1/secrets", "You do not have access"],
+    ["/r/core/v1/nodes", "You do not have access"],
+  ]) {
+    await visit(viewer, path, ...parts);
+    await assertNoActions(viewer);
+  }
+  await viewer.context().close();
+});
+
+test("`--read-only` offers no actions to an administrator", async () => {
+  const server = cluster.dashboard(["--read-only"]);
+  const reader = await open(server);
+  await visit(reader, WEB, "2 of 2 ready");
+  await assertNoActions(reader);
+  await visit(reader, "/deploy", "read-only");
+  await server.stop();
+  await shows(reader.getByRole("alert"), "disconnected");
+  await reader.context().close();
+});
+
+async function assertNoActions(on) {
+  // Actions appear once their access reviews are answered.
+  await eventually(() => assert.equal(pendingReviews.size, 0));
+  await on.evaluate(() => new Promise(requestAnimationFrame));
+  const name = /^(Scale|Restart|Pause|Undo|Delete|Deploy|Shell|Review changes)$/;
+  assert.deepEqual(await on.getByRole("button", { name }).or(on.getByRole("link", { name })).allInnerTexts(), [], on.url());
+}
+
+test("a workload is expanded, scaled, restarted, paused and rolled back", async () => {
+  const spec = async () => (await cluster.get("deployment", "web", "-n", "shop")).spec;
+  await page.goto("/workloads");
+  await button("Expand web").click();
+  await shows(main().getByRole("table"), "ReplicaSet", ...(await podsOf("web")));
+  await assertAccessible();
+  await link("web").click();
+  await button("Scale").click();
+  await page.getByRole("spinbutton", { name: "Replicas" }).fill("3");
+  await confirm("Scale");
+  await shows(main(), "3 of 3 ready");
+  await assertAccessible();
+  await button("Restart").click();
+  await confirm("Restart");
+  await shows(main(), "revision 2");
+  assert.ok((await spec()).template.metadata.annotations["kubectl.kubernetes.io/restartedAt"]);
+  await button("Pause").click();
+  await button("Resume").waitFor();
+  assert.equal((await spec()).paused, true);
+  await button("Resume").click();
+  await button("Undo").click();
+  await confirm("Undo");
+  await shows(main(), "revision 3");
+  assert.equal((await spec()).template.metadata.annotations, undefined);
+});
+
+test("a .wasm file and pasted YAML are deployed, and a file that is no program is refused", async () => {
+  await page.goto("/deploy");
+  const chooser = main().locator("input[type=file]");
+  await chooser.setInputFiles(cluster.file("broken.wasm", "plain text"));
+  await shows(main(), /broken\.wasm.*(Wasm|WebAssembly)/);
+  await chooser.setInputFiles(join(ROOT, "samples/hello-http/hello-http.wasm"));
+  await shows(main(), /Pushed hello-http:\w{12}/);
+  await assertAccessible();
+  await button("Review changes").click();
+  await confirm("Apply");
+  await shows(main(), "hello-http", "1 of 1 ready");
+  const [{ nodePort }] = (await cluster.get("service", "hello-http")).spec.ports;
+  await eventually(async () => assert.ok((await fetch(`http://${cluster.address}:${nodePort}`)).ok));
+
+  await page.goto("/deploy");
+  await page.getByRole("textbox", { name: "Manifest" }).fill("{apiVersion: v1, kind: ConfigMap, metadata: {name: pasted}}");
+  await button("Review changes").click();
+  await confirm("Apply");
+  await cluster.get("configmap", "pasted");
+});
+
+test("the log search finds the lines of a deleted Pod", async () => {
+  const [pod] = await podsOf("caller");
+  await cluster.dhow("delete", "pod", pod, "-n", "shop");
+  await page.goto("/logs");
+  await page.getByRole("searchbox", { name: "Search logs" }).fill(`round 1 of ${pod}`);
+  await shows(main(), `${pod} (deleted)`, /\b1 line\b/);
+  await assertAccessible();
+});
+
+test("a list that spans several pages of the API is complete", async () => {
+  const item = (_, number) => ({ apiVersion: "v1", kind: "ConfigMap", metadata: { name: `many-${number}` } });
+  await cluster.apply({ kind: "List", items: Array.from({ length: 120 }, item) });
+  await visit(page, "/r/core/v1/configmaps?ns=default&q=many-", "120 of");
+});
+
+test("pages report an outage, and recover after a restart of the cluster without a reload", async () => {
+  const [pod] = await podsOf("caller");
+  const logs = await page.context().newPage();
+  await visit(logs, `/r/core/v1/pods/shop/${pod}?tab=logs`, "round 1 of");
+  await visit(page, "/workloads", "ledger");
+  await cluster.stop();
+  await shows(page.getByRole("alert"), "unreachable");
+  await shows(main(), "ledger");
+  await assertAccessible();
+  await cluster.start();
+  await page.getByRole("alert").waitFor({ state: "detached" });
+  await cluster.dhow("scale", "deployment/ledger", "--replicas", "2", "-n", "shop");
+  await shows(row("ledger"), "2/2");
+  // The container has started again. The lines of both runs are there, each once.
+  await shows(logs.getByRole("log"), /round 1 of.*round 1 of.*round 2 of/s);
+  assert.equal((await logs.getByRole("log").innerText()).match(/round 1 of/g).length, 2);
+});
