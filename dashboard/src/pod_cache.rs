@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::broadcast::{self, error::RecvError};
+use tokio::sync::broadcast;
 
 /// Maximum updates that a page's stream may lag behind. Beyond it, the stream starts again with all rows.
 const UPDATES_MAX: usize = 16_384;
@@ -83,11 +83,8 @@ impl PodCache {
                 state.snapshot().into_iter().for_each(&mut forward);
                 updates.subscribe()
             };
-            loop {
-                match updates.recv().await {
-                    Ok(update) => forward(update),
-                    Err(RecvError::Lagged(_) | RecvError::Closed) => break,
-                }
+            while let Ok(update) = updates.recv().await {
+                forward(update);
             }
         }
     }
