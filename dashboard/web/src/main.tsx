@@ -10,7 +10,7 @@ import { App } from "./shell/app.tsx";
 
 await signIn();
 connect();
-session.listen(connect);
+session.listen(() => (session.value ? location.reload() : connect()));
 // Pasting a new link into an open tab changes only the fragment.
 addEventListener("hashchange", signIn);
 render(<App />, document.body);

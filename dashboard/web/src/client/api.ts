@@ -22,11 +22,15 @@ export function asError(error: unknown): ApiError {
 
 /** The session token. It is empty while the page is signed out. */
 export const session = new Cell(localStorage.getItem(SESSION_KEY) ?? "");
+let refused = "";
 
-// A new link opened in another tab also signs this one in.
-addEventListener("storage", (event) => {
-  if (event.key === SESSION_KEY) session.set(event.newValue ?? "");
-});
+/** Continues with a session that a newer link has stored. The reload drops all state of the earlier user and cluster. */
+function resumeStored(): void {
+  const stored = localStorage.getItem(SESSION_KEY);
+  if (!session.value && stored && stored !== refused) location.reload();
+}
+
+addEventListener("storage", resumeStored);
 
 /** Exchanges the token in the link's fragment, if there is one. A used link leaves the stored session in place. */
 export async function signIn(): Promise<void> {
@@ -68,8 +72,15 @@ export async function request<T>(path: string, { method, body, type, accept, onW
   }
   if (response.ok) return (await response.json()) as T;
   const status = (await response.json().catch(() => ({}))) as Partial<Status>;
-  if (status.reason === "NoSession" && session.value === token) session.set("");
-  const message = status.message ?? `The request failed with status ${response.status}.`;
+  if (status.reason === "NoSession" && token && session.value === token) {
+    refused = token;
+    session.set("");
+    resumeStored();
+  }
+  // The API repeats the whole patch before the fault in it.
+  const message =
+    status.message?.replace(/^.*: strict decoding error: /s, "The API refuses the change: ") ??
+    `The request failed with status ${response.status}.`;
   throw new ApiError({ code: response.status, reason: status.reason ?? "", message });
 }
 

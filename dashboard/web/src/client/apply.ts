@@ -50,7 +50,8 @@ export async function reviewEdit(path: string, patch: Partial<KubeObject>): Prom
   });
   const commit = async (attempts: number): Promise<unknown> => {
     const current = await kube<KubeObject>(path);
-    if (JSON.stringify(intent(current)) !== JSON.stringify(intent(reviewed))) {
+    const { print } = await loadYaml();
+    if (print(intent(current)) !== print(intent(reviewed))) {
       throw new Error("The object has changed since this review. Cancel, and review your changes again.");
     }
     return kube(withQuery(path, WRITE), at(current.metadata.resourceVersion)).catch((error) => {

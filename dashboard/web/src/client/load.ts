@@ -4,6 +4,8 @@ import { useCell } from "./cell.ts";
 import { recoveries } from "./streams.ts";
 
 const RETRY_MS = 3000;
+/** Rights seldom change, and each refusal is a line in the audit log. */
+const FORBIDDEN_RETRY_MS = 60_000;
 
 export interface Loaded<T> {
   value?: T;
@@ -33,6 +35,7 @@ export function useLoad<T>(key: string | undefined, load: () => Promise<T>, ever
         const error = asError(thrown);
         const temporary = error.code === 0 || error.code === 429 || error.code >= 500;
         if (temporary) delay ??= RETRY_MS;
+        if (error.code === 403) delay &&= FORBIDDEN_RETRY_MS;
         if (active) setState((old) => ({ key, error, value: temporary && old.key === key ? old.value : undefined }));
       }
       const wait = (): void => {

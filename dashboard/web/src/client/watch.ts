@@ -21,6 +21,8 @@ import { subscribe } from "./streams.ts";
 /** The time that an unused watch of a whole collection stays open, so that moving between pages does not list it again. */
 const LINGER_MS = 20_000;
 const IDLE_WATCHES_MAX = 16;
+/** The codes with which a reachable API refuses a watch. */
+const REFUSALS = [401, 403, 404];
 
 export interface Collection<T> {
   items: T[];
@@ -58,7 +60,10 @@ class Watch extends Cell<Collection<Item>> {
       receive: (message) => {
         if (message.type === "changes") this.apply(message as Changes<Item>);
         // During an outage the last known state stays on the page, below the banner.
-        else if (message.type === "error" && !(message.retrying && this.value.synced)) {
+        else if (
+          message.type === "error" &&
+          !(message.retrying && this.value.synced && !REFUSALS.includes(message.status.code))
+        ) {
           this.set({ items: [], synced: false, error: new ApiError(message.status) });
         }
       },

@@ -227,15 +227,7 @@ export function selectorText(selector: Selector | undefined): string {
   return [...labels, ...expressions].join(",");
 }
 
-export function selects(selector: Selector | undefined, labels: Labels = {}): boolean {
-  const equal = Object.entries(selector?.matchLabels ?? {}).every(([key, value]) => labels[key] === value);
-  return (
-    equal &&
-    (selector?.matchExpressions ?? []).every(({ key, operator, values = [] }) => {
-      const value = Object.hasOwn(labels, key) ? labels[key] : undefined;
-      if (operator === "Exists") return value !== undefined;
-      if (operator === "DoesNotExist") return value === undefined;
-      return (value !== undefined && values.includes(value)) === (operator === "In");
-    })
-  );
+export function selects({ spec: { selector = {} } }: Service, labels: Labels = {}): boolean {
+  const required = Object.entries(selector);
+  return required.length > 0 && required.every(([key, value]) => labels[key] === value);
 }

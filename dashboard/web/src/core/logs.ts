@@ -38,3 +38,12 @@ export function merge(lines: Line[], added: Line[]): Line[] {
 export function splitMatches(text: string, query: string): string[] {
   return query ? text.split(new RegExp(`(${query.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`, "i")) : [text];
 }
+
+/** Returns the last few lines that a program wrote itself, without the backtrace that the node appends after a trap. */
+export function lastOutput(lines: string[]): string[] {
+  const noise = /^\s*$|^\s+(\d+: |… and more)|wasm (trap|backtrace):|RUST_BACKTRACE/;
+  return lines
+    .filter((text) => !noise.test(text))
+    .slice(-4)
+    .map((text) => text.slice(0, 300));
+}

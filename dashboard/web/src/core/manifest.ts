@@ -1,9 +1,9 @@
 // Objects as the user edits and reviews them.
-import type { KubeObject, Labels } from "./kube.ts";
+import type { KubeObject, Labels, Metadata } from "./kube.ts";
 
 type Tree = Record<string, unknown>;
 
-export const LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration";
+const LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration";
 
 function isTree(value: unknown): value is Tree {
   return typeof value === "object" && value !== null && !Array.isArray(value);
@@ -19,18 +19,24 @@ export function mergePatch(before: unknown, after: unknown): unknown {
   return changes.length > 0 ? Object.fromEntries(changes) : undefined;
 }
 
+/** Removes the bookkeeping of `kubectl apply`: the field owners, and the copy of the object in an annotation. */
+export function tidy(metadata: Metadata): Metadata {
+  const { [LAST_APPLIED]: _applied, ...annotations } = metadata.annotations ?? {};
+  return { ...metadata, annotations: Object.keys(annotations).length > 0 ? annotations : undefined, managedFields: undefined };
+}
+
 /** Removes the fields that the server maintains, so that a diff shows only the intended change. */
 export function intent(object: KubeObject): KubeObject {
   const { status: _status, metadata, ...rest } = object;
-  const { managedFields: _f, resourceVersion: _r, generation: _g, uid: _u, creationTimestamp: _c, ...kept } = metadata;
-  const { apiVersion, kind, ...body } = rest;
-  return { apiVersion, kind, metadata: kept, ...body };
+  const { resourceVersion: _r, generation: _g, uid: _u, creationTimestamp: _c, ...kept } = tidy(metadata);
+  return { ...rest, metadata: kept };
 }
 
 export interface DataObject extends KubeObject {
   type?: string;
   data?: Labels;
   binaryData?: Labels;
+  stringData?: Labels;
 }
 
 /** Replaces the values of a Secret, and marks those that differ from `earlier`. Other kinds are returned unchanged. */
@@ -38,9 +44,9 @@ export function conceal(object: DataObject, earlier?: DataObject): DataObject {
   if (object.kind !== "Secret" || object.apiVersion !== "v1") return object;
   const entries = Object.entries(object.data ?? {});
   const data = entries.map(([key, value]) => [key, earlier && earlier.data?.[key] !== value ? "(hidden, changed)" : "(hidden)"]);
-  const { [LAST_APPLIED]: _applied, ...annotations } = object.metadata.annotations ?? {};
-  const metadata = { ...object.metadata, annotations: Object.keys(annotations).length > 0 ? annotations : undefined };
-  return { ...object, metadata, data: Object.fromEntries(data) };
+  // A manifest may also have the values in `stringData`.
+  const stringData = object.stringData && Object.fromEntries(Object.keys(object.stringData).map((key) => [key, "(hidden)"]));
+  return { ...object, metadata: tidy(object.metadata), data: object.data && Object.fromEntries(data), stringData };
 }
 
 /** Decodes a value of a Secret, or returns `undefined` if it is not text. */

@@ -1,5 +1,5 @@
 // Explanations of unhealthy objects: the symptom, its cause and the next step. Backticks mark code.
-import { count, sentence } from "./format.ts";
+import { bytes, cores, count, quantity, sentence } from "./format.ts";
 import {
   type Container,
   type ContainerStatus,
@@ -26,6 +26,14 @@ export interface Problem {
 
 /** The time that a Pod may take to start before it counts as a problem. */
 export const START_GRACE_MS = 15_000;
+
+const NODE_DOWN: Problem = {
+  tone: "warn",
+  title: "Its node is down",
+  cause: "The node's agent has stopped, or does not respond.",
+  next: "Start the agent again. If the node stays down, the Pod is evicted and its workload replaces it.",
+  tab: "events",
+};
 
 /** Explains the most important problem of a Pod. `events` are its warnings. */
 export function podProblem(pod: Pod, events: KubeEvent[], now: number): Problem | undefined {
@@ -59,7 +67,11 @@ function unscheduled(pod: Pod, reason: string | undefined, message: string): Pro
   }
   const [reasons = ""] = message.split(/\s*preemption:/);
   const resource = /Insufficient ([\w./-]*\w)/.exec(reasons)?.[1];
-  const asked = resource ? pod.spec.containers.flatMap((container) => container.resources?.requests?.[resource] ?? []) : [];
+  const asked = pod.spec.containers.reduce((sum, { resources }) => sum + quantity(resources?.requests?.[resource ?? ""]), 0);
+  const amount =
+    resource === "cpu"
+      ? `${cores(asked)} of CPU`
+      : `${/memory|storage/.test(resource ?? "") ? bytes(asked) : asked} of ${resource}`;
   const steps: [RegExp, string][] = [
     [/Insufficient/, `Lower \`resources.requests.${resource}\`, or add a node with more room.`],
     [/PersistentVolumeClaim|volume/i, "Check that the Pod's PersistentVolumeClaims exist and can be bound."],
@@ -71,7 +83,7 @@ function unscheduled(pod: Pod, reason: string | undefined, message: string): Pro
   return {
     tone: "bad",
     title: "No node can run it",
-    cause: sentence(reasons) + (asked.length > 0 ? ` The Pod requests ${asked.join(" + ")} of ${resource}.` : ""),
+    cause: sentence(reasons) + (asked > 0 ? ` Its containers request ${amount}.` : ""),
     next: steps.find(([pattern]) => pattern.test(reasons))?.[1] ?? "Add a node with `dhow agent`, or remove other Pods.",
     tab: "scheduling",
   };
@@ -96,10 +108,12 @@ function containerProblem(status: ContainerStatus, spec: Container | undefined):
     const next = "Create the missing ConfigMap, Secret or key, or correct the reference to it.";
     return { tone: "bad", title: "Its configuration is incomplete", cause, next, tab: "yaml" };
   }
+  if (reason === "AgentStopped") return NODE_DOWN;
   if (reason.endsWith("Error")) {
     const next = "Check that the nodes provide everything that the program imports.";
     return { tone: "bad", title: "The program cannot start", cause, next, tab: "program" };
   }
+  if (terminated?.reason === "AgentStopped") return NODE_DOWN;
   const last = status.lastState?.terminated;
   if (reason === "CrashLoopBackOff" && last) return crash(status, last, spec);
   return terminated?.exitCode ? crash(status, terminated, spec) : undefined;
@@ -154,6 +168,7 @@ function slowStart(pod: Pod, events: KubeEvent[], now: number): Problem | undefi
   if (ready?.status === "True" || now - since < START_GRACE_MS) return undefined;
   const [warning] = events.toSorted((a, b) => eventTime(b).localeCompare(eventTime(a)));
   const cause = sentence(warning?.message ?? ready?.message ?? "no node has reported on the Pod yet");
+  if (warning?.reason === "NodeNotReady") return NODE_DOWN;
   if (pod.status?.phase === "Running") {
     const next = "Check that the probe's port and path match the program. The Pod gets no traffic until it is ready.";
     return { tone: "warn", title: "Running, but not ready", cause, next, tab: "events" };

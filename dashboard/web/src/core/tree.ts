@@ -101,15 +101,19 @@ function latestRun(cronJob: Branch): Branch | undefined {
 /** Corrects a workload's own status with what its Pods report. */
 function refine(branch: Branch): Health {
   const { kind, health, pods, workload } = branch;
-  if (!workload || health.tone === "idle" || workloadProblem(workload)) return health;
+  if (!workload || health.tone === "idle" || (kind === "Job" && health.tone === "bad")) return health;
   if (kind === "CronJob") {
     const run = latestRun(branch)?.workload;
     return run && workloadProblem(run) ? { tone: "bad", label: "Last run failed" } : health;
   }
   const failing = pods.find((pod) => pod.health === "failing" && pod.status !== "Evicted");
   if (failing) {
-    return { tone: replicasOf(kind, workload).ready > 0 ? "warn" : "bad", label: failing.problem?.reason ?? failing.status };
+    return {
+      tone: replicasOf(kind, workload).ready > 0 && !workloadProblem(workload) ? "warn" : "bad",
+      label: failing.problem?.reason ?? failing.status,
+    };
   }
+  if (workloadProblem(workload)) return health;
   const starting = pods.some((pod) => pod.health === "progressing" && pod.status !== "Running");
   return starting && health.tone !== "busy" && !workload.spec.paused ? { tone: "busy", label: "Starting" } : health;
 }

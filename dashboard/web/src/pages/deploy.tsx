@@ -4,20 +4,23 @@ import { useEffect, useState } from "preact/hooks";
 import { asError, request } from "../client/api.ts";
 import { type Change, loadYaml, reviewManifest } from "../client/apply.ts";
 import { useCell } from "../client/cell.ts";
-import { useCluster } from "../client/cluster.ts";
+import { useCan, useCluster } from "../client/cluster.ts";
 import { deploy, draft } from "../client/draft.ts";
 import { navigate } from "../client/router.ts";
 import { bytes } from "../core/format.ts";
 import { nameFromFile, objectsOf } from "../core/manifest.ts";
-import { findKind, pagePath, withQuery } from "../core/resources.ts";
+import { findKind, KINDS, pagePath, withQuery } from "../core/resources.ts";
 import { ROUTES, type Upload } from "../protocol.ts";
-import { Button, Empty, Notice, Page } from "../ui/basics.tsx";
+import { Button, Empty, Notice, Page, Prose } from "../ui/basics.tsx";
 import { Editor } from "../ui/editor.tsx";
 import { Icon } from "../ui/icon.tsx";
 import { Review } from "../ui/review.tsx";
 
 /** The size of the largest manifest file that is opened in the editor. */
 const MANIFEST_BYTES_MAX = 4 * 1024 * 1024;
+
+/** A user who may create none of these is not offered the form. */
+const COMMON_KINDS = [KINDS.Deployment, KINDS.Pod, KINDS.Job, KINDS.ConfigMap, KINDS.NetworkPolicy];
 
 interface State {
   busy?: string;
@@ -44,10 +47,12 @@ async function read(file: File): Promise<{ text: string; upload?: Upload }> {
 export function Deploy(): JSX.Element {
   const { info, namespace: selected, resources } = useCluster();
   const namespace = selected || info.namespace;
+  const rights = COMMON_KINDS.map((resource) => useCan("create", resource, { namespace }));
+  const locked = info.readOnly || rights.every((allowed) => allowed === false);
   const { text, file } = useCell(draft);
   const [{ busy, error, upload, changes }, setState] = useState<State>({});
   useEffect(() => {
-    if (!file || info.readOnly) return;
+    if (!file || locked) return;
     setState({ busy: `Reading ${file.name} (${bytes(file.size)})…` });
     const finish = (state: State, manifest: string): void => {
       if (draft.value.file !== file) return;
@@ -58,13 +63,19 @@ export function Deploy(): JSX.Element {
       (result) => finish({ upload: result.upload }, result.text),
       (thrown) => finish({ error: asError(thrown).message }, draft.value.text),
     );
-  }, [file, info.readOnly]);
-  if (info.readOnly) {
+  }, [file, locked]);
+  if (locked) {
     return (
       <Page title="Deploy">
-        <Empty icon="lock" title="This dashboard is read-only">
+        <Empty icon="lock" title={info.readOnly ? "This dashboard is read-only" : `You may not deploy to ${namespace}`}>
           <p>
-            Start <code>dhow ui</code> without <code>--read-only</code> to make changes.
+            <Prose
+              text={
+                info.readOnly
+                  ? "Start `dhow ui` without `--read-only` to make changes."
+                  : "Select another namespace, or ask an administrator for the role `edit`."
+              }
+            />
           </p>
         </Empty>
       </Page>

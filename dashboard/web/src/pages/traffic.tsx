@@ -6,13 +6,13 @@ import { useLoad } from "../client/load.ts";
 import { useParameter } from "../client/router.ts";
 import { useWorkloads } from "../client/watch.ts";
 import { peerName } from "../core/denial.ts";
-import { bytes, count, number, percent, seconds } from "../core/format.ts";
+import { bytes, count, number, percent, seconds, sentence } from "../core/format.ts";
 import type { Health } from "../core/health.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
 import { matcher } from "../core/search.ts";
 import { type Branch, buildTree } from "../core/tree.ts";
 import type { TrafficEdge, TrafficNode } from "../protocol.ts";
-import { Empty, Filter, Link, Notice, Page, Pending, Section, Status } from "../ui/basics.tsx";
+import { Button, Empty, Filter, Link, Notice, Page, Pending, Prose, Section, Status } from "../ui/basics.tsx";
 import { perSecond } from "../ui/charts.tsx";
 import { Icon, type IconName } from "../ui/icon.tsx";
 import { branchOf, DenialCard, recentDenials } from "../ui/problem.tsx";
@@ -52,6 +52,7 @@ export function TrafficPage(): JSX.Element {
   const { lists } = useWorkloads(namespace);
   const roots = useMemo(() => buildTree(lists, []), [lists]);
   const [query, setQuery] = useParameter("q");
+  const [probes, setProbes] = useParameter("nodes");
   const matches = matcher(query);
   const nodes = new Map(traffic?.nodes.map((node) => [node.id, node]));
   const calls = (traffic?.edges ?? []).flatMap((edge): Call[] => {
@@ -60,17 +61,34 @@ export function TrafficPage(): JSX.Element {
     return [{ ...edge, key: `${from.id} ${to.id}`, from, to, health: edgeHealth(edge) }];
   });
   const weight = (call: Call): number => (call.health.tone === "bad" ? 1e9 : call.requests + call.connections);
-  const drawn = new Set(calls.toSorted((a, b) => weight(b) - weight(a)).slice(0, MAP_EDGES_MAX));
+  // Probes come from the nodes, and would add an arrow to nearly every workload. Such a call stays if it is the only way in.
+  const called = new Set(calls.flatMap(({ from, to, health }) => (from.kind === "node" || health.tone === "bad" ? [] : to.id)));
+  const relevant = calls.filter(({ from, to }) => probes || from.kind !== "node" || !called.has(to.id));
+  const drawn = new Set(relevant.toSorted((a, b) => weight(b) - weight(a)).slice(0, MAP_EDGES_MAX));
   const denials = recentDenials(traffic);
+  if (traffic?.notice && traffic.windowMs === 0 && traffic.edges.length === 0) {
+    return (
+      <Page title="Traffic">
+        <Empty icon="lock" title="Traffic is not available">
+          <p>
+            <Prose text={sentence(traffic.notice)} />
+          </p>
+        </Empty>
+      </Page>
+    );
+  }
   const window = traffic?.windowMs ? `Rates over the last ${Math.round(traffic.windowMs / 1000)} s` : "Collecting samples…";
   return (
     <Page title="Traffic">
       <div class="tools toolbar">
         <Filter label="Filter by workload" value={query} onChange={setQuery} />
+        <Button pressed={!!probes} onClick={() => setProbes(probes ? "" : "1")}>
+          All calls from nodes
+        </Button>
         <span class="muted spacer">{traffic && window}</span>
       </div>
       <Notice tone="idle" text={traffic?.notice} />
-      {calls.length > drawn.size && (
+      {relevant.length > drawn.size && (
         <Notice
           tone="idle"
           text={`The map shows the ${drawn.size} busiest of ${calls.length} calls. Filter to see the others.`}
@@ -117,7 +135,7 @@ interface Layout {
 
 function arrange({ Graph, layout }: typeof import("../vendor/layout.ts"), pairs: [string, string][]): Layout {
   const graph = new Graph();
-  graph.setGraph({ rankdir: "LR", nodesep: 26, ranksep: 56, edgesep: 14, marginx: 24, marginy: 28 });
+  graph.setGraph({ rankdir: "LR", nodesep: 26, ranksep: 76, edgesep: 14, marginx: 24, marginy: 28 });
   for (const [source, destination] of pairs) {
     graph.setNode(source, { ...BOX }).setNode(destination, { ...BOX });
     graph.setEdge(source, destination, { ...LABEL, labelpos: "c" });
@@ -131,7 +149,7 @@ function arrange({ Graph, layout }: typeof import("../vendor/layout.ts"), pairs:
 function curve(from: Point, label: Point, to: Point): string {
   const side = (box: Point, gap: number): Point => ({ x: box.x + Math.sign(label.x - box.x) * (BOX.width / 2 + gap), y: box.y });
   const [start, end] = [side(from, 0), side(to, 3)];
-  const reach = (Math.sign(end.x - start.x) * LABEL.width) / 2;
+  const reach = (Math.sign(end.x - start.x) * LABEL.width) / 4;
   const bend = (a: Point, b: Point): string => `C${(a.x + b.x) / 2} ${a.y} ${(a.x + b.x) / 2} ${b.y} ${b.x} ${b.y}`;
   const [enter, leave] = [
     { x: label.x - reach, y: label.y },

@@ -130,8 +130,8 @@ export function TreeTable({
         ) : (
           <i />
         )}
-        <Link to={pagePath(KINDS[branch.kind], branch)} row>
-          {branch.name}
+        <Link to={pagePath(KINDS[branch.kind], branch)} row look={depth > 0 ? "tail" : undefined}>
+          <bdi title={branch.name}>{branch.name}</bdi>
         </Link>
       </span>
     );
@@ -139,11 +139,11 @@ export function TreeTable({
   const columns: Column<TreeRow>[] = [
     { name: "Name", width: 190, grow: true, cell: name },
     ...(namespaces
-      ? [{ name: "Namespace", width: 120, minor: true, cell: ({ branch, depth }: TreeRow) => depth === 0 && branch.namespace }]
+      ? [{ name: "Namespace", width: 110, minor: true, cell: ({ branch, depth }: TreeRow) => depth === 0 && branch.namespace }]
       : []),
     { name: "Kind", width: 110, minor: true, cell: ({ branch }) => <span class="muted">{branch.kind}</span> },
-    { name: "Status", width: 165, cell: ({ branch }) => <Status health={branch.health} /> },
-    { name: "Ready", width: 140, minor: true, cell: ({ branch }) => <Ready branch={branch} /> },
+    { name: "Status", width: 160, cell: ({ branch }) => <Status health={branch.health} /> },
+    { name: "Ready", width: 130, minor: true, cell: ({ branch }) => <Ready branch={branch} /> },
     {
       name: "Restarts",
       width: 80,
@@ -154,10 +154,10 @@ export function TreeTable({
     {
       name: "Image or node",
       width: 190,
-      minor: true,
+      extra: true,
       cell: ({ branch }) => (branch.workload ? images(branch) : branch.pods[0]?.node),
     },
-    { name: "Age", width: 64, numeric: true, minor: true, cell: ({ branch }) => <Age since={branch.created} /> },
+    { name: "Age", width: 60, numeric: true, minor: true, cell: ({ branch }) => <Age since={branch.created} /> },
   ];
   return <Table label={label} columns={columns} rows={flatten(branches, expanded)} rowKey={({ branch }) => branch.uid} />;
 }

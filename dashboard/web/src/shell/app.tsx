@@ -1,7 +1,7 @@
 // The frame around all pages.
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { request, session } from "../client/api.ts";
+import { type ApiError, request, session } from "../client/api.ts";
 import { useCell } from "../client/cell.ts";
 import { ClusterContext, can, discover, useCan, useCluster } from "../client/cluster.ts";
 import { deploy } from "../client/draft.ts";
@@ -12,7 +12,7 @@ import { useObjects } from "../client/watch.ts";
 import { sentence } from "../core/format.ts";
 import { KINDS, withQuery } from "../core/resources.ts";
 import { type Info, ROUTES } from "../protocol.ts";
-import { Button, Empty, Link, Pending, Prose, Select, Status } from "../ui/basics.tsx";
+import { Button, Empty, Link, Page, Pending, Prose, Select, Status } from "../ui/basics.tsx";
 import { Toasts } from "../ui/dialog.tsx";
 import { Icon } from "../ui/icon.tsx";
 import { dark, toggleTheme } from "../ui/theme.ts";
@@ -24,8 +24,7 @@ import { Route } from "./routes.tsx";
 const DISCOVERY_MS = 60_000;
 
 export function App(): JSX.Element {
-  const token = useCell(session);
-  if (token) return <SignedIn key={token} />;
+  if (useCell(session)) return <SignedIn />;
   return (
     <main class="gate">
       <img src="/assets/icon.svg" alt="" width={44} height={44} />
@@ -57,16 +56,22 @@ function SignedIn(): JSX.Element {
     <ClusterContext.Provider value={cluster}>
       <Frame
         page={
-          access.value === undefined ? (
-            <div class="page">
-              <Pending error={access.error} />
-            </div>
-          ) : (
-            <Route key={address.pathname} path={address.pathname} />
-          )
+          access.value === undefined ? <Waiting error={access.error} /> : <Route key={address.pathname} path={address.pathname} />
         }
       />
     </ClusterContext.Provider>
+  );
+}
+
+function Waiting({ error }: { error?: ApiError }): JSX.Element {
+  return error ? (
+    <Page title="Not connected">
+      <Pending error={error} />
+    </Page>
+  ) : (
+    <div class="page">
+      <Pending />
+    </div>
   );
 }
 
@@ -107,7 +112,7 @@ function Frame({ page }: { page: JSX.Element }): JSX.Element {
           <Icon name={menu ? "close" : "menu"} />
         </button>
         <NamespacePicker />
-        <button type="button" class="button search" aria-label="Search" onClick={() => setOverlay("palette")}>
+        <button type="button" class="button search" aria-keyshortcuts="Control+K Meta+K" onClick={() => setOverlay("palette")}>
           <Icon name="search" />
           <span>Search</span>
           <kbd>{MODIFIER} K</kbd>

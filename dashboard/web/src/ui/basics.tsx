@@ -156,7 +156,7 @@ export function Pending({ error }: { error?: ApiError }): JSX.Element {
   return (
     <Empty icon={error.code === 403 ? "lock" : "error"} title={titles[error.code] ?? "This could not be loaded"}>
       <p>
-        <Prose text={sentence(error.message)} />
+        <Prose text={error.code === 403 ? error.message : sentence(error.message)} />
       </p>
     </Empty>
   );

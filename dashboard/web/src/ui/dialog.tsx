@@ -20,7 +20,10 @@ export function Dialog({ title, look, onClose, children }: DialogProps): JSX.Ele
   useLayoutEffect(() => {
     const dialog = element.current;
     dialog?.showModal();
-    dialog?.querySelector("input")?.select();
+    // Enter confirms at once, unless the action destroys something.
+    const start = dialog?.querySelector<HTMLElement>("input, select, .primary:enabled") ?? dialog?.querySelector("button");
+    start?.focus();
+    if (start instanceof HTMLInputElement) start.select();
     return () => dialog?.close();
   }, []);
   return (

@@ -85,7 +85,9 @@ export function LogView({ log, query, name, source, hint, children }: Props): JS
     if (lines.length < (pages + 1) * PAGE_LINES) log.older?.();
   };
   const onScroll = ({ scrollHeight, scrollTop, clientHeight }: HTMLElement): void => {
-    if (!held && scrollHeight - scrollTop - clientHeight > 40) setHeldAt(log.lines);
+    const below = scrollHeight - scrollTop - clientHeight;
+    if (!held && below > 40) setHeldAt(log.lines);
+    if (held && below < 2) setHeldAt(undefined);
   };
   const download = (): void => {
     const href = URL.createObjectURL(new Blob(lines.map((line) => `${line.time} ${line.pod}/${line.container} ${line.text}\n`)));
@@ -101,7 +103,7 @@ export function LogView({ log, query, name, source, hint, children }: Props): JS
           {count(lines.length, "line")}
           {newer > 0 && `, ${newer} newer`}
         </span>
-        <Button icon={held ? "play" : "pause"} pressed={!held} onClick={() => setHeldAt(held ? undefined : log.lines)}>
+        <Button icon="follow" pressed={!held} onClick={() => setHeldAt(held ? undefined : log.lines)}>
           Follow
         </Button>
         <Button icon="download" label="Download these lines" disabled={lines.length === 0} onClick={download} />

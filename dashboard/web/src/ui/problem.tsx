@@ -9,6 +9,7 @@ import { useObject, useObjects } from "../client/watch.ts";
 import { allowingPolicy, type Denied, denialProblem, guarded, peerName } from "../core/denial.ts";
 import { count, sentence } from "../core/format.ts";
 import type { KubeEvent, NetworkPolicy, Pod } from "../core/kube.ts";
+import { lastOutput } from "../core/logs.ts";
 import { type Problem, podProblem } from "../core/problems.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
 import type { Branch, Finding } from "../core/tree.ts";
@@ -17,7 +18,8 @@ import { Button, Link, type Parent, Prose } from "./basics.tsx";
 import { toastError } from "./dialog.tsx";
 import { Icon } from "./icon.tsx";
 
-const OUTPUT_LINES = 4;
+/** The lines that are read, enough to see past a backtrace. */
+const OUTPUT_TAIL = 50;
 
 const EVIDENCE = {
   logs: "View logs",
@@ -76,11 +78,9 @@ export function usePodProblem(pod: Pod | undefined): Problem | undefined {
 /** Shows the last lines that a failed container wrote. */
 export function LastOutput({ pod, problem: { output } }: { pod: Pod; problem: Problem }): JSX.Element | null {
   const { namespace = "", name } = pod.metadata;
-  const source = output && { namespace, pod: name, container: output.container, previous: output.previous, tail: OUTPUT_LINES };
-  const lines = useLog(source)
-    .lines.filter(({ text }) => text.trim())
-    .slice(-OUTPUT_LINES);
-  return lines.length > 0 ? <pre class="output">{lines.map(({ text }) => text.slice(0, 300)).join("\n")}</pre> : null;
+  const source = output && { namespace, pod: name, container: output.container, previous: output.previous, tail: OUTPUT_TAIL };
+  const lines = lastOutput(useLog(source).lines.map(({ text }) => text));
+  return lines.length > 0 ? <pre class="output">{lines.join("\n")}</pre> : null;
 }
 
 /** Explains a workload's problem through one of its Pods. Only that Pod is watched in full. */

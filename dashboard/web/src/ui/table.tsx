@@ -15,6 +15,8 @@ export interface Column<T> {
   numeric?: boolean;
   /** Hides the column on a narrow screen. */
   minor?: boolean;
+  /** Hides the column unless the screen is wide. */
+  extra?: boolean;
   cell(row: T): ComponentChildren;
   sort?(row: T): string | number;
 }
@@ -37,8 +39,10 @@ export function Table<T>({ label, columns, rows, rowKey }: Props<T>): JSX.Elemen
   const size = Math.ceil(Math.max(innerHeight, screen.height) / ROW_PX) + 2 * OVERSCAN_ROWS;
   const first = Math.max(0, Math.min(top - OVERSCAN_ROWS, rows.length - size));
   const shown = sorted.slice(first, first + size);
-  const style = ({ numeric, minor }: Column<T>): string => `${numeric ? "numeric" : ""} ${minor ? "minor" : ""}`;
+  const style = ({ numeric, minor, extra }: Column<T>): string =>
+    [numeric && "numeric", minor && "minor", extra && "extra"].filter(Boolean).join(" ");
   const width = (list: Column<T>[]): string => `${list.reduce((sum, column) => sum + column.width, 0)}px`;
+  const usual = columns.filter(({ extra }) => !extra);
   const spacer = (height: number): JSX.Element | false =>
     height > 0 && (
       <tbody aria-hidden="true" style={{ height: `${height * ROW_PX}px` }}>
@@ -50,7 +54,7 @@ export function Table<T>({ label, columns, rows, rowKey }: Props<T>): JSX.Elemen
       <table
         aria-label={label}
         aria-rowcount={rows.length + 1}
-        style={{ "--wide": width(columns), "--narrow": width(columns.filter((c) => !c.minor)) }}
+        style={{ "--wide": width(usual), "--narrow": width(usual.filter(({ minor }) => !minor)) }}
       >
         <thead>
           <tr aria-rowindex={1}>

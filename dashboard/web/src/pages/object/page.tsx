@@ -16,7 +16,7 @@ import { Actions } from "./actions.tsx";
 import { ObjectLogs, searchPath } from "./logs.tsx";
 import { Programs } from "./program.tsx";
 import { SchedulingTab } from "./scheduling.tsx";
-import { Shell } from "./shell.tsx";
+import { Shell, WorkloadShell } from "./shell.tsx";
 import { PodSummary, Summary } from "./summary.tsx";
 import { WorkloadSummary } from "./workload.tsx";
 import { Yaml } from "./yaml.tsx";
@@ -97,6 +97,7 @@ function WorkloadPage({ resource, object: workload }: Subject<Workload>): JSX.El
   const tree = useTree(namespace, { labelSelector: selectorText(workload.spec.selector) });
   const branch = findBranch(tree.roots, uid);
   const logs = useCan("get", KINDS.Pod, { namespace, subresource: "log" });
+  const shell = useCan("create", KINDS.Pod, { namespace, subresource: "exec" });
   const spec = templateOf(workload)?.spec;
   const selector = selectorOf(workload, branch);
   const pod = branch?.pods.find(({ health }) => health === "failing") ?? branch?.pods[0];
@@ -113,6 +114,7 @@ function WorkloadPage({ resource, object: workload }: Subject<Workload>): JSX.El
       fill: true,
       content: spec && selector ? <ObjectLogs metadata={workload.metadata} spec={spec} source={{ selector }} /> : noPods,
     },
+    shell && { name: "Shell", fill: true, content: branch?.pods.length ? <WorkloadShell pods={branch.pods} /> : noPods },
     { name: "Program", content: pod ? <Programs namespace={namespace} pod={pod.name} /> : noPods },
     { name: "Metrics", content: <Charts query={{ namespace, workload: pod?.workload ?? name }} /> },
   ];

@@ -24,7 +24,11 @@ export function Programs({ namespace, pod }: { namespace: string; pod: string })
     <>
       {value.containers.map(({ container, image, programs, error: unreadable, compile, lastFailure }) => (
         <Section key={container} title={`Container ${container}`} aside={<Status health={COMPILE[compile.state]} />}>
-          <Notice tone={compile.state === "failed" ? "bad" : "idle"} text={compile.message} />
+          {compile.state === "failed" ? (
+            <Notice tone="bad" text={compile.message} />
+          ) : (
+            compile.message && <p class="muted">{visible(sentence(compile.message))}</p>
+          )}
           <Notice tone="warn" text={unreadable && `The image cannot be inspected: ${sentence(unreadable)}`} />
           {lastFailure && <Failure failure={lastFailure} />}
           {programs.map((program, index) => (
@@ -85,9 +89,9 @@ function ProgramFacts({ program, image }: { program: Program; image: string }): 
             ["Initial memory", bytes(program.memoryMin)],
             ["Debug information", program.hasDwarf ? "Names and lines" : program.hasNames ? "Function names" : "None"],
             ["Routes", program.routes?.join(", ")],
-            ["Built with", program.producers.join(", ")],
           ]}
         />
+        <Facts entries={[["Built with", program.producers.map((entry) => entry.replace(/^[\w-]+: /, "")).join(", ")]]} />
       </div>
       <div class="columns">
         <Interfaces title="Imports" names={imports} note={note} />

@@ -4,14 +4,35 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { openSocket } from "../../client/api.ts";
 import { loadStyles, useLoad } from "../../client/load.ts";
 import { useParameter } from "../../client/router.ts";
+import { useObject } from "../../client/watch.ts";
 import type { Pod } from "../../core/kube.ts";
-import { withQuery } from "../../core/resources.ts";
-import { type ExecEnd, ROUTES } from "../../protocol.ts";
-import { Button, Empty, Pending, Prose, Select } from "../../ui/basics.tsx";
+import { KINDS, withQuery } from "../../core/resources.ts";
+import { type ExecEnd, type PodRow, ROUTES } from "../../protocol.ts";
+import { Button, Empty, type Parent, Pending, Prose, Select } from "../../ui/basics.tsx";
 
 type Library = typeof import("../../vendor/terminal.ts");
 
-export function Shell({ pod }: { pod: Pod }): JSX.Element {
+/** The Pods that the list offers. The page of any other Pod has its own shell. */
+const CHOICES_MAX = 100;
+
+/** A shell in one Pod of a workload. It stays in that Pod for as long as the Pod exists. */
+export function WorkloadShell({ pods }: { pods: PodRow[] }): JSX.Element {
+  const [chosen, setChosen] = useParameter("pod");
+  const row = pods.find(({ name }) => name === chosen) ?? pods.find(({ status }) => status === "Running") ?? pods[0];
+  const name = row?.name ?? "";
+  useEffect(() => setChosen(name), [name]);
+  const { object, error } = useObject<Pod>(KINDS.Pod, row?.namespace, name);
+  if (!object) return <Pending error={error} />;
+  const names = [...new Set([name, ...pods.slice(0, CHOICES_MAX).map((pod) => pod.name)])].sort();
+  return (
+    <Shell pod={object}>
+      <Select label="Pod" value={name} options={names.map((entry) => [entry, entry])} onChange={setChosen} />
+    </Shell>
+  );
+}
+
+/** `children` are further controls. */
+export function Shell({ pod, children }: Parent & { pod: Pod }): JSX.Element {
   const [chosen, setChosen] = useParameter("container");
   const running = pod.status?.containerStatuses?.filter(({ state }) => state?.running).map(({ name }) => name) ?? [];
   const container = running.includes(chosen) ? chosen : running[0];
@@ -32,12 +53,14 @@ export function Shell({ pod }: { pod: Pod }): JSX.Element {
     return (
       <Empty icon="terminal" title="No container is running">
         <p>A shell needs a running container. The Summary tab explains the Pod's state.</p>
+        {children}
       </Empty>
     );
   }
   return (
     <>
       <div class="tools toolbar">
+        {children}
         {running.length > 1 && (
           <Select label="Container" value={container} options={running.map((entry) => [entry, entry])} onChange={setChosen} />
         )}

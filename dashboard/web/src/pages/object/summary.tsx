@@ -18,7 +18,7 @@ import {
   type Service,
   selectorText,
 } from "../../core/kube.ts";
-import { type DataObject, decodeText, LAST_APPLIED } from "../../core/manifest.ts";
+import { type DataObject, decodeText, tidy } from "../../core/manifest.ts";
 import { nodeProblem } from "../../core/problems.ts";
 import { apiPath, isKind, KINDS, nameSelector, pagePath } from "../../core/resources.ts";
 import { buildTree } from "../../core/tree.ts";
@@ -38,7 +38,7 @@ export function Summary({ resource, object }: Subject): JSX.Element {
   const { items, columns = [] } = useTable(resource, namespace, { fieldSelector: nameSelector(name) });
   const printed = columns.flatMap((column, index): Entries => {
     const value = String(items[0]?.cells[index] ?? "");
-    return column.name === "Name" || column.name === "Age" || /^<.*>$/.test(value) ? [] : [[column.name, value]];
+    return column.name === "Name" || column.name === "Age" || /^<(none|unset)>$/.test(value) ? [] : [[column.name, value]];
   });
   const node = isKind(resource, "Node") ? (object as Node) : undefined;
   const problem = node && nodeProblem(node);
@@ -67,7 +67,6 @@ function nodeEntries({ spec, status }: Node): Entries {
 }
 
 export function Details({ object: { metadata }, entries }: { object: KubeObject; entries: Entries }): JSX.Element {
-  const { [LAST_APPLIED]: _applied, ...annotations } = metadata.annotations ?? {};
   const owners = metadata.ownerReferences?.map((owner) => (
     <p key={owner.uid}>
       <Reference {...owner} namespace={metadata.namespace} />
@@ -93,7 +92,7 @@ export function Details({ object: { metadata }, entries }: { object: KubeObject;
         <Facts
           entries={[
             ["Labels", chips(metadata.labels)],
-            ["Annotations", chips(annotations)],
+            ["Annotations", chips(tidy(metadata).annotations)],
           ]}
         />
       </div>
@@ -103,7 +102,9 @@ export function Details({ object: { metadata }, entries }: { object: KubeObject;
 
 export function Conditions({ object }: { object: KubeObject }): JSX.Element | null {
   // A custom resource may use the field for something else.
-  const conditions = Array.isArray(object.status?.conditions) ? object.status.conditions.filter((entry) => entry?.type) : [];
+  const conditions = Array.isArray(object.status?.conditions)
+    ? object.status.conditions.filter((entry) => typeof entry?.type === "string")
+    : [];
   if (conditions.length === 0) return null;
   return (
     <Section title="Conditions">

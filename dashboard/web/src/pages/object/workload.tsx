@@ -12,6 +12,7 @@ import { type Column, Table } from "../../ui/table.tsx";
 import { TreeTable } from "../workloads.tsx";
 import { revisionImages, useRevisions } from "./actions.tsx";
 import type { Subject } from "./page.tsx";
+import { Services } from "./services.tsx";
 import { Conditions, Denials, Details } from "./summary.tsx";
 
 const REVISION_COLUMNS: Column<Revision>[] = [
@@ -46,6 +47,7 @@ export function WorkloadSummary({
       <Section title="Pods">
         {children.length > 0 ? <TreeTable label="Pods" branches={children} open /> : <div class="card">{empty}</div>}
       </Section>
+      <Services workload={object} />
       <Details
         object={object}
         entries={[

@@ -6,7 +6,7 @@ import { type Change, loadYaml, reviewEdit } from "../../client/apply.ts";
 import { useCan } from "../../client/cluster.ts";
 import { useLoad } from "../../client/load.ts";
 import type { KubeObject } from "../../core/kube.ts";
-import { conceal, mergePatch, objectsOf } from "../../core/manifest.ts";
+import { conceal, mergePatch, objectsOf, tidy } from "../../core/manifest.ts";
 import { apiPath, isKind } from "../../core/resources.ts";
 import { Button, Notice, Pending } from "../../ui/basics.tsx";
 import { Editor } from "../../ui/editor.tsx";
@@ -34,10 +34,10 @@ export function Yaml({ resource, object }: Subject): JSX.Element {
   const [{ change, error, busy }, setState] = useState<{ change?: Change; error?: string; busy?: boolean }>({});
   const shown = revealed.value ?? object;
   const hidden = secret && !revealed.value;
-  const live = useMemo(() => {
-    const { apiVersion, kind, metadata, status, ...body } = hidden ? conceal(shown) : shown;
-    return yaml?.print({ apiVersion, kind, metadata: { ...metadata, managedFields: undefined }, ...body, status }) ?? "";
-  }, [yaml, shown, hidden]);
+  const live = useMemo(
+    () => yaml?.print(hidden ? conceal(shown) : { ...shown, metadata: tidy(shown.metadata) }) ?? "",
+    [yaml, shown, hidden],
+  );
   useEffect(() => {
     unsaved.delete(uid);
     if (!edit) return;

@@ -1,0 +1,87 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parse, print } from "../vendor/yaml.ts";
+import { diff } from "./diff.ts";
+import { quantity, visible } from "./format.ts";
+import { identify, LINES_MAX, merge, splitMatches } from "./logs.ts";
+import { conceal, mergePatch, nameFromFile, objectsOf } from "./manifest.ts";
+
+test("a diff has the changed lines and three lines around them", () => {
+  const show = (before, after) =>
+    diff([...before].join("\n"), [...after].join("\n"))
+      .map(({ kind, text }) => ({ added: "+", removed: "-", gap: "…", same: "" })[kind] + text)
+      .join(" ");
+  assert.equal(show("abc", "abc"), "");
+  assert.equal(show("", "ab"), "+a +b");
+  assert.equal(show("aa", "a"), "a -a");
+  assert.equal(show("abcd", "xbdy"), "-a +x b -c d +y");
+  assert.equal(show("abcdefghijk", "abcdeXghijk"), "… c d e -f +X g h i …");
+});
+
+test("a merge patch has only the edited fields", () => {
+  const before = { spec: { replicas: 1, list: [1, 2], gone: "x", same: { a: 1 } } };
+  assert.equal(mergePatch(before, structuredClone(before)), undefined);
+  assert.deepEqual(mergePatch(before, { spec: { replicas: 0, list: [1], same: { a: 1 }, constructor: "y" } }), {
+    spec: { replicas: 0, list: [1], gone: null, constructor: "y" },
+  });
+});
+
+test("a concealed Secret has none of its values", () => {
+  const annotations = { "kubectl.kubernetes.io/last-applied-configuration": "hunter2" };
+  const secret = {
+    apiVersion: "v1",
+    kind: "Secret",
+    metadata: { annotations },
+    data: { a: "hunter2", b: "hunter2" },
+    stringData: { c: "hunter2" },
+  };
+  const concealed = conceal(secret, { data: { a: "hunter2", b: "earlier" } });
+  assert.doesNotMatch(JSON.stringify(concealed), /hunter2/);
+  assert.deepEqual(concealed.data, { a: "(hidden)", b: "(hidden, changed)" });
+});
+
+test("YAML keeps strings that look like other types", () => {
+  const value = {
+    strings: ["yes", "on", "y", "0644", "1e3", "12:30", "2026-01-01T00:00:00Z", "", "null", "a\nb\n", "\u001b[31m"],
+    "<<": "x",
+  };
+  assert.deepEqual(parse(print(value)), [value]);
+  assert.deepEqual(parse("mode: 0644\nday: 2026-01-01\n---\n---\nat: 12:30"), [
+    { mode: 420, day: "2026-01-01" },
+    { at: "12:30" },
+  ]);
+  assert.throws(() => parse("a: 1\n  b: [\n"), /line \d/);
+});
+
+test("a manifest's faults are named", () => {
+  assert.throws(() => objectsOf(["text"]), /not a Kubernetes object/);
+  assert.throws(
+    () => objectsOf([{ kind: "List", items: [{ apiVersion: "v1", kind: "Pod", metadata: { name: "a" } }, { kind: "Pod" }] }]),
+    /Document 2 .* apiVersion and metadata.name/,
+  );
+  assert.deepEqual(["My_App.WASM", "2048.wasm", "a.b-.wasm"].map(nameFromFile), ["my-app", "app", "a-b"]);
+});
+
+test("control characters and direction overrides become visible", () => {
+  assert.equal(visible("\u001b[1;31mred\u001b[0m\t\u001b]0;title\u0007\r\u202e<b>"), "red\t\\x1b]0;title\\x07\\x0d\\u202e<b>");
+});
+
+test("log lines merge by time, once each, up to the limit", () => {
+  const lines = (received, ...fractions) =>
+    identify(
+      fractions.map((text) => ({ time: `2026-01-01T00:00:00${text}Z`, text })),
+      received,
+    );
+  const first = lines(0, ".5", ".51");
+  assert.deepEqual(
+    merge(merge([], first), [...first, ...lines(2, "", ".500000001")]).map(({ text }) => text),
+    ["", ".5", ".500000001", ".51"],
+  );
+  const many = merge([], lines(0, ...Array(LINES_MAX).fill(""), ".9"));
+  assert.deepEqual([many.length, many.at(-1).text], [LINES_MAX, ".9"]);
+  assert.deepEqual(splitMatches("a.(B ax(b", ".(b"), ["a", ".(B", " ax(b"]);
+});
+
+test("quantities", () => {
+  assert.deepEqual(["250m", "2", "1Ki", "1e3", "2E", "junk", undefined].map(quantity), [0.25, 2, 1024, 1000, 2e18, 0, 0]);
+});
