@@ -153,3 +153,48 @@ impl Map<'_> {
         Some(json!({"direction": direction, "port": port, "total": total, "recent": recent, "policies": policies}))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dhow_types::Time;
+
+    #[test]
+    fn the_map_names_routes_and_policies_and_forgets_deleted_workloads() {
+        let app = |name: &str| vec![("app".to_owned(), name.to_owned())];
+        let pods = [("a", "web", app("web")), ("b", "api", app("api")), ("b", "db", app("db"))];
+        let labels: Labels<'_> = (pods.iter())
+            .map(|(namespace, name, labels)| ((namespace.to_string(), name.to_string()), BTreeSet::from([&labels[..]])))
+            .collect();
+        let object = |namespace, name, spec| json!({"metadata": {"namespace": namespace, "name": name}, "spec": spec});
+        let services = [object("b", "api", json!({"selector": {"app": "api"}})), object("b", "external", json!({}))];
+        let rules =
+            json!([{"backendRefs": [{"namespace": "b", "name": "api"}, {"namespace": "b", "name": "external"}]}]);
+        let route = |name, kind| object("a", name, json!({"parentRefs": [{"kind": kind}], "rules": rules}));
+        let routes = routes::find(&[], &[route("public", "Gateway"), route("mesh", "Service")], &services, &labels);
+        let policy = |namespace, name, app, direction| {
+            object(namespace, name, json!({"podSelector": {"matchLabels": {"app": app}}, "policyTypes": [direction]}))
+        };
+        let policies = [
+            policy("a", "out", "web", "Egress"),
+            policy("a", "in", "web", "Ingress"),
+            policy("a", "other-pods", "db", "Egress"),
+            policy("b", "other-namespace", "web", "Egress"),
+        ];
+        let denied = |source| {
+            let ends = format!(r#"source_namespace="a",source_workload="{source}",destination_namespace="b""#);
+            format!(r#"dhow_traffic_denied_total{{{ends},destination_workload="db",direction="egress",port="5"}} 2.0"#)
+        };
+        let mut window = Window::default();
+        let page = [denied("web"), denied("deleted")].join("\n");
+        window.record(Time::from_ms(0), BTreeMap::from([("n1".to_owned(), counters::parse(page.as_bytes()))]));
+        let edges = |namespace| -> Tree {
+            let map = Map { routes: &routes, policies: &policies, labels: &labels, namespace }.draw(&window.totals());
+            meta::list(&map, "edges").iter().map(|it| json!([it["source"], it["destination"], it["denied"]])).collect()
+        };
+        let denial = json!({"direction": "egress", "port": 5, "total": 2, "recent": 0, "policies": ["out"]});
+        let denied = json!(["workload/a/web", "workload/b/db", [denial]]);
+        assert_eq!(edges(None), json!([["route/a/public", "workload/b/api", []], denied]));
+        assert_eq!(edges(Some("a")), json!([denied]));
+    }
+}

@@ -14,7 +14,7 @@ import { chromium } from "playwright-core";
 
 export const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 /** Generous, because the machine may be busy. Nothing waits this long in a good run. */
-const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 60_000);
+const TIMEOUT_MS = Number(process.env.DHOW_TEST_TIMEOUT_MS ?? 60_000);
 
 const DHOW = process.env.DHOW ?? join(ROOT, "target/debug/dhow");
 const children = new Set();
@@ -72,14 +72,10 @@ export class Cluster {
   port = 0;
   dashboards = [];
 
-  constructor(flags = []) {
-    this.flags = flags;
-  }
-
-  /** Starts the cluster. After `stop`, it starts again on the same port. */
+  /** Starts the cluster, with two nodes. After `stop`, it starts again on the same port. */
   async start() {
     const place = ["--bind", `${this.address}:${this.port}`, "--data-dir", this.directory];
-    this.process = new Process(["up", ...place, "--eviction-hard", "memory.available<1Mi", ...this.flags]);
+    this.process = new Process(["up", ...place, "--eviction-hard", "memory.available<1Mi", "--nodes", "2"]);
     this.port = await this.process.next(/^ready: https:.*:(\d+)$/);
   }
 
@@ -93,7 +89,7 @@ export class Cluster {
   }
 
   async dhow(...args) {
-    const options = { cwd: ROOT, maxBuffer: 1 << 28 };
+    const options = { cwd: ROOT, maxBuffer: 1 << 28, timeout: 3 * TIMEOUT_MS };
     return (await promisify(execFile)(DHOW, ["--kubeconfig", this.kubeconfig, ...args], options)).stdout;
   }
 

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import axe from "axe-core";
-import { eventually, launchBrowser, logIn, ROOT } from "./harness.mjs";
+import { Cluster, eventually, launchBrowser, logIn, ROOT } from "./harness.mjs";
 import { startShop, visitStorefront } from "./shop.mjs";
 
 const CALLER = "/r/apps/v1/deployments/shop/caller";
@@ -14,8 +14,8 @@ const WEB = "/r/apps/v1/deployments/shop/web";
 const GIANT = "/r/core/v1/pods/shop/giant";
 const HOSTILE = '<img src=x onerror="window.pwned=1">';
 
+const cluster = new Cluster();
 let browser;
-let cluster;
 let dashboard;
 let viewerDashboard;
 /** The administrator's page. */
@@ -25,13 +25,14 @@ const faults = [];
 const pendingReviews = new Set();
 
 before(async () => {
-  [browser, cluster] = await Promise.all([launchBrowser(), startShop()]);
+  browser = await launchBrowser();
+  await startShop(cluster);
   dashboard = cluster.dashboard();
   viewerDashboard = cluster.dashboard([], await cluster.kubeconfigOf("shop", "viewer"));
   page = await open(dashboard);
 });
 afterEach(() => assert.deepEqual(faults.splice(0), []));
-after(() => Promise.all([browser?.close(), cluster?.remove()]));
+after(() => Promise.all([browser?.close(), cluster.remove()]));
 
 async function open(server) {
   const opened = await logIn(browser, await server.link());
@@ -150,7 +151,7 @@ test("the logs of a workload are merged, followed and filtered", async () => {
 });
 
 test("a shell runs commands in a Pod", async () => {
-  const [pod] = await podsOf("web");
+  const [pod] = await podsOf("caller");
   await visit(page, `/r/core/v1/pods/shop/${pod}?tab=shell`, "/ #");
   await page.keyboard.type("echo $((6 * 7)) in $HOSTNAME\n");
   await shows(main(), `42 in ${pod}`);
@@ -276,7 +277,8 @@ test("a user who may only view one namespace gets its data, explanations and no 
     [`${CRASHER}?tab=program`, "load_config", "may not pull this image"],
     [`${GIANT}?tab=scheduling`, "Insufficient cpu", "right to list nodes"],
     [`/r/core/v1/pods/shop/${pod}?tab=shell`, "Running"],
-    ["/traffic", "nodes/proxy"],
+    ["/traffic", "Traffic is not available", "nodes/proxy"],
+    ["/deploy", "You may not deploy"],
     ["/r/core/v1/secrets", "You do not have access"],
     ["/r/core/v1/nodes", "You do not have access"],
   ]) {
@@ -332,11 +334,19 @@ test("a workload is expanded, scaled, restarted, paused and rolled back", async 
 });
 
 test("a .wasm file and pasted YAML are deployed, and a file that is no program is refused", async () => {
-  await page.goto("/deploy");
-  const chooser = main().locator("input[type=file]");
-  await chooser.setInputFiles(cluster.file("broken.wasm", "plain text"));
+  await page.goto("/workloads");
+  await link("Deploy", page).waitFor();
+  const dataTransfer = await page.evaluateHandle(() => {
+    const transfer = new DataTransfer();
+    transfer.items.add(new File(["plain text"], "broken.wasm"));
+    return transfer;
+  });
+  await eventually(async () => {
+    await main().dispatchEvent("drop", { dataTransfer });
+    assert.equal(new URL(page.url()).pathname, "/deploy");
+  });
   await shows(main(), /broken\.wasm.*(Wasm|WebAssembly)/);
-  await chooser.setInputFiles(join(ROOT, "samples/hello-http/hello-http.wasm"));
+  await main().locator("input[type=file]").setInputFiles(join(ROOT, "samples/hello-http/hello-http.wasm"));
   await shows(main(), /Pushed hello-http:\w{12}/);
   await assertAccessible();
   await button("Review changes").click();

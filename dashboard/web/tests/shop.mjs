@@ -19,8 +19,8 @@ function crasher() {
   ]);
 }
 
-export async function startShop() {
-  const cluster = new Cluster(["--nodes", "2"]);
+/** Starts the cluster, and waits until the healthy workloads run. */
+export async function startShop(cluster = new Cluster()) {
   await cluster.start();
   await cluster.dhow("push", "samples/hello-http/hello-http.wasm", "hello-http:1.0");
   await cluster.dhow("push", cluster.file("crasher.wasm", crasher()), "crasher:1.0");

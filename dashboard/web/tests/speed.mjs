@@ -73,7 +73,7 @@ async function frameTimes(page, work) {
   return starts.slice(1).map((start, index) => start - starts[index]);
 }
 
-const cluster = new Cluster(["--nodes", "2"]);
+const cluster = new Cluster();
 const browser = await launchBrowser();
 try {
   await cluster.start();
