@@ -77,7 +77,7 @@ function unscheduled(pod: Pod, reason: string | undefined, message: string): Pro
     [/PersistentVolumeClaim|volume/i, "Check that the Pod's PersistentVolumeClaims exist and can be bound."],
     [/affinity|selector|topology/, "Change the Pod's `nodeSelector`, affinity or spread rules, or label a node to match."],
     [/unschedulable/, "Uncordon a node."],
-    [/taint/, "Add a toleration to the Pod, or remove the taint from a node."],
+    [/taint/, "Check the nodes: an unhealthy one taints itself. For other taints, add a toleration to the Pod."],
     [/ports/, "Use another `hostPort`, or a Service instead."],
   ];
   return {
@@ -179,13 +179,15 @@ function slowStart(pod: Pod, events: KubeEvent[], now: number): Problem | undefi
   return { tone: "warn", title: "Still starting", cause, next, tab: "events" };
 }
 
+export function refusalProblem(message = ""): Problem {
+  const next = "Raise the quota, or change the template so that admission accepts it.";
+  return { tone: "bad", title: "Pods cannot be created", cause: sentence(message), next, tab: "events" };
+}
+
 /** Explains a problem that a workload's own status reports, as opposed to one of its Pods. */
 export function workloadProblem(workload: Workload): Problem | undefined {
   const refused = condition(workload, "ReplicaFailure");
-  if (refused?.status === "True") {
-    const next = "Raise the quota, or change the template so that admission accepts it.";
-    return { tone: "bad", title: "Pods cannot be created", cause: sentence(refused.message ?? ""), next, tab: "events" };
-  }
+  if (refused?.status === "True") return refusalProblem(refused.message);
   const progress = condition(workload, "Progressing");
   if (progress?.status === "False") {
     const next = "Correct the template, or undo the rollout.";
@@ -209,16 +211,30 @@ export function nodeProblem(node: Node): Problem | undefined {
   }
   const pressure = node.status?.conditions?.find(({ type, status }) => type !== "Ready" && status === "True");
   if (!pressure) return undefined;
-  const next =
-    pressure.type === "ClockSkew" ? "Synchronize the machine's clock." : "Free resources on the machine, or move Pods away.";
-  return {
-    tone: "warn",
-    title: `The node reports ${pressure.type}`,
-    cause: sentence(pressure.message ?? ""),
-    next,
-    tab: "events",
-  };
+  const [title, cause, next] = PRESSURES.get(pressure.type) ?? [
+    `The node reports ${pressure.type}`,
+    "",
+    "Read the node's events and its agent's log.",
+  ];
+  return { tone: "warn", title, cause: cause || sentence(pressure.message ?? ""), next, tab: "events" };
 }
+
+/** The title, the consequence and the next step for each condition of a node. */
+const PRESSURES = new Map<string, [string, string, string]>([
+  [
+    "DiskPressure",
+    [
+      "The node is low on disk space",
+      "It refuses new Pods, and may evict running ones.",
+      "Free space on the file system of the agent's data directory.",
+    ],
+  ],
+  [
+    "MemoryPressure",
+    ["The node is low on memory", "It may evict Pods.", "Find the largest Pods with `dhow top pods -A`, and set memory limits."],
+  ],
+  ["ClockSkew", ["The node's clock is wrong", "", "Run `timedatectl set-ntp true` on the node, or on the control nodes."]],
+]);
 
 export interface Frame {
   name: string;

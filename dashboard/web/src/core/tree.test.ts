@@ -61,7 +61,7 @@ test("the tree puts problems first, and leaves out empty ReplicaSets", () => {
     "alone Running",
   ]);
   assert.deepEqual(
-    findings(roots, 0).map((finding) => [finding.branch.name, finding.pods.map(({ name }) => name)]),
+    findings(roots, [], 0).map((finding) => [finding.branch.name, finding.pods.map(({ name }) => name)]),
     [["web", ["b"]]],
   );
 });
@@ -82,6 +82,7 @@ test("only the latest run of a CronJob counts", () => {
         ],
         pods,
       ),
+      [],
       0,
     ).map(({ branch }) => branch.name);
   };
@@ -98,4 +99,11 @@ test("revisions are the owner's own, newest first, without the controller's mark
     [10, 9],
   );
   assert.deepEqual(revisions[0].template, { metadata: { labels: { app: "web" } }, spec: {} });
+});
+
+test("a refusal counts for as long as Pods are missing", () => {
+  const refusals = [{ involvedObject: { uid: "db" }, message: "exceeded quota" }];
+  const causes = (pods) => findings(buildTree([["StatefulSet", [object("db")]]], pods), refusals, 0).map(({ own }) => own.cause);
+  assert.deepEqual(causes([]), ["Exceeded quota."]);
+  assert.deepEqual(causes([pod("db-0", "db")]), []);
 });

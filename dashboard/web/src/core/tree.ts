@@ -2,8 +2,8 @@
 import type { PodRow } from "../protocol.ts";
 import { compare } from "./format.ts";
 import { type Health, replicasOf, TONES, workloadHealth } from "./health.ts";
-import { controllerOf, type Workload } from "./kube.ts";
-import { type Problem, START_GRACE_MS, workloadProblem } from "./problems.ts";
+import { controllerOf, type KubeEvent, type Workload } from "./kube.ts";
+import { type Problem, refusalProblem, START_GRACE_MS, workloadProblem } from "./problems.ts";
 import type { WorkloadKind } from "./resources.ts";
 
 export interface Branch {
@@ -126,8 +126,8 @@ export interface Finding {
   pods: PodRow[];
 }
 
-/** Returns one finding for each root that needs attention. */
-export function findings(roots: Branch[], now: number): Finding[] {
+/** Returns one finding for each root that needs attention. `refusals` are the events with the reason `FailedCreate`. */
+export function findings(roots: Branch[], refusals: KubeEvent[], now: number): Finding[] {
   const stuck = (pod: PodRow): boolean =>
     pod.status !== "Terminating" &&
     (pod.health === "failing" || (pod.health === "progressing" && now - pod.created > START_GRACE_MS));
@@ -135,12 +135,20 @@ export function findings(roots: Branch[], now: number): Finding[] {
   for (const root of roots) {
     const branch = root.kind === "CronJob" ? latestRun(root) : root;
     if (!branch || branch.health.tone === "idle" || branch.health.tone === "ok") continue;
-    const own = branch.workload && workloadProblem(branch.workload);
+    const own = branch.workload && (workloadProblem(branch.workload) ?? refusal(branch, branch.workload, refusals));
     const pods = branch.pods.filter(stuck);
     pods.sort((a, b) => compare(a.health, b.health) || compare(a.name, b.name));
     if (own || pods.length > 0) result.push({ branch, own, pods });
   }
   return result;
+}
+
+/** Explains missing Pods of the kinds that have no condition for a refusal. Events outlive the refusal, so Pods must be missing. */
+function refusal({ uid, kind, pods }: Branch, workload: Workload, refusals: KubeEvent[]): Problem | undefined {
+  const missing =
+    kind === "Job" ? pods.every(({ health }) => health === "done") : pods.length < replicasOf(kind, workload).desired;
+  const event = missing ? refusals.findLast(({ involvedObject }) => involvedObject.uid === uid) : undefined;
+  return event && refusalProblem(event.message);
 }
 
 export interface TreeRow {

@@ -40,15 +40,25 @@ export function Events(): JSX.Element {
 interface Props {
   namespace?: string;
   fieldSelector?: string;
+  /** Adds the events of a second field selector. */
+  also?: string;
   keep?(event: KubeEvent): boolean;
   /** Names the object of each event. */
   objects?: boolean;
 }
 
-export function EventList({ namespace, fieldSelector, keep, objects }: Props): JSX.Element {
+export function EventList({ namespace, fieldSelector, also, keep, objects }: Props): JSX.Element {
   const { items, synced, error } = useObjects<KubeEvent>(KINDS.Event, namespace, { fieldSelector });
+  const more = useObjects<KubeEvent>(also ? KINDS.Event : undefined, namespace, { fieldSelector: also }).items;
   const [limit, setLimit] = useState(PAGE_EVENTS);
-  const sorted = useMemo(() => items.toReversed().sort((a, b) => compare(eventTime(b), eventTime(a))), [items]);
+  const sorted = useMemo(
+    () =>
+      items
+        .concat(more)
+        .reverse()
+        .sort((a, b) => compare(eventTime(b), eventTime(a))),
+    [items, more],
+  );
   const events = keep ? sorted.filter(keep) : sorted;
   if (events.length === 0) {
     return synced ? (

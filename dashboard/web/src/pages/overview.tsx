@@ -1,7 +1,7 @@
 // The first page: the current problems, then capacity and nodes.
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { clock, useCell } from "../client/cell.ts";
+import { useCell } from "../client/cell.ts";
 import { useCluster, usePoll, useTraffic } from "../client/cluster.ts";
 import { link } from "../client/streams.ts";
 import { type Tree, useObjects, usePods, useTree } from "../client/watch.ts";
@@ -10,12 +10,12 @@ import { nodeHealth, TONES, type Tone } from "../core/health.ts";
 import type { Node } from "../core/kube.ts";
 import { type ControlStatus, controlProblems, nodeProblem } from "../core/problems.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
-import { findings, podRowHealth } from "../core/tree.ts";
+import { podRowHealth } from "../core/tree.ts";
 import { type PodRow, ROUTES } from "../protocol.ts";
 import { Bar, Button, Link, Notice, Page, type Parent, Pending, Section, Status } from "../ui/basics.tsx";
 import { Charts } from "../ui/charts.tsx";
 import { Icon } from "../ui/icon.tsx";
-import { DenialCard, FindingCard, ProblemCard, recentDenials } from "../ui/problem.tsx";
+import { DenialCard, FindingCard, ProblemCard, recentDenials, useFindings } from "../ui/problem.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { NoWorkloads } from "./workloads.tsx";
 
@@ -47,7 +47,7 @@ export function Overview(): JSX.Element {
           tones={tree.pods.synced ? tree.pods.items.map((pod) => podRowHealth(pod).tone) : undefined}
         />
         {nodes.length > 0 && (
-          <Tally title="Nodes" to={pagePath(KINDS.Node)} word="ready" tones={nodes.map((node) => nodeHealth(node).tone)} />
+          <Tally title="Nodes" to={pagePath(KINDS.Node)} word="healthy" tones={nodes.map((node) => nodeHealth(node).tone)} />
         )}
         {nodes.length > 0 &&
           clusterWide &&
@@ -107,8 +107,9 @@ function Tally({ title, to, word, tones }: { title: string; to: string; word: st
 }
 
 function Problems({ tree, nodes, control }: { tree: Tree; nodes: Node[]; control?: ControlStatus }): JSX.Element {
-  const traffic = useTraffic(useCluster().namespace).value;
-  const now = useCell(clock);
+  const { namespace } = useCluster();
+  const traffic = useTraffic(namespace).value;
+  const findings = useFindings(tree.roots, namespace);
   const live = useCell(link).state === "live";
   const [page, setPage] = useState(0);
   const cards = [
@@ -122,7 +123,7 @@ function Problems({ tree, nodes, control }: { tree: Tree; nodes: Node[]; control
       );
       return problem ? <ProblemCard key={node.metadata.uid} problem={problem} subject={subject} /> : [];
     }),
-    ...findings(tree.roots, now).map((finding) => <FindingCard key={finding.branch.uid} finding={finding} />),
+    ...findings.map((finding) => <FindingCard key={finding.branch.uid} finding={finding} />),
     ...recentDenials(traffic).map((denied) => <DenialCard key={denied.key} denied={denied} roots={tree.roots} />),
   ];
   if (cards.length === 0) {

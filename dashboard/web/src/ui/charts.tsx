@@ -90,7 +90,7 @@ function Chart({ title, times, values, failed, format }: ChartProps): JSX.Elemen
         </strong>
       </figcaption>
       <div ref={parent} class="plot" role="img" aria-label={`${title} over time, with a peak of ${format(peak)}`} />
-      {!drawable && <p class="muted">{times.length > 2 ? "No data" : "Collecting samples…"}</p>}
+      {!drawable && <p class="muted">{times.length > 2 ? "No data" : "No samples yet"}</p>}
     </figure>
   );
 }

@@ -12,7 +12,7 @@ import type { KubeEvent, NetworkPolicy, Pod } from "../core/kube.ts";
 import { lastOutput } from "../core/logs.ts";
 import { type Problem, podProblem } from "../core/problems.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
-import type { Branch, Finding } from "../core/tree.ts";
+import { type Branch, type Finding, findings } from "../core/tree.ts";
 import type { Traffic, TrafficNode } from "../protocol.ts";
 import { Button, Link, type Parent, Prose } from "./basics.tsx";
 import { toastError } from "./dialog.tsx";
@@ -81,6 +81,11 @@ export function LastOutput({ pod, problem: { output } }: { pod: Pod; problem: Pr
   const source = output && { namespace, pod: name, container: output.container, previous: output.previous, tail: OUTPUT_TAIL };
   const lines = lastOutput(useLog(source).lines.map(({ text }) => text));
   return lines.length > 0 ? <pre class="output">{lines.join("\n")}</pre> : null;
+}
+
+export function useFindings(roots: Branch[], namespace: string): Finding[] {
+  const refusals = useObjects<KubeEvent>(KINDS.Event, namespace, { fieldSelector: "reason=FailedCreate" });
+  return findings(roots, refusals.items, useCell(clock));
 }
 
 /** Explains a workload's problem through one of its Pods. Only that Pod is watched in full. */

@@ -32,10 +32,11 @@ export function Table<T>({ label, columns, rows, rowKey }: Props<T>): JSX.Elemen
   const [top, setTop] = useState(0);
   const [order, setOrder] = useState<{ name: string; sign: number }>();
   const sort = columns.find(({ name }) => name === order?.name)?.sort;
-  const sorted = useMemo(
-    () => (sort && order ? rows.toSorted((a, b) => order.sign * compare(sort(a), sort(b))) : rows),
-    [rows, sort, order],
-  );
+  const sorted = useMemo(() => {
+    if (!sort || !order) return rows;
+    const keyed = rows.map((row) => ({ row, key: sort(row) }));
+    return keyed.sort((a, b) => order.sign * compare(a.key, b.key)).map(({ row }) => row);
+  }, [rows, sort, order]);
   const size = Math.ceil(Math.max(innerHeight, screen.height) / ROW_PX) + 2 * OVERSCAN_ROWS;
   const first = Math.max(0, Math.min(top - OVERSCAN_ROWS, rows.length - size));
   const shown = sorted.slice(first, first + size);

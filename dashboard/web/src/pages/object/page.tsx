@@ -118,7 +118,16 @@ function WorkloadPage({ resource, object: workload }: Subject<Workload>): JSX.El
     { name: "Program", content: pod ? <Programs namespace={namespace} pod={pod.name} /> : noPods },
     { name: "Metrics", content: <Charts query={{ namespace, workload: pod?.workload ?? name }} /> },
   ];
-  const events = <EventList namespace={namespace} keep={({ involvedObject }) => family.has(involvedObject.uid ?? "")} objects />;
+  // Each Pod has several normal events, which would make this list large and hard to read.
+  const events = (
+    <EventList
+      namespace={namespace}
+      fieldSelector="involvedObject.kind!=Pod"
+      also="involvedObject.kind=Pod,type=Warning"
+      keep={({ involvedObject }) => family.has(involvedObject.uid ?? "")}
+      objects
+    />
+  );
   return <Frame resource={resource} object={workload} tabs={tabs} health={branch?.health} events={events} />;
 }
 

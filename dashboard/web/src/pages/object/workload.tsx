@@ -1,13 +1,13 @@
 // The summary of a workload: its problem, its rollout and its Pods.
 import type { JSX } from "preact";
-import { clock, useCell } from "../../client/cell.ts";
+
 import { number } from "../../core/format.ts";
 import { isRollingOut, replicasOf } from "../../core/health.ts";
 import { selectorText, templateOf, type Workload } from "../../core/kube.ts";
 import type { Revision } from "../../core/rollout.ts";
-import { type Branch, byUrgency, findings } from "../../core/tree.ts";
+import { type Branch, byUrgency } from "../../core/tree.ts";
 import { Age, Bar, Section } from "../../ui/basics.tsx";
-import { FindingCard } from "../../ui/problem.tsx";
+import { FindingCard, useFindings } from "../../ui/problem.tsx";
 import { type Column, Table } from "../../ui/table.tsx";
 import { TreeTable } from "../workloads.tsx";
 import { revisionImages, useRevisions } from "./actions.tsx";
@@ -86,7 +86,7 @@ export function WorkloadSummary({
 }
 
 function WorkloadProblem({ branch }: { branch: Branch }): JSX.Element | null {
-  const [finding] = findings([branch], useCell(clock));
+  const [finding] = useFindings([branch], branch.namespace);
   return finding ? (
     <div class="card">
       <FindingCard finding={finding} />
