@@ -152,7 +152,7 @@ test("the logs of a workload are merged, followed and filtered", async () => {
 
 test("a shell runs commands in a Pod", async () => {
   const [pod] = await podsOf("caller");
-  await visit(page, `/r/core/v1/pods/shop/${pod}?tab=shell`, "/ #");
+  await visit(page, `/r/core/v1/pods/shop/${pod}?tab=shell`, "/tmp #");
   await page.keyboard.type("echo $((6 * 7)) in $HOSTNAME\n");
   await shows(main(), `42 in ${pod}`);
   await assertAccessible();
