@@ -1,8 +1,8 @@
 //! Loads the result of a build, checks that it can run, and pushes it.
 
 use crate::kube::Session;
-use crate::verbs::{push, site};
-use anyhow::{Context as _, bail};
+use crate::verbs::{push, run, site};
+use anyhow::Context as _;
 use dhow_image::{Reference, SpinApp, Upload};
 use dhow_runtime_contract::EntryPoint;
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ pub(crate) struct Image {
     pub(crate) path: PathBuf,
     /// `None` for a library, which only another container of its Pod can call.
     pub(crate) entry: Option<EntryPoint>,
-    /// Explanations of the imports that no node provides.
-    pub(crate) missing: Vec<String>,
+    /// The reason for which no Pod can run it as its only container.
+    pub(crate) problem: Option<anyhow::Error>,
     content: Content,
 }
 
@@ -32,29 +32,18 @@ impl Image {
                 false => push::read(path)?.into(),
             }),
         };
-        let programs: Vec<&[u8]> = match &content {
-            Content::Plain(upload) => vec![&upload.program],
-            Content::Spin(app) => app.programs.iter().map(|(_, program)| &program[..]).collect(),
+        let programs: Vec<(String, &[u8])> = match &content {
+            Content::Plain(upload) => vec![(path.display().to_string(), &upload.program)],
+            Content::Spin(app) => app.programs.iter().map(|(id, program)| (id.clone(), &program[..])).collect(),
         };
-        let (mut entry, mut missing) = (None, Vec::new());
-        for program in programs {
-            let description = dhow_engine::describe(program).with_context(|| format!("`{}`", path.display()))?;
+        let (mut entry, mut problem) = (None, None);
+        for (name, program) in programs {
+            let description = dhow_engine::describe(program).with_context(|| format!("`{name}`"))?;
+            push::check(&format!("`{name}`"), program)?;
             entry = entry.filter(|entry| *entry == EntryPoint::Http).or(description.entry);
-            missing.extend(dhow_engine::explain_imports(&description.missing));
+            problem = problem.or(run::runnable(&name, program).err());
         }
-        Ok(Self { path: path.to_owned(), entry, missing, content })
-    }
-
-    /// Fails if no Pod can run the image as its only container.
-    pub(crate) fn check_runnable(&self) -> anyhow::Result<()> {
-        let path = self.path.display();
-        if self.entry.is_none() {
-            bail!("`{path}` cannot run: it was built as a library\nhint: `dhow inspect {path}` shows what it exports");
-        }
-        if !self.missing.is_empty() {
-            bail!("`{path}` cannot run: no node provides {}", self.missing.join("; "));
-        }
-        Ok(())
+        Ok(Self { path: path.to_owned(), entry, problem, content })
     }
 
     /// Pushes the image under a tag that depends on its content, and returns `REPOSITORY:TAG@DIGEST`.
@@ -65,6 +54,8 @@ impl Image {
         };
         let name = format!("{repository}:{}", &digest.trim_start_matches("sha256:")[..12]);
         let reference: Reference = name.parse()?;
+        // This error has a hint, and comes before megabytes are sent.
+        session.client.get("/version").await?;
         let pushed = match self.content {
             Content::Plain(upload) => dhow_image::push(&session.client, upload, &reference).await,
             Content::Spin(app) => dhow_image::push_spin_app(&session.client, app, &reference).await,

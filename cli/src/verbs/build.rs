@@ -8,7 +8,7 @@ pub(crate) async fn run(args: project::Args) -> anyhow::Result<()> {
     let project = Project::find(&args.directory, Profile::Release)?;
     for component in &project.components {
         let image = build::interruptible(component).await?;
-        if let Err(err) = image.check_runnable() {
+        if let Some(err) = &image.problem {
             output::note(format!("warning: {err}"));
         }
         let path =

@@ -19,7 +19,7 @@ pub(crate) async fn run(args: project::Args, global: &Global) -> anyhow::Result<
         problems += report(&component.name, &component.recipe.tools(), &component.directory).await;
         if let Ok(path) = build::locate(component, "")
             && let Ok(image) = Image::load(&path).await
-            && let Err(err) = image.check_runnable()
+            && let Some(err) = image.problem
         {
             output::line(format!("  warning  {err}"));
         }

@@ -89,7 +89,7 @@ pub(crate) async fn pack_spin_app(manifest: &Path) -> anyhow::Result<SpinApp> {
 }
 
 /// Pushes a Spin application and prints its digest.
-pub(crate) async fn push_spin_app(session: &Session, app: SpinApp, name: &str) -> anyhow::Result<()> {
+async fn push_spin_app(session: &Session, app: SpinApp, name: &str) -> anyhow::Result<()> {
     let reference: Reference = name.parse().with_context(|| format!("parsing the image name `{name}`"))?;
     session.client.get("/version").await?;
     let digest = dhow_image::push_spin_app(&session.client, app, &reference).await?;
@@ -97,7 +97,7 @@ pub(crate) async fn push_spin_app(session: &Session, app: SpinApp, name: &str) -
     Ok(())
 }
 
-fn check(what: &str, program: &[u8]) -> anyhow::Result<()> {
+pub(crate) fn check(what: &str, program: &[u8]) -> anyhow::Result<()> {
     match dhow_engine::check(program) {
         Err(LoadError::NotWasm { detail }) => bail!("{what} is not a Wasm program: {detail}"),
         checked => checked.with_context(|| what.to_owned()),

@@ -7,7 +7,8 @@ mod extras;
 
 use crate::kube::{Global, Session, escape, items};
 use crate::output;
-use crate::verbs::{inspect, push, rollout, site};
+use crate::project::image::Image;
+use crate::verbs::{inspect, rollout, site};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::run::extras::Extras;
 use dhow_cli_core::run::{Application, RunOptions, StartupState};
@@ -121,26 +122,15 @@ struct Program {
 impl Program {
     async fn find(session: &Session, args: &Args) -> anyhow::Result<Self> {
         let path = Path::new(&args.image);
-        // A tag that depends on the content keeps earlier versions available for a rollback.
-        let named_after = |digest: &str| format!("{}:{}", args.name, &digest.trim_start_matches("sha256:")[..12]);
-        if let Some(manifest) = SpinApp::manifest_at(path) {
-            let app = push::pack_spin_app(&manifest).await?;
-            let mut entry = None;
-            for (id, program) in &app.programs {
-                let own = runnable(id, program)?;
-                entry = entry.filter(|entry| *entry == EntryPoint::Http).or(own);
-            }
-            let image = named_after(&app.digest);
-            push::push_spin_app(session, app, &image).await?;
-            return Ok(Self { image, is_pinned: true, entry });
-        }
-        let is_site = site::is_site(path);
-        if is_site || (args.image.ends_with(".wasm") && !args.image.starts_with("file://")) {
-            let upload = if is_site { site::pack(path)? } else { push::read(path)?.into() };
-            let entry = runnable(&args.image, &upload.program)?;
-            let image = named_after(&upload.digest());
-            push::push(session, (path, upload), &image).await?;
-            return Ok(Self { image, is_pinned: true, entry });
+        let is_file = args.image.ends_with(".wasm") && !args.image.starts_with("file://");
+        if is_file || SpinApp::manifest_at(path).is_some() || site::is_site(path) {
+            let mut local = Image::load(path).await?;
+            let entry = local.problem.take().map_or(Ok(local.entry), Err)?;
+            let pushed = local.push(session, &args.name).await?;
+            // A tag that depends on the content keeps earlier versions available for a rollback.
+            let (image, digest) = pushed.split_once('@').context("a pushed image has a digest")?;
+            output::line(format!("pushed {image} {digest}"));
+            return Ok(Self { image: image.to_owned(), is_pinned: true, entry });
         }
         let others = Self { image: args.image.clone(), is_pinned: false, entry: None };
         if args.image.starts_with("file://")
