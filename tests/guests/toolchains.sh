@@ -134,7 +134,8 @@ for name in "$@"; do
             go -C ../clients/otlp build -o "$tools/bin/otlp-receiver" .
             ;;
         templates)
-            [[ -d $(rustc --print target-libdir --target wasm32-wasip2) ]] || rustup target add wasm32-wasip2
+            [[ -d $(rustc --print target-libdir --target wasm32-wasip2) ]] || rustup target add wasm32-wasip2 ||
+                ./rust-wasi.sh "$(debian_mirror)"
             pip_install ziglang==0.17.1 mypy==2.5.0 ruff==0.17.8
             assemble_wasi_sdk
             # The TypeScript template's packages include `tsc`, and installing them fills npm's cache for the tests.
