@@ -66,7 +66,9 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         let result = locate(component, &text)?;
         if result == *directory && site::is_site(directory) {
             let published = tempfile::tempdir().context("creating a temporary folder")?;
-            let rules = Rules::default().with(directory, [format!("/{MANIFESTS}/").as_str(), SETTINGS]);
+            let parents: Vec<&Path> = directory.ancestors().skip(1).take(super::DEPTH_MAX).collect();
+            let inherited = parents.into_iter().rev().fold(Rules::default(), with_gitignore);
+            let rules = inherited.with(directory, [format!("/{MANIFESTS}/").as_str(), SETTINGS]);
             copy_site(directory, published.path(), rules).context("collecting the site's files")?;
             let mut image = Image::load(published.path()).await?;
             image.path = result;
@@ -129,10 +131,9 @@ async fn run(component: &Component, step: &Step, stdout: Stdio) -> anyhow::Resul
         let left = recipe.timeout.saturating_sub(began.elapsed());
         match tokio::time::timeout(left.min(REMINDER), child.wait()).await {
             Ok(status) => break status.context("waiting for the build")?,
-            Err(_) if left > REMINDER => output::note(format!(
-                "still building {name} after {} s; a command in watch mode never finishes",
-                began.elapsed().as_secs()
-            )),
+            Err(_) if left > REMINDER => {
+                output::note(format!("still building {name} after {} s", began.elapsed().as_secs()))
+            }
             Err(_) => bail!(
                 "`{shown}` did not finish within {} s and was stopped\nhint: the command must exit, so turn off its \
                  watch mode, or raise `timeout-seconds` under `[build]` in {SETTINGS}",

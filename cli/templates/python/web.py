@@ -2,6 +2,8 @@
 
 import os
 
+# Jinja imports this module on an error, but the build packs only those imported so far.
+import jinja2.debug  # noqa: F401
 from flask import Flask, Response, request
 
 app = Flask(__name__)

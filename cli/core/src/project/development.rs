@@ -78,6 +78,13 @@ pub fn holds_data(kind: &str) -> bool {
     WITH_DATA.contains(&kind)
 }
 
+/// Checks that deleting the object and creating it again loses no data. A custom object may own claims.
+pub fn is_replaceable(object: &Tree) -> bool {
+    matches!(object["apiVersion"].as_str(), Some("v1" | "apps/v1" | "batch/v1" | "rbac.authorization.k8s.io/v1"))
+        && !holds_data(kind_of(object))
+        && object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] != "Delete"
+}
+
 /// Checks for an object that a user has created and not yet deleted, as opposed to one that the cluster generates.
 pub fn is_independent(kind: &str, object: &Tree) -> bool {
     let is_generated = matches!(
@@ -135,6 +142,19 @@ mod tests {
         let (before, after) = (adjusted(false, "hello").1, adjusted(false, "hi").1);
         assert!(before[1] != after[1] && before[2] == after[2]);
         assert_eq!(before[1]["spec"]["revisionHistoryLimit"], 0);
+    }
+
+    #[test]
+    fn objects_that_would_take_data_with_them_are_not_replaced() {
+        for (version, kind, when_deleted, expected) in [
+            ("apps/v1", "StatefulSet", "Retain", true),
+            ("apps/v1", "StatefulSet", "Delete", false),
+            ("v1", "PersistentVolumeClaim", "", false),
+            ("example.com/v1", "Database", "", false),
+        ] {
+            let spec = json!({"persistentVolumeClaimRetentionPolicy": {"whenDeleted": when_deleted}});
+            assert_eq!(is_replaceable(&json!({"apiVersion": version, "kind": kind, "spec": spec})), expected, "{kind}");
+        }
     }
 
     #[test]

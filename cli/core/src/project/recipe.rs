@@ -151,6 +151,7 @@ impl Recipe {
             }
             recipe.output = Output::Path(output);
         }
+        recipe.tools.extend(read("Makefile").filter(|text| text.contains("WASI_SDK_PATH")).map(|_| Tool::wasi_sdk()));
         recipe.ignore.extend(build.ignore);
         let timeout = build.timeout_seconds.map_or(TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
         Ok(Some(Self { name, watch: build.watch, timeout, ..recipe }))

@@ -45,6 +45,15 @@ impl Tool {
         }
     }
 
+    /// The C compiler of a Makefile that follows the SDK's convention.
+    pub(super) fn wasi_sdk() -> Self {
+        Self {
+            name: "the WASI SDK".to_owned(),
+            check: "command -v \"${WASI_CC:-${WASI_SDK_PATH:-/opt/wasi-sdk}/bin/clang}\"".to_owned(),
+            install: "unpack a release of https://github.com/WebAssembly/wasi-sdk, and set WASI_SDK_PATH".to_owned(),
+        }
+    }
+
     fn rust_target(target: &str) -> Self {
         Self {
             name: format!("the Rust target {target}"),

@@ -31,6 +31,9 @@ const COMPARED_BYTES_MAX: u64 = 4 << 20;
 /// Files outside the components that no build reads.
 const NOT_SHARED: [&str; 4] = ["*.md", "compose*.y*ml", "docker-compose*.y*ml", "/docs/"];
 
+/// Files that a build updates before it uses them, so that their change needs no further build.
+const LOCK_FILES: [&str; 5] = ["Cargo.lock", "package-lock.json", "pnpm-lock.yaml", "yarn.lock", "go.sum"];
+
 /// A file that was created, changed or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Change {
@@ -96,10 +99,12 @@ impl Files {
         }
     }
 
-    /// Returns the files whose content has changed since the last call, without waiting.
+    /// Returns the files whose content has changed since the last call, except for lock files. Does not wait.
     pub(super) fn rewritten(&mut self) -> Vec<Change> {
         self.compare();
-        let changes = std::mem::take(&mut self.pending).into_iter();
+        let is_lock_file =
+            |path: &Path| path.file_name().is_some_and(|name| LOCK_FILES.iter().any(|lock| name == *lock));
+        let changes = std::mem::take(&mut self.pending).into_iter().filter(|(change, _)| !is_lock_file(&change.path));
         changes.filter(|(_, difference)| *difference == Difference::Content).map(|(change, _)| change).collect()
     }
 
@@ -272,6 +277,7 @@ mod tests {
             ("api/src/a.c", "1", None),
             ("api/src/a.gen", "1", None),
             ("api/out/api.wasm", "1", None),
+            ("api/Cargo.lock", "1", None),
             ("api/notes/a", "1", None),
             ("api/output.txt", "the banner\nbuilding api", None),
             ("api/k8s/secret.yaml", "1", Some(&[])),

@@ -5,7 +5,7 @@ use crate::kube::{Session, escape, items, name_of};
 use crate::output;
 use crate::project::rollout::{Location, Rollout, uid};
 use anyhow::{Context as _, bail};
-use dhow_cli_core::project::development::{Development, Existing, OWNER, claim_prefixes, holds_data};
+use dhow_cli_core::project::development::{Development, Existing, OWNER, claim_prefixes, holds_data, is_replaceable};
 use dhow_cli_core::project::objects::Images;
 use dhow_client::{ClientError, Method, resource_path};
 use dhow_image::DEVELOPMENT_REPOSITORIES;
@@ -73,6 +73,7 @@ impl Owned {
         let is_gone =
             |at: &mut Location| !wanted.iter().any(|other| other.is_same(at)) && !holds_data(&at.resource.kind);
         for at in self.objects.extract_if(.., is_gone).collect::<Vec<_>>() {
+            self.jobs.remove(&at.path());
             self.delete(&at).await?;
         }
         Ok(wanted)
@@ -94,7 +95,9 @@ impl Owned {
         }
         self.remember(at, object).await?;
         let line = match rollout.apply(at, object).await {
-            Err(err) if existing.is_some() && self.needs_replacement(&err, at, object).await => {
+            Err(err)
+                if existing.as_ref().is_some_and(is_replaceable) && self.needs_replacement(&err, at, object).await =>
+            {
                 self.delete(at).await?;
                 self.wait_until_gone(&at.path()).await?;
                 rollout.apply(at, object).await?
@@ -132,9 +135,7 @@ impl Owned {
         let is_invalid = refusal.downcast_ref::<ClientError>().is_some_and(|err| err.is(422));
         let trial = format!("{}?dryRun=All&fieldValidation=Strict", at.resource.path(Some(&at.namespace), None));
         // A valid object fails only because its name is taken.
-        is_invalid
-            && !holds_data(&at.resource.kind)
-            && self.session.client.create(&trial, object).await.is_err_and(|err| err.is(409))
+        is_invalid && self.session.client.create(&trial, object).await.is_err_and(|err| err.is(409))
     }
 
     /// Deletes all objects and images of the project.
