@@ -12,8 +12,6 @@ const METADATA_BYTES_MAX: u64 = 10_000 * POD_METADATA_BYTES_MIN;
 const POD_METADATA_BYTES_MIN: u64 = 2048;
 /// One Pod keeps at most this fraction of the size limit, so that it does not displace all others.
 const POD_FRACTION: u64 = 4;
-/// The fraction of the size limit that remains while the node's disk is nearly full.
-const PRESSURE_FRACTION: u64 = 8;
 
 /// The limits on the logs of a node's deleted Pods. By default, none are retained.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,11 +31,6 @@ impl Retention {
     /// Whether the logs of a Pod that was deleted at some time are to be removed.
     pub fn has_expired(&self, deleted: Time, now: Time) -> bool {
         u128::from(now.ms_since(deleted)) >= self.time.as_millis()
-    }
-
-    /// Returns the size limit while the node's disk is nearly full.
-    pub fn bytes_max_under_pressure(&self) -> u64 {
-        self.bytes_max / PRESSURE_FRACTION
     }
 
     /// Returns how many bytes to keep from the end of each file of a Pod. The most important file comes first.

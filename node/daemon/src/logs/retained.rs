@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use dhow_api::Tree;
@@ -51,12 +51,13 @@ pub(crate) struct RetainedPod {
     disk_bytes: u64,
 }
 
-/// The retained logs of a node. Except for the metrics, all methods block.
+/// The retained logs of a node. The methods that use the index block.
 pub(crate) struct Retained {
     dir: PathBuf,
     retention: Retention,
     /// Held while files are moved, so that a search finds a log either here or in its Pod's directory.
     index: Mutex<Index>,
+    has_disk_pressure: AtomicBool,
     pods: AtomicU64,
     bytes: AtomicU64,
     displaced: AtomicU64,
@@ -72,7 +73,15 @@ struct Index {
 impl Retained {
     pub(crate) fn new(dir: PathBuf, retention: Retention) -> Self {
         let [pods, bytes, displaced] = [0; 3].map(AtomicU64::new);
-        Self { dir, retention, index: Mutex::default(), pods, bytes, displaced }
+        Self {
+            dir,
+            retention,
+            index: Mutex::default(),
+            has_disk_pressure: AtomicBool::new(false),
+            pods,
+            bytes,
+            displaced,
+        }
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -80,7 +89,12 @@ impl Retained {
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
-        self.retention.is_enabled()
+        self.retention.is_enabled() && !self.has_disk_pressure.load(Ordering::Relaxed)
+    }
+
+    /// Suspends retention during disk pressure, because an eviction must free the space of the Pod's logs.
+    pub(crate) fn set_disk_pressure(&self, has_pressure: bool) {
+        self.has_disk_pressure.store(has_pressure, Ordering::Relaxed);
     }
 
     /// Takes over the logs of a deleted Pod. The caller removes the files that stay behind.
@@ -128,9 +142,9 @@ impl Retained {
         self.lock().queue.iter().filter(|pod| !self.retention.has_expired(pod.deleted, now)).cloned().collect()
     }
 
-    /// Frees most of the space, because the node's disk is nearly full.
+    /// Removes all logs, because the node's disk is nearly full.
     pub(crate) fn relieve_pressure(&self) {
-        self.shrink(&mut self.lock(), self.retention.bytes_max_under_pressure());
+        self.shrink(&mut self.lock(), 0);
     }
 
     /// Removes expired logs until told to stop.
@@ -305,12 +319,17 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_leaves_the_smallest_namespaces_their_logs() {
+    fn nothing_is_retained_during_disk_pressure() {
         let dir = tempfile::tempdir().unwrap();
         let retained = open(dir.path(), RETENTION);
         delete(&retained, ("quiet", "q"), 1, 0);
         delete(&retained, ("loud", "l"), 1000, 1);
+        retained.set_disk_pressure(true);
         retained.relieve_pressure();
-        assert_eq!(uids(&retained), ["q"]);
+        delete(&retained, ("loud", "evicted"), 1000, 2);
+        assert_eq!((uids(&retained).len(), retained.bytes.load(Ordering::Relaxed)), (0, 0));
+        retained.set_disk_pressure(false);
+        delete(&retained, ("loud", "later"), 1, 3);
+        assert_eq!(uids(&retained), ["later"]);
     }
 }

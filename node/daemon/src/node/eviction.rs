@@ -51,6 +51,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc
             pressed = decision.pressure;
         }
         shared.pressure.send_if_modified(|known| std::mem::replace(known, pressed) != pressed);
+        shared.logs.retained.set_disk_pressure(pressed.disk);
         if decision.reclaim && stop.or(gc::reclaim(&shared)).await.is_none() {
             return;
         }

@@ -79,7 +79,7 @@ async fn collect(shared: &Shared) {
 }
 
 /// Removes everything that no running container needs, for pods would have to leave else: all unused images, and the logs
-/// of containers that have ended. Of the logs of deleted Pods, a small part stays.
+/// of containers that have ended and of deleted Pods.
 pub(crate) async fn reclaim(shared: &Shared) {
     let (layout, attempts) = (shared.layout.clone(), shared.sandboxes.attempts());
     let retained = shared.logs.retained.clone();
