@@ -10,6 +10,18 @@ pub(crate) fn cell(text: &str) -> String {
     escape(text, &[])
 }
 
+/// Escapes DEL and the C1 controls, which compact JSON may have in its strings. The value stays the same.
+pub(crate) fn json(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
+        match c.is_control() {
+            true => escaped.extend(format!("\\u{:04x}", u32::from(c)).chars()),
+            false => escaped.push(c),
+        }
+    }
+    escaped
+}
+
 fn escape(text: &str, kept: &[char]) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

@@ -38,7 +38,7 @@ fn a_search_merges_the_logs_of_running_and_deleted_pods() {
     let print = |name, node, text: &str| run(&cluster, ("default", name), spec(&cluster, node, text, 1));
     print("web-1", "dhow-1", "start\ndb timeout 1\n");
     print("web-2", "dhow-2", "db Timeout 2\n");
-    print("db-1", "dhow-2", "timeout \u{1b}[2J\n");
+    print("db-1", "dhow-2", "timeout \u{1b}[2J\u{9b}\u{7f}\n");
     print("web-3", "dhow-1", "db timeout 3\n");
     print("silent", "dhow-1", "");
     cluster.dhow(&["delete", "pod", "silent", "web-1"]);
@@ -55,13 +55,14 @@ fn a_search_merges_the_logs_of_running_and_deleted_pods() {
         (&format!("--until {time}"), format!("{start}{one}")),
         (&format!("-l app=web --since {time}"), format!("{two}{three}")),
         ("web-1 --search --tail 1", one.clone()),
-        ("-A -l app=db", "[default/pod/db-1/c] timeout \\u{1b}[2J\n".to_owned()),
+        ("-A -l app=db", "[default/pod/db-1/c] timeout \\u{1b}[2J\\u{9b}\\u{7f}\n".to_owned()),
         ("--search -c other", String::new()),
         ("--search -n kube-system", String::new()),
         ("-l app=web", "db Timeout 2\ndb timeout 3\n".to_owned()),
     ] {
         assert_eq!(logs(&cluster, args), expected, "{args}");
     }
+    assert!(logs(&cluster, "-l app=db --json").contains(r#""text":"timeout \u001b[2J\u009b\u007f""#));
     assert!(cluster.refused(DHOW, &["logs", "web-1"]).contains("dhow logs web-1 --search"));
     assert!(cluster.refused(DHOW, &["logs", "--grep", "("]).contains("invalid `grep`"));
 
@@ -88,6 +89,8 @@ fn a_search_merges_the_logs_of_running_and_deleted_pods() {
     expect(format!("{one}{three}"), || logs(&cluster, "-l app=web --grep timeout -i"));
     let warning = text(&cluster.run(DHOW, &["logs", "--search"]).stderr);
     assert_eq!(warning, "warning: node dhow-2 is not connected to the control plane\n");
+    let nothing = cluster.refused(DHOW, &["logs", "--grep", "Timeout"]);
+    assert!(nothing.starts_with(&warning) && nothing.contains("the search was incomplete"), "{nothing}");
     cluster.dhow(&["delete", "pod", "web-2"]);
     assert!(cluster.refused(DHOW, &["get", "pod", "web-2"]).contains("not found"));
     assert!(cluster.stop().success());
@@ -117,6 +120,7 @@ fn a_search_covers_only_what_the_caller_may_read() {
     create_namespace(&cluster, "shop");
     grant("team", rule("pods/log", json!([])));
     grant("named", rule("pods/log", json!(["web-1", "web"])));
+    grant("blank", rule("pods/log", json!(["", "/"])));
     grant("viewer", rule("pods", json!([])));
     print("shop", "web-1");
     run_and_delete_job(&cluster, ("shop", "web"), spec(&cluster, "dhow-1", "shop/job\n", 1));
@@ -128,7 +132,7 @@ fn a_search_covers_only_what_the_caller_may_read() {
     let config = Config::from_kubeconfig(&cluster.kubeconfig()).unwrap();
     let client = |token| Client::new(Config { identity: None, token, ..config.clone() }).unwrap();
     let admin = Client::new(config.clone()).unwrap();
-    let [team, named, viewer] = ["team", "named", "viewer"].map(|name| {
+    let [team, named, blank, viewer] = ["team", "named", "blank", "viewer"].map(|name| {
         apply(&cluster, &json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}}));
         let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
         let path = format!("/api/v1/namespaces/default/serviceaccounts/{name}/token");
@@ -153,6 +157,9 @@ fn a_search_covers_only_what_the_caller_may_read() {
         (&named, "namespace=shop&pod=web-2", "403"),
         (&named, "namespace=shop&pod=web-1&pod=web-2", "403"),
         (&named, "namespace=shop&labelSelector=app%3Dweb", "403"),
+        (&blank, "namespace=shop", "403"),
+        (&blank, "namespace=shop&pod=web-1", "403"),
+        (&blank, "", "403"),
         (&viewer, "namespace=shop", "403"),
         (&viewer, "", "403"),
         (&client(None), "", "403"),

@@ -7,8 +7,7 @@ use anyhow::{Context as _, bail};
 use dhow_cli_core::log_lines::Format;
 use dhow_cli_core::selector;
 use dhow_client::ClientError;
-use dhow_logs::record::stamp;
-use dhow_logs::{Follower, Line, PAGE_LINES_MAX, Page, WORKLOAD_KINDS, Warning, parse_time};
+use dhow_logs::{Follower, Line, PAGE_LINES_MAX, Page, WORKLOAD_KINDS, Warning, WarningReason, parse_time};
 use dhow_types::Time;
 use http::Method;
 use std::collections::BTreeSet;
@@ -67,6 +66,7 @@ struct Found {
     time: Time,
     lines: Vec<Line>,
     has_older: bool,
+    warnings: Vec<WarningReason>,
 }
 
 struct Search<'a> {
@@ -82,7 +82,9 @@ pub(super) async fn run(args: &Args, session: &Session) -> anyhow::Result<()> {
     let print = |lines: &[Line]| {
         for line in lines {
             match args.search.json {
-                true => output::document(&serde_json::to_string(line).expect("a line is serializable")),
+                true => {
+                    output::document(&crate::escape::json(&serde_json::to_string(line).expect("it is serializable")))
+                }
                 false => output::line(format.line(line)),
             }
         }
@@ -102,6 +104,9 @@ pub(super) async fn run(args: &Args, session: &Session) -> anyhow::Result<()> {
         return search.follow(found, since.as_deref(), print).await;
     }
     if found.lines.is_empty() && !found.has_older {
+        if !found.warnings.is_empty() {
+            bail!("no log lines found, but the search was incomplete");
+        }
         output::note("No log lines found.");
     }
     Ok(())
@@ -150,13 +155,9 @@ async fn target(session: &Session, word: &str, args: &SearchArgs) -> anyhow::Res
 impl Search<'_> {
     /// Prints the first result, and then new lines until interrupted. Waits if the cluster is unavailable.
     async fn follow(&mut self, first: Found, since: Option<&str>, print: impl Fn(&[Line])) -> anyhow::Result<()> {
-        let floor = match first.lines.first() {
-            Some(oldest) if first.has_older => oldest.id.clone(),
-            None if first.has_older => stamp(first.time),
-            _ => since.and_then(|since| parse_time(since, first.time).ok()).map(stamp).unwrap_or_default(),
-        };
-        let (mut follower, mut has_failed) = (Follower::starting_at(floor), false);
-        print(&follower.handle_lines(first.time, first.lines));
+        let since = since.and_then(|since| parse_time(since, first.time).ok());
+        let (mut follower, mut has_failed) = (Follower::new(first.time, since, &first.lines, first.has_older), false);
+        print(&follower.handle_lines(first.time, first.lines, &first.warnings));
         loop {
             tokio::time::sleep(ROUND_EVERY).await;
             match self.newest(follower.since(), ROUND_LINES_MAX).await {
@@ -165,7 +166,7 @@ impl Search<'_> {
                     if found.has_older {
                         output::note("warning: lines may be missing here: the Pods write too fast to be followed");
                     }
-                    print(&follower.handle_lines(found.time, found.lines));
+                    print(&follower.handle_lines(found.time, found.lines, &found.warnings));
                 }
                 Err(error) if !error.downcast_ref().is_some_and(is_transient) => return Err(error),
                 Err(_) if std::mem::replace(&mut has_failed, true) => {}
@@ -192,7 +193,7 @@ impl Search<'_> {
         let has_older = page.older.is_some() || lines.len() > count;
         lines.truncate(count);
         lines.reverse();
-        Ok(Found { time, lines, has_older })
+        Ok(Found { time, lines, has_older, warnings: self.warned.iter().map(|warning| warning.reason).collect() })
     }
 
     async fn page(&self, since: &str, count: usize, token: &str) -> anyhow::Result<Page> {

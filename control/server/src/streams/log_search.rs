@@ -1,7 +1,7 @@
 //! Handles `/dhow/v1/logs`: authorizes a search, sends it to all nodes and merges their results.
 
 use crate::clock;
-use crate::protocol::response::{self, ApiResponse, Style};
+use crate::protocol::response::{self, ApiResponse, Body, Style};
 use crate::streams::Streams;
 use crate::streams::kubelet::{get, post, text_of};
 use bytes::Bytes;
@@ -15,9 +15,12 @@ use dhow_logs::{
     NODE_SEARCH_PATH, Newest, NodePage, NodeSearch, PAGE_BYTES_MAX, Page, Query, Scope, Warning, WarningReason, record,
 };
 use dhow_state::Key;
-use futures_util::{StreamExt, stream};
+use dhow_tasks::Share;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, Limited};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -30,8 +33,49 @@ const TIME_MAX: Duration = Duration::from_secs(20);
 /// While a node searches, its health is checked at this interval. One that does not respond in [`SILENCE_MAX`] is skipped.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// Maximum size of a node's response: JSON takes up to six bytes for one of text. A larger one gives a warning.
-const RESPONSE_BYTES_MAX: usize = 7 * PAGE_BYTES_MAX;
+/// Maximum size of a node's response: a full page, with room for its other fields. A larger one gives a warning.
+const RESPONSE_BYTES_MAX: usize = PAGE_BYTES_MAX + (16 << 10);
+/// Maximum length of a warning, which may quote a node. The rest is dropped.
+const WARNING_CHARS_MAX: usize = 1024;
+/// The unit in which a response is handed to the connection.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// The reason and the message of a warning.
+type Fault = (WarningReason, String);
+
+/// The logs that a caller may read.
+enum Access {
+    Cluster,
+    /// The scopes, by the name of their namespace.
+    Namespaces(BTreeMap<String, Scope>),
+}
+
+impl Access {
+    fn scopes(&self) -> Vec<Scope> {
+        match self {
+            Self::Cluster => vec![Scope::Cluster],
+            Self::Namespaces(scopes) => scopes.values().cloned().collect(),
+        }
+    }
+
+    fn covers(&self, namespace: &str) -> bool {
+        match self {
+            Self::Cluster => true,
+            Self::Namespaces(scopes) => scopes.contains_key(namespace),
+        }
+    }
+
+    /// Returns the name under which a search is counted. A namespace's users count with its service accounts, because
+    /// they can act as those.
+    fn caller(&self, user: &str) -> String {
+        match self {
+            Self::Namespaces(scopes) if scopes.len() == 1 => {
+                scopes.keys().map(|namespace| format!("{SERVICE_ACCOUNT_PREFIX}{namespace}")).collect()
+            }
+            _ => account(user).to_owned(),
+        }
+    }
+}
 
 /// GET.
 pub(crate) async fn search(
@@ -42,14 +86,21 @@ pub(crate) async fn search(
 ) -> Result<ApiResponse, ApiError> {
     let now = clock::now();
     let query = Query::parse(parameters.iter(), now).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    let take = |caller: &str| {
+        streams.log_searches.take(caller).ok_or_else(|| {
+            ApiError::new(429, Reason::TooManyRequests, "too many log searches are running; retry in a few seconds")
+        })
+    };
+    // Authorization visits every namespace, so it needs a place too.
+    let authorizing = take(account(&user.name))?;
     streams.store.barrier().await?;
-    let scopes = scopes(user, &query, &streams.store.view())?;
-    let caller = caller(user).to_owned();
-    let _share = streams.log_searches.take(&caller).ok_or_else(|| {
-        ApiError::new(429, Reason::TooManyRequests, "too many log searches are running; retry in a few seconds")
-    })?;
+    let access = access(user, &query, &streams.store.view())?;
+    let caller = access.caller(&user.name);
+    drop(authorizing);
+    let share = take(&caller)?;
     let (mut newest, mut warnings) = (Newest::new(query.limit), Vec::new());
-    let request = Bytes::from(serde_json::to_vec(&NodeSearch { query, scopes, caller }).expect("it is serializable"));
+    let search = NodeSearch { query, scopes: access.scopes(), caller };
+    let request = Bytes::from(serde_json::to_vec(&search).expect("it is serializable"));
     // Any node may have retained the logs of a deleted Pod.
     let nodes: Vec<String> = streams.store.view().list("nodes").iter().map(|node| node.key.name.to_string()).collect();
     let deadline = Instant::now() + TIME_MAX;
@@ -66,13 +117,8 @@ pub(crate) async fn search(
     });
     let mut responses = asked.buffer_unordered(NODES_AT_ONCE);
     while let Some((response, node)) = responses.next().await {
-        let fault = response.map_or_else(Some, |mut page| {
-            page.lines.iter_mut().for_each(|line| line.node.clone_from(&node));
-            let fault = page.incomplete.take().map(|why| (Incomplete, format!("node {node} skipped logs: {why}")));
-            newest.merge(page);
-            fault
-        });
-        warnings.extend(fault.map(|(reason, message)| Warning { node, reason, message }));
+        let merged = response.and_then(|page| merge(&mut newest, &node, page, &search.query, &access));
+        warnings.extend(merged.err().map(|fault| warning(node, fault)));
     }
     warnings.sort();
     let NodePage { mut lines, cut, .. } = newest.finish();
@@ -84,14 +130,48 @@ pub(crate) async fn search(
     let older = cut.and(lines.first()).map(|oldest| oldest.id.clone());
     let page =
         serde_json::to_vec(&Page { time: record::stamp(now), lines, older, warnings }).expect("it is serializable");
-    Ok(response::json_bytes(200, page.into(), Style { gzip: response::accepts_gzip(headers), ..Style::PLAIN }))
+    let style = Style { gzip: response::accepts_gzip(headers), ..Style::PLAIN };
+    Ok(response::json_bytes(200, page.into(), style).map(|body| holding(share, body)))
+}
+
+/// Adds a node's lines, unless its page is invalid. Returns an error if lines may be missing.
+fn merge(newest: &mut Newest, node: &str, mut page: NodePage, query: &Query, access: &Access) -> Result<(), Fault> {
+    page.check(query, |namespace| access.covers(namespace)).map_err(|why| failure(node, why))?;
+    page.lines.iter_mut().for_each(|line| node.clone_into(&mut line.node));
+    let incomplete = page.incomplete.take();
+    newest.merge(page);
+    incomplete.map_or(Ok(()), |why| Err((Incomplete, format!("node {node} skipped logs: {why}"))))
+}
+
+fn failure(node: &str, why: &str) -> Fault {
+    (Failed, format!("the search on node {node} failed: {why}"))
+}
+
+fn warning(node: String, (reason, message): Fault) -> Warning {
+    Warning { node, reason, message: message.chars().take(WARNING_CHARS_MAX).collect() }
+}
+
+/// Keeps a place until a body is sent. A connection would buffer a single piece at once, and a slice would keep the
+/// whole page in memory, so the pieces are small copies.
+fn holding(share: Share, body: Body) -> Body {
+    let pieces = body.into_data_stream().map_ok(move |bytes| {
+        let _kept = &share;
+        let starts = (0..bytes.len()).step_by(PIECE_BYTES);
+        stream::iter(starts.map(move |at| Ok(Bytes::copy_from_slice(&bytes[at..bytes.len().min(at + PIECE_BYTES)]))))
+    });
+    response::streamed(pieces.try_flatten())
 }
 
 /// Returns the logs that a user may read among those of a query, or the refusal if there are none.
-fn scopes(user: &User, query: &Query, view: &dyn View) -> Result<Vec<Scope>, ApiError> {
-    let authorize = |namespace: &str, name: &str| authorize_log(user, Name { namespace, name }, view);
-    if authorize("", "").is_ok() {
-        return Ok(vec![Scope::Cluster]);
+fn access(user: &User, query: &Query, view: &dyn View) -> Result<Access, ApiError> {
+    // `resourceNames` may list any text, also the empty one. Only a rule for all Pods allows a random, invalid name.
+    let unlisted = format!("/{:x}", RandomState::new().hash_one(0));
+    let authorize = |namespace: &str, pod: Option<&str>| {
+        let ask = |name: &str| authorize_log(user, Name { namespace, name }, view);
+        pod.map_or_else(|| ask("").and_then(|()| ask(&unlisted)), ask)
+    };
+    if authorize("", None).is_ok() {
+        return Ok(Access::Cluster);
     }
     let pod = query.pod.as_ref().or(query.workload.as_ref().filter(|workload| !workload.contains('/')));
     let namespaces = match &query.namespace {
@@ -100,24 +180,23 @@ fn scopes(user: &User, query: &Query, view: &dyn View) -> Result<Vec<Scope>, Api
     };
     let scopes = namespaces.iter().filter_map(|namespace| {
         let (name, uid) = (&*namespace.key.name, namespace.index.uid.clone());
-        match authorize(name, "") {
-            Ok(()) => Some(Scope::Namespace { uid, pod: None }),
-            Err(_) => {
-                pod.filter(|pod| authorize(name, pod).is_ok()).map(|_| Scope::Namespace { uid, pod: pod.cloned() })
-            }
-        }
+        let pod = match authorize(name, None) {
+            Ok(()) => None,
+            Err(_) => Some(pod.filter(|pod| authorize(name, Some(pod)).is_ok())?.clone()),
+        };
+        Some((name.to_owned(), Scope::Namespace { uid, pod }))
     });
-    let scopes: Vec<Scope> = scopes.collect();
+    let scopes: BTreeMap<_, _> = scopes.collect();
     if scopes.is_empty() {
-        authorize(query.namespace.as_deref().unwrap_or_default(), pod.map_or("", String::as_str))?;
+        authorize(query.namespace.as_deref().unwrap_or_default(), pod.map(String::as_str))?;
     }
-    Ok(scopes)
+    Ok(Access::Namespaces(scopes))
 }
 
-/// Returns the name under which a user's searches are counted. The service accounts of a namespace count together.
-fn caller(user: &User) -> &str {
-    let namespace = user.name.rsplit_once(':').filter(|_| user.name.starts_with(SERVICE_ACCOUNT_PREFIX));
-    namespace.map_or(&user.name, |(namespace, _)| namespace)
+/// Returns a user's name, or the part that the service accounts of a namespace have in common.
+fn account(user: &str) -> &str {
+    let namespace = user.rsplit_once(':').filter(|_| user.starts_with(SERVICE_ACCOUNT_PREFIX));
+    namespace.map_or(user, |(namespace, _)| namespace)
 }
 
 /// Returns when a node fails a health check. The connection of a node that has lost power stays open much longer.
@@ -130,10 +209,10 @@ async fn until_silent(streams: &Streams, node: &str) {
     }
 }
 
-async fn ask(streams: &Streams, node: &str, request: Bytes) -> Result<NodePage, (WarningReason, String)> {
+async fn ask(streams: &Streams, node: &str, request: Bytes) -> Result<NodePage, Fault> {
     let response =
         post(streams, node, NODE_SEARCH_PATH, request).await.map_err(|error| (Unreachable, error.message))?;
-    let failed = |why: String| (Failed, format!("the search on node {node} failed: {why}"));
+    let failed = |why: String| failure(node, &why);
     match response.status() {
         StatusCode::OK => {}
         StatusCode::NOT_FOUND => {
@@ -145,4 +224,67 @@ async fn ask(streams: &Streams, node: &str, request: Bytes) -> Result<NodePage, 
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
     let body = body.map_err(|error| failed(error.to_string()))?.to_bytes();
     serde_json::from_slice(&body).map_err(|error| failed(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dhow_logs::Line;
+    use dhow_tasks::Shares;
+    use futures_util::FutureExt;
+
+    fn within(namespaces: &[&str]) -> Access {
+        let scope = Scope::Namespace { uid: String::new(), pod: None };
+        Access::Namespaces(namespaces.iter().map(|name| ((*name).to_owned(), scope.clone())).collect())
+    }
+
+    #[test]
+    fn the_users_and_accounts_of_a_namespace_are_one_caller() {
+        for (user, access, caller) in [
+            ("alice", within(&["shop"]), "system:serviceaccount:shop"),
+            ("system:serviceaccount:shop:web", within(&["shop"]), "system:serviceaccount:shop"),
+            ("system:serviceaccount:ci:runner", within(&["shop"]), "system:serviceaccount:shop"),
+            ("system:serviceaccount:ci:runner", Access::Cluster, "system:serviceaccount:ci"),
+            ("alice", within(&["bank", "shop"]), "alice"),
+            ("alice", Access::Cluster, "alice"),
+        ] {
+            assert_eq!(access.caller(user), caller, "{user}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_page_changes_nothing_and_warnings_are_short() {
+        let time = "2026-01-02T15:04:05.000000000Z";
+        let page = |namespace: &str| {
+            let (id, time) = (format!("{time}/{namespace}"), time.to_owned());
+            let line = Line { id, time, namespace: namespace.into(), node: "other".into(), ..Line::default() };
+            NodePage { lines: vec![line], ..NodePage::default() }
+        };
+        let (mut newest, query) = (Newest::new(9), Query { limit: 9, ..Query::default() });
+        let mut add = |page| {
+            let fault = merge(&mut newest, "n", page, &query, &within(&["shop"])).unwrap_err();
+            warning("n".into(), fault)
+        };
+        let long = add(NodePage { incomplete: Some("ä".repeat(5000)), ..page("shop") });
+        assert_eq!((long.reason, long.message.chars().count()), (Incomplete, 1024));
+        assert_eq!(add(NodePage { cut: Some("~".into()), ..NodePage::default() }).reason, Failed);
+        assert_eq!(add(page("bank")).message, "the search on node n failed: it returned lines outside the search");
+        let NodePage { lines, cut, .. } = newest.finish();
+        let lines: Vec<_> = lines.iter().map(|line| (&*line.namespace, &*line.node)).collect();
+        assert_eq!((lines, cut), (vec![("shop", "n")], None));
+    }
+
+    #[test]
+    fn a_place_is_held_until_the_last_piece_is_sent() {
+        let (pool, page) = (Shares::new(4), "abc".repeat(PIECE_BYTES - 1));
+        let mut body = holding(pool.take("a").unwrap(), response::full(page.clone()));
+        let mut pieces = Vec::new();
+        while let Some(frame) = body.frame().now_or_never().unwrap() {
+            pieces.push(frame.unwrap().into_data().unwrap());
+            assert_eq!(pool.held("a"), 1);
+        }
+        drop(body);
+        assert_eq!((pieces.len(), pool.held("a")), (3, 0));
+        assert!(pieces.concat() == page.as_bytes());
+    }
 }

@@ -18,6 +18,8 @@ pub const NODE_SEARCH_PATH: &str = "/searchLogs";
 const LINES_DEFAULT: usize = 1000;
 /// Maximum length of a text or pattern. A longer one is refused.
 const PATTERN_BYTES_MAX: usize = 1024;
+/// Maximum length of a label selector, which nodes match against each Pod. A longer one is refused.
+const SELECTOR_BYTES_MAX: usize = 4096;
 /// Maximum size of a compiled pattern, to which the time per byte of a log is proportional. A larger one is refused.
 const COMPILED_BYTES_MAX: usize = 32 << 10;
 
@@ -167,13 +169,17 @@ enum Pattern {
 impl Filter {
     /// Compiles a query's selector and pattern.
     pub fn new(query: Query) -> Result<Self, QueryError> {
-        let selector = LabelSelector::parse(query.label_selector.as_deref().unwrap_or_default());
-        let selector = selector.map_err(|error| invalid("labelSelector", error.message))?;
-        for (name, value) in [("text", &query.text), ("grep", &query.grep)] {
-            if value.as_ref().is_some_and(|value| value.len() > PATTERN_BYTES_MAX) {
-                return Err(invalid(name, format!("it is longer than {PATTERN_BYTES_MAX} bytes")));
+        for (name, value, bytes_max) in [
+            ("labelSelector", &query.label_selector, SELECTOR_BYTES_MAX),
+            ("text", &query.text, PATTERN_BYTES_MAX),
+            ("grep", &query.grep, PATTERN_BYTES_MAX),
+        ] {
+            if value.as_ref().is_some_and(|value| value.len() > bytes_max) {
+                return Err(invalid(name, format!("it is longer than {bytes_max} bytes")));
             }
         }
+        let selector = LabelSelector::parse(query.label_selector.as_deref().unwrap_or_default());
+        let selector = selector.map_err(|error| invalid("labelSelector", error.message))?;
         let fold = |text: &str| if query.ignore_case { text.to_ascii_lowercase() } else { text.to_owned() };
         let pattern = match (&query.text, &query.grep) {
             (Some(_), Some(_)) => return Err(invalid("text", "it cannot be combined with `grep`")),
@@ -192,9 +198,9 @@ impl Filter {
     pub fn selects(&self, source: &Source, scopes: &[Scope]) -> bool {
         is(&self.query.namespace, &source.namespace)
             && is(&self.query.pod, &source.name)
+            && scopes.iter().any(|scope| scope.covers(source))
             && self.query.workload.as_ref().is_none_or(|workload| source.belongs_to(workload))
             && self.selector.matches(|key| source.labels.get(key).map(String::as_str))
-            && scopes.iter().any(|scope| scope.covers(source))
     }
 
     /// Whether a container matches.
@@ -214,7 +220,7 @@ impl Filter {
     }
 }
 
-fn is(wanted: &Option<String>, value: &str) -> bool {
+pub(crate) fn is(wanted: &Option<String>, value: &str) -> bool {
     wanted.as_ref().is_none_or(|wanted| wanted == value)
 }
 
@@ -234,6 +240,8 @@ mod tests {
     #[test]
     fn bad_parameters_are_refused_by_name() {
         let long = format!("text={}", "x".repeat(PATTERN_BYTES_MAX + 1));
+        let selector = |terms: usize| format!("labelSelector={}ab", "a,".repeat(terms - 1));
+        assert!(parse(&selector(2048)).is_ok());
         for (text, parameter) in [
             ("since=yesterday", "since"),
             ("since=-1h", "since"),
@@ -245,6 +253,7 @@ mod tests {
             ("grep=a&text=b", "text"),
             (&long, "text"),
             ("labelSelector=a b", "labelSelector"),
+            (&selector(2049), "labelSelector"),
             ("ignoreCase=yes", "ignoreCase"),
             ("continue=x", "continue"),
             ("follow=true", "follow"),

@@ -10,10 +10,12 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use dhow_logs::record::{Record, first_boundary, records, stamp};
 use dhow_logs::{Filter, Line, Newest, NodePage, NodeSearch, QueryError, Scope, Source};
+use dhow_types::Time;
 
 use crate::clock::now;
 use crate::logs::files::{self, LogFile};
@@ -42,7 +44,17 @@ pub(crate) enum SearchError {
     Panicked,
 }
 
-/// Runs a search, and returns a [`NodePage`] as JSON.
+/// Sets its flag when it is dropped.
+#[derive(Default)]
+struct CancelOnDrop(Arc<AtomicBool>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Runs a search, and returns a [`NodePage`] as JSON. Dropping the future ends the search.
 pub(crate) async fn run(shared: Arc<Shared>, search: NodeSearch) -> Result<String, SearchError> {
     let NodeSearch { query, scopes, caller } = search;
     let filter = Filter::new(query)?;
@@ -54,9 +66,11 @@ pub(crate) async fn run(shared: Arc<Shared>, search: NodeSearch) -> Result<Strin
             None => tokio::time::sleep(WAIT_STEP).await,
         }
     };
+    let cancel = CancelOnDrop::default();
+    let cancelled = cancel.0.clone();
     let work = tokio::task::spawn_blocking(move || {
         let _share = share;
-        let scan = Scan::new(&filter, Instant::now() + TIME_MAX, BYTES_MAX);
+        let scan = Scan::new(&filter, Instant::now() + TIME_MAX, BYTES_MAX, &cancelled);
         let page = scan.run(select(&shared, &filter, &scopes), shared.logs.retained.dir());
         serde_json::to_string(&page).expect("a page is serializable")
     });
@@ -85,6 +99,7 @@ struct Scan<'a> {
     newest: Newest,
     deadline: Instant,
     bytes_left: u64,
+    cancelled: &'a AtomicBool,
 }
 
 /// The reason why a file was not read to the end.
@@ -94,8 +109,12 @@ enum Halt {
 }
 
 impl<'a> Scan<'a> {
-    fn new(filter: &'a Filter, deadline: Instant, bytes_max: u64) -> Self {
-        Self { filter, newest: Newest::new(filter.query.limit), deadline, bytes_left: bytes_max }
+    fn new(filter: &'a Filter, deadline: Instant, bytes_max: u64, cancelled: &'a AtomicBool) -> Self {
+        Self { filter, newest: Newest::new(filter.query.limit), deadline, bytes_left: bytes_max, cancelled }
+    }
+
+    fn must_stop(&self) -> bool {
+        self.cancelled.load(Ordering::Relaxed) || Instant::now() >= self.deadline
     }
 
     fn run(mut self, mut files: Vec<(Arc<Source>, LogFile)>, retained: &Path) -> NodePage {
@@ -160,7 +179,7 @@ impl<'a> Scan<'a> {
     }
 
     fn read(&mut self, file: &File, begin: u64, end: u64) -> Result<Vec<u8>, Halt> {
-        let left = self.bytes_left.checked_sub(end - begin).filter(|_| Instant::now() < self.deadline);
+        let left = self.bytes_left.checked_sub(end - begin).filter(|_| !self.must_stop());
         self.bytes_left = left.ok_or(Halt::Limit)?;
         let mut block = vec![0; (end - begin) as usize];
         file.read_exact_at(&mut block, begin).map_err(Halt::Io)?;
@@ -173,11 +192,12 @@ impl<'a> Scan<'a> {
             return Ok(());
         }
         // One block can take seconds with an expensive pattern.
-        if self.filter.query.grep.is_some() && Instant::now() >= self.deadline {
+        if self.filter.query.grep.is_some() && self.must_stop() {
             return Err(Halt::Limit);
         }
         let text = String::from_utf8_lossy(&record.text);
-        if !self.filter.matches(&text) {
+        // A control node would reject the whole page for one damaged timestamp.
+        if !self.filter.matches(&text) || Time::parse(record.stamp).is_err() {
             return Ok(());
         }
         let id = format!("{}/{}/{}/{}/{position:08x}", record.stamp, log.uid, log.container, log.attempt);
@@ -208,7 +228,6 @@ impl<'a> Scan<'a> {
 mod tests {
     use super::*;
     use dhow_logs::Query;
-    use dhow_types::Time;
 
     const LINES: usize = 12_000;
 
@@ -227,9 +246,16 @@ mod tests {
     }
 
     fn search(files: &[LogFile], query: Query, bytes_max: u64) -> NodePage {
+        search_until(files, query, bytes_max, &AtomicBool::new(false))
+    }
+
+    fn search_until(files: &[LogFile], query: Query, bytes_max: u64, cancelled: &AtomicBool) -> NodePage {
         let filter = Filter::new(query).unwrap();
         let files = files.iter().map(|file| (Arc::default(), file.clone())).collect();
-        Scan::new(&filter, Instant::now() + Duration::from_secs(600), bytes_max).run(files, Path::new("retained"))
+        let scan = Scan::new(&filter, Instant::now() + Duration::from_secs(600), bytes_max, cancelled);
+        let page = scan.run(files, Path::new("retained"));
+        assert_eq!(page.check(&filter.query, |_| true), Ok(()));
+        page
     }
 
     fn assert_lines(lines: &[Line], numbers: impl Iterator<Item = usize>) {
@@ -273,5 +299,18 @@ mod tests {
         assert_lines(&search(&files, rare.clone(), BYTES_MAX).lines, [5, 11_999].into_iter());
         let limited = search(&files, rare, BLOCK_BYTES);
         assert!(limited.incomplete.unwrap().contains("reached its limit") && limited.lines.len() < 2);
+    }
+
+    #[test]
+    fn a_search_skips_damaged_timestamps_and_ends_when_its_request_is_dropped() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = format!("{} stdout F line 0\n{} stdout F line 1\n", time_of(0), "x".repeat(30));
+        std::fs::write(dir.path().join("n_p_u_c.0.log"), log).unwrap();
+        let (files, cancel) = (files::list(dir.path(), |_| true), CancelOnDrop::default());
+        let cancelled = cancel.0.clone();
+        let lines = || search_until(&files, Query { limit: 9, ..Query::default() }, BYTES_MAX, &cancelled).lines;
+        assert_lines(&lines(), 0..1);
+        drop(cancel);
+        assert_lines(&lines(), 0..0);
     }
 }
