@@ -1,13 +1,15 @@
 //! Counters of the traffic that network policies denied, kept on the node that decided.
 
 use crate::edges::WorkloadName;
-use dhow_mesh::Direction;
+use dhow_mesh::{Direction, Proto};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// Maximum distinct denials. A new one replaces the one that was counted least recently, so that a port scan does not
-/// hide later denials for good.
+/// Maximum distinct denials. A new one replaces the one that was counted least recently.
 const DENIALS_MAX: usize = 1024;
+/// Maximum ports for each source, destination and direction. Further ports share one counter, so that a port scan does
+/// not evict the denials of other workloads.
+const PORTS_MAX: usize = 8;
 
 /// The labels of a counter of denied traffic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,8 +20,8 @@ pub struct Denial {
     pub destination: WorkloadName,
     /// `Egress` if the source's policies denied it, `Ingress` if the destination's did.
     pub direction: Direction,
-    /// The destination's port.
-    pub port: u16,
+    /// The destination's port, or `None` for all ports beyond the limit.
+    pub port: Option<(u16, Proto)>,
 }
 
 #[derive(Debug, Default)]
@@ -33,9 +35,16 @@ struct Counts {
 }
 
 impl Denials {
-    pub(crate) fn count(&self, denial: Denial) {
+    pub(crate) fn count(&self, mut denial: Denial) {
         let Counts { total, by_denial } = &mut *self.0.lock();
         *total += 1;
+        if !by_denial.contains_key(&denial) {
+            let at = |port| Denial { port, ..denial.clone() };
+            let ports = by_denial.range(at(Some((0, Proto::Tcp)))..=at(Some((u16::MAX, Proto::Udp))));
+            if ports.count() >= PORTS_MAX {
+                denial.port = None;
+            }
+        }
         let (count, last) = by_denial.entry(denial).or_default();
         (*count, *last) = (*count + 1, *total);
         if by_denial.len() > DENIALS_MAX {
@@ -53,16 +62,34 @@ impl Denials {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_port_scan_is_bounded_and_keeps_a_recurring_denial() {
-        let denials = Denials::default();
+    fn denial(source: &str, port: Option<u16>) -> Denial {
         let name = |name: &str| ("shop".to_owned(), name.to_owned());
-        let denial = |port| Denial { source: name("a"), destination: name("b"), direction: Direction::Ingress, port };
-        for port in 1000..3000 {
-            denials.count(denial(port));
-            denials.count(denial(80));
+        let port = port.map(|port| (port, Proto::Tcp));
+        Denial { source: name(source), destination: name("db"), direction: Direction::Ingress, port }
+    }
+
+    #[test]
+    fn a_port_scan_is_folded_and_evicts_nothing() {
+        let denials = Denials::default();
+        denials.count(denial("web", Some(80)));
+        for port in (1000..3000).chain([1000]) {
+            denials.count(denial("scanner", Some(port)));
+        }
+        let mut expected = vec![(denial("scanner", None), 1992), (denial("scanner", Some(1000)), 2)];
+        expected.extend((1001..1008).map(|port| (denial("scanner", Some(port)), 1)));
+        expected.push((denial("web", Some(80)), 1));
+        assert_eq!(denials.read(), expected);
+    }
+
+    #[test]
+    fn many_callers_are_bounded_and_keep_a_recurring_denial() {
+        let denials = Denials::default();
+        for caller in 1000..3000 {
+            denials.count(denial(&caller.to_string(), Some(80)));
+            denials.count(denial("web", Some(80)));
         }
         let all = denials.read();
-        assert_eq!((all.len(), &all[0], all.last()), (DENIALS_MAX, &(denial(80), 2000), Some(&(denial(2999), 1))));
+        assert_eq!(all.len(), DENIALS_MAX);
+        assert_eq!(all[DENIALS_MAX - 2..], [(denial("2999", Some(80)), 1), (denial("web", Some(80)), 2000)]);
     }
 }

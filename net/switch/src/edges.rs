@@ -13,6 +13,9 @@ const EDGES_MAX: usize = 1024;
 /// own.
 const TIMES_MS: [u64; 11] = [1, 2, 5, 10, 25, 50, 100, 250, 1_000, 5_000, 10_000];
 
+/// Maximum length of a workload's name. It comes from an owner reference, whose name the API does not limit.
+pub const WORKLOAD_NAME_BYTES_MAX: usize = 253;
+
 /// The namespace and the name of a workload.
 pub type WorkloadName = (String, String);
 

@@ -36,7 +36,7 @@ mod switch;
 mod udp;
 
 pub use denials::Denial;
-pub use edges::{Edge, EdgeReading, WorkloadName};
+pub use edges::{Edge, EdgeReading, WORKLOAD_NAME_BYTES_MAX, WorkloadName};
 pub use egress::Egress;
 pub use error::{NetError, ReadError, Reset};
 pub use held::{ServiceWatch, Waiting};

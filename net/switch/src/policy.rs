@@ -5,7 +5,7 @@
 //! a Pod.
 
 use crate::denials::{Denial, Denials};
-use crate::edges::{Edge, EdgeReading, Edges};
+use crate::edges::{Edge, EdgeReading, Edges, WORKLOAD_NAME_BYTES_MAX};
 use crate::error::NetError;
 use crate::pod::Pod;
 use crate::pod_dns::DnsPolicy;
@@ -243,7 +243,8 @@ impl Switch {
             Direction::Egress => (own, peer),
             Direction::Ingress => (peer, own),
         };
-        self.known().denials.count(Denial { source, destination, direction: contact.direction, port: contact.port });
+        let port = Some((contact.port, contact.proto));
+        self.known().denials.count(Denial { source, destination, direction: contact.direction, port });
     }
 
     fn workload_in_metrics(&self, ip: IpAddr, is_outside: bool) -> Arc<Workload> {
@@ -571,7 +572,11 @@ impl Switch {
     }
 
     async fn identify(&self, node: &NodeName, ip: IpAddr) -> Option<Arc<Workload>> {
-        let workload = self.remote()?.identify(node, ip).await?;
+        let mut workload = self.remote()?.identify(node, ip).await?;
+        // Both become labels of metrics, and the other node may not have limited them.
+        for name in [&mut workload.namespace, &mut workload.name] {
+            *name = name[..name.floor_char_boundary(WORKLOAD_NAME_BYTES_MAX)].to_owned();
+        }
         Some(self.known().share(workload, self.pod_count()))
     }
 }
@@ -692,6 +697,14 @@ mod tests {
         let contact = Contact::from([10, 64, 128, 9].into(), 80, Proto::Tcp);
         assert_eq!(switch.settle(&server.pod, &contact).await, Err(NetError::Denied));
         switch.close();
+    }
+
+    #[tokio::test]
+    async fn a_long_name_from_another_node_is_cut() {
+        let (switch, _pods) = first_node();
+        switch.set_remote(others(|_, _| Some(called(&"é".repeat(50_000)))));
+        let caller = switch.caller([10, 64, 64, 9].into()).await.unwrap();
+        assert_eq!(caller.name, "é".repeat(126));
     }
 
     #[tokio::test]

@@ -121,13 +121,16 @@ async fn denials_are_counted_once_by_workload_direction_and_port() {
     let socket = client.udp_bind(at("0.0.0.0:4000")).unwrap();
     assert_eq!(socket.try_send_to(Bytes::from_static(b"x"), at("10.64.0.2:514")), Ok(true));
     let counted: Vec<String> = (switch.denials().iter())
-        .map(|(it, count)| format!("{} to {}:{} {:?} {count}", it.source.1, it.destination.1, it.port, it.direction))
+        .map(|(it, count)| {
+            let (port, proto) = it.port.unwrap();
+            format!("{} to {}:{port}/{proto:?} {:?} {count}", it.source.1, it.destination.1, it.direction)
+        })
         .collect();
     let expected = [
-        "caged to server:80 Egress 1",
-        "caged to kube-dns:53 Egress 1",
-        "client to server:80 Ingress 2",
-        "client to server:514 Ingress 1",
+        "caged to server:80/Tcp Egress 1",
+        "caged to kube-dns:53/Udp Egress 1",
+        "client to server:80/Tcp Ingress 2",
+        "client to server:514/Udp Ingress 1",
     ];
     assert_eq!(counted, expected);
 }

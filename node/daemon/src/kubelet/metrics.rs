@@ -292,7 +292,11 @@ fn denials(page: &mut Page, denials: &[(Denial, u64)]) {
             Direction::Egress => "egress",
         };
         let mut labels = ends(&denial.source, &denial.destination);
-        labels.extend([("direction", direction.to_owned()), ("port", denial.port.to_string())]);
+        let (port, protocol) = match denial.port {
+            Some((port, protocol)) => (port.to_string(), protocol.to_string()),
+            None => ("other".to_owned(), "other".to_owned()),
+        };
+        labels.extend([("direction", direction.to_owned()), ("port", port), ("protocol", protocol)]);
         (labels, *count as f64)
     };
     let help = "Connections, datagrams and DNS lookups that network policies denied";

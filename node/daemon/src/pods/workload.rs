@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dhow_agent::k8s::{Container, Pod};
 use dhow_mesh::{NamedPort, Proto, Workload};
+use dhow_switch::WORKLOAD_NAME_BYTES_MAX;
 use dhow_types::Uid;
 
 use crate::shared::Shared;
@@ -44,12 +45,14 @@ pub(crate) fn maker(pod: &Pod) -> String {
     let Some(owner) = owners.into_iter().find(|owner| owner.controller == Some(true)) else {
         return pod.metadata.name.clone().unwrap_or_default();
     };
-    if owner.kind == "Job" {
-        return cron_job(&owner.name).unwrap_or(&owner.name).to_owned();
-    }
-    let hash = pod.metadata.labels.as_ref().and_then(|labels| labels.get(TEMPLATE_HASH));
-    let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash)?.strip_suffix('-'));
-    deployment.unwrap_or(&owner.name).to_owned()
+    let parent = if owner.kind == "Job" {
+        cron_job(&owner.name)
+    } else {
+        let hash = pod.metadata.labels.as_ref().and_then(|labels| labels.get(TEMPLATE_HASH));
+        hash.and_then(|hash| owner.name.strip_suffix(hash)?.strip_suffix('-'))
+    };
+    let name = parent.unwrap_or(&owner.name);
+    name[..name.floor_char_boundary(WORKLOAD_NAME_BYTES_MAX)].to_owned()
 }
 
 /// The name of the CronJob that made a Job, by the time behind it. Each run would be a workload of its own otherwise.
@@ -82,6 +85,7 @@ mod tests {
             (json!({"app": "web"}), owner("StatefulSet", "db"), "db"),
             (json!({}), owner("Job", "backup-29412345"), "backup"),
             (json!({}), owner("Job", "backup-2024"), "backup-2024"),
+            (json!({}), owner("Boat", &"é".repeat(50_000)), "é".repeat(126).as_str()),
             (json!({}), json!([]), "p"),
         ] {
             let ports = json!([{"name": "http", "containerPort": 80}, {"containerPort": 81},
