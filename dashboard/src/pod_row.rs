@@ -14,6 +14,8 @@ const MESSAGE_CHARS_MAX: usize = 400;
 const STARTING: [&str; 3] = ["", "ContainerCreating", "PodInitializing"];
 /// Digits of the time that a CronJob appends to the names of its Jobs.
 const CRON_DIGITS: usize = 8;
+/// The length to which nodes cut the name of a workload.
+const WORKLOAD_NAME_BYTES_MAX: usize = 253;
 
 /// `PodRow` of `protocol.ts`.
 #[derive(Serialize)]
@@ -97,7 +99,12 @@ pub(crate) fn workload(pod: &Tree) -> String {
         _ => meta::label(pod, "pod-template-hash") == Some(suffix),
     };
     let parent = owner.name.rsplit_once('-').filter(|(_, suffix)| is_generated(suffix));
-    parent.map_or(owner.name.as_str(), |(name, _)| name).to_owned()
+    cut_name(parent.map_or(owner.name.as_str(), |(name, _)| name))
+}
+
+/// Limits the name of a workload. The API accepts owner references with names of any length.
+pub(crate) fn cut_name(name: &str) -> String {
+    name[..name.floor_char_boundary(WORKLOAD_NAME_BYTES_MAX)].to_owned()
 }
 
 /// Returns the statuses of a Pod's init containers and containers.

@@ -26,8 +26,8 @@ pub trait Images: Send + Sync {
     /// Returns a `Program` of `protocol.ts` for each program of an image.
     fn describe<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Result<Vec<Tree>, String>>;
 
-    /// Pushes a program, and returns an `Upload` of `protocol.ts`.
-    fn upload<'a>(&'a self, name: &'a str, program: Bytes) -> BoxFuture<'a, Result<Tree, String>>;
+    /// Pushes a program, and returns an `Upload` of `protocol.ts` for an application in `namespace`.
+    fn upload<'a>(&'a self, namespace: &'a str, name: &'a str, program: Bytes) -> BoxFuture<'a, Result<Tree, String>>;
 }
 
 pub(crate) struct Programs {
@@ -66,9 +66,9 @@ impl Programs {
     }
 
     pub(crate) async fn upload(&self, query: &Query<'_>, request: Request) -> Result<Tree, Failure> {
-        let name = required(query, "name")?;
+        let (namespace, name) = (required(query, "namespace")?, required(query, "name")?);
         let program = read_body(request.into_body(), UPLOAD_BYTES_MAX).await?;
-        self.images.upload(name, program).await.map_err(|message| Failure::new(422, "Invalid", message))
+        self.images.upload(namespace, name, program).await.map_err(|message| Failure::new(422, "Invalid", message))
     }
 
     async fn describe(&self, image: &str) -> Result<Vec<Tree>, String> {

@@ -150,7 +150,11 @@ impl Map<'_> {
         };
         let policies: Vec<&str> = self.policies.iter().filter(applies).map(meta::name).collect();
         let (total, recent) = (count.total as u64, count.recent as u64);
-        Some(json!({"direction": direction, "port": port, "total": total, "recent": recent, "policies": policies}))
+        let (port, protocol) = port.clone().unzip();
+        Some(without_nulls(json!({
+            "direction": direction, "port": port, "protocol": protocol,
+            "total": total, "recent": recent, "lastMs": count.last_ms, "policies": policies,
+        })))
     }
 }
 
@@ -183,7 +187,8 @@ mod tests {
         ];
         let denied = |source| {
             let ends = format!(r#"source_namespace="a",source_workload="{source}",destination_namespace="b""#);
-            format!(r#"dhow_traffic_denied_total{{{ends},destination_workload="db",direction="egress",port="5"}} 2.0"#)
+            let rest = r#"destination_workload="db",direction="egress",port="5",protocol="UDP""#;
+            format!("dhow_traffic_denied_total{{{ends},{rest}}} 2.0")
         };
         let mut window = Window::default();
         let page = [denied("web"), denied("deleted")].join("\n");
@@ -192,7 +197,8 @@ mod tests {
             let map = Map { routes: &routes, policies: &policies, labels: &labels, namespace }.draw(&window.totals());
             meta::list(&map, "edges").iter().map(|it| json!([it["source"], it["destination"], it["denied"]])).collect()
         };
-        let denial = json!({"direction": "egress", "port": 5, "total": 2, "recent": 0, "policies": ["out"]});
+        let denial =
+            json!({"direction": "egress", "port": 5, "protocol": "UDP", "total": 2, "recent": 0, "policies": ["out"]});
         let denied = json!(["workload/a/web", "workload/b/db", [denial]]);
         assert_eq!(edges(None), json!([["route/a/public", "workload/b/api", []], denied]));
         assert_eq!(edges(Some("a")), json!([denied]));

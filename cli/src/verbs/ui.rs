@@ -6,6 +6,7 @@ use crate::{output, signals};
 use anyhow::Context as _;
 use bytes::Bytes;
 use dhow_cli_core::run::{Application, RunOptions};
+use dhow_client::resource_path;
 use dhow_dashboard::{Access, Config, Dashboard, Images};
 use dhow_image::{PullError, Upload};
 use futures_util::FutureExt as _;
@@ -97,8 +98,8 @@ impl Images for ClusterImages {
         inspect::documents(image, &self.0).map(|found| found.map_err(unreadable)).boxed()
     }
 
-    fn upload<'a>(&'a self, name: &'a str, program: Bytes) -> BoxFuture<'a, Result<Tree, String>> {
-        upload(&self.0, name, program).map(|done| done.map_err(|err| format!("{err:#}"))).boxed()
+    fn upload<'a>(&'a self, namespace: &'a str, name: &'a str, program: Bytes) -> BoxFuture<'a, Result<Tree, String>> {
+        upload(&self.0, namespace, name, program).map(|done| done.map_err(|err| format!("{err:#}"))).boxed()
     }
 }
 
@@ -114,7 +115,7 @@ fn unreadable(err: anyhow::Error) -> String {
     }
 }
 
-async fn upload(global: &Global, name: &str, program: Bytes) -> anyhow::Result<Tree> {
+async fn upload(global: &Global, namespace: &str, name: &str, program: Bytes) -> anyhow::Result<Tree> {
     Application::check_name(name)?;
     let file = format!("{name}.wasm");
     run::runnable(&file, &program)?;
@@ -124,5 +125,15 @@ async fn upload(global: &Global, name: &str, program: Bytes) -> anyhow::Result<T
     push::push(&global.session()?, (Path::new(&file), upload), &image).await?;
     let shape = RunOptions::default();
     let app = Application { name: name.to_owned(), image, shape, env: BTreeMap::new(), restarted_at: None };
-    Ok(json!({"image": app.image, "program": description, "objects": [app.deployment(), app.service()]}))
+    // A new build of a running application keeps its number of replicas and its Service.
+    let mut objects = vec![app.deployment()];
+    if let Some(spec) = objects[0]["spec"].as_object_mut() {
+        spec.remove("replicas");
+    }
+    let service = resource_path("", "v1", "services", Some(namespace), Some(name));
+    // The review reports any other failure than a missing Service.
+    if global.session()?.client.get(&service).await.is_err() {
+        objects.push(app.service());
+    }
+    Ok(json!({"image": app.image, "program": description, "objects": objects}))
 }

@@ -1,5 +1,6 @@
 //! Parses the nodes' `dhow_traffic_*` counters, and turns their readings into rates over the last minute.
 
+use crate::pod_row::cut_name;
 use dhow_api::Tree;
 use dhow_types::Time;
 use serde_json::json;
@@ -25,7 +26,8 @@ pub(super) enum Counter {
     Within(u64),
     Denied {
         direction: String,
-        port: u16,
+        /// The number and the protocol, or `None` for the ports beyond the node's limit.
+        port: Option<(u16, String)>,
     },
 }
 
@@ -35,6 +37,8 @@ pub(super) struct Count {
     pub(super) total: f64,
     /// The increase within the window.
     pub(super) recent: f64,
+    /// The age of the reading before the last increase within the window.
+    pub(super) last_ms: Option<u64>,
 }
 
 pub(super) struct Totals {
@@ -79,8 +83,12 @@ impl Window {
         for ((pair, counter), value) in by_node.values().flatten() {
             pairs.entry(pair.clone()).or_default().entry(counter.clone()).or_default().total += value;
         }
-        for ((pair, counter), value) in self.increases.iter().flat_map(|(_, increases)| increases) {
-            pairs.entry(pair.clone()).or_default().entry(counter.clone()).or_default().recent += value;
+        for (since, increases) in &self.increases {
+            for ((pair, counter), value) in increases {
+                let count = pairs.entry(pair.clone()).or_default().entry(counter.clone()).or_default();
+                count.recent += value;
+                count.last_ms = Some(now.ms_since(*since));
+            }
         }
         Totals { window_ms: self.increases.front().map_or(0, |(since, _)| now.ms_since(*since)), pairs }
     }
@@ -96,7 +104,7 @@ fn parse_line(line: &str) -> Option<((Pair, Counter), f64)> {
     let (labels, value) = rest.rsplit_once("\"} ")?;
     // Values are object names, words and numbers, so none has a quote.
     let labels: BTreeMap<&str, &str> = labels.split("\",").filter_map(|label| label.split_once("=\"")).collect();
-    let label = |name: &str| labels.get(name).map(|value| (*value).to_owned());
+    let label = |name: &str| labels.get(name).map(|value| cut_name(value));
     let counter = match name {
         "connections_total" => Counter::Connections,
         "received_bytes_total" => Counter::Received,
@@ -104,7 +112,9 @@ fn parse_line(line: &str) -> Option<((Pair, Counter), f64)> {
         "requests_total" => Counter::Requests,
         "failures_total" => Counter::Failures,
         "answer_seconds_bucket" => Counter::Within((label("le")?.parse::<f64>().ok()? * 1e6).round() as u64),
-        "denied_total" => Counter::Denied { direction: label("direction")?, port: label("port")?.parse().ok()? },
+        "denied_total" => {
+            Counter::Denied { direction: label("direction")?, port: label("port")?.parse().ok().zip(label("protocol")) }
+        }
         _ => return None,
     };
     let source = (label("source_namespace")?, label("source_workload")?);
@@ -159,6 +169,22 @@ mod tests {
             format!("dhow_traffic_answer_seconds_bucket{{le=\"+Inf\",{ends}}} {all}"),
         ];
         parse(lines.join("\n").as_bytes())
+    }
+
+    #[test]
+    fn a_denial_has_a_short_name_and_the_age_of_its_last_increase() {
+        let long = "a".repeat(100_000);
+        let source = format!(r#"source_namespace="a",source_workload="{long}""#);
+        let rest = r#"destination_namespace="a",destination_workload="b",direction="egress""#;
+        let mut window = Window::default();
+        for (second, count) in [(0, 1), (2, 2), (4, 5), (30, 5)] {
+            let line = format!(r#"dhow_traffic_denied_total{{{source},{rest},port="other",protocol="other"}} {count}"#);
+            window.record(Time::from_secs(second), BTreeMap::from([("n1".to_owned(), parse(line.as_bytes()))]));
+        }
+        let ((source, _), counts) = window.totals().pairs.pop_first().unwrap();
+        assert_eq!(source.1, long[..253]);
+        let counter = Counter::Denied { direction: "egress".to_owned(), port: None };
+        assert_eq!(counts[&counter], Count { total: 5.0, recent: 4.0, last_ms: Some(28_000) });
     }
 
     #[test]

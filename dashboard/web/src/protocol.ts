@@ -39,7 +39,7 @@ export const ROUTES = {
   programs: "/ui/programs",
   /** GET `Scheduling`, with `?namespace=&pod=`. */
   scheduling: "/ui/scheduling",
-  /** POST the bytes of a `.wasm` file, with `?name=`. Pushes the image and answers with `Upload`; creates no objects. */
+  /** POST the bytes of a `.wasm` file, with `?namespace=&name=`. Pushes the image and answers with `Upload`; creates no objects. */
   upload: "/ui/upload",
 } as const;
 
@@ -285,11 +285,15 @@ export interface TrafficEdge {
 export interface Denial {
   /** `egress`: by a policy that selects the source. `ingress`: by one that selects the destination. */
   direction: "ingress" | "egress";
-  port: number;
+  /** Both are absent in the entry that sums up the ports beyond a node's limit. */
+  port?: number;
+  protocol?: "TCP" | "UDP";
   /** Since the node started, and within the window. */
   total: number;
   recent: number;
-  /** The NetworkPolicies that select that end in this direction. None of them allows the connection. */
+  /** The greatest possible age of the last denial; absent if `recent` is 0. */
+  lastMs?: number;
+  /** The NetworkPolicies that select that end in this direction now. They may have changed since the denial. */
   policies: string[];
 }
 
@@ -343,6 +347,6 @@ export interface Upload {
   /** `NAME:TAG`, with a tag that depends on the content. */
   image: string;
   program: Program;
-  /** The Deployment and the Service that `dhow run` would create, without a namespace. */
+  /** The Deployment of `dhow run` without `replicas`, and its Service unless that exists. Neither has a namespace. */
   objects: object[];
 }

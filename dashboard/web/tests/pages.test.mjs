@@ -130,6 +130,8 @@ test("the traffic map has rates from the Ingress inwards, and explains a denied 
   await shows(row("shop/caller"), /shop\/web\s+Active\s+[\d.]+\/s\s+[\d.]+ m?s/, /shop\/ledger\s+Denied/);
   await shows(problem("denied"), "shop/caller", "ledger on port 8080", "only-from-web", "app=web");
   await assertAccessible();
+  await button("Draft a rule", problem("denied")).click();
+  await shows(main(), "allow-caller-to-ledger-8080-ingress", "protocol: TCP");
 });
 
 test("a program's imports and exports are listed", async () => {
@@ -360,6 +362,93 @@ test("a .wasm file and pasted YAML are deployed, and a file that is no program i
   await button("Review changes").click();
   await confirm("Apply");
   await cluster.get("configmap", "pasted");
+});
+
+test("a new build keeps the replicas and the Service of a running application", async () => {
+  await cluster.dhow("scale", "deployment/hello-http", "--replicas", "2");
+  await page.goto("/deploy");
+  await main().locator("input[type=file]").setInputFiles(join(ROOT, "samples/hello-http/hello-http.wasm"));
+  await shows(main(), "kind: Deployment");
+  await button("Review changes").click();
+  await shows(page.getByRole("dialog"), "Deployment hello-http", "Unchanged");
+  assert.doesNotMatch(await page.getByRole("dialog").innerText(), /Service/);
+});
+
+test("Deploy and the editor do not overwrite changes that the user has not seen", async () => {
+  const map = (value) => ({ apiVersion: "v1", kind: "ConfigMap", metadata: { name: "raced" }, data: { value } });
+  const dialog = page.getByRole("dialog");
+  const propose = async (...objects) => {
+    await page.goto("/deploy");
+    await page.getByRole("textbox", { name: "Manifest" }).fill(JSON.stringify({ kind: "List", items: objects }));
+    await button("Review changes").click();
+    await dialog.waitFor();
+  };
+  await propose(map("a"), map("b"));
+  await shows(dialog, "lists this object twice");
+  for (const event of ["created", "changed"]) {
+    await propose(map("mine"));
+    await cluster.apply(map(event));
+    await button("Apply", dialog).click();
+    await shows(dialog, `${event} since this review`);
+  }
+  await propose(map("mine"));
+  await confirm("Apply");
+
+  await visit(page, "/r/core/v1/configmaps/default/raced?tab=yaml", "value: mine", "Edit the text");
+  await page.getByRole("textbox", { name: "YAML" }).getByText("mine").click();
+  await page.keyboard.press("End");
+  await page.keyboard.insertText("-edited");
+  await cluster.apply(map("theirs"));
+  await button("Review changes").click();
+  await shows(main(), "overwrite a change to data.value");
+  await button("Discard").click();
+});
+
+function grantViewer(namespace, kind, name) {
+  return cluster.apply({
+    apiVersion: "rbac.authorization.k8s.io/v1",
+    kind: "RoleBinding",
+    metadata: { name, namespace },
+    roleRef: { apiGroup: "rbac.authorization.k8s.io", kind, name },
+    subjects: [{ kind: "ServiceAccount", name: "viewer", namespace: "shop" }],
+  });
+}
+
+test("Delete spares an object that replaced the one in its dialog", async () => {
+  const metadata = { name: "replaced", namespace: "kube-system" };
+  const rules = [{ apiGroups: [""], resources: ["configmaps"], verbs: ["get", "delete"] }];
+  const create = (key) => cluster.apply({ apiVersion: "v1", kind: "ConfigMap", metadata, data: { [key]: "" } });
+  await cluster.apply({ apiVersion: "rbac.authorization.k8s.io/v1", kind: "Role", metadata, rules });
+  await grantViewer("kube-system", "Role", "replaced");
+  await create("original");
+  const viewer = await open(viewerDashboard);
+  await visit(viewer, "/r/core/v1/configmaps/kube-system/replaced", "original");
+  await button("Delete", viewer).click();
+  // Without the right to watch, the page polls. Its polls fail during the replacement, so it never sees the object absent.
+  await viewer.route("**/configmaps/replaced", (route) => route.abort());
+  await cluster.dhow("delete", "configmap", "replaced", "-n", "kube-system");
+  await create("successor");
+  await viewer.unrouteAll();
+  await shows(viewer.locator("main"), "successor");
+  await button("Delete", viewer.getByRole("dialog")).click();
+  await shows(viewer.getByRole("dialog"), /precondition/i);
+  await cluster.get("configmap", "replaced", "-n", "kube-system");
+  await viewer.context().close();
+});
+
+test("a malformed address and a page that fails are explained", async () => {
+  await visit(page, "/r/core/v1/pods/shop/%E0", "There is no such page");
+  const tab = await page.context().newPage();
+  await tab.route("**/ui/traffic*", (route) => route.fulfill({ json: {} }));
+  await visit(tab, "/traffic", "This page could not be shown");
+  await tab.close();
+});
+
+test("an overview without problems says that denied connections were not checked", async () => {
+  await grantViewer("default", "ClusterRole", "view");
+  const viewer = await open(viewerDashboard);
+  await visit(viewer, "/?ns=default", "No problems", "Denied connections could not be checked");
+  await viewer.context().close();
 });
 
 test("the log search finds the lines of a deleted Pod", async () => {

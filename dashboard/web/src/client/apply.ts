@@ -1,13 +1,14 @@
 // Dry runs and writes of the objects that the user has edited or pasted.
 import { type DiffLine, diff } from "../core/diff.ts";
 import type { KubeObject } from "../core/kube.ts";
-import { conceal, intent } from "../core/manifest.ts";
-import { apiPath, findKind, type Resource, withQuery } from "../core/resources.ts";
+import { conceal, conflicts, editPatch, intent, mergePatch, sameObject } from "../core/manifest.ts";
+import { apiPath, findKind, type Query, type Resource, withQuery } from "../core/resources.ts";
 import { ApiError, asError, kube, MERGE_PATCH, type Options } from "./api.ts";
 import { discover } from "./cluster.ts";
 
 const WRITE = { fieldManager: "dhow-ui", fieldValidation: "Strict" };
-/** The attempts to save an edit while controllers keep updating the object's status. */
+const FORCE = { force: "true" };
+/** The attempts to write an object while controllers keep updating its status. */
 const SAVE_ATTEMPTS = 4;
 /** The attempts, a quarter of a second apart, to find a kind that an earlier document of the manifest defines. */
 const DISCOVERY_ATTEMPTS = 12;
@@ -41,25 +42,52 @@ async function dryRun(
   return { action: !current ? "create" : lines.length > 0 ? "update" : "unchanged", lines, warnings };
 }
 
-/** Tries a merge patch. Its commit fails if anything but the object's status has changed since this dry run. */
-export async function reviewEdit(path: string, patch: Partial<KubeObject>): Promise<Change> {
-  const reviewed = await kube<KubeObject>(path);
-  const at = (resourceVersion?: string): Options => ({
-    ...MERGE_PATCH,
-    body: { ...patch, metadata: { ...patch.metadata, resourceVersion } },
+function find(path: string): Promise<KubeObject | undefined> {
+  return kube<KubeObject>(path).catch((error) => {
+    if (error instanceof ApiError && error.code === 404) return undefined;
+    throw error;
   });
-  const commit = async (attempts: number): Promise<unknown> => {
-    const current = await kube<KubeObject>(path);
-    const { print } = await loadYaml();
-    if (print(intent(current)) !== print(intent(reviewed))) {
-      throw new Error("The object has changed since this review. Cancel, and review your changes again.");
+}
+
+/** Writes `options.body`, unless anything but the object's status differs from `reviewed`, which is absent for a new one. */
+async function write(
+  path: string,
+  query: Query,
+  options: Options & { body: Partial<KubeObject> },
+  reviewed: KubeObject | undefined,
+): Promise<unknown> {
+  for (let attempt = 1; ; attempt++) {
+    const current = await find(path);
+    const changed = current && reviewed && mergePatch(intent(reviewed), intent(current)) !== undefined;
+    if (changed || current?.metadata.uid !== reviewed?.metadata.uid) {
+      const event = !reviewed ? "been created" : !current ? "been deleted" : "changed";
+      throw new Error(`The object has ${event} since this review. Cancel, and review your changes again.`);
     }
-    return kube(withQuery(path, WRITE), at(current.metadata.resourceVersion)).catch((error) => {
-      if (asError(error).code !== 409 || attempts === 1) throw error;
-      return commit(attempts - 1);
-    });
-  };
-  return { object: reviewed, ...(await dryRun(path, at(undefined), reviewed)), commit: () => commit(SAVE_ATTEMPTS) };
+    const body = atVersion(options.body, current?.metadata.resourceVersion);
+    try {
+      return await kube(withQuery(path, { ...query, ...WRITE }), { ...options, body });
+    } catch (error) {
+      if (asError(error).code !== 409 || attempt === SAVE_ATTEMPTS) throw error;
+    }
+  }
+}
+
+function atVersion(body: Partial<KubeObject>, resourceVersion: string | undefined): object {
+  return { ...body, metadata: { ...body.metadata, resourceVersion } };
+}
+
+/** Tries the differences between `base` and `edited` as a merge patch, unless that would revert a newer change. */
+export async function reviewEdit(path: string, base: KubeObject, edited: KubeObject): Promise<Change> {
+  const patch = editPatch(base, edited);
+  const reviewed = await kube<KubeObject>(path);
+  const fields = conflicts(patch, intent(base), intent(reviewed)).map((field) => `\`${field}\``);
+  if (fields.length > 0) {
+    throw new Error(
+      `Saving would overwrite a change to ${fields.join(", ")} that was made after you began to edit. Copy your changes, discard them, and edit again.`,
+    );
+  }
+  const result = await dryRun(path, { ...MERGE_PATCH, body: atVersion(patch, undefined) }, reviewed);
+  return { object: reviewed, ...result, commit: () => write(path, {}, { ...MERGE_PATCH, body: patch }, reviewed) };
 }
 
 /** Tries a server-side apply of each object. Those without a namespace go to `namespace`. */
@@ -75,8 +103,9 @@ async function reviewObject(given: KubeObject, fallback: string, resources: Reso
   const namespace = resource?.namespaced === false ? undefined : (given.metadata.namespace ?? fallback);
   const object = { ...given, metadata: { ...given.metadata, namespace } };
   const options = { method: "PATCH", type: "application/apply-patch+yaml", body: given };
-  const path = (kind: Resource): string => withQuery(apiPath(kind, namespace, object.metadata.name), { force: "true" });
-  const commit = async (): Promise<unknown> => kube(withQuery(path(resource ?? (await awaitKind(object))), WRITE), options);
+  const path = (kind: Resource): string => apiPath(kind, namespace, object.metadata.name);
+  let current: KubeObject | undefined;
+  const commit = async (): Promise<unknown> => write(path(resource ?? (await awaitKind(object))), FORCE, options, current);
   const needed = earlier.find(({ action, object: other }) => {
     const defines =
       other.kind === "CustomResourceDefinition" &&
@@ -85,6 +114,9 @@ async function reviewObject(given: KubeObject, fallback: string, resources: Reso
     return action === "create" && (defines || (other.kind === "Namespace" && other.metadata.name === namespace));
   })?.object;
   try {
+    if (earlier.some((other) => sameObject(other.object, object))) {
+      throw new Error("The manifest lists this object twice. Remove one of the two documents.");
+    }
     if (needed) {
       const lines = diff("", (await loadYaml()).print(conceal(given)));
       return {
@@ -96,11 +128,8 @@ async function reviewObject(given: KubeObject, fallback: string, resources: Reso
       };
     }
     if (!resource) throw unknownKind(object);
-    const current = await kube<KubeObject>(apiPath(resource, namespace, object.metadata.name)).catch((error) => {
-      if (error instanceof ApiError && error.code === 404) return undefined;
-      throw error;
-    });
-    return { object, ...(await dryRun(path(resource), options, current)), commit };
+    current = await find(path(resource));
+    return { object, ...(await dryRun(withQuery(path(resource), FORCE), options, current)), commit };
   } catch (error) {
     return { object, action: "invalid", lines: [], warnings: [], error: asError(error).message, commit };
   }

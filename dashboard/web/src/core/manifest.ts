@@ -9,14 +9,57 @@ function isTree(value: unknown): value is Tree {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
+function own(tree: Tree, key: string): unknown {
+  return Object.hasOwn(tree, key) ? tree[key] : undefined;
+}
+
+/** Compares two JSON values, whatever the order of their keys. */
+function equal(a: unknown, b: unknown): boolean {
+  if (Array.isArray(a) && Array.isArray(b)) return a.length === b.length && a.every((item, index) => equal(item, b[index]));
+  if (!isTree(a) || !isTree(b)) return a === b;
+  return Object.keys({ ...a, ...b }).every((key) => equal(own(a, key), own(b, key)));
+}
+
 /** Returns the JSON merge patch (RFC 7386) that turns `before` into `after`, or `undefined` if they are equal. */
 export function mergePatch(before: unknown, after: unknown): unknown {
-  if (!isTree(before) || !isTree(after)) return JSON.stringify(before) === JSON.stringify(after) ? undefined : after;
-  const own = (tree: Tree, key: string): unknown => (Object.hasOwn(tree, key) ? tree[key] : undefined);
+  if (!isTree(before) || !isTree(after)) return equal(before, after) ? undefined : after;
   const changes = [...new Set([...Object.keys(before), ...Object.keys(after)])]
     .map((key) => [key, Object.hasOwn(after, key) ? mergePatch(own(before, key), after[key]) : null])
     .filter(([, change]) => change !== undefined);
   return changes.length > 0 ? Object.fromEntries(changes) : undefined;
+}
+
+/** Returns the merge patch of an edit. It removes annotations one by one, because the editor hides one of them. */
+export function editPatch(base: KubeObject, edited: KubeObject): Partial<KubeObject> {
+  const [before, after] = [base, edited].map((object) => ({
+    ...object,
+    metadata: { ...object.metadata, annotations: object.metadata.annotations ?? {} },
+  }));
+  return mergePatch(before, after) ?? {};
+}
+
+/** Lists the fields that a merge patch writes and that differ between `base` and `current`. A list is one field. */
+export function conflicts(patch: unknown, base: unknown = {}, current: unknown = {}, path: string[] = []): string[] {
+  if (!isTree(patch) || !isTree(base) || !isTree(current)) return equal(base, current) ? [] : [path.join(".")];
+  return Object.keys(patch).flatMap((key) => conflicts(patch[key], own(base, key), own(current, key), [...path, key]));
+}
+
+/** Returns whether two documents name one object, possibly in different versions of its API. */
+export function sameObject(a: KubeObject, b: KubeObject): boolean {
+  const key = ({ apiVersion, kind, metadata }: KubeObject): unknown[] => [
+    apiVersion?.split("/").at(-2),
+    kind,
+    metadata.namespace,
+    metadata.name,
+  ];
+  return equal(key(a), key(b));
+}
+
+/** Lists the fields with numbers that JavaScript may have rounded. */
+function unsafeNumbers(value: unknown, path: string[] = []): string[] {
+  if (typeof value === "number") return Math.abs(value) <= Number.MAX_SAFE_INTEGER ? [] : [path.join(".")];
+  if (typeof value !== "object" || value === null) return [];
+  return Object.entries(value).flatMap(([key, item]) => unsafeNumbers(item, [...path, key]));
 }
 
 /** Removes the bookkeeping of `kubectl apply`: the field owners, and the copy of the object in an annotation. */
@@ -60,7 +103,7 @@ export function decodeText(base64: string): string | undefined {
   }
 }
 
-/** Checks that each document is an object with a kind and a name, and expands lists. */
+/** Checks that each document is an object with a kind, a name and exact numbers, and expands lists. */
 export function objectsOf(documents: unknown[]): KubeObject[] {
   const all = documents.flatMap((entry): unknown[] =>
     isTree(entry) && entry.kind === "List" && Array.isArray(entry.items) ? entry.items : [entry],
@@ -75,6 +118,12 @@ export function objectsOf(documents: unknown[]): KubeObject[] {
     };
     const missing = Object.entries(fields).flatMap(([name, value]) => (typeof value === "string" && value ? [] : name));
     if (missing.length > 0) throw new Error(`${place} needs a string in ${missing.join(" and ")}.`);
+    const [unsafe] = unsafeNumbers(entry);
+    if (unsafe) {
+      throw new Error(
+        `${place} has a number in \`${unsafe}\` that the browser would change: it is exact only up to ${Number.MAX_SAFE_INTEGER}. Use \`dhow apply -f\` for this object.`,
+      );
+    }
     return entry as unknown as KubeObject;
   });
 }

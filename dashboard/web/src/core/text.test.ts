@@ -4,7 +4,7 @@ import { parse, print } from "../vendor/yaml.ts";
 import { diff } from "./diff.ts";
 import { quantity, visible } from "./format.ts";
 import { identify, LINES_MAX, merge, splitMatches } from "./logs.ts";
-import { conceal, mergePatch, nameFromFile, objectsOf } from "./manifest.ts";
+import { conceal, conflicts, editPatch, mergePatch, nameFromFile, objectsOf, sameObject } from "./manifest.ts";
 
 test("a diff has the changed lines and three lines around them", () => {
   const show = (before, after) =>
@@ -24,6 +24,43 @@ test("a merge patch has only the edited fields", () => {
   assert.deepEqual(mergePatch(before, { spec: { replicas: 0, list: [1], same: { a: 1 }, constructor: "y" } }), {
     spec: { replicas: 0, list: [1], gone: null, constructor: "y" },
   });
+});
+
+test("removing the last visible annotation leaves the hidden one", () => {
+  for (const metadata of [{}, { annotations: null }, { annotations: {} }]) {
+    assert.deepEqual(editPatch({ metadata: { annotations: { a: "1" } } }, { metadata }), {
+      metadata: { annotations: { a: null } },
+    });
+    assert.deepEqual(editPatch({ metadata: {} }, { metadata }), {});
+  }
+});
+
+test("an edit conflicts only with newer changes to the fields that it writes", () => {
+  const base = { spec: { list: [{ a: 1, b: 2 }], size: 1 } };
+  for (const [patch, current, expected] of [
+    [{ list: [] }, { list: [{ b: 2, a: 1 }], size: 2 }, []],
+    [{ list: [] }, { list: [{ a: 1, b: 3 }], size: 1 }, ["spec.list"]],
+    [{ size: null }, { size: 2 }, ["spec.size"]],
+    [{ map: { a: 1 } }, { map: { b: 1 } }, []],
+    [{ map: { a: 1 } }, { map: { a: 2 } }, ["spec.map.a"]],
+  ]) {
+    assert.deepEqual(conflicts({ spec: patch }, base, { spec: current }), expected, JSON.stringify([patch, current]));
+  }
+});
+
+test("an integer that would be rounded is refused", () => {
+  const read = (number) => objectsOf(parse(`{apiVersion: v1, kind: A, metadata: {name: a}, spec: {ids: [${number}]}}`));
+  for (const number of ["9007199254740993", "-9007199254740993", ".inf"]) assert.throws(() => read(number), /`spec.ids.0`/);
+  assert.deepEqual(read('9007199254740991, 0.5, "9007199254740993"')[0].spec.ids, [2 ** 53 - 1, 0.5, "9007199254740993"]);
+});
+
+test("an object is the same in each version of its group", () => {
+  const object = (apiVersion, namespace = "a") => ({ apiVersion, kind: "A", metadata: { name: "a", namespace } });
+  const others = [object("x/v2"), object("y/v1"), object("v1"), object("x/v1", "b")];
+  assert.deepEqual(
+    others.map((other) => sameObject(object("x/v1"), other)),
+    [true, false, false, false],
+  );
 });
 
 test("a concealed Secret has none of its values", () => {

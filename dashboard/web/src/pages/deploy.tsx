@@ -30,9 +30,9 @@ interface State {
 }
 
 /** Returns the manifest for a file. A program is pushed to the cluster's registry first. */
-async function read(file: File): Promise<{ text: string; upload?: Upload }> {
+async function read(file: File, namespace: string): Promise<{ text: string; upload?: Upload }> {
   if (/\.wasm$/i.test(file.name)) {
-    const upload = await request<Upload>(withQuery(ROUTES.upload, { name: nameFromFile(file.name) }), {
+    const upload = await request<Upload>(withQuery(ROUTES.upload, { namespace, name: nameFromFile(file.name) }), {
       body: file,
       type: "application/wasm",
     });
@@ -59,7 +59,7 @@ export function Deploy(): JSX.Element {
       draft.set({ text: manifest });
       setState(state);
     };
-    read(file).then(
+    read(file, namespace).then(
       (result) => finish({ upload: result.upload }, result.text),
       (thrown) => finish({ error: asError(thrown).message }, draft.value.text),
     );

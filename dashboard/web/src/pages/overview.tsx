@@ -5,7 +5,8 @@ import { useCell } from "../client/cell.ts";
 import { useCluster, usePoll, useTraffic } from "../client/cluster.ts";
 import { link } from "../client/streams.ts";
 import { type Tree, useObjects, usePods, useTree } from "../client/watch.ts";
-import { bytes, cores, count, number, percent, quantity } from "../core/format.ts";
+import { recentDenials } from "../core/denial.ts";
+import { bytes, cores, count, number, percent, quantity, sentence } from "../core/format.ts";
 import { nodeHealth, TONES, type Tone } from "../core/health.ts";
 import type { Node } from "../core/kube.ts";
 import { type ControlStatus, controlProblems, nodeProblem } from "../core/problems.ts";
@@ -15,7 +16,7 @@ import { type PodRow, ROUTES } from "../protocol.ts";
 import { Bar, Button, Link, Notice, Page, type Parent, Pending, Section, Status } from "../ui/basics.tsx";
 import { Charts } from "../ui/charts.tsx";
 import { Icon } from "../ui/icon.tsx";
-import { DenialCard, FindingCard, ProblemCard, recentDenials, useFindings } from "../ui/problem.tsx";
+import { DenialCard, FindingCard, ProblemCard, useFindings } from "../ui/problem.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { NoWorkloads } from "./workloads.tsx";
 
@@ -108,7 +109,7 @@ function Tally({ title, to, word, tones }: { title: string; to: string; word: st
 
 function Problems({ tree, nodes, control }: { tree: Tree; nodes: Node[]; control?: ControlStatus }): JSX.Element {
   const { namespace } = useCluster();
-  const traffic = useTraffic(namespace).value;
+  const { value: traffic, error: trafficError } = useTraffic(namespace);
   const findings = useFindings(tree.roots, namespace);
   const live = useCell(link).state === "live";
   const [page, setPage] = useState(0);
@@ -135,11 +136,15 @@ function Problems({ tree, nodes, control }: { tree: Tree; nodes: Node[]; control
       );
     if (tree.roots.length === 0) return <NoWorkloads />;
     if (!live) return <Notice tone="idle" text="There were no problems when the cluster last responded." />;
+    const gap = trafficError?.message ?? traffic?.notice;
+    const scope = gap
+      ? `Failing Pods and failed rollouts appear here. Denied connections could not be checked${traffic?.windowMs ? " in full" : ""}. ${sentence(gap)}`
+      : "Failing Pods, failed rollouts, unhealthy nodes and denied connections appear here.";
     return (
       <p class="card all-clear">
         <Icon name="check" />
         <strong>No problems</strong>
-        <span class="muted">Failing Pods, failed rollouts, unhealthy nodes and denied connections appear here.</span>
+        <span class="muted">{scope}</span>
       </p>
     );
   }

@@ -5,7 +5,7 @@ import { useCluster, useTraffic } from "../client/cluster.ts";
 import { useLoad } from "../client/load.ts";
 import { useParameter } from "../client/router.ts";
 import { useWorkloads } from "../client/watch.ts";
-import { peerName } from "../core/denial.ts";
+import { peerName, portsText, recentDenials } from "../core/denial.ts";
 import { bytes, count, number, percent, seconds, sentence } from "../core/format.ts";
 import type { Health } from "../core/health.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
@@ -15,7 +15,7 @@ import type { TrafficEdge, TrafficNode } from "../protocol.ts";
 import { Button, Empty, Filter, Link, Notice, Page, Pending, Prose, Section, Status } from "../ui/basics.tsx";
 import { perSecond } from "../ui/charts.tsx";
 import { Icon, type IconName } from "../ui/icon.tsx";
-import { branchOf, DenialCard, recentDenials } from "../ui/problem.tsx";
+import { branchOf, DenialCard } from "../ui/problem.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 
 /** The calls that the map draws. More are unreadable and slow to lay out; the table has them all. */
@@ -225,9 +225,12 @@ function TrafficMap({ calls, roots }: { calls: Call[]; roots: Branch[] }): JSX.E
 function EdgeLabel({ call: { health, requests, connections, bytes: transferred, p95, denied } }: { call: Call }): JSX.Element {
   const rate =
     requests > 0 ? `${number(requests)} req/s` : connections > 0 ? `${number(connections)} conn/s` : `${bytes(transferred)}/s`;
-  const ports = [...new Set(denied.map(({ port }) => port))].join(", ");
+  const ports = portsText(
+    denied.filter(({ recent }) => recent > 0),
+    1,
+  );
   const [first, second] = {
-    bad: [health.label, `port ${ports}`],
+    bad: [health.label, ports],
     warn: [rate, health.label],
     ok: [rate, p95 === undefined ? "" : `p95 ${latency(p95)}`],
     busy: [],

@@ -24,7 +24,7 @@ const PAGES = new Map([
 
 /** Shows the page for a path. A page that fails does not take the navigation with it. */
 export function Route({ path }: { path: string }): JSX.Element {
-  const [error, retry] = useErrorBoundary(reportError);
+  const [error, retry] = useErrorBoundary((thrown) => reportError(thrown));
   const Fixed = PAGES.get(path);
   if (!error) return Fixed ? <Fixed /> : <ResourceRoute path={path} />;
   return (
@@ -37,9 +37,18 @@ export function Route({ path }: { path: string }): JSX.Element {
   );
 }
 
+/** Decodes the parts of a path. One with a malformed escape has none. */
+function segments(path: string): string[] {
+  try {
+    return path.replace(/\/$/, "").split("/").map(decodeURIComponent);
+  } catch {
+    return [];
+  }
+}
+
 function ResourceRoute({ path }: { path: string }): JSX.Element {
   const { resources } = useCluster();
-  const [, prefix, group, version, plural, ...names] = path.replace(/\/$/, "").split("/").map(decodeURIComponent);
+  const [, prefix, group, version, plural, ...names] = segments(path);
   const resource = [...Object.values(KINDS), ...resources].find(
     (entry) => prefix === "r" && (entry.group || "core") === group && entry.version === version && entry.plural === plural,
   );

@@ -6,14 +6,14 @@ import { useCan } from "../client/cluster.ts";
 import { deploy } from "../client/draft.ts";
 import { useLog } from "../client/logs.ts";
 import { useObject, useObjects } from "../client/watch.ts";
-import { allowingPolicy, type Denied, denialProblem, guarded, peerName } from "../core/denial.ts";
-import { count, sentence } from "../core/format.ts";
+import { allowingPolicy, type Denied, denialProblem, draftPorts, guarded, peerName } from "../core/denial.ts";
+import { age, count, sentence } from "../core/format.ts";
 import type { KubeEvent, NetworkPolicy, Pod } from "../core/kube.ts";
 import { lastOutput } from "../core/logs.ts";
 import { type Problem, podProblem } from "../core/problems.ts";
 import { KINDS, pagePath } from "../core/resources.ts";
 import { type Branch, type Finding, findings } from "../core/tree.ts";
-import type { Traffic, TrafficNode } from "../protocol.ts";
+import type { TrafficNode } from "../protocol.ts";
 import { Button, Link, type Parent, Prose } from "./basics.tsx";
 import { toastError } from "./dialog.tsx";
 import { Icon } from "./icon.tsx";
@@ -126,18 +126,6 @@ export function FindingCard({ finding: { branch, own, pods } }: { finding: Findi
   );
 }
 
-/** Lists the connections that were denied within the traffic window. */
-export function recentDenials(traffic: Traffic | undefined): (Denied & { key: string })[] {
-  const nodes = new Map(traffic?.nodes.map((node) => [node.id, node]));
-  return (traffic?.edges ?? []).flatMap((edge) => {
-    const [source, destination] = [nodes.get(edge.source), nodes.get(edge.destination)];
-    if (!source || !destination) return [];
-    return edge.denied
-      .filter(({ recent }) => recent > 0)
-      .map((denial) => ({ source, destination, denial, key: [source.id, destination.id, denial.direction, denial.port].join() }));
-  });
-}
-
 export function branchOf(roots: Branch[], { kind, namespace, name }: TrafficNode): Branch | undefined {
   return kind === "workload" ? roots.find((root) => root.name === name && root.namespace === namespace) : undefined;
 }
@@ -145,11 +133,15 @@ export function branchOf(roots: Branch[], { kind, namespace, name }: TrafficNode
 export function DenialCard({ denied, roots }: { denied: Denied; roots: Branch[] }): JSX.Element {
   const { namespace } = guarded(denied);
   const policies = useObjects<NetworkPolicy>(namespace ? KINDS.NetworkPolicy : undefined, namespace);
+  const labels = useObject(KINDS.Namespace, undefined, denied.policies.length === 0 ? namespace : undefined).object?.metadata
+    .labels;
+  const attempts = denied.denials.reduce((sum, { recent }) => sum + recent, 0);
+  const lastMs = Math.min(...denied.denials.map((denial) => denial.lastMs ?? 0));
   const mayAllow = useCan("create", KINDS.NetworkPolicy, { namespace });
   const caller = branchOf(roots, denied.source);
   const source = caller?.workload?.spec.selector;
   const destination = branchOf(roots, denied.destination)?.workload?.spec.selector;
-  const [name] = denied.denial.policies;
+  const [name] = denied.policies;
   const from = denied.source.namespace
     ? `${denied.source.namespace}/${denied.source.name}`
     : peerName(denied.source).toLowerCase();
@@ -163,12 +155,12 @@ export function DenialCard({ denied, roots }: { denied: Denied; roots: Branch[] 
       ) : (
         from
       )}{" "}
-      · {count(denied.denial.recent, "attempt")} in the last minute
+      · {count(attempts, "attempt")} in the last minute, most recently about {age(0, lastMs)} ago
     </>
   );
   const actions = (
     <>
-      {mayAllow && source && destination && (
+      {mayAllow && source && destination && draftPorts(denied).length > 0 && (
         <Button
           onClick={() =>
             loadYaml().then(({ print }) => deploy(print(allowingPolicy(denied, { source, destination }))), toastError)
@@ -184,5 +176,5 @@ export function DenialCard({ denied, roots }: { denied: Denied; roots: Branch[] 
       )}
     </>
   );
-  return <ProblemCard problem={denialProblem(denied, policies.items)} subject={subject} actions={actions} />;
+  return <ProblemCard problem={denialProblem(denied, policies.items, labels)} subject={subject} actions={actions} />;
 }

@@ -175,7 +175,8 @@ function Undo(props: DialogProps & { revisions: Revision[] }): JSX.Element {
 
 function Delete(props: DialogProps): JSX.Element {
   const { resource, object } = props;
-  const { name, namespace, uid } = object.metadata;
+  // The page follows the name, so `object` can become a replacement while the dialog is open.
+  const [{ name, namespace, uid }] = useState(object.metadata);
   const [typed, setTyped] = useState("");
   const owner = controllerOf(object.metadata);
   // These take other objects or data with them.

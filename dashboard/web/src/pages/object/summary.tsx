@@ -5,6 +5,7 @@ import { kube } from "../../client/api.ts";
 import { useTraffic } from "../../client/cluster.ts";
 import { useLoad } from "../../client/load.ts";
 import { usePods, useTable, useWorkloads } from "../../client/watch.ts";
+import { recentDenials } from "../../core/denial.ts";
 import { bytes, cores, quantity, shortImage, visible } from "../../core/format.ts";
 import { type Health, statusTone } from "../../core/health.ts";
 import {
@@ -23,7 +24,7 @@ import { nodeProblem } from "../../core/problems.ts";
 import { apiPath, isKind, KINDS, nameSelector, pagePath } from "../../core/resources.ts";
 import { buildTree } from "../../core/tree.ts";
 import { Age, Button, chips, Facts, Link, Notice, Pending, Reference, Section, Status } from "../../ui/basics.tsx";
-import { DenialCard, Evidence, LastOutput, ProblemCard, recentDenials, usePodProblem } from "../../ui/problem.tsx";
+import { DenialCard, Evidence, LastOutput, ProblemCard, usePodProblem } from "../../ui/problem.tsx";
 import { TreeTable } from "../workloads.tsx";
 import type { Subject } from "./page.tsx";
 

@@ -6,7 +6,7 @@ import { type Change, loadYaml, reviewEdit } from "../../client/apply.ts";
 import { useCan } from "../../client/cluster.ts";
 import { useLoad } from "../../client/load.ts";
 import type { KubeObject } from "../../core/kube.ts";
-import { conceal, mergePatch, objectsOf, tidy } from "../../core/manifest.ts";
+import { conceal, objectsOf, tidy } from "../../core/manifest.ts";
 import { apiPath, isKind } from "../../core/resources.ts";
 import { Button, Notice, Pending } from "../../ui/basics.tsx";
 import { Editor } from "../../ui/editor.tsx";
@@ -52,9 +52,9 @@ export function Yaml({ resource, object }: Subject): JSX.Element {
     if (!edit) return;
     setState({ busy: true });
     try {
-      const objects = objectsOf(yaml.parse(edit.text));
-      if (objects.length !== 1) throw new Error("The text must contain exactly one object. Use Deploy for several.");
-      setState({ change: await reviewEdit(path, mergePatch(yaml.parse(edit.base)[0], objects[0]) ?? {}) });
+      const [edited, ...others] = objectsOf(yaml.parse(edit.text));
+      if (!edited || others.length > 0) throw new Error("The text must contain exactly one object. Use Deploy for several.");
+      setState({ change: await reviewEdit(path, yaml.parse(edit.base)[0] as KubeObject, edited) });
     } catch (thrown) {
       setState({ error: asError(thrown).message });
     }
