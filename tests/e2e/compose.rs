@@ -50,6 +50,64 @@ secrets: {key: {environment: KEY}}
 const FOREIGN: &str = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 1}]}}";
 
 #[test]
+fn a_changed_file_keeps_ports_networks_and_external_objects() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(dir.path(), &[]);
+    cluster.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello:1"]);
+    let (ip, busy) = (cluster.address(), TcpListener::bind((cluster.address(), 0)).unwrap());
+    let free = [(); 2].map(|()| TcpListener::bind((ip, 0)).unwrap());
+    let [open, private] = free.map(|listener| listener.local_addr().unwrap());
+    let write = |port: &str, keys: &str, guest: &str, definitions: &str| {
+        let web = format!("web: {{image: 'hello:1', ports: ['{port}:8080'], {keys}}}");
+        let text = format!("name: edit\nservices: {{{web}, {guest}}}\nnetworks: {{other: }}\n{definitions}");
+        cluster.manifest("compose.yaml", &text)
+    };
+    let (port, mounts) = (open.port().to_string(), "volumes: ['a:/a', 'b_1:/b'], secrets: [old, kept]");
+    let guest =
+        |port: &str| format!("guest: {{image: 'hello:1', networks: [other], secrets: [own], ports: ['{port}:8080']}}");
+    let (bound, unbound) = (guest(&private.to_string()), guest(&private.port().to_string()));
+    let owned = "volumes: {a: , b_1: , b-1: }\nsecrets: {old: {content: a}, kept: {content: a}, own: {content: a}}";
+    let file = write(&port, mounts, &bound, owned);
+    let compose = |words: &str| cluster.dhow(&[vec!["compose", "-f", &file], words.split(' ').collect()].concat());
+    let names = |kinds: &str| {
+        let names = cluster.dhow(&["get", kinds, "-n", "edit", "-o", "name"]);
+        names.lines().map(|line| line.rsplit('/').next().unwrap()).collect::<Vec<_>>().join(" ")
+    };
+
+    compose("up -d guest");
+    assert_eq!(names("networkpolicies"), "guest web");
+    compose("up -d");
+    assert!(!cluster.dhow(&["get", "service/web-published", "-n", "edit", "-o", "yaml"]).contains("nodePort"));
+    for (port, keys, guest, says) in [
+        (&busy.local_addr().unwrap().port().to_string(), mounts, &bound, "it is in use"),
+        (&open.to_string(), mounts, &bound, "run `dhow compose down` first"),
+        (&port, mounts, &unbound, "run `dhow compose down` first"),
+        // The address is reserved for documentation. It is only bound, never contacted.
+        (&format!("192.0.2.1:{port}"), mounts, &bound, "does not have the address 192.0.2.1"),
+        (&port, "volumes: ['b-1:/b']", &bound, "which holds the volume `b_1`"),
+    ] {
+        write(port, keys, guest, owned);
+        let error = cluster.refused(DHOW, &["compose", "-f", &file, "up", "-d"]);
+        assert!(error.contains(says), "{says}: {error}");
+    }
+    assert!(http_get(open, "/").contains("Hello from web-"));
+    assert!(http_get(private, "/").contains("Hello from guest-"));
+
+    // An orphan keeps the policies and its secret.
+    let external = "volumes: {a: {external: true}, b_1: }\nsecrets: {kept: {external: true}}";
+    write(&port, "volumes: ['a:/a']", "", external);
+    compose("up -d");
+    assert_eq!(names("networkpolicies,secrets"), "guest web kept own");
+    compose("up -d --remove-orphans");
+    assert_eq!(names("networkpolicies,secrets"), "kept");
+
+    // `up` has released `a`, and `down` finds the others in the file.
+    write(&port, "", "", "volumes: {b_1: {external: true}}\nsecrets: {kept: {external: true}}");
+    compose("down -v");
+    assert_eq!(names("deployments,pvc,secrets"), "a b-1 kept");
+}
+
+#[test]
 fn a_project_starts_in_order_and_is_removed() {
     let (dir, database) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let database_port = database.local_addr().unwrap().port().to_string();
@@ -81,7 +139,7 @@ fn a_project_starts_in_order_and_is_removed() {
     assert!(compose("logs -f check").contains("changed,run,run,Hello"));
     let taken = cluster.refused(DHOW, &["compose", "-f", &file, "-p", "second", "up", "-d"]);
     assert!(taken.contains(&format!("`my_web` cannot publish port {}/tcp: it is in use", web.port())), "{taken}");
-    assert!(compose("-p second down -v").contains("namespace/second deleted"));
+    assert!(cluster.refused(DHOW, &["get", "namespace", "second"]).contains("not found"));
 
     // The volume outlasts `down`, and the namespace outlasts `down -v` while it has other objects.
     compose("down");
@@ -121,6 +179,7 @@ fn a_project_starts_in_order_and_is_removed() {
     signal(&up, libc::SIGINT);
     assert!(up.wait_in_time().unwrap().success());
     assert_eq!(cluster.dhow(&["get", "pods", "-n", "attached", "-o", "name"]), "");
+    assert!(compose("-p attached down -v").contains("namespace/attached deleted"));
 
     // The output of `convert` runs without `up`.
     let converted = cluster.manifest("converted.yaml", &compose("convert prepare"));

@@ -24,7 +24,7 @@ fn run_takes_files_arguments_volumes_secrets_limits_and_hosts() {
     let env_file = cluster.manifest("app.env", "\u{feff}A=file\r\nB='$(A) b'\r\n");
     let script = r#"echo "$A $B $TOKEN $(cat /keys/TOKEN)" >> /data/runs; sleep 600"#;
     let flags =
-        words("run tool --image dhow.dev/toolbox --internal --env A=flag -v data:/data --memory 64Mi --cpu 0.5");
+        words("run tool --image dhow.dev/toolbox --internal --env A=flag -v keys:/data --memory 64Mi --cpu 0.5");
     let more = ["--secret", "keys", "--secret", "keys:/keys", "--env-file", &env_file, "--", "sh", "-c", script];
     cluster.dhow(&[&flags[..], &more].concat());
     // A second run keeps what it does not name.
@@ -46,12 +46,19 @@ fn run_takes_files_arguments_volumes_secrets_limits_and_hosts() {
         answer.contains("Hello from web-").then_some(()).ok_or(answer)
     });
 
+    // `--internal` deletes only the Ingress of `dhow run`. The name can also follow `--`.
+    cluster.dhow(&words("run --image samples/hello-http/hello-http.wasm --internal --no-wait -- web"));
+    cluster.dhow(&words("run taken --image samples/hello-http/hello-http.wasm --internal --no-wait --replicas 0"));
+    cluster.dhow(&words("delete deployment/taken"));
+    assert_eq!(cluster.dhow(&words("get ingresses -o name")), "ingress.networking.k8s.io/taken\n");
+
     let yaml = cluster.dhow(&words("run dry --image dry:1 -v dry:/d --host dry.test --dry-run -o yaml -- a"));
     let applied = cluster.dhow(&["apply", "--dry-run=server", "-f", &cluster.manifest("dry.yaml", &yaml)]);
     assert_eq!(applied.matches("/dry created").count(), 4, "{applied}");
     for (line, says) in [
         ("run taken --image dhow.dev/toolbox --host a.test", "ingress `taken` was not created by `dhow run`"),
         ("run taken --image dhow.dev/toolbox --secret none", "the Secret `none` does not exist"),
+        ("run --image dhow.dev/toolbox -- sh -c true", "the name is missing"),
         ("get deployment taken", "not found"),
     ] {
         let error = cluster.refused(DHOW, &words(line));

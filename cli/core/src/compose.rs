@@ -23,6 +23,7 @@ mod tests;
 pub use convert::{Plan, Selection, Service, convert};
 pub use image::{Image, external_hint};
 pub use load::{Project, Sources, is_compose_file, load, project_name};
+pub use mounts::external_objects;
 pub use network::PublishedPort;
 pub use select::{Condition, Dependency};
 
@@ -36,6 +37,9 @@ pub const SERVICE_LABEL: &str = "dhow.dev/compose-service";
 
 /// The Pod annotation with a hash of the service's configuration, including the files that it mounts.
 pub const HASH_ANNOTATION: &str = "dhow.dev/compose-hash";
+
+/// The annotation of a claim with its volume's name in the files. Several names have the same [`object_name`].
+pub const VOLUME_ANNOTATION: &str = "dhow.dev/compose-volume";
 
 /// Maximum size of a Compose file, an env file, a secret, a config or a bind mount: that of a ConfigMap. A larger one
 /// is an error.

@@ -1,6 +1,7 @@
 //! `dhow compose`: runs Compose files on the cluster, or prints their objects.
 
 mod logs;
+mod ports;
 mod stack;
 mod up;
 
@@ -84,7 +85,11 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let stack = || anyhow::Ok(Stack::new(global.session()?, compose::project_name(&sources)?));
     match action {
         Action::Up(args) => up::run(&args, &compose::load(&sources)?, &profiles, global).await,
-        Action::Down { volumes, .. } => stack()?.down(volumes).await,
+        Action::Down { volumes, .. } => {
+            // A project can be removed without its files.
+            let external = compose::load(&sources).map(|project| compose::external_objects(&project));
+            stack()?.down(volumes, &external.unwrap_or_default()).await
+        }
         Action::Ps { services, .. } => ps(&stack()?, &services).await,
         Action::Logs(args) => logs::run(&stack()?, &args).await,
         Action::Convert { services } => convert(&compose::load(&sources)?, &services, &profiles, global).await,

@@ -34,6 +34,10 @@ const PORT_RETRY: Duration = Duration::from_millis(50);
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The name of the Deployment and the Service
+    #[arg(value_name = "NAME", required_unless_present = "args")]
+    given_name: Option<String>,
+    /// The name, from before or after `--`.
+    #[arg(skip)]
     name: String,
     /// An image, or a path that is pushed first: a Wasm file such as `./hello.wasm`, or the directory of a Spin
     /// application or a static site
@@ -58,7 +62,8 @@ pub(crate) struct Args {
     extras: extras::Args,
 }
 
-pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
+    args.name = args.given_name.take().map_or_else(|| args.extras.take_name(), Ok)?;
     check_image(&args.image)?;
     let shape = RunOptions { port: args.port, replicas: args.replicas, is_internal: args.internal };
     // A name that the server would refuse is refused before anything is pushed.
@@ -82,7 +87,11 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         restarted_at: (!program.is_pinned).then(|| crate::clock::now().to_rfc3339()),
     };
     apply(&session, &application, &extras).await?;
-    extras::apply_ingress(&session, &args.name, &extras).await?;
+    if args.internal {
+        extras::delete_ingress(&session, &args.name).await?;
+    } else {
+        extras::apply_ingress(&session, &args.name, &extras).await?;
+    }
     if args.no_wait {
         return Ok(());
     }
@@ -268,7 +277,7 @@ async fn tell_address(session: &Session, args: &Args, entry: Option<EntryPoint>)
 }
 
 /// The nodes' addresses. A node that listens on all of its addresses is reached by that of the API server.
-async fn addresses(session: &Session) -> Result<Vec<IpAddr>, ClientError> {
+pub(crate) async fn addresses(session: &Session) -> Result<Vec<IpAddr>, ClientError> {
     let nodes = session.client.get("/api/v1/nodes").await?;
     let addresses = items(&nodes).iter().filter_map(|node| node["status"]["addresses"].as_array()).flatten();
     let internal = addresses.filter(|address| address["type"] == "InternalIP");

@@ -30,6 +30,8 @@ pub struct Selection<'a> {
 pub struct Plan {
     /// All objects except workloads: Services, claims, Secrets, ConfigMaps and NetworkPolicies.
     pub objects: Vec<Tree>,
+    /// The NetworkPolicies of the services that share a network with all others. Only orphans make them necessary.
+    pub spare_policies: Vec<Tree>,
     /// The services that run in the cluster, each after its dependencies.
     pub services: Vec<Service>,
     /// The names of the selected services, including external ones.
@@ -93,7 +95,8 @@ pub(super) struct Context<'a> {
     pub(super) read: Reader<'a>,
     pub(super) selection: &'a Selection<'a>,
     pub(super) root: Node<'a>,
-    pub(super) services: &'a [Selected<'a>],
+    /// All services in the files, without dependencies. Faults that are found through these nodes are not reported.
+    pub(super) defined: &'a [Selected<'a>],
     /// The top-level volumes, secrets, configs and networks that converted services use.
     pub(super) used: RefCell<Vec<Node<'a>>>,
 }
@@ -114,7 +117,7 @@ impl Context<'_> {
 
 /// Converts a project, or returns all of its faults.
 pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -> Result<Plan, Vec<Diagnostic>> {
-    let report = Report::default();
+    let (report, unreported) = (Report::default(), Report::default());
     let root = Node::root(&project.model, &report);
     root.get("name").text();
     root.get("version").ignore("the key is obsolete");
@@ -126,10 +129,13 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
     if services.is_empty() {
         root.get("services").error("no service is selected");
     }
-    let context =
-        Context { project, read, selection, root: root.clone(), services: &services, used: RefCell::default() };
+    // Aliases and policies come from all services, so that they do not depend on the command line.
+    let defined = Node::root(&project.model, &unreported).get("services").entries().into_iter();
+    let defined: Vec<_> = defined.map(|(name, node)| Selected { name, node, dependencies: Vec::new() }).collect();
+    let context = Context { project, read, selection, root: root.clone(), defined: &defined, used: RefCell::default() };
     let mut plan = Plan {
         objects: Vec::new(),
+        spare_policies: Vec::new(),
         services: Vec::new(),
         selected: services.iter().map(|service| service.name.to_owned()).collect(),
         defined: root.get("services").entries().iter().map(|(name, _)| (*name).to_owned()).collect(),
@@ -138,10 +144,20 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
     };
     let (external, inside): (Vec<_>, Vec<_>) = services.iter().partition(|it| it.node.get(EXTERNAL_KEY).is_set());
     let mut hosts = Vec::new();
+    for service in &defined {
+        let key = service.node.get(EXTERNAL_KEY);
+        if key.is_set() {
+            hosts.extend(network::external(&context, service, &key).1);
+        } else if is_label(service.name) {
+            match network::policy(&context, service) {
+                (policy, true) => add_objects(&mut plan, &root.get("services").get(service.name), vec![policy]),
+                (policy, false) => plan.spare_policies.push(policy),
+            }
+        }
+    }
     for service in external {
-        let (objects, aliases) = network::external(&context, service, &service.node.get(EXTERNAL_KEY));
-        add_objects(&mut plan, service, objects);
-        hosts.extend(aliases);
+        let (objects, _) = network::external(&context, service, &service.node.get(EXTERNAL_KEY));
+        add_objects(&mut plan, &service.node, objects);
         service.node.warn("runs outside the cluster: only its names are used, and other services do not wait for it");
         service.node.skip();
     }
@@ -149,6 +165,12 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
         match image(&context, service.name, &service.node) {
             Some(image) => add_service(&mut plan, &context, service, image, &hosts),
             None => service.node.skip(),
+        }
+    }
+    network::check_published(&context, &plan.services);
+    for (kind, name) in &plan.required {
+        if plan.objects.iter().any(|object| object["kind"] == *kind && object["metadata"]["name"] == *name) {
+            root.get("services").error(format!("the {kind} `{name}` is both external and the project's: rename one"));
         }
     }
     context.used.borrow().iter().for_each(Node::report_unread);
@@ -200,7 +222,7 @@ fn add_service(plan: &mut Plan, context: &Context<'_>, service: &Selected<'_>, i
     }
     plan.required.extend(mounts.required);
     let files_hash = hash(&json!(mounts.objects));
-    add_objects(plan, service, [mounts.objects, network.objects].concat());
+    add_objects(plan, node, [mounts.objects, network.objects].concat());
     plan.services.push(Service {
         name: (*name).to_owned(),
         image,
@@ -214,7 +236,7 @@ fn add_service(plan: &mut Plan, context: &Context<'_>, service: &Selected<'_>, i
 }
 
 /// Adds objects. Services can share one, but two different ones cannot have the same name.
-fn add_objects(plan: &mut Plan, service: &Selected<'_>, objects: Vec<Tree>) {
+fn add_objects(plan: &mut Plan, service: &Node<'_>, objects: Vec<Tree>) {
     for object in objects.into_iter().map(without_unset) {
         let name = &object["metadata"]["name"];
         match plan.objects.iter().find(|known| known["kind"] == object["kind"] && known["metadata"]["name"] == *name) {
@@ -222,7 +244,7 @@ fn add_objects(plan: &mut Plan, service: &Selected<'_>, objects: Vec<Tree>) {
             Some(known) if *known == object => {}
             Some(_) => {
                 let (kind, name) = (object["kind"].as_str().unwrap_or_default(), name.as_str().unwrap_or_default());
-                service.node.error(format!("two names both become the {kind} `{name}`: rename one"));
+                service.error(format!("two names both become the {kind} `{name}`: rename one"));
             }
         }
     }
@@ -278,6 +300,9 @@ fn retries(context: &Context<'_>, service: &Selected<'_>) -> Option<i32> {
     });
     if long.flatten().is_none() {
         attempts.ignore("it needs `condition: on-failure`");
+    }
+    if long.is_some() && short.is_some() && long != short {
+        restart.ignore("`deploy.restart_policy` differs, and takes precedence");
     }
     for key in ["delay", "window"] {
         policy.get(key).ignore("the node chooses the delay of a restart");

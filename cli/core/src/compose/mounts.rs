@@ -1,9 +1,9 @@
 //! Converts volumes, bind mounts, secrets and configs.
 
 use super::convert::Context;
-use super::node::Node;
-use super::{Entry, FILE_BYTES_MAX, Reader, object_name};
-use crate::run::extras::claim_spec;
+use super::node::{Node, Report};
+use super::{Entry, FILE_BYTES_MAX, Project, Reader, VOLUME_ANNOTATION, object_name};
+use crate::run::extras::{claim_spec, is_dns_name};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value as Tree, json};
@@ -58,12 +58,13 @@ impl Mounts {
         let kind = entry.get("type");
         match (kind.required_text()?.as_str(), entry.get("source").text()) {
             ("volume", Some(source)) => {
-                let (claim, is_external) =
-                    declared(context, "volumes", &source, entry).map(|it| identity(&it, &source))?;
+                let definition = declared(context, "volumes", &source, entry)?;
+                let (claim, is_external) = identity(&definition, &source);
                 if is_external {
                     self.required.push(("PersistentVolumeClaim", claim.clone()));
                 } else {
                     let mut object = context.object("PersistentVolumeClaim", &claim, None);
+                    object["metadata"]["annotations"][VOLUME_ANNOTATION] = json!(given_name(&definition, &source));
                     object["spec"] = claim_spec();
                     self.objects.push(object);
                 }
@@ -175,10 +176,30 @@ pub(super) fn declared<'a>(context: &Context<'a>, section: &str, name: &str, use
     Some(definition)
 }
 
+/// Returns the kinds and names of the objects that the files declare as `external`, whether or not a service uses them.
+/// Each also appears under the name that it had if `up` created it earlier.
+pub fn external_objects(project: &Project) -> Vec<(&'static str, String)> {
+    let report = Report::default();
+    let root = Node::root(&project.model, &report);
+    let mut found = Vec::new();
+    for (section, kind) in [("volumes", "PersistentVolumeClaim"), ("secrets", "Secret"), ("configs", "ConfigMap")] {
+        for (key, definition) in root.get(section).entries() {
+            if let (name, true) = identity(&definition, key) {
+                found.extend([(kind, object_name(&name)), (kind, name)]);
+            }
+        }
+    }
+    found
+}
+
 /// Returns the name of a definition's object, and whether it exists already.
 fn identity(definition: &Node<'_>, key: &str) -> (String, bool) {
-    let name = definition.get("name").text().unwrap_or_else(|| key.to_owned());
-    (object_name(&name), definition.get("external").flag().unwrap_or(false))
+    let (name, is_external) = (given_name(definition, key), definition.get("external").flag().unwrap_or(false));
+    (if is_external && is_dns_name(&name) { name } else { object_name(&name) }, is_external)
+}
+
+fn given_name(definition: &Node<'_>, key: &str) -> String {
+    definition.get("name").text().unwrap_or_else(|| key.to_owned())
 }
 
 fn content(context: &Context<'_>, definition: &Node<'_>) -> Result<Vec<u8>, String> {

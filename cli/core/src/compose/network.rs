@@ -3,14 +3,14 @@
 //! Each name of a service is a headless Service, so that every port is reachable without being declared. Published
 //! ports are a second Service, of type LoadBalancer, which the nodes open.
 
-use super::convert::Context;
+use super::convert::{Context, Service};
 use super::mounts::declared;
 use super::node::Node;
 use super::normalize::port_range;
 use super::select::Selected;
 use super::{PROJECT_LABEL, SERVICE_LABEL, object_name};
 use serde_json::{Value as Tree, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// The port on which the node receives messages for a subscriber. A handler must not serve HTTP on it.
@@ -38,14 +38,14 @@ pub(super) struct Network {
     pub(super) published: Vec<PublishedPort>,
     /// `ports` of the container.
     pub(super) container_ports: Vec<Tree>,
-    /// Services and the NetworkPolicy.
+    /// Its Services.
     pub(super) objects: Vec<Tree>,
 }
 
 impl Network {
     pub(super) fn of(context: &Context<'_>, service: &Selected<'_>) -> Self {
         let Selected { name, node, .. } = service;
-        let published: Vec<_> = node.get("ports").items().iter().filter_map(published_port).collect();
+        let published = published_ports(node);
         let mut declared: BTreeSet<_> = published.iter().map(|port| (port.target, port.protocol)).collect();
         declared.extend(node.get("expose").items().iter().filter_map(exposed_ports).flatten());
         let mut network =
@@ -68,10 +68,13 @@ impl Network {
             let ports: Vec<_> =
                 own.map(|it| service_port(it.published.unwrap_or(it.target), it.target, it.protocol)).collect();
             if !ports.is_empty() {
-                add(&object_name(&format!("{name}-{suffix}")), json!({"type": kind, "ports": ports}));
+                // By default, a load balancer also opens a node port for each of its ports.
+                let allocates = is_fixed.then_some(false);
+                let spec = json!({"type": kind, "ports": ports, "allocateLoadBalancerNodePorts": allocates});
+                add(&object_name(&format!("{name}-{suffix}")), spec);
             }
         }
-        network.objects.extend(policy(context, service, &network.published));
+        check_networks(context, node);
         network
     }
 }
@@ -118,7 +121,7 @@ fn host_names(context: &Context<'_>, service: &Selected<'_>) -> BTreeSet<String>
     let mut names = vec![service.name.to_owned()];
     names.extend(["container_name", "hostname"].iter().filter_map(|key| service.node.get(key).text()));
     names.extend(service.node.get("networks").entries().iter().flat_map(|(_, entry)| entry.get("aliases").texts()));
-    let links = context.services.iter().flat_map(|other| other.node.get("links").texts());
+    let links = context.defined.iter().flat_map(|other| other.node.get("links").texts());
     names.extend(links.filter_map(|link| Some(link.strip_prefix(service.name)?.strip_prefix(':')?.to_owned())));
     let label = |name: &String| {
         let label = object_name(name);
@@ -129,6 +132,35 @@ fn host_names(context: &Context<'_>, service: &Selected<'_>) -> BTreeSet<String>
         label
     };
     names.iter().map(label).collect()
+}
+
+/// Reports each port of the nodes that has two uses.
+pub(super) fn check_published(context: &Context<'_>, services: &[Service]) {
+    let mut taken: BTreeMap<_, Vec<(Option<IpAddr>, &str)>> = BTreeMap::new();
+    for Service { name, published, .. } in services {
+        for PublishedPort { published, host_ip, protocol, .. } in published {
+            let Some(port) = published else { continue };
+            let users = taken.entry((port, protocol)).or_default();
+            match users.iter().find(|(ip, _)| ip.is_none() || host_ip.is_none() || ip == host_ip) {
+                None => users.push((*host_ip, name.as_str())),
+                Some((_, other)) => {
+                    let message = format!("port {port} is already published by `{other}`: change or remove one entry");
+                    context.root.get("services").get(name).get("ports").error(message);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the entries of `ports`, without repetitions.
+fn published_ports(service: &Node<'_>) -> Vec<PublishedPort> {
+    let mut ports = Vec::new();
+    for port in service.get("ports").items().iter().filter_map(published_port) {
+        if !ports.contains(&port) {
+            ports.push(port);
+        }
+    }
+    ports
 }
 
 fn published_port(entry: &Node<'_>) -> Option<PublishedPort> {
@@ -150,7 +182,11 @@ fn published_port(entry: &Node<'_>) -> Option<PublishedPort> {
     let (protocol, target) = (entry.get("protocol").parse("tcp or udp", protocol), entry.get("target"));
     target.required_text();
     let target = target.parse("a port from 1 to 65535", |text| text.parse().ok().filter(|port| *port > 0))?;
-    Some(PublishedPort { published: range.first().copied(), host_ip, target, protocol: protocol.unwrap_or("TCP") })
+    let protocol = protocol.unwrap_or("TCP");
+    if host_ip.is_some() && (target, protocol) == (MESSAGING_PORT, "TCP") {
+        entry.error(format!("port {MESSAGING_PORT} is for messages and cannot have a host address: use `expose`"));
+    }
+    Some(PublishedPort { published: range.first().copied(), host_ip, target, protocol })
 }
 
 fn exposed_ports(entry: &Node<'_>) -> Option<Vec<(u16, &'static str)>> {
@@ -190,18 +226,19 @@ fn container_ports(declared: &BTreeSet<(u16, &str)>, published: &[PublishedPort]
     ports
 }
 
-/// Returns a policy that admits only services with a common network, if any service has none with this one.
-fn policy(context: &Context<'_>, service: &Selected<'_>, published: &[PublishedPort]) -> Option<Tree> {
-    for (name, entry) in service.node.get("networks").entries() {
-        if name != "default"
-            && let Some(definition) = declared(context, "networks", name, &entry)
-        {
-            definition.get("name").ignore("a network belongs to one project");
-        }
-    }
+fn check_networks(context: &Context<'_>, service: &Node<'_>) {
+    let mut used = service.get("networks").entries();
+    used.retain(|(name, _)| *name != "default");
     if context.root.get("networks").raw().get("default").is_some() {
-        declared(context, "networks", "default", &service.node)?.get("name").ignore("a network belongs to one project");
+        used.push(("default", service.clone()));
     }
+    for definition in used.iter().filter_map(|(name, user)| declared(context, "networks", name, user)) {
+        definition.get("name").ignore("a network belongs to one project");
+    }
+}
+
+/// Returns a policy that admits only services with a common network, and whether any service has none with this one.
+pub(super) fn policy(context: &Context<'_>, service: &Selected<'_>) -> (Tree, bool) {
     let networks = |service: &Tree| -> BTreeSet<String> {
         let own: BTreeSet<_> =
             service["networks"].as_object().into_iter().flat_map(|all| all.keys().cloned()).collect();
@@ -209,16 +246,15 @@ fn policy(context: &Context<'_>, service: &Selected<'_>, published: &[PublishedP
     };
     let own = networks(service.node.raw());
     // Services that are not enabled count too, because they can be started later.
-    let all = context.root.raw()["services"].as_object()?;
-    let peers: BTreeSet<_> =
-        all.iter().filter(|(_, other)| !networks(other).is_disjoint(&own)).map(|(name, _)| name).collect();
-    if peers.len() == all.len() {
-        return None;
-    }
+    let peers = context.defined.iter().filter(|other| !networks(other.node.raw()).is_disjoint(&own));
+    let peers: BTreeSet<_> = peers.map(|other| other.name).collect();
     let mut rules = vec![json!({"from": [{"podSelector": {
         "matchLabels": {PROJECT_LABEL: context.project.name},
         "matchExpressions": [{"key": SERVICE_LABEL, "operator": "In", "values": peers}],
     }}]})];
+    let mut published = published_ports(&service.node);
+    // This rule admits every client. Those on the node's loopback need none.
+    published.retain(|port| !port.host_ip.is_some_and(|ip| ip.to_canonical().is_loopback()));
     if !published.is_empty() {
         let ports: Tree =
             published.iter().map(|port| json!({"port": port.target, "protocol": port.protocol})).collect();
@@ -228,5 +264,5 @@ fn policy(context: &Context<'_>, service: &Selected<'_>, published: &[PublishedP
     object["spec"] = json!({
         "podSelector": {"matchLabels": object["metadata"]["labels"]}, "policyTypes": ["Ingress"], "ingress": rules,
     });
-    Some(object)
+    (object, peers.len() < context.defined.len())
 }

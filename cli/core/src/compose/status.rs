@@ -106,6 +106,21 @@ pub fn host_ports(pod: &Tree) -> Vec<String> {
     bound.map(|port| mapping(text(&port["hostIP"]), &port["hostPort"], &port["containerPort"], port)).collect()
 }
 
+/// Returns whether a Pod has a port of the nodes as a host port, or a Service has it as a load balancer.
+pub fn holds_port(object: &Tree, number: u16, protocol: &str) -> bool {
+    let has = |ports: &Tree, key: &str| list(ports).iter().any(|it| it[key] == number && it["protocol"] == protocol);
+    let is_open = open_ports(object).is_ok_and(|ports| !ports.is_empty()) && object["spec"]["type"] == "LoadBalancer";
+    let is_fallback = list(&object["status"]["loadBalancer"]["ingress"]).iter().any(|it| has(&it["ports"], "port"));
+    (is_open && (is_fallback || has(&object["spec"]["ports"], "port")))
+        || (!has_ended(object) && has(&object["spec"]["containers"][0]["ports"], "hostPort"))
+}
+
+/// Returns whether a Deployment or a Job mounts a Secret or a ConfigMap.
+pub fn mounts(workload: &Tree, kind: &str, name: &str) -> bool {
+    let (source, key) = if kind == "Secret" { ("secret", "secretName") } else { ("configMap", "name") };
+    list(&workload["spec"]["template"]["spec"]["volumes"]).iter().any(|volume| volume[source][key] == name)
+}
+
 /// Returns the table of `ps`, with its heading.
 pub fn rows(pods: &[Tree], services: &[Tree], now: Time) -> Vec<Vec<String>> {
     let mut rows = vec![["NAME", "SERVICE", "STATUS", "RESTARTS", "AGE", "PORTS"].map(str::to_owned).into()];

@@ -37,7 +37,8 @@ fn lines(diagnostics: &[Diagnostic]) -> String {
 /// Converts a service `web` with these keys, next to a service `db` and a definition of each kind.
 fn web(keys: &str) -> Result<Plan, String> {
     let text = format!(
-        "services: {{web: {{image: app, {keys}}}, db: {{image: app}}}}\nvolumes: {{data: , old: {{external: true}}}}\n\
+        "services: {{web: {{image: app, {keys}}}, db: {{image: app}}}}\nvolumes: {{data: , old: {{external: true}}, \
+         a_b: , a-b: , same: {{name: a_b}}, dotted: {{external: true, name: a.b}}, a__b: {{external: true, name: a_b}}}}\n\
          secrets: {{key: {{file: key.txt}}}}\nconfigs: {{conf: {{content: $A}}}}\nnetworks: {{back: }}"
     );
     let files = [("key.txt", "k"), ("site/a/b.txt", "b"), (".env", "A=dotenv"), ("web.env", "A=file\nB=$A\nC=c")];
@@ -88,6 +89,17 @@ fn keys_become_fields() {
         ("ports: ['[::1]:81:80']", "CONTAINER/ports/0/hostIP", json!("::1")),
         ("ports: ['[::1]:81:80']", "/Service.web-published", Tree::Null),
         ("ports: [80]", "/Service.web-node-ports/spec/type", json!("NodePort")),
+        ("ports: ['81:80']", "/Service.web-published/spec/allocateLoadBalancerNodePorts", json!(false)),
+        ("ports: ['81:80', '0.0.0.0:81:80']", "/Service.web-published/spec/ports/1", Tree::Null),
+        ("ports: ['127.0.0.1:81:80', '[::1]:81:80']", "CONTAINER/ports/1/hostIP", json!("::1")),
+        ("networks: [back], ports: ['127.0.0.1:81:80']", "/NetworkPolicy.web/spec/ingress/1", Tree::Null),
+        (
+            "networks: [back], ports: ['[::1]:81:80', '83:82']",
+            "/NetworkPolicy.web/spec/ingress/1",
+            json!({"ports": [{"port": 82, "protocol": "TCP"}]}),
+        ),
+        ("volumes: ['dotted:/d']", "POD/volumes/0/persistentVolumeClaim/claimName", json!("a.b")),
+        ("volumes: ['a_b:/d', 'same:/e']", "POD/volumes/1/persistentVolumeClaim/claimName", json!("a-b")),
         ("expose: [4223]", "CONTAINER/ports", Tree::Null),
         ("links: ['db:store']", "/Service.store/spec/selector/dhow.dev~1compose-service", json!("db")),
         (
@@ -130,6 +142,11 @@ fn faults_are_named_with_their_paths() {
         ("ports: ['1-1000', '2000-3000']", "at most 1024 ports"),
         ("ports: ['1-65535']", "at most 1024 ports"),
         ("ports: ['127.0.0.1:1:1'], scale: 2", "only one replica"),
+        ("ports: ['81:80', '81:82']", "services.web.ports: port 81 is already published by `web`"),
+        ("ports: ['81:80', '127.0.0.1:81:80']", "port 81 is already published"),
+        ("ports: ['127.0.0.1:81:4223']", "services.web.ports[0]: port 4223 is for messages"),
+        ("volumes: ['a_b:/d', 'a-b:/e']", "both become the PersistentVolumeClaim `a-b`"),
+        ("volumes: ['a__b:/d', 'a-b:/e']", "`a-b` is both external and the project's"),
         ("mem_limit: lots", "services.web.mem_limit: expected a size"),
         ("healthcheck: 3", "services.web.healthcheck: expected a map"),
         ("environment: [{A: b}]", "services.web.environment: expected a map, or a list of strings"),
@@ -160,6 +177,21 @@ fn faults_are_named_with_their_paths() {
     let expected = "$NONE: the variable is not set; using an empty string\n\
                     services.web.user: ignored: WebAssembly has no users, file modes or Linux privileges\n";
     assert_eq!(warnings, expected);
+    for (restart, warns) in [("always", true), ("'no'", false)] {
+        let plan = web(&format!("restart: {restart}, deploy: {{restart_policy: {{condition: none}}}}")).unwrap();
+        assert_eq!(lines(&plan.warnings).contains("services.web.restart: ignored: `deploy.restart_policy`"), warns);
+    }
+}
+
+#[test]
+fn aliases_and_policies_do_not_depend_on_the_selection() {
+    let text =
+        "services: {web: {image: app, links: ['db:database']}, db: {image: app}, far: {x-dhow-external: 192.0.2.1},
+        guest: {image: app, networks: [other]}, off: {profiles: [off], ports: [{target: bad}]}}\nnetworks: {other: }";
+    let [all, part] = [&[][..], &["db"]].map(|names| objects(&plan(&[("compose.yaml", text)], names, &[]).unwrap()));
+    for key in ["Service.database", "Deployment.db", "NetworkPolicy.web", "NetworkPolicy.guest", "NetworkPolicy.off"] {
+        assert!(part[key].is_object() && part[key] == all[key], "{key}: {}", part[key]);
+    }
 }
 
 #[test]

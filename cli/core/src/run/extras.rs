@@ -3,6 +3,7 @@
 use super::{Application, RunError};
 use dhow_api::quantity::Quantity;
 use serde_json::{Value as Tree, json};
+use sha2::{Digest as _, Sha256};
 
 /// The size of a claim that is created for a named volume. The default storage class does not enforce it.
 const CLAIM_SIZE: &str = "1Gi";
@@ -30,7 +31,7 @@ pub struct Extras {
 /// A claim or a Secret, and its place in the container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
-    /// The name of the object, and of the Pod's volume.
+    /// The name of the object.
     pub name: String,
     path: Option<String>,
     is_read_only: bool,
@@ -89,7 +90,7 @@ impl Extras {
     /// Returns the Ingress for a Service, if one is needed. Without new hosts, those of the current one are kept.
     pub fn ingress(&self, service: &Tree, current: Option<&Tree>) -> Result<Option<Tree>, RunError> {
         let name = service["metadata"]["name"].as_str().unwrap_or_default();
-        let own = current.filter(|ingress| ingress["metadata"]["labels"][MANAGED_BY.0] == MANAGED_BY.1);
+        let own = current.filter(|ingress| is_own_ingress(ingress));
         let hosts: Vec<_> = match (own, current) {
             (Some(own), _) if self.hosts.is_empty() => {
                 list(&own["spec"]["rules"]).iter().map(|rule| rule["host"].clone()).collect()
@@ -136,7 +137,13 @@ impl Extras {
         let secrets = self.secrets.iter().map(|it| (it, json!({"secret": {"secretName": it.name}})));
         let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
         for (mount, mut volume) in claims.chain(secrets).filter(|(mount, _)| mount.path.is_some()) {
-            volume["name"] = json!(mount.name.replace('.', "-"));
+            // Programs find a claim by its volume's name. That of a Secret must differ from those of all claims.
+            volume["name"] = json!(if volume["secret"].is_null() {
+                mount.name.replace('.', "-")
+            } else {
+                let digest = Sha256::digest(&mount.name);
+                format!("secret-{:08x}", u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]))
+            });
             mounts.push(json!({"name": volume["name"], "mountPath": mount.path, "readOnly": mount.is_read_only}));
             volumes.extend((!volumes.contains(&volume)).then_some(volume));
         }
@@ -145,6 +152,11 @@ impl Extras {
             pod["volumes"] = json!(volumes);
         }
     }
+}
+
+/// Returns whether `dhow run` created an Ingress.
+pub fn is_own_ingress(ingress: &Tree) -> bool {
+    ingress["metadata"]["labels"][MANAGED_BY.0] == MANAGED_BY.1
 }
 
 /// Returns the spec of a claim for a named volume.
@@ -173,7 +185,7 @@ pub fn parse_host(text: &str) -> Result<String, &'static str> {
     is_valid.then_some(host).ok_or("expected a host name without a scheme, port or path, as in `shop.example.com`")
 }
 
-fn is_dns_name(text: &str) -> bool {
+pub(crate) fn is_dns_name(text: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     text.split('.').all(|label| !label.is_empty() && label.trim_matches('-') == label && label.chars().all(is_allowed))
 }

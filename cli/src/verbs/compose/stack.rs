@@ -5,7 +5,7 @@ use crate::output;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::{PROJECT_LABEL, object_name};
 use dhow_cli_core::words::Scope;
-use dhow_client::resource_path;
+use dhow_client::{PatchType, resource_path};
 use serde_json::{Value as Tree, json};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ pub(super) const PODS: Kind = Kind { name: "Pod", group: "", plural: "pods" };
 pub(super) const SERVICES: Kind = Kind { name: "Service", group: "", plural: "services" };
 pub(super) const JOBS: Kind = Kind { name: "Job", group: "batch", plural: "jobs" };
 pub(super) const DEPLOYMENTS: Kind = Kind { name: "Deployment", group: "apps", plural: "deployments" };
+pub(super) const POLICIES: Kind = Kind { name: "NetworkPolicy", group: "networking.k8s.io", plural: "networkpolicies" };
 pub(super) const CLAIMS: Kind = Kind { name: "PersistentVolumeClaim", group: "", plural: "persistentvolumeclaims" };
 
 /// The kinds that `up` creates, in the order of their removal.
@@ -31,7 +32,7 @@ const KINDS: [Kind; 7] = [
     DEPLOYMENTS,
     JOBS,
     SERVICES,
-    Kind { name: "NetworkPolicy", group: "networking.k8s.io", plural: "networkpolicies" },
+    POLICIES,
     Kind { name: "ConfigMap", group: "", plural: "configmaps" },
     Kind { name: "Secret", group: "", plural: "secrets" },
     CLAIMS,
@@ -50,6 +51,11 @@ pub(super) struct Stack {
 impl Kind {
     pub(super) fn of(object: &Tree) -> Self {
         Self::named(object["kind"].as_str().unwrap_or_default())
+    }
+
+    /// Returns whether an object of this kind is in a list of kinds and names.
+    pub(super) fn is_listed(self, object: &Tree, list: &[(&str, String)]) -> bool {
+        list.iter().any(|(kind, name)| *kind == self.name && name == name_of(object))
     }
 
     pub(super) fn named(name: &str) -> Self {
@@ -103,6 +109,16 @@ impl Stack {
         Ok(format!("{}/{name} {done}", kind.name.to_lowercase()))
     }
 
+    /// Takes an object out of the project, if it is in it.
+    pub(super) async fn release(&self, kind: Kind, name: &str) -> anyhow::Result<()> {
+        if self.get(kind, name).await?.is_some_and(|object| self.owns(&object)) {
+            let patch = json!({"metadata": {"labels": {PROJECT_LABEL: null}}});
+            self.session.client.patch(&self.path(kind, Some(name)), PatchType::Merge, &patch).await?;
+            output::line(format!("{}/{name} is now external", kind.name.to_lowercase()));
+        }
+        Ok(())
+    }
+
     /// Creates the namespace unless it exists. Only then does it get the project's label.
     pub(super) async fn create_namespace(&self) -> anyhow::Result<()> {
         let name = &self.session.namespace;
@@ -146,10 +162,11 @@ impl Stack {
         Ok(count)
     }
 
-    /// Removes the project, and its namespace if `up` created it and nothing else is in it.
-    pub(super) async fn down(&self, removes_volumes: bool) -> anyhow::Result<()> {
+    /// Removes the project except its external objects, and its namespace if `up` created it and nothing else is in it.
+    pub(super) async fn down(&self, removes_volumes: bool, external: &[(&str, String)]) -> anyhow::Result<()> {
         let name = &self.session.namespace;
-        let count = self.remove(|kind, _| removes_volumes || kind != CLAIMS).await?;
+        let is_doomed = |kind: Kind, it: &Tree| (removes_volumes || kind != CLAIMS) && !kind.is_listed(it, external);
+        let count = self.remove(is_doomed).await?;
         let namespace = match self.session.client.get(&self.namespace_path()).await {
             Err(err) if err.is(403) || err.is(404) => Tree::Null,
             namespace => namespace?,

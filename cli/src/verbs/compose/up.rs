@@ -1,17 +1,15 @@
 //! `dhow compose up`: checks a project against the cluster, builds it, and starts its services in order.
 
-use super::logs;
-use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, POLL_INTERVAL, SERVICES, Stack};
+use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, POLICIES, POLL_INTERVAL, SERVICES, Stack};
+use super::{logs, ports};
 use crate::kube::{Discovery, Global, name_of};
 use crate::verbs::apply::{self, DryRun};
 use crate::{clock, output, project, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::status::{self, Progress, service_of};
-use dhow_cli_core::compose::{Condition, Dependency, Plan, Project, Service};
+use dhow_cli_core::compose::{Condition, Dependency, Plan, Project, Service, VOLUME_ANNOTATION, external_objects};
 use serde_json::Value as Tree;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
-use std::net::{TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
 
 /// The services to start, and the end of the command.
@@ -40,8 +38,11 @@ pub(super) struct Args {
 pub(super) async fn run(args: &Args, project: &Project, profiles: &[String], global: &Global) -> anyhow::Result<()> {
     let stack = Stack::new(project::local::connect(global).await?, project.name.clone());
     let (mut plan, pinned) = super::plan(project, &args.services, profiles, global).await?;
+    if !args.remove_orphans {
+        keep_orphans_apart(&stack, &mut plan).await?;
+    }
     check_objects(&stack, &plan).await?;
-    check_host_ports(&stack, &plan).await?;
+    ports::check(&stack, &plan, |service| is_replaced(&plan, args, service)).await?;
     let mut images = BTreeMap::new();
     for Service { name, image, .. } in &plan.services {
         let image = match &image.build {
@@ -57,6 +58,9 @@ pub(super) async fn run(args: &Args, project: &Project, profiles: &[String], glo
     let is_detached = args.detach || args.wait;
     let work = async {
         start(&stack, &plan, args).await?;
+        if args.services.is_empty() {
+            remove_unused_files(&stack, &plan, project).await?;
+        }
         if is_detached { Ok(()) } else { logs::follow(&stack, &plan.selected, "").await }
     };
     match signals::unless_stopped(work).await {
@@ -70,14 +74,42 @@ pub(super) async fn run(args: &Args, project: &Project, profiles: &[String], glo
     }
 }
 
-/// Refuses to change an object that belongs to another project or to none.
+/// Returns whether `up` updates or removes a service.
+fn is_replaced(plan: &Plan, args: &Args, service: &str) -> bool {
+    let is_in = |names: &[String]| names.iter().any(|name| name == service);
+    if is_in(&plan.defined) { is_in(&plan.selected) } else { args.remove_orphans }
+}
+
+/// Warns about the services that are no longer in the files. While there are any, a project with policies keeps them.
+async fn keep_orphans_apart(stack: &Stack, plan: &mut Plan) -> anyhow::Result<()> {
+    let objects = [stack.list(SERVICES).await?, stack.list(DEPLOYMENTS).await?, stack.list(JOBS).await?].concat();
+    let mut orphans: BTreeSet<_> = objects.iter().map(service_of).collect();
+    orphans.retain(|orphan| !orphan.is_empty() && !plan.defined.iter().any(|name| name == orphan));
+    for orphan in &orphans {
+        output::note(format!(
+            "warning: the service `{orphan}` is no longer in the files; `--remove-orphans` removes it"
+        ));
+    }
+    if !orphans.is_empty() && !stack.list(POLICIES).await?.is_empty() {
+        plan.objects.append(&mut plan.spare_policies);
+    }
+    Ok(())
+}
+
+/// Refuses to change an object that belongs to another project or to none, and the claim of another volume.
 async fn check_objects(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
     let namespace = &stack.session.namespace;
     let mut foreign = Vec::new();
     for object in plan.all_objects() {
         let (kind, name) = (Kind::of(object), name_of(object));
-        if stack.get(kind, name).await?.is_some_and(|current| !stack.owns(&current)) {
+        let Some(current) = stack.get(kind, name).await? else { continue };
+        let volumes = [&current, object].map(|it| it["metadata"]["annotations"][VOLUME_ANNOTATION].as_str());
+        if !stack.owns(&current) {
             foreign.push(format!("{}/{name}", kind.name.to_lowercase()));
+        } else if let [Some(old), Some(new)] = volumes
+            && old != new
+        {
+            bail!("the volume `{new}` needs the claim `{name}`, which holds the volume `{old}`\nhint: rename `{new}`");
         }
     }
     if !foreign.is_empty() {
@@ -96,36 +128,11 @@ async fn check_objects(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Refuses a port with a host address that is in use on this machine. The node would start the Pod without it.
-async fn check_host_ports(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
-    let pods = stack.list(PODS).await?;
-    let own: Vec<_> =
-        pods.iter().filter_map(|pod| pod["spec"]["containers"][0]["ports"].as_array()).flatten().collect();
-    for service in &plan.services {
-        for port in &service.published {
-            let Some(address) = port.host_ip.zip(port.published) else { continue };
-            let bound =
-                if port.protocol == "UDP" { UdpSocket::bind(address).err() } else { TcpListener::bind(address).err() };
-            if bound.is_some_and(|err| err.kind() == ErrorKind::AddrInUse)
-                && !own.iter().any(|known| known["hostPort"] == address.1)
-                && project::local::remoteness(&stack.session).await?.is_none()
-            {
-                return Err(port_in_use(&service.name, &format!("port {}", address.1)));
-            }
-        }
-    }
-    Ok(())
-}
-
-fn port_in_use(service: &str, port: &str) -> anyhow::Error {
-    anyhow::anyhow!(
-        "the service `{service}` cannot publish {port}: it is in use\nhint: stop the program or the project that has \
-         it, or change `ports`"
-    )
-}
-
 async fn start(stack: &Stack, plan: &Plan, args: &Args) -> anyhow::Result<()> {
     stack.create_namespace().await?;
+    for (kind, name) in &plan.required {
+        stack.release(Kind::named(kind), name).await?;
+    }
     remove_outdated(stack, plan, args).await?;
     let discovery = Discovery::fetch(&stack.session.client).await?;
     let deadline = Instant::now().checked_add(Duration::from_secs(args.wait_timeout));
@@ -146,24 +153,29 @@ async fn start(stack: &Stack, plan: &Plan, args: &Args) -> anyhow::Result<()> {
 
 /// Removes the objects that the selected services no longer have or that cannot be updated, and optionally orphans.
 async fn remove_outdated(stack: &Stack, plan: &Plan, args: &Args) -> anyhow::Result<()> {
-    let is_orphan = |object: &Tree| !plan.defined.iter().any(|name| name == service_of(object));
     let is_outdated = |kind: Kind, object: &Tree| {
         let wanted = plan.all_objects().find(|wanted| Kind::of(wanted) == kind && name_of(wanted) == name_of(object));
         match wanted {
             Some(wanted) => kind != CLAIMS && status::needs_replacement(object, wanted),
             None if service_of(object).is_empty() => false,
-            None if is_orphan(object) => args.remove_orphans,
-            None => plan.selected.iter().any(|name| name == service_of(object)),
+            None if kind == POLICIES && plan.spare_policies.iter().any(|it| name_of(it) == name_of(object)) => true,
+            None => is_replaced(plan, args, service_of(object)),
         }
     };
-    stack.remove(is_outdated).await?;
-    let services = stack.list(SERVICES).await?;
-    for orphan in services.iter().filter(|object| is_orphan(object)).map(service_of).collect::<BTreeSet<_>>() {
-        output::note(format!(
-            "warning: the service `{orphan}` is no longer in the files; `--remove-orphans` removes it"
-        ));
-    }
-    Ok(())
+    stack.remove(is_outdated).await.map(drop)
+}
+
+/// Removes the secrets and configs that nothing uses. Orphans and the services of other profiles count as users.
+async fn remove_unused_files(stack: &Stack, plan: &Plan, project: &Project) -> anyhow::Result<()> {
+    let workloads = [stack.list(DEPLOYMENTS).await?, stack.list(JOBS).await?].concat();
+    let external = external_objects(project);
+    let is_unused = |kind: Kind, object: &Tree| {
+        let mut users = workloads.iter().chain(plan.services.iter().map(|service| &service.workload));
+        matches!(kind.name, "Secret" | "ConfigMap")
+            && !kind.is_listed(object, &external)
+            && !users.any(|workload| status::mounts(workload, kind.name, name_of(object)))
+    };
+    stack.remove(is_unused).await.map(drop)
 }
 
 /// The creation of a plan's objects.
@@ -208,7 +220,7 @@ impl Launch<'_> {
                     Err(port) => {
                         // Otherwise the Service would take the port whenever it became free.
                         self.stack.remove(|kind, it| kind == SERVICES && name_of(it) == name_of(object)).await?;
-                        return Err(port_in_use(service, &port));
+                        return Err(ports::in_use(service, &port));
                     }
                 }
             }

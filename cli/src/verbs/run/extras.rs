@@ -55,6 +55,12 @@ impl Args {
         self.dry_run.is_some()
     }
 
+    /// Takes the only word after `--` as the name, as in `dhow run --image IMAGE -- NAME`.
+    pub(super) fn take_name(&mut self) -> anyhow::Result<String> {
+        let name = self.args.pop().filter(|_| self.args.is_empty());
+        name.context("the name is missing\nhint: put it before `--`, as in `dhow run NAME --image IMAGE -- ARG...`")
+    }
+
     pub(super) fn extras(&self) -> Extras {
         Extras {
             args: self.args.clone(),
@@ -149,6 +155,16 @@ pub(super) async fn apply_ingress(session: &Session, name: &str, extras: &Extras
         }
     };
     output::line(format!("ingress.networking.k8s.io/{name} {done}"));
+    Ok(())
+}
+
+/// Deletes the Ingress of an earlier run, if there is one.
+pub(super) async fn delete_ingress(session: &Session, name: &str) -> anyhow::Result<()> {
+    if current_ingress(session, name).await?.as_ref().is_some_and(extras::is_own_ingress) {
+        let deleted = session.client.delete(&ingress_path(session, Some(name)), None).await;
+        deleted.with_context(|| format!("deleting the Ingress `{name}`"))?;
+        output::line(format!("ingress.networking.k8s.io/{name} deleted"));
+    }
     Ok(())
 }
 
