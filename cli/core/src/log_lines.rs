@@ -5,9 +5,9 @@ use dhow_logs::Line;
 /// The optional parts of a line's prefix.
 #[derive(Clone, Copy, Debug)]
 pub struct Format {
-    /// Whether the prefix names the namespace.
+    /// Adds the namespace to the prefix.
     pub namespaces: bool,
-    /// Whether the time follows the prefix.
+    /// Adds the time after the prefix.
     pub timestamps: bool,
 }
 

@@ -11,7 +11,7 @@ const SIZE_MIN: u64 = 1 << 20;
 /// The same for `dhow up` and `dhow agent`.
 #[derive(clap::Args)]
 pub(crate) struct NodeLogArgs {
-    /// How long a node keeps the logs of deleted Pods; 0 disables it
+    /// The retention time of the logs of deleted Pods; 0 disables retention
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
     log_retention: Duration,
     /// Maximum disk space for the logs of deleted Pods, on each node

@@ -115,7 +115,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     served
 }
 
-/// Where the cluster's files are, and where its spans and logs go.
+/// The cluster's files, and the destinations of its spans and logs.
 struct Places {
     data_dir: PathBuf,
     kubeconfig: PathBuf,

@@ -19,7 +19,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// The longest answer that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// Why the collector has not taken a batch.
+/// The reason for a failed export.
 #[derive(Debug, thiserror::Error)]
 enum ExportError {
     #[error("invalid export request")]
@@ -35,7 +35,7 @@ enum ExportError {
 }
 
 impl ExportError {
-    /// Whether the same batch may be taken later.
+    /// Checks whether a retry may succeed.
     fn may_pass(&self) -> bool {
         !matches!(self, Self::Refused { status, .. } if !matches!(status.as_u16(), 429 | 502..=504))
     }
@@ -45,7 +45,7 @@ impl ExportError {
 pub struct Collector {
     settings: Settings,
     transport: Transport,
-    /// Whether the last attempt has failed, which is logged once.
+    /// Set after a failed attempt, so that an outage is logged once.
     has_failed: bool,
 }
 

@@ -21,9 +21,9 @@ pub struct Dependency {
     pub service: String,
     /// The state to wait for.
     pub condition: Condition,
-    /// Whether a failure of the other service is an error and not a warning.
+    /// Makes a failure of the other service an error instead of a warning.
     pub is_required: bool,
-    /// Whether a change of the other service restarts the dependent.
+    /// Restarts the dependent when the other service changes.
     pub restarts: bool,
 }
 

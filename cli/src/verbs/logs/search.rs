@@ -211,7 +211,7 @@ fn is_transient(error: &ClientError) -> bool {
     error.status().is_none_or(|status| status.code == 429 || status.code >= 500)
 }
 
-/// Whether the error is from an older control node, which forbids the unknown path to all but administrators.
+/// Checks for the error of an older control node, which forbids the unknown path to all but administrators.
 fn is_unsupported(error: &ClientError) -> bool {
     let forbids_path = |message: &str| message.contains(PATH) && !message.contains("system:anonymous");
     error.status().is_some_and(|status| status.code == 404 || (status.code == 403 && forbids_path(&status.message)))

@@ -37,7 +37,7 @@ pub struct Line {
     pub stream: String,
     /// The output without its line break. Invalid UTF-8 is replaced.
     pub text: String,
-    /// Whether the Pod no longer exists. The control node sets it.
+    /// Set by the control node if the Pod no longer exists.
     pub deleted: bool,
 }
 

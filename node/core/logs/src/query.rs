@@ -45,7 +45,7 @@ pub struct Query {
     pub text: Option<String>,
     /// A regular expression that lines must match.
     pub grep: Option<String>,
-    /// Whether `text` and `grep` ignore the case of ASCII letters.
+    /// Makes `text` and `grep` ignore the case of ASCII letters.
     pub ignore_case: bool,
     /// Maximum number of lines. The newest ones are returned.
     pub limit: usize,
@@ -194,7 +194,7 @@ impl Filter {
         Ok(Self { query, selector, pattern })
     }
 
-    /// Whether a Pod matches, and one of the scopes covers it.
+    /// Checks that a Pod matches, and that one of the scopes covers it.
     pub fn selects(&self, source: &Source, scopes: &[Scope]) -> bool {
         is(&self.query.namespace, &source.namespace)
             && is(&self.query.pod, &source.name)
@@ -203,12 +203,12 @@ impl Filter {
             && self.selector.matches(|key| source.labels.get(key).map(String::as_str))
     }
 
-    /// Whether a container matches.
+    /// Checks whether a container matches.
     pub fn selects_container(&self, name: &str) -> bool {
         is(&self.query.container, name)
     }
 
-    /// Whether the text of a line matches.
+    /// Checks whether the text of a line matches.
     pub fn matches(&self, text: &str) -> bool {
         match &self.pattern {
             Pattern::Regex(regex) => regex.is_match(text),

@@ -18,7 +18,7 @@ pub struct Part<'a> {
     pub stamp: &'a [u8],
     /// `stdout` or `stderr`.
     pub stream: &'static str,
-    /// Whether this part ends a line of output.
+    /// True if this part ends a line of output.
     pub full: bool,
     /// The output, without a line break.
     pub text: &'a [u8],
@@ -51,7 +51,7 @@ pub struct Record<'a> {
     pub stamp: &'a str,
     /// `stdout` or `stderr`.
     pub stream: &'static str,
-    /// Whether its last part ends the line.
+    /// True if its last part ends the line.
     pub full: bool,
     /// The output, without a line break.
     pub text: Cow<'a, [u8]>,

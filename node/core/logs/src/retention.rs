@@ -23,12 +23,12 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Whether any logs are retained.
+    /// Checks whether any logs are retained.
     pub fn is_enabled(&self) -> bool {
         !self.time.is_zero() && self.bytes_max > 0
     }
 
-    /// Whether the logs of a Pod that was deleted at some time are to be removed.
+    /// Checks whether the logs of a deleted Pod have expired.
     pub fn has_expired(&self, deleted: Time, now: Time) -> bool {
         u128::from(now.ms_since(deleted)) >= self.time.as_millis()
     }

@@ -47,7 +47,7 @@ impl Source {
         (OVERHEAD_BYTES + self.namespace.len() + self.name.len() + labels.chain(owners).sum::<usize>()) as u64
     }
 
-    /// Whether the Pod belongs to `KIND/NAME`. A bare name matches a workload of any kind, and the Pod itself.
+    /// Checks whether the Pod belongs to `KIND/NAME`. A bare name matches a workload of any kind, and the Pod itself.
     pub(crate) fn belongs_to(&self, workload: &str) -> bool {
         match workload.split_once('/') {
             Some((kind, name)) => self.owners.iter().any(|one| one.name == name && one.kind.eq_ignore_ascii_case(kind)),

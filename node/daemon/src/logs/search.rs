@@ -217,7 +217,7 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    /// Whether no line with this timestamp or an earlier one can enter the page.
+    /// Checks that no line with this timestamp or an earlier one can enter the page.
     fn is_too_old(&self, stamp: &str) -> bool {
         let cut = self.newest.cut().and_then(|id| Some(id.split_once('/')?.0));
         self.filter.query.since.as_deref().max(cut).is_some_and(|earliest| stamp < earliest)

@@ -20,7 +20,7 @@ pub(super) struct Tail {
     offset: u64,
 }
 
-/// Whether a log can still grow.
+/// Distinguishes a log that can still grow from a finished one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Writer {
     Running,
