@@ -1,0 +1,1 @@
+//! Decides how replicated volumes confirm writes and change their primary.
