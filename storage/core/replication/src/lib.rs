@@ -1,1 +1,28 @@
 //! Decides how replicated volumes confirm writes and change their primary.
+//!
+//! The cluster keeps a [`Record`] for each volume, and changes it only by compare-and-set. Each node that holds the
+//! volume runs a [`Member`], which acts as the primary or as a copy, as the record says.
+//!
+//! Invariants:
+//!
+//! - A change is confirmed only when every node that is in sync, or that a pending request could put in sync, has it.
+//! - Only the primary adds nodes to those in sync, and only one of them becomes the next primary. So the old primary
+//!   needs an acknowledgement of the new one, which stores its epoch and closes the old stream before it leads.
+//! - A node whose data is missing or damaged never leads, so it never overwrites another copy.
+//! - Clocks decide when to give up on a node, never what is safe.
+//!
+//! Nothing here sees the data: the driver carries it, and reports how far each copy has got.
+
+mod io;
+mod member;
+mod primary;
+mod record;
+mod report;
+#[cfg(test)]
+mod tests;
+
+pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
+pub use member::{Member, RETRY_MS};
+pub use primary::{FENCE_MS, HEARTBEAT_MS, SILENCE_MS};
+pub use record::{MEMBERS_MAX, RECORD_ANNOTATION, Record, Refusal, Request, Restore};
+pub use report::{Answer, Call, Progress, ROUTE, Report};

@@ -1,0 +1,253 @@
+//! One node's part in the replication of one volume: its view of the record, its role, and its requests.
+
+use std::collections::BTreeSet;
+
+use dhow_types::{Machine, NodeName, Time};
+
+use crate::primary::Primary;
+use crate::{Content, In, Out, Record, Request, Seq, Stored, StreamId};
+
+/// The delay before a request is repeated.
+pub const RETRY_MS: i64 = 1000;
+
+/// The state machine of one volume on one node.
+#[derive(Debug)]
+pub struct Member {
+    node: NodeName,
+    /// The state of the data while nothing is stored.
+    found: Content,
+    state: Option<Stored>,
+    /// The last value of [`Out::Store`].
+    stored: Option<Stored>,
+    role: Role,
+    /// A request that must succeed before the cluster's record can be trusted: `Enter` or `Recall`.
+    greeting: Option<Request>,
+    /// The request that is still needed, and the time to repeat it.
+    pending: Option<(Request, Time)>,
+    /// The number of links that earlier primaries of this process have opened.
+    links: u64,
+}
+
+#[derive(Debug)]
+enum Role {
+    None,
+    Creating,
+    Primary(Box<Primary>),
+    Copy { stream: StreamId, epoch: u64, from: NodeName },
+}
+
+impl Member {
+    /// Starts from the stored state, if any, and the data that the driver has `found`. The member acts from its first
+    /// input or [`wake`](Machine::wake), also without a control plane.
+    pub fn new(node: NodeName, stored: Option<Stored>, found: Content) -> Self {
+        let state = stored.clone().map(|stored| Stored { content: stored.content.min(found), ..stored });
+        let role = Role::None;
+        Self { node, found, state, stored, role, greeting: None, pending: None, links: 0 }
+    }
+
+    /// Returns the record on which the member acts.
+    pub fn record(&self) -> Option<&Record> {
+        self.state.as_ref().map(|state| &state.record)
+    }
+
+    /// Returns the state of the node's data.
+    pub fn content(&self) -> Content {
+        self.state.as_ref().map_or(self.found, |state| state.content)
+    }
+
+    /// Whether another Pod may start to use the volume. The driver then sends [`In::Busy`] before any other input.
+    pub fn may_mount(&self) -> bool {
+        match (&self.role, self.record()) {
+            (Role::Primary(primary), Some(record)) => primary.may_mount(record),
+            _ => false,
+        }
+    }
+
+    /// Takes in a record. `is_fresh` if it was the cluster's at some time after this process started.
+    fn observe(&mut self, record: Record, is_fresh: bool) {
+        if let Some(restore) = &record.restore {
+            // Until the search ends, the node goes on with its own record, as it does without a control plane.
+            let known = self.state.as_ref();
+            if known.is_none_or(|known| known.record.generation < restore.generation) {
+                self.greeting = restore.awaited.contains(&self.node).then(|| Request::Recall {
+                    record: known.map(|known| Box::new(known.record.clone())),
+                    asked: known.map(|known| known.asked.clone()).unwrap_or_default(),
+                });
+            }
+            return;
+        }
+        let is_member = record.members.contains(&self.node);
+        let content = match &self.state {
+            // The node may have promised a later epoch before it lost its disk.
+            None if !is_fresh || !is_member => return self.greeting = is_member.then_some(Request::Enter),
+            None => self.found,
+            Some(state) if !record.is_newer_than(&state.record) => return,
+            Some(state) => state.content,
+        };
+        self.state = Some(Stored { record, asked: BTreeSet::new(), content });
+        self.greeting = None;
+    }
+
+    fn hello(&mut self, stream: StreamId, from: NodeName, epoch: u64, out: &mut Vec<Out>) {
+        if !self.record().is_some_and(|record| self.follows(record, &from, epoch)) {
+            return out.push(Out::Close(stream));
+        }
+        self.end_role(out);
+        self.role = Role::Copy { stream, epoch, from };
+        out.push(Out::Accept(stream));
+    }
+
+    fn follows(&self, record: &Record, from: &NodeName, epoch: u64) -> bool {
+        record.epoch == epoch
+            && record.leader() == Some(from)
+            && *from != self.node
+            && record.members.contains(&self.node)
+    }
+
+    fn durable(&mut self, stream: StreamId, seq: Seq, out: &mut Vec<Out>) {
+        if matches!(self.role, Role::Copy { stream: current, .. } if current == stream) {
+            self.set_content(Content::Whole);
+            out.push(Out::Ack { stream, seq });
+        }
+    }
+
+    fn degrade(&mut self, content: Content, out: &mut Vec<Out>) {
+        self.set_content(self.content().min(content));
+        self.end_role(out);
+    }
+
+    fn set_content(&mut self, content: Content) {
+        *self.state.as_mut().map_or(&mut self.found, |state| &mut state.content) = content;
+    }
+
+    fn end_role(&mut self, out: &mut Vec<Out>) {
+        match std::mem::replace(&mut self.role, Role::None) {
+            Role::None | Role::Creating => {}
+            Role::Primary(primary) => self.links = primary.resign(out),
+            Role::Copy { stream, .. } => out.push(Out::Close(stream)),
+        }
+    }
+
+    /// Takes the role that the record and the data allow.
+    fn choose_role(&mut self, now: Time, out: &mut Vec<Out>) {
+        let Some(state) = &self.state else { return };
+        let record = &state.record;
+        let is_leader = record.leader() == Some(&self.node);
+        let leads = is_leader && is_usable(state);
+        let creates = is_leader && !record.created && state.content == Content::Missing;
+        // After a restore, a node outside the record may hold the only current data: an administrator decides.
+        let is_dismissed = !record.members.contains(&self.node)
+            && self.stored.as_ref().is_some_and(|before| {
+                before.record.generation == record.generation && before.record.members.contains(&self.node)
+            });
+        let stays = match &self.role {
+            Role::None => false,
+            Role::Creating => creates,
+            Role::Primary(_) => leads,
+            Role::Copy { epoch, from, .. } => self.follows(record, from, *epoch),
+        };
+        if stays {
+            return;
+        }
+        let primary = leads.then(|| Primary::new(self.node.clone(), record, self.links, now));
+        self.end_role(out);
+        if let Some(primary) = primary {
+            self.set_content(Content::Whole);
+            self.role = Role::Primary(Box::new(primary));
+            out.push(Out::Lead);
+        } else if creates {
+            self.role = Role::Creating;
+            out.push(Out::Create);
+        } else if is_dismissed {
+            self.set_content(Content::Missing);
+            out.push(Out::Remove);
+        }
+    }
+
+    /// Derives all actions from the current state. `out[start..]` are those of the current input.
+    fn act(&mut self, now: Time, start: usize, out: &mut Vec<Out>) {
+        self.choose_role(now, out);
+        let wanted = match (&mut self.role, &self.state) {
+            (Role::Primary(primary), Some(state)) => primary.act(now, state, out),
+            (_, Some(state)) if state.record.in_sync.contains(&self.node) && state.record.created => {
+                // Suspect data is the best there is, unless an unanswered request has put another node in sync.
+                let is_last = state.content == Content::Suspect && state.record.in_sync.len() == 1;
+                let request = if is_last { Request::Enter } else { Request::Leave { version: state.record.version } };
+                (!is_usable(state)).then_some(request)
+            }
+            _ => None,
+        };
+        let wanted = self.greeting.clone().or(wanted);
+        self.pending.take_if(|(request, repeat)| wanted.as_ref() != Some(request) || *repeat <= now);
+        if let Some(request) = wanted.filter(|_| self.pending.is_none()) {
+            if let (Request::SetInSync { nodes, .. }, Some(state)) = (&request, &mut self.state) {
+                state.asked.extend(nodes.difference(&state.record.in_sync).cloned());
+            }
+            self.pending = Some((request.clone(), now.shifted(RETRY_MS)));
+            out.push(Out::Request(request));
+        }
+        if self.state != self.stored {
+            self.stored.clone_from(&self.state);
+            out.splice(start..start, self.state.clone().map(Box::new).map(Out::Store));
+        }
+    }
+}
+
+/// Whether a node in sync may lead with its data.
+fn is_usable(Stored { record, asked, content }: &Stored) -> bool {
+    match content {
+        Content::Missing => false,
+        Content::Damaged => record.forced,
+        Content::Suspect => record.in_sync.len() == 1 && asked.is_empty(),
+        Content::Whole => true,
+    }
+}
+
+impl Machine for Member {
+    type In = In;
+    type Out = Out;
+
+    fn handle(&mut self, now: Time, input: In, out: &mut Vec<Out>) {
+        let start = out.len();
+        match input {
+            In::Record(record) => self.observe(record, false),
+            In::Answer { record, accepted } => {
+                let confirms = record.restore.is_none() && self.record().is_none_or(|own| !own.is_newer_than(&record));
+                self.observe(record, accepted);
+                self.choose_role(now, out);
+                if let (Role::Primary(primary), true) = (&mut self.role, confirms) {
+                    primary.control_answered(now);
+                }
+            }
+            In::Degraded(content) => self.degrade(content, out),
+            In::Created if self.content() == Content::Missing => {
+                // A directory that appears later is of unknown age.
+                let is_new = matches!(self.role, Role::Creating);
+                self.set_content(if is_new { Content::Whole } else { Content::Suspect });
+            }
+            In::Hello { stream, from, epoch } => {
+                self.choose_role(now, out);
+                self.hello(stream, from, epoch, out);
+            }
+            In::Durable { stream, seq } => self.durable(stream, seq, out),
+            input => {
+                if let Role::Primary(primary) = &mut self.role {
+                    primary.handle(now, &input);
+                }
+            }
+        }
+        self.act(now, start, out);
+    }
+
+    fn next_wake(&self) -> Option<Time> {
+        let primary = match &self.role {
+            Role::Primary(primary) => primary.next_wake(),
+            _ => None,
+        };
+        primary.into_iter().chain(self.pending.as_ref().map(|(_, repeat)| *repeat)).min()
+    }
+
+    fn wake(&mut self, now: Time, out: &mut Vec<Out>) {
+        self.act(now, out.len(), out);
+    }
+}
