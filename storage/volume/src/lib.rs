@@ -1,1 +1,28 @@
 //! The files of persistent volumes: the layer that all writes pass, and the copies that follow it.
+//!
+//! A node has one [`Volume`] for each claim's directory, in its [`Volumes`]. Guests and the agent change files through
+//! it. A [`Subscription`] receives each [`Change`] as a numbered [`Record`].
+//!
+//! Invariants:
+//! * While a volume is replicated or has a subscriber, a change is applied and recorded under one lock. The records
+//!   therefore have the order in which the file system saw them, also if their callers have stopped waiting.
+//! * Records name files by number, because descriptors outlive `rename` and `unlink`.
+//! * Reads take no lock. A volume without subscribers makes no system call for the record.
+//! * A replicated volume reports no successful `sync` after a failed one.
+//! * Nothing here knows about nodes, epochs or the network.
+
+mod change;
+mod hold;
+mod paths;
+mod registry;
+mod sqlite_locks;
+mod subscription;
+mod volume;
+mod writes;
+
+pub use change::{Change, Entry, FileId, Kind, Record, Seq, WRITE_BYTES_MAX};
+pub use registry::Volumes;
+pub use sqlite_locks::remove_sqlite_locks;
+pub use subscription::{Ended, Event, QUEUE_BYTES_MAX, Subscription};
+pub use volume::{Flush, Paused, Replicated, Volume, WAIT_MAX};
+pub use writes::{Offset, Times};

@@ -1,0 +1,381 @@
+//! The state of one volume: the order of its changes, its subscribers, confirmations and the fence.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock, Weak};
+use std::time::{Duration, Instant, SystemTime};
+
+use parking_lot::{Condvar, Mutex, RwLock, RwLockWriteGuard};
+use rustix::io::Errno;
+use tokio::sync::{Notify, watch};
+
+use crate::change::{Change, Record, Seq};
+use crate::hold::Hold;
+use crate::subscription::{Ended, Event, QUEUE_BYTES_MAX, Queue, Subscription};
+
+/// The longest wait for a confirmation or for room in a queue, the same as for a guest's file operation. Beyond it, the
+/// operation fails.
+pub const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// The settings of a replicated volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Replicated {
+    /// HTTP responses wait until the changes before them are durable; see [`Volume::settle`].
+    pub hold_responses: bool,
+}
+
+/// The part of a file that a sync makes durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flush {
+    /// `fdatasync`.
+    Data,
+    /// `fsync`.
+    All,
+}
+
+/// The directory of a claim on a node. All changes to its files pass this value.
+#[derive(Debug)]
+pub struct Volume {
+    this: Weak<Self>,
+    dir: PathBuf,
+    is_replicated: bool,
+    pub(crate) hold: Option<Hold>,
+    /// Held during each change: exclusively if it is recorded, else shared. Taken before `state`.
+    order: RwLock<()>,
+    /// Set only while `order` is held exclusively, so that no unrecorded change overlaps a subscription.
+    is_recording: AtomicBool,
+    /// Mirrors `state.access`, for reads.
+    is_open: AtomicBool,
+    /// Never held during I/O.
+    pub(crate) state: Mutex<State>,
+    /// Subscribers that wait for events.
+    pub(crate) readers: Waiters,
+    /// Writers that wait for room or for a confirmation.
+    pub(crate) writers: Waiters,
+    wanted: watch::Sender<Option<Seq>>,
+    failure: watch::Sender<Option<String>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    access: Access,
+    last: Seq,
+    confirmed: Option<Seq>,
+    pub(crate) queues: BTreeMap<u64, Queue>,
+    next_queue: u64,
+}
+
+/// `Open ⇄ Fenced`, and from both to `Closed` and `Failed`, which are final.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Access {
+    #[default]
+    Open,
+    Fenced,
+    Closed,
+    Failed,
+}
+
+/// Tasks and threads that wait for a change of [`State`].
+#[derive(Debug, Default)]
+pub(crate) struct Waiters {
+    pub(crate) tasks: Notify,
+    pub(crate) threads: Condvar,
+}
+
+impl Waiters {
+    pub(crate) fn wake(&self) {
+        self.tasks.notify_waiters();
+        self.threads.notify_all();
+    }
+}
+
+impl Volume {
+    pub(crate) fn new(dir: PathBuf, replicated: Option<Replicated>) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            dir,
+            is_replicated: replicated.is_some(),
+            hold: replicated.filter(|options| options.hold_responses).map(|_| Hold::default()),
+            order: RwLock::default(),
+            is_recording: AtomicBool::new(replicated.is_some()),
+            is_open: AtomicBool::new(true),
+            state: Mutex::default(),
+            readers: Waiters::default(),
+            writers: Waiters::default(),
+            wanted: watch::Sender::new(None),
+            failure: watch::Sender::new(None),
+        })
+    }
+
+    /// Returns the writer for directories that belong to no claim. It must not be fenced or subscribed to.
+    pub fn unmanaged() -> Arc<Self> {
+        static UNMANAGED: LazyLock<Arc<Volume>> = LazyLock::new(|| Volume::new(PathBuf::new(), None));
+        UNMANAGED.clone()
+    }
+
+    /// Returns the volume's directory.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Tells whether a `sync` needs a confirmation.
+    pub fn is_replicated(&self) -> bool {
+        self.is_replicated
+    }
+
+    /// Returns the number of the latest recorded change.
+    pub fn last(&self) -> Seq {
+        self.state.lock().last
+    }
+
+    /// Attaches a subscriber. Blocks until the changes in progress have ended.
+    pub fn subscribe(&self) -> io::Result<Subscription> {
+        self.pause().subscribe()
+    }
+
+    /// Stops all changes while the guard lives. Blocks until those in progress have ended.
+    pub fn pause(&self) -> Paused<'_> {
+        Paused { volume: self, _order: self.order.write() }
+    }
+
+    pub(crate) fn unsubscribe(&self, id: u64) {
+        let mut state = self.state.lock();
+        state.queues.remove(&id);
+        if state.queues.is_empty() && !self.is_replicated {
+            self.is_recording.store(false, Ordering::Relaxed);
+        }
+        self.writers.wake();
+    }
+
+    /// Fails with `EIO` if the volume is fenced, closed or has failed.
+    pub fn check(&self) -> io::Result<()> {
+        if self.is_open.load(Ordering::Acquire) { Ok(()) } else { Err(Errno::IO.into()) }
+    }
+
+    /// Fails all further reads and changes, and the syncs that are waiting. A change in progress is still recorded.
+    pub fn fence(&self) {
+        self.set_access(Access::Fenced);
+    }
+
+    /// Ends [`fence`](Self::fence), unless the volume is closed or has failed.
+    pub fn unfence(&self) {
+        self.set_access(Access::Open);
+    }
+
+    /// Fences the volume permanently, and returns the number of its final change. Blocks until that has ended.
+    pub fn close(&self) -> Seq {
+        self.set_access(Access::Closed);
+        let _paused = self.pause();
+        let mut state = self.state.lock();
+        for queue in state.queues.values_mut() {
+            queue.ended.get_or_insert(Ended::Closed);
+        }
+        self.readers.wake();
+        state.last
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.lock().access == Access::Closed
+    }
+
+    fn set_access(&self, access: Access) {
+        let mut state = self.state.lock();
+        if matches!(state.access, Access::Open | Access::Fenced) {
+            state.access = access;
+            self.is_open.store(access == Access::Open, Ordering::Release);
+            self.writers.wake();
+        }
+    }
+
+    /// Watches for the error after which the directory of a replicated volume can no longer be trusted.
+    pub fn failure(&self) -> watch::Receiver<Option<String>> {
+        self.failure.subscribe()
+    }
+
+    /// Ends all subscriptions, because the directory may differ from their records.
+    pub(crate) fn fail(&self, error: &io::Error) {
+        tracing::warn!(dir = %self.dir.display(), %error, "a volume's disk failed");
+        if self.is_replicated {
+            self.set_access(Access::Failed);
+            self.failure.send_modify(|failure| _ = failure.get_or_insert_with(|| error.to_string()));
+        }
+        self.state.lock().queues.values_mut().for_each(Queue::fail);
+        self.readers.wake();
+        self.writers.wake();
+    }
+
+    /// Tells whether all subscribers are keeping up.
+    pub fn has_room(&self) -> bool {
+        !self.is_recording.load(Ordering::Relaxed) || self.state.lock().queued_bytes() < QUEUE_BYTES_MAX
+    }
+
+    /// Waits until all subscribers are keeping up. Async callers do this before a change, so that they occupy no thread
+    /// while they wait and can still be cancelled.
+    pub async fn room(&self) -> io::Result<()> {
+        self.wait(|| self.has_room()).await
+    }
+
+    /// Runs one change, which gets a [`Recorder`] if it is to be recorded.
+    pub(crate) fn change<T>(&self, apply: impl FnOnce(Option<Recorder<'_>>) -> io::Result<T>) -> io::Result<T> {
+        let shared = self.order.read();
+        if !self.is_recording.load(Ordering::Relaxed) {
+            self.check()?;
+            return apply(None);
+        }
+        drop(shared);
+        let (mut state, deadline) = (self.state.lock(), Instant::now() + WAIT_MAX);
+        while state.queued_bytes() >= 2 * QUEUE_BYTES_MAX {
+            self.check()?;
+            if self.writers.threads.wait_until(&mut state, deadline).timed_out() {
+                return Err(timed_out());
+            }
+        }
+        drop(state);
+        let _order = self.order.write();
+        self.check()?;
+        apply(Some(Recorder(self)))
+    }
+
+    /// Syncs a file or directory on this node's disk. Blocks.
+    pub fn sync_local(&self, file: impl AsFd, flush: Flush) -> io::Result<()> {
+        self.check()?;
+        self.synced(match flush {
+            Flush::Data => rustix::fs::fdatasync(file),
+            Flush::All => rustix::fs::fsync(file),
+        })
+    }
+
+    /// Takes the result of a local sync. Linux reports a failed write-back once and drops the pages, so a second attempt
+    /// would succeed without the data.
+    pub(crate) fn synced(&self, result: Result<(), Errno>) -> io::Result<()> {
+        match result {
+            Ok(()) => self.check(),
+            // The file cannot be synced at all, such as a pipe.
+            Err(errno @ (Errno::INVAL | Errno::BADF)) => Err(errno.into()),
+            Err(errno) => {
+                self.fail(&errno.into());
+                Err(errno.into())
+            }
+        }
+    }
+
+    /// Asks for the confirmation of all changes so far, and returns the number to pass to [`confirmed`](Self::confirmed).
+    /// Call it before [`sync_local`](Self::sync_local), so that all disks work at the same time.
+    pub fn request_sync(&self) -> Seq {
+        if !self.is_replicated {
+            return 0;
+        }
+        let mut state = self.state.lock();
+        let last = state.last;
+        if self.wanted.send_if_modified(|wanted| wanted.replace(last) != Some(last)) {
+            state.queues.values_mut().for_each(|queue| queue.push(Event::Sync(last)));
+            self.readers.wake();
+        }
+        last
+    }
+
+    /// Watches the highest number whose confirmation was requested.
+    pub fn wanted(&self) -> watch::Receiver<Option<Seq>> {
+        self.wanted.subscribe()
+    }
+
+    /// Reports that all copies that are in sync have the changes up to `seq` durably.
+    pub fn confirm(&self, seq: Seq) {
+        let mut state = self.state.lock();
+        // A number from the future must not confirm changes that have not happened.
+        state.confirmed = state.confirmed.max(Some(seq.min(state.last)));
+        self.writers.wake();
+    }
+
+    pub(crate) fn is_confirmed(&self, seq: Seq) -> bool {
+        !self.is_replicated || self.state.lock().confirmed >= Some(seq)
+    }
+
+    /// Waits for the confirmation of `seq`. A local volume needs none.
+    pub async fn confirmed(&self, seq: Seq) -> io::Result<()> {
+        self.wait(|| self.is_confirmed(seq)).await
+    }
+
+    async fn wait(&self, is_done: impl Fn() -> bool) -> io::Result<()> {
+        if is_done() {
+            return self.check();
+        }
+        let waiting = async {
+            loop {
+                let woken = self.writers.tasks.notified();
+                self.check()?;
+                if is_done() {
+                    return Ok(());
+                }
+                woken.await;
+            }
+        };
+        tokio::time::timeout(WAIT_MAX, waiting).await.unwrap_or_else(|_| Err(timed_out()))
+    }
+}
+
+fn timed_out() -> io::Error {
+    let why = format!("timed out after {} s waiting for the volume's copies", WAIT_MAX.as_secs());
+    io::Error::new(io::ErrorKind::TimedOut, why)
+}
+
+impl State {
+    fn queued_bytes(&self) -> usize {
+        self.queues.values().map(|queue| queue.bytes).max().unwrap_or(0)
+    }
+}
+
+/// Keeps a volume unchanged.
+#[derive(Debug)]
+pub struct Paused<'a> {
+    volume: &'a Volume,
+    _order: RwLockWriteGuard<'a, ()>,
+}
+
+impl Paused<'_> {
+    /// Returns the number of the latest recorded change.
+    pub fn last(&self) -> Seq {
+        self.volume.last()
+    }
+
+    /// Attaches a subscriber. The subscription of a closed volume has ended from the start.
+    pub fn subscribe(&self) -> io::Result<Subscription> {
+        let volume = self.volume.this.upgrade().expect("a volume lives in an `Arc`");
+        let mut state = self.volume.state.lock();
+        let mut queue = Queue::default();
+        match state.access {
+            Access::Failed => return Err(io::Error::other(Ended::Failed)),
+            Access::Closed => queue.ended = Some(Ended::Closed),
+            Access::Open | Access::Fenced => {}
+        }
+        let id = state.next_queue;
+        state.next_queue += 1;
+        state.queues.insert(id, queue);
+        volume.is_recording.store(true, Ordering::Relaxed);
+        Ok(Subscription { volume, id, start: state.last })
+    }
+}
+
+/// The right to number changes, which exists while `order` is held exclusively.
+#[derive(Clone, Copy)]
+pub(crate) struct Recorder<'a>(pub(crate) &'a Volume);
+
+impl Recorder<'_> {
+    /// Records a change that has been applied. If `describe` fails, the history has a gap and the volume fails.
+    pub(crate) fn record(self, describe: impl FnOnce() -> io::Result<Option<(SystemTime, Change)>>) -> io::Result<()> {
+        let Some((modified, change)) = describe().inspect_err(|error| self.0.fail(error))? else { return Ok(()) };
+        let mut state = self.0.state.lock();
+        state.last += 1;
+        let record = Arc::new(Record { seq: state.last, modified, change });
+        state.queues.values_mut().for_each(|queue| queue.push(Event::Change(record.clone())));
+        drop(state);
+        self.0.readers.wake();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;
