@@ -43,9 +43,21 @@ pub enum Bug {
     UnsavedExit,
     /// A member reports a Pod as missing without checking that its state is current.
     StaleRefusal,
+    /// A copy acknowledges changes without a sync.
+    UnsyncedCopy,
+    /// A node that has lost its data reports an empty volume as intact.
+    UnnoticedWipe,
+    /// A change is sometimes not sent to a copy.
+    SkippedVolumeChange,
+    /// A new primary keeps acknowledging the stream of the old one.
+    UnfencedStream,
 }
 
 impl Bug {
+    /// The bugs for [`Scenario::Volumes`](crate::Scenario::Volumes).
+    pub const OF_VOLUMES: [Bug; 4] =
+        [Bug::UnsyncedCopy, Bug::UnnoticedWipe, Bug::SkippedVolumeChange, Bug::UnfencedStream];
+
     /// The bugs for [`Scenario::Agents`](crate::Scenario::Agents).
     pub const OF_AGENTS: [Bug; 6] = [
         Bug::EndlessWatch,

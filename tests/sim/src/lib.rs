@@ -20,14 +20,21 @@
 //! own clock; probes are neither early nor late; a completed container never runs again. Checked at the end: every
 //! certificate is valid, and every Pod runs or has completed, as its stored status says.
 //!
+//! [`Scenario::Volumes`] runs the members of one replicated volume, against a model of the control plane. Nodes crash,
+//! pause, lose power or their disks, and are cut off; the cluster is restored from backups. Checked after every step:
+//! confirmed data is on every node that could lead; each copy is a prefix of its primary's history; two epochs never
+//! both confirm. Checked at the end: the volume recovers, and needs an administrator only if a disk was lost.
+//!
 //! [`Bug`]s can be planted in the driver to prove that the checks detect them.
 //!
-//! The tests run 200 seeds of the store and 24 with agents. To run more, or to print the steps of one seed:
+//! The tests run 200 seeds of the store, 24 with agents and 300 with a volume. To run more, or to print the steps of
+//! one seed:
 //!
 //! ```text
 //! cargo run --release -p dhow-sim-tests -- --seeds 100000
 //! cargo run --release -p dhow-sim-tests -- --replay 17
 //! cargo run --release -p dhow-sim-tests -- --scenario agents --seeds 10000
+//! cargo run --release -p dhow-sim-tests -- --scenario volumes --seeds 100000
 //! ```
 //!
 //! Production code: consensus, the state, the Pod state machine (`Agent`, `SavedExit`), the renewal schedule
@@ -52,6 +59,7 @@ mod node;
 mod operator;
 mod oracle;
 mod trace;
+mod volumes;
 mod watchers;
 mod world;
 

@@ -33,6 +33,8 @@ pub enum Scenario {
     Store,
     /// Agents with Pods and certificates.
     Agents,
+    /// The nodes of a replicated volume, without the store.
+    Volumes,
 }
 
 /// What happens at a time.
@@ -180,7 +182,7 @@ pub struct World {
 
 impl World {
     /// A run that follows from `seed`. Its words are kept if someone wants to read them.
-    pub fn new(scenario: Scenario, seed: u64, bug: Bug, keep_trace: bool) -> Self {
+    fn new(scenario: Scenario, seed: u64, bug: Bug, keep_trace: bool) -> Self {
         let mut rng = Rng::new(seed);
         let faults = Faults::draw(&mut rng);
         let faults = if scenario == Scenario::Agents { faults.for_agents() } else { faults };
@@ -228,7 +230,10 @@ impl World {
 
     /// Runs a seed; also an end of the process that a part asks for is a violation.
     pub fn try_seed(scenario: Scenario, seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Violation> {
-        let run = std::panic::catch_unwind(|| World::new(scenario, seed, bug, keep_trace).run());
+        let run = std::panic::catch_unwind(|| match scenario {
+            Scenario::Volumes => crate::volumes::run(seed, bug, keep_trace),
+            _ => World::new(scenario, seed, bug, keep_trace).run(),
+        });
         run.unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().cloned();
             let what = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
@@ -238,11 +243,8 @@ impl World {
     }
 
     /// Runs: first everything goes wrong, then nothing, and the members must come to rest.
-    pub fn run(self) -> Result<Report, Violation> {
-        match self.scenario {
-            Scenario::Store => self.run_store(),
-            Scenario::Agents => self.run_fleet(),
-        }
+    fn run(self) -> Result<Report, Violation> {
+        if self.scenario == Scenario::Agents { self.run_fleet() } else { self.run_store() }
     }
 
     fn run_store(mut self) -> Result<Report, Violation> {

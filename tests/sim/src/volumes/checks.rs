@@ -1,0 +1,83 @@
+//! The properties of a replicated volume.
+
+use super::node::Changes;
+use super::{CALM_AT, Checked, Cluster, index};
+use dhow_replication::{Content, Seq};
+use dhow_types::Time;
+
+/// The changes that guests have made and seen confirmed.
+#[derive(Default)]
+pub(super) struct History {
+    /// The content of each primary, from its `Lead` on.
+    of_primaries: Vec<Changes>,
+    /// The longest content that was confirmed.
+    confirmed: Changes,
+    /// The time of each change, by its number.
+    made_at: Vec<Time>,
+}
+
+impl History {
+    pub(super) fn begin(&mut self, changes: &[u64]) -> usize {
+        self.of_primaries.push(changes.to_vec());
+        self.of_primaries.len() - 1
+    }
+
+    pub(super) fn append(&mut self, history: usize, now: Time) -> u64 {
+        let change = self.made_at.len() as u64;
+        self.made_at.push(now);
+        self.of_primaries[history].push(change);
+        change
+    }
+}
+
+impl Cluster {
+    /// Two epochs never both confirm: all confirmed changes form one sequence, which each later primary has.
+    pub(super) fn confirm(&mut self, node: usize, epoch: u64, seq: Seq) -> Checked {
+        let changes =
+            self.nodes[node].changes().get(..seq as usize).ok_or("a change that was not made is confirmed")?;
+        let is_later = |other: usize| {
+            let record = self.nodes[other].member.as_ref().and_then(|member| member.record());
+            self.nodes[other].lead.is_some() && record.is_some_and(|record| record.epoch > epoch)
+        };
+        let is_missed =
+            (0..self.nodes.len()).any(|other| is_later(other) && !self.nodes[other].changes().starts_with(changes));
+        let confirmed = &mut self.history.confirmed;
+        if is_missed || !(changes.starts_with(confirmed) || confirmed.starts_with(changes)) {
+            return Err(format!("two epochs both confirm: n{node} confirms {changes:?} in epoch {epoch}"));
+        }
+        if changes.len() > confirmed.len() {
+            self.report.acknowledged += changes.len() - confirmed.len();
+            *confirmed = changes.to_vec();
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_confirmed(&self, node: usize) -> bool {
+        self.nodes[node].data.is_some() && self.nodes[node].changes().starts_with(&self.history.confirmed)
+    }
+
+    /// Confirmed data is on every intact node that could lead, and each copy is a prefix of its primary's history.
+    pub(super) fn check_copies(&self) -> Checked {
+        for (index, node) in self.nodes.iter().enumerate() {
+            let source = node.data.as_ref().and_then(|data| data.source);
+            if source.is_some_and(|source| !self.history.of_primaries[source].starts_with(node.changes())) {
+                return Err(format!("the copy on n{index} is not a prefix of the primary's history"));
+            }
+        }
+        let candidates = self.record.in_sync.iter().filter(|_| self.record.restore.is_none()).map(index);
+        let mut intact = candidates.filter(|node| self.nodes[*node].content() == Content::Whole);
+        match intact.find(|node| !self.has_confirmed(*node)) {
+            Some(node) => Err(format!("confirmed data is missing on n{node}, which is in sync")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that all members are in sync, and that a change made after the faults has been confirmed.
+    pub(super) fn has_recovered(&self) -> bool {
+        let last = self.history.confirmed.last().and_then(|change| self.history.made_at.get(*change as usize));
+        last.is_some_and(|at| *at > CALM_AT)
+            && self.record.restore.is_none()
+            && self.record.in_sync == self.record.members
+            && self.record.members.iter().all(|node| self.has_confirmed(index(node)))
+    }
+}

@@ -1,0 +1,80 @@
+//! The faults of a run with a replicated volume.
+
+use super::{CONTROL, Checked, Cluster, Event, NODES, index};
+use dhow_replication::{Content, In};
+
+/// The longest cut or pause. It is longer than every timeout of a member.
+const OUTAGE_MS_MAX: u64 = 9000;
+
+impl Cluster {
+    pub(super) fn fault(&mut self) -> Checked {
+        if !self.is_stormy() {
+            return Ok(());
+        }
+        let pause_ms = self.rng.below(4000);
+        self.after(pause_ms, Event::Fault);
+        let node = if self.rng.chance(1, 2) { index(&self.record.primary) } else { self.any_node() };
+        let until = self.now.shifted(self.rng.below(OUTAGE_MS_MAX).cast_signed());
+        let (kind, other) = (self.rng.below(12), self.rng.below(CONTROL as u64 + 1) as usize);
+        self.trace.note(self.now, format_args!("  fault {kind} of n{node}"));
+        match kind {
+            0 => self.crash(node),
+            1 => self.cut_power(node),
+            2 => (0..NODES).for_each(|node| self.cut_power(node)),
+            3 => self.nodes[node].paused_until = until,
+            4 => self.cuts.extend((0..=CONTROL).flat_map(|other| [((node, other), until), ((other, node), until)])),
+            5 => self.cuts.extend([((node, other), until)]),
+            6 => self.cuts.extend([((other, node), until)]),
+            7 => self.cuts.extend([((node, CONTROL), until), ((CONTROL, node), until)]),
+            8 if self.loses_disks && self.has_spare(node) => self.wipe(node),
+            9 if self.loses_disks && self.has_spare(node) => return self.damage(node),
+            8 | 9 if !self.loses_disks => self.backup = self.record.clone(),
+            10 if !self.loses_disks => {
+                self.generation += 1;
+                self.store(Some(self.backup.clone().in_generation(self.generation)));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Loses unsynced changes: a copy keeps some of the first, and a primary's directory keeps any of them.
+    fn cut_power(&mut self, node: usize) {
+        self.crash(node);
+        let Some(data) = &mut self.nodes[node].data else { return };
+        let mut unsynced = data.changes.split_off(data.durable);
+        if data.is_directory {
+            unsynced.retain(|_| self.rng.chance(1, 2));
+            (data.fault, data.source) = (data.fault.or(Some(Content::Suspect)), None);
+        } else {
+            unsynced.truncate(self.rng.below(unsynced.len() as u64 + 1) as usize);
+        }
+        data.changes.extend(unsynced);
+        self.nodes[node].sync();
+    }
+
+    /// Checks that the loss of this node's disk leaves the confirmed data on another node that is in sync.
+    fn has_spare(&self, node: usize) -> bool {
+        let is_whole = |other: &usize| self.nodes[*other].content() >= Content::Suspect && self.has_confirmed(*other);
+        let in_sync = || self.record.in_sync.iter().map(index);
+        in_sync().all(|other| is_whole(&other)) && in_sync().any(|other| other != node)
+    }
+
+    fn wipe(&mut self, node: usize) {
+        self.crash(node);
+        self.report.wipes += 1;
+        self.nodes[node].data = None;
+        if self.rng.chance(1, 2) {
+            self.nodes[node].stored = None;
+        }
+    }
+
+    /// Corrupts a copy, which its checksums then report.
+    fn damage(&mut self, node: usize) -> Checked {
+        let Some(data) = self.nodes[node].data.as_mut().filter(|data| !data.is_directory) else { return Ok(()) };
+        data.changes.iter_mut().take(1).for_each(|change| *change = u64::MAX);
+        (data.fault, data.source) = (Some(Content::Damaged), None);
+        self.report.wipes += 1;
+        self.feed(node, In::Degraded(Content::Damaged))
+    }
+}

@@ -1,0 +1,190 @@
+//! Simulates the connections from a primary to its copies. Each keeps its messages in order, and may break.
+
+use super::node::{Changes, Data};
+use super::{Checked, Cluster, Event, name};
+use crate::Bug;
+use dhow_replication::{In, LinkId, Seq, StreamId};
+use std::collections::VecDeque;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Direction {
+    ToCopy,
+    ToPrimary,
+}
+
+pub(super) enum Message {
+    Hello { epoch: u64 },
+    Manifest,
+    CatchUp { history: usize, changes: Changes },
+    Change(u64),
+    Flush,
+    Ack(Seq),
+    Closed,
+}
+
+/// A connection. Its index is its [`StreamId`].
+pub(super) struct Link {
+    id: LinkId,
+    primary: End,
+    copy: End,
+    /// Whether the primary has sent its state, and now sends each change.
+    is_sending: bool,
+    queues: [VecDeque<Message>; 2],
+}
+
+struct End {
+    node: usize,
+    is_open: bool,
+}
+
+impl Link {
+    pub(super) fn receiver(&self, direction: Direction) -> usize {
+        match direction {
+            Direction::ToCopy => self.copy.node,
+            Direction::ToPrimary => self.primary.node,
+        }
+    }
+}
+
+impl Cluster {
+    pub(super) fn connect(&mut self, node: usize, id: LinkId, to: usize, epoch: u64) {
+        let (primary, copy) = (End { node, is_open: true }, End { node: to, is_open: false });
+        self.links.push(Link { id, primary, copy, is_sending: false, queues: Default::default() });
+        self.send(self.links.len() - 1, Direction::ToCopy, Message::Hello { epoch });
+    }
+
+    fn open_links_of(&self, node: usize) -> Vec<usize> {
+        let is_open = |link: &Link| link.primary.node == node && link.primary.is_open;
+        (0..self.links.len()).filter(|index| is_open(&self.links[*index])).collect()
+    }
+
+    fn find(&self, node: usize, id: LinkId) -> Option<usize> {
+        self.open_links_of(node).into_iter().find(|link| self.links[*link].id == id)
+    }
+
+    pub(super) fn send_on(&mut self, node: usize, id: LinkId, message: Message) {
+        if let Some(link) = self.find(node, id) {
+            self.send(link, Direction::ToCopy, message);
+        }
+    }
+
+    pub(super) fn send_to_copies(&mut self, node: usize, change: u64) {
+        for link in self.open_links_of(node) {
+            if self.links[link].is_sending && !(self.bug == Bug::SkippedVolumeChange && self.rng.chance(1, 50)) {
+                self.send(link, Direction::ToCopy, Message::Change(change));
+            }
+        }
+    }
+
+    /// Closes the primary's end. Messages that are on their way still arrive.
+    pub(super) fn disconnect(&mut self, node: usize, id: LinkId) {
+        if let Some(link) = self.find(node, id) {
+            self.links[link].primary.is_open = false;
+        }
+    }
+
+    pub(super) fn accept(&mut self, StreamId(link): StreamId) {
+        self.send(link as usize, Direction::ToPrimary, Message::Manifest);
+    }
+
+    pub(super) fn close(&mut self, StreamId(link): StreamId) {
+        let link = link as usize;
+        if self.bug != Bug::UnfencedStream || !self.links[link].is_sending {
+            self.links[link].copy.is_open = false;
+            self.send(link, Direction::ToPrimary, Message::Closed);
+        }
+    }
+
+    pub(super) fn acknowledge(&mut self, StreamId(link): StreamId, seq: Seq) {
+        self.send(link as usize, Direction::ToPrimary, Message::Ack(seq));
+    }
+
+    /// Closes the ends of a process that has ended.
+    pub(super) fn break_links_of(&mut self, node: usize) {
+        for link in 0..self.links.len() {
+            let Link { primary, copy, .. } = &mut self.links[link];
+            primary.is_open &= primary.node != node;
+            if copy.node == node && std::mem::take(&mut copy.is_open) {
+                self.send(link, Direction::ToPrimary, Message::Closed);
+            }
+        }
+    }
+
+    fn send(&mut self, link: usize, direction: Direction, message: Message) {
+        self.links[link].queues[direction as usize].push_back(message);
+        let delay_ms = self.delay_ms();
+        self.after(delay_ms, Event::Deliver { link, direction });
+    }
+
+    /// Delivers the oldest message of one direction, or holds it during a cut.
+    pub(super) fn deliver(&mut self, index: usize, direction: Direction) -> Checked {
+        let Link { primary, copy, .. } = &self.links[index];
+        let held_ms = match direction {
+            Direction::ToCopy => self.cut_ms(primary.node, copy.node),
+            Direction::ToPrimary => self.cut_ms(copy.node, primary.node),
+        };
+        if held_ms > 0 {
+            self.after(held_ms, Event::Deliver { link: index, direction });
+            return Ok(());
+        }
+        let message = self.links[index].queues[direction as usize].pop_front().expect("each message has an event");
+        match direction {
+            Direction::ToCopy => self.at_copy(index, message),
+            Direction::ToPrimary => self.at_primary(index, &message),
+        }
+    }
+
+    fn at_primary(&mut self, index: usize, message: &Message) -> Checked {
+        let link = &mut self.links[index];
+        let (id, node) = (link.id, link.primary.node);
+        let Some(lead) = self.nodes[node].lead.as_ref().filter(|_| link.primary.is_open) else { return Ok(()) };
+        match message {
+            Message::Manifest => {
+                link.is_sending = true;
+                let state = Message::CatchUp { history: lead.history, changes: self.nodes[node].changes().to_vec() };
+                self.send(index, Direction::ToCopy, state);
+                Ok(())
+            }
+            Message::Ack(seq) => self.feed(node, In::Acked { link: id, seq: *seq }),
+            _ => {
+                link.primary.is_open = false;
+                self.feed(node, In::LinkClosed(id))
+            }
+        }
+    }
+
+    fn at_copy(&mut self, index: usize, message: Message) -> Checked {
+        let (link, stream) = (&self.links[index], StreamId(index as u64));
+        let (at, from) = (link.copy.node, name(link.primary.node));
+        let node = &mut self.nodes[at];
+        match message {
+            Message::Hello { epoch } if node.member.is_some() => {
+                self.links[index].copy.is_open = true;
+                return self.feed(at, In::Hello { stream, from, epoch });
+            }
+            Message::Hello { .. } => {
+                self.close(stream);
+                return Ok(());
+            }
+            _ if !link.copy.is_open => return Ok(()),
+            Message::CatchUp { history, changes } => {
+                node.data = Some(Data { changes, source: Some(history), ..Data::default() });
+                node.sync();
+                self.report.images += 1;
+            }
+            // The planted bug also acknowledges for a stream that its member has closed.
+            _ if self.bug == Bug::UnfencedStream && node.lead.is_some() => {
+                self.acknowledge(stream, self.nodes[self.links[index].primary.node].last());
+                return Ok(());
+            }
+            Message::Change(change) => {
+                node.data.iter_mut().for_each(|data| data.changes.push(change));
+                return Ok(());
+            }
+            _ if self.bug == Bug::UnsyncedCopy => {}
+            _ => node.sync(),
+        }
+        let seq = self.nodes[at].last();
+        self.feed(at, In::Durable { stream, seq })
+    }
+}

@@ -1,0 +1,195 @@
+//! Drives the member of a simulated node, with its disk and its guest.
+
+use super::links::Message;
+use super::{Checked, Cluster, Event, name};
+use crate::Bug;
+use dhow_replication::{Content, In, Member, Out, Seq, Stored};
+use dhow_types::{Machine, Time};
+
+/// A volume's content: the unique numbers of its changes, in order.
+pub(super) type Changes = Vec<u64>;
+
+#[derive(Default)]
+pub(super) struct Node {
+    pub(super) member: Option<Member>,
+    /// The number of the process.
+    pub(super) life: u64,
+    pub(super) paused_until: Time,
+    wake_at: Option<Time>,
+    pub(super) stored: Option<Stored>,
+    pub(super) data: Option<Data>,
+    pub(super) lead: Option<Lead>,
+}
+
+#[derive(Default)]
+pub(super) struct Data {
+    pub(super) changes: Changes,
+    /// The number of changes that survive a power cut.
+    pub(super) durable: usize,
+    /// Whether it is a primary's directory, which has no log.
+    pub(super) is_directory: bool,
+    pub(super) fault: Option<Content>,
+    /// The primary's history to which it last caught up.
+    pub(super) source: Option<usize>,
+}
+
+/// The state between `Lead` and `Resign`.
+pub(super) struct Lead {
+    /// Its index among the histories of all primaries.
+    pub(super) history: usize,
+    is_fenced: bool,
+    is_mounted: bool,
+}
+
+impl Node {
+    pub(super) fn is_in(&self, life: u64) -> bool {
+        self.member.is_some() && self.life == life
+    }
+
+    pub(super) fn content(&self) -> Content {
+        self.data.as_ref().map_or(Content::Missing, |data| data.fault.unwrap_or(Content::Whole))
+    }
+
+    pub(super) fn changes(&self) -> &[u64] {
+        self.data.as_ref().map_or(&[], |data| &data.changes)
+    }
+
+    pub(super) fn last(&self) -> Seq {
+        self.changes().len() as Seq
+    }
+
+    pub(super) fn sync(&mut self) {
+        self.data.iter_mut().for_each(|data| data.durable = data.changes.len());
+    }
+}
+
+impl Cluster {
+    pub(super) fn restart(&mut self, index: usize) -> Checked {
+        let node = &mut self.nodes[index];
+        node.life += 1;
+        let is_hidden = self.bug == Bug::UnnoticedWipe && node.stored.is_some() && node.data.is_none();
+        if is_hidden {
+            node.data = Some(Data::default());
+        }
+        node.member = Some(Member::new(name(index), node.stored.clone(), node.content()));
+        self.wake(index)
+    }
+
+    /// Ends the process. Its peers notice later, or never.
+    pub(super) fn crash(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
+        if node.member.take().is_some() {
+            (node.lead, node.wake_at) = (None, None);
+            self.report.crashes += 1;
+            let limit = if self.rng.chance(1, 2) { 500 } else { 9000 };
+            let down_ms = self.rng.below(limit);
+            self.after(down_ms, Event::Restart(index));
+            self.break_links_of(index);
+        }
+    }
+
+    pub(super) fn wake(&mut self, node: usize) -> Checked {
+        let (now, mut out) = (self.now, Vec::new());
+        self.nodes[node].wake_at.take_if(|at| *at <= now);
+        self.nodes[node].member.iter_mut().for_each(|member| member.wake(now, &mut out));
+        self.execute(node, out)
+    }
+
+    pub(super) fn feed(&mut self, node: usize, input: In) -> Checked {
+        let mut out = Vec::new();
+        if let Some(member) = &mut self.nodes[node].member {
+            member.handle(self.now, input, &mut out);
+        }
+        self.execute(node, out)
+    }
+
+    fn execute(&mut self, node: usize, actions: Vec<Out>) -> Checked {
+        let mut inputs = Vec::new();
+        for action in actions {
+            if self.is_stormy() && self.rng.chance(1, 400) {
+                self.trace.note(self.now, format_args!("n{node} crashes between two actions"));
+                self.crash(node);
+                return Ok(());
+            }
+            self.trace.note(self.now, format_args!("  n{node}: {action:?}"));
+            inputs.extend(self.act(node, action)?);
+        }
+        inputs.into_iter().try_for_each(|input| self.feed(node, input))?;
+        let Node { member, wake_at, life, .. } = &mut self.nodes[node];
+        let due = member.as_ref().and_then(Member::next_wake);
+        if let Some(due) = due.filter(|due| wake_at.is_none_or(|at| *due < at)) {
+            *wake_at = Some(due);
+            let event = Event::Wake { node, life: *life };
+            self.after(due.ms_since(self.now), event);
+        }
+        Ok(())
+    }
+
+    /// Carries out one action, and returns the input that reports it, if any.
+    fn act(&mut self, index: usize, action: Out) -> Result<Option<In>, String> {
+        let node = &mut self.nodes[index];
+        match action {
+            Out::Store(stored) => node.stored = Some(*stored),
+            Out::Request(request) => self.request(index, request),
+            Out::Create => {
+                node.data.get_or_insert_default();
+                return Ok(Some(In::Created));
+            }
+            Out::Remove => node.data = None,
+            Out::Lead => {
+                let data = node.data.as_mut().ok_or_else(|| format!("n{index} leads without data"))?;
+                let history = self.history.begin(&data.changes);
+                (data.is_directory, data.fault, data.source) = (true, None, Some(history));
+                node.lead = Some(Lead { history, is_fenced: true, is_mounted: false });
+                node.sync();
+                self.report.terms += 1;
+                return Ok(Some(In::Idle(node.last())));
+            }
+            Out::Fence | Out::Unfence => node.lead.iter_mut().for_each(|lead| lead.is_fenced = action == Out::Fence),
+            Out::Resign => {
+                node.lead = None;
+                node.sync();
+                node.data.iter_mut().for_each(|data| data.is_directory = false);
+            }
+            Out::Confirm { epoch, seq } => self.confirm(index, epoch, seq)?,
+            Out::Connect { link, to, epoch } => self.connect(index, link, super::index(&to), epoch),
+            Out::Flush(link) => self.send_on(index, link, Message::Flush),
+            Out::Disconnect(link) => self.disconnect(index, link),
+            Out::Accept(stream) => self.accept(stream),
+            Out::Close(stream) => self.close(stream),
+            Out::Ack { stream, seq } => self.acknowledge(stream, seq),
+        }
+        Ok(None)
+    }
+
+    /// Mounts, writes, syncs or unmounts.
+    pub(super) fn guest(&mut self, index: usize) -> Checked {
+        let pause_ms = 1 + self.rng.below(400);
+        self.after(pause_ms, Event::Guest(index));
+        let node = &mut self.nodes[index];
+        let (Some(lead), Some(data), Some(member)) = (&mut node.lead, &mut node.data, &node.member) else {
+            return Ok(());
+        };
+        if !lead.is_mounted {
+            lead.is_mounted = member.may_mount();
+            return if lead.is_mounted { self.feed(index, In::Busy) } else { Ok(()) };
+        }
+        if self.rng.chance(1, 10) {
+            lead.is_mounted = false;
+            let last = node.last();
+            return self.feed(index, In::Idle(last));
+        }
+        if lead.is_fenced {
+            return Ok(());
+        }
+        let change = self.history.append(lead.history, self.now);
+        data.changes.push(change);
+        self.send_to_copies(index, change);
+        if self.rng.chance(1, 2) {
+            self.nodes[index].sync();
+            let last = self.nodes[index].last();
+            self.feed(index, In::Sync(last))?;
+        }
+        Ok(())
+    }
+}

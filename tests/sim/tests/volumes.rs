@@ -1,0 +1,31 @@
+//! Runs the simulation of a replicated volume.
+
+use dhow_sim_tests::{Bug, Report, Scenario, World};
+
+const SEEDS: u64 = 300;
+
+#[test]
+fn no_seed_violates_a_property() {
+    let mut sum = Report::default();
+    for seed in 0..SEEDS {
+        sum.add(&World::try_seed(Scenario::Volumes, seed, Bug::Sound, false).unwrap_or_else(|violation| {
+            panic!(
+                "seed {seed}, {violation}\nreplay: cargo run -p dhow-sim-tests -- --scenario volumes --replay {seed}"
+            )
+        }));
+    }
+    // A simulation in which little happens would pass any check.
+    let counts = [sum.acknowledged / 10, sum.failovers, sum.changes, sum.crashes, sum.images, sum.wipes * 4];
+    assert!(counts.iter().all(|count| *count > SEEDS as usize), "{sum:?}");
+}
+
+#[test]
+fn each_planted_bug_is_detected_by_its_check() {
+    let symptoms =
+        ["confirmed data is missing", "confirmed data is missing", "not a prefix", "two epochs both confirm"];
+    for (bug, symptom) in Bug::OF_VOLUMES.into_iter().zip(symptoms) {
+        let shows =
+            |seed| World::try_seed(Scenario::Volumes, seed, bug, false).is_err_and(|it| it.what.contains(symptom));
+        assert!((0..SEEDS).any(shows), "{bug:?} is not detected");
+    }
+}
