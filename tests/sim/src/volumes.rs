@@ -89,7 +89,7 @@ fn name(node: usize) -> NodeName {
 }
 
 fn index(node: &NodeName) -> usize {
-    (0..NODES).find(|index| name(*index) == *node).expect("records name only simulated nodes")
+    node.as_str()[1..].parse().expect("records name only simulated nodes")
 }
 
 /// Runs one seed.
