@@ -2,7 +2,7 @@
 //!
 //! [`schedule`] derives the [`fault`]s from a seed, and [`verdict`] judges the API's responses; both are pure.
 //! [`testbed`] connects the [`machine`]s and injects the faults. [`setup`] starts the cluster, [`load`] keeps it busy,
-//! [`checks`] polls it, and [`trial`] puts the steps in order.
+//! [`ledger`] runs a database on it, [`checks`] polls it, and [`trial`] puts the steps in order.
 //!
 //! **Invariants.** The machine's network, mounts and clock never change. No process outlives the run.
 
@@ -10,6 +10,7 @@ mod api;
 mod checks;
 mod fault;
 mod journal;
+mod ledger;
 mod load;
 mod machine;
 mod namespace;
@@ -41,6 +42,9 @@ pub struct Options {
     /// Length of the schedule. Starting the cluster and the final checks take additional time.
     #[arg(long, value_name = "M", value_parser = clap::value_parser!(u64).range(1..=MINUTES_MAX))]
     pub minutes: u64,
+    /// Aims the faults at the nodes of the replicated volume, mostly at its primary.
+    #[arg(long)]
+    pub volumes: bool,
     /// Uses this binary instead of building one.
     #[arg(long, value_name = "FILE")]
     pub binary: Option<PathBuf>,
@@ -51,7 +55,7 @@ const MINUTES_MAX: u64 = 120;
 
 /// Runs one schedule, and keeps the logs unless every check passes.
 pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
-    let Options { seed, minutes, binary } = options;
+    let Options { seed, minutes, volumes, binary } = options;
     let faketime = check_requirements()?;
     let binary = match binary {
         Some(path) => path.canonicalize().with_context(|| format!("finding `{}`", path.display()))?,
@@ -62,7 +66,8 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     std::fs::create_dir(&dir).with_context(|| format!("creating `{}`", dir.display()))?;
     let journal = Journal::create(&dir.join("chaos.log"), &say)?;
     journal.note(&format!("seed {seed}; logs in {}; schedule:", dir.display()));
-    let episodes = schedule::plan(*seed, std::time::Duration::from_secs(minutes * 60));
+    let plan = if *volumes { schedule::plan_for_volume } else { schedule::plan };
+    let episodes = plan(*seed, std::time::Duration::from_secs(minutes * 60));
     episodes.iter().for_each(|episode| journal.note(&format!("  {episode}")));
 
     let failures = trial::run(&Paths { dir: dir.clone(), binary, faketime }, &episodes, &journal)?;

@@ -6,10 +6,14 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::api::{Api, CONFIG_MAPS, DEPLOYMENT};
-use super::fault::{Host, SERVERS};
+use super::fault::{AGENTS, Host, SERVERS};
+use super::ledger;
 
 /// Pause of each server's writer; together they make about two writes a second.
 const WRITE_INTERVAL: Duration = Duration::from_millis(1500);
+
+/// Pause of each agent's writer of rows.
+const ROW_INTERVAL: Duration = Duration::from_millis(200);
 
 const ROLLOUT_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -24,7 +28,14 @@ const BALLAST_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct Load {
     /// One for each server, so that a server that hangs does not delay the writes to the others.
     writers: Vec<Repeater<String>>,
+    rows: Vec<Repeater<usize>>,
     rollouts: Repeater<()>,
+}
+
+/// The acknowledged writes of a run.
+pub(super) struct Written {
+    pub(super) config_maps: Vec<String>,
+    pub(super) rows: Vec<usize>,
 }
 
 impl Load {
@@ -32,13 +43,18 @@ impl Load {
         let writer = |server: Host| {
             Repeater::start(api, WRITE_INTERVAL, move |api, round| write(api, server, format!("{server}-{round}")))
         };
-        Self { writers: SERVERS.map(writer).into(), rollouts: Repeater::start(api, ROLLOUT_INTERVAL, roll_out) }
+        let row_writer =
+            |agent| Repeater::start(api, ROW_INTERVAL, move |api, round| ledger::append(api, agent, round));
+        let rows = (0..AGENTS.len()).map(row_writer).collect();
+        Self { writers: SERVERS.map(writer).into(), rows, rollouts: Repeater::start(api, ROLLOUT_INTERVAL, roll_out) }
     }
 
-    /// Returns the names of the ConfigMaps whose creation was acknowledged.
-    pub(super) fn stop(self) -> Vec<String> {
+    pub(super) fn stop(self) -> Written {
         self.rollouts.stop();
-        self.writers.into_iter().flat_map(Repeater::stop).collect()
+        Written {
+            config_maps: self.writers.into_iter().flat_map(Repeater::stop).collect(),
+            rows: self.rows.into_iter().flat_map(Repeater::stop).collect(),
+        }
     }
 }
 

@@ -11,6 +11,9 @@ const OPENING_HOLD_S: u64 = 10;
 /// The longest faults outlast the grace period of a Node's heartbeat.
 const HOLDS_S: [u64; 6] = [3, 8, 15, 20, 30, 60];
 
+/// Around the time in which a node counts as lost.
+const VOLUME_HOLDS_S: [u64; 4] = [2, 4, 8, 12];
+
 /// Pause after an episode.
 const REST_S: u64 = 5;
 
@@ -24,6 +27,8 @@ pub(super) struct Episode {
     /// The minimum duration; a pending check extends it.
     pub(super) hold: Duration,
     pub(super) faults: Vec<Fault>,
+    /// Whether the faults move to the node that is the volume's primary when the episode starts.
+    pub(super) follows_primary: bool,
 }
 
 impl Episode {
@@ -40,7 +45,8 @@ impl Episode {
 
 impl fmt::Display for Episode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at {:4} s for {:2} s: {}", self.start.as_secs(), self.hold.as_secs(), self.describe())
+        write!(f, "at {:4} s for {:2} s: {}", self.start.as_secs(), self.hold.as_secs(), self.describe())?;
+        f.write_str(if self.follows_primary { " (or the volume's primary in its place)" } else { "" })
     }
 }
 
@@ -56,8 +62,25 @@ pub(super) fn plan(seed: u64, length: Duration) -> Vec<Episode> {
             }
             None => (random_faults(&mut random), random.pick(&HOLDS_S)),
         };
-        episodes.push(Episode { start, hold: Duration::from_secs(hold_s), faults });
+        episodes.push(Episode { start, hold: Duration::from_secs(hold_s), faults, follows_primary: false });
         start += Duration::from_secs(hold_s + REST_S);
+    }
+    episodes
+}
+
+/// Returns episodes that kill, stop or cut off one agent each. Those that do not follow the primary do not wait for the
+/// volume to recover, so they also interrupt a copy that is catching up.
+pub(super) fn plan_for_volume(seed: u64, length: Duration) -> Vec<Episode> {
+    let mut random = Random(seed);
+    let cut = |direction| FaultKind::Partition(Peers::Everybody, direction);
+    let kinds =
+        [FaultKind::Kill, FaultKind::Stop, cut(Direction::Both), cut(Direction::Inbound), cut(Direction::Outbound)];
+    let (mut episodes, mut start) = (Vec::new(), Duration::ZERO);
+    while start < length {
+        let faults = vec![Fault { host: random.pick(&AGENTS), kind: random.pick(&kinds) }];
+        let hold = Duration::from_secs(random.pick(&VOLUME_HOLDS_S));
+        episodes.push(Episode { start, hold, faults, follows_primary: random.below(3) > 0 });
+        start += hold + Duration::from_secs(random.pick(&[0, REST_S]));
     }
     episodes
 }

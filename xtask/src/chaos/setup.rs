@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::api::MEMBERS;
 use super::checks::Cluster;
 use super::fault::{AGENTS, SERVERS};
-use super::{load, verdict};
+use super::{ledger, load, verdict};
 use crate::cargo;
 
 /// Long enough for a debug build on a busy machine.
@@ -40,5 +40,9 @@ pub(super) fn start(cluster: &mut Cluster) -> anyhow::Result<()> {
     cli(cluster, &["apply", "-f", &sample("workloads/cronjob.yaml")])?;
     cluster.wait_until_healthy(&AGENTS, deadline)?;
     load::write(&cluster.api, first, "ballast".to_owned()).context("creating the ballast")?;
+    let guest = cargo::root()?.join("tests/guests/ledger.wasm").display().to_string();
+    cli(cluster, &["push", &guest, ledger::IMAGE])?;
+    ledger::deploy(&cluster.api).context("creating the ledger")?;
+    cluster.poll(deadline, ledger::healthy_primary)?;
     cluster.wait_until_serving(deadline)
 }

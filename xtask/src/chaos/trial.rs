@@ -8,11 +8,11 @@ use super::api::{Api, JOBS, MEMBERS};
 use super::checks::{Cluster, Probe};
 use super::fault::{AGENTS, FaultKind, Host, SERVERS};
 use super::journal::Journal;
-use super::load::{self, Load};
+use super::load::{self, Load, Written};
 use super::machine::Paths;
 use super::schedule::Episode;
 use super::testbed::Testbed;
-use super::{setup, verdict};
+use super::{ledger, setup, verdict};
 
 /// Time limit for a new Pod while one server is faulty, with a wide margin for debug builds on a busy machine.
 const POD_TIMEOUT: Duration = Duration::from_secs(45);
@@ -33,7 +33,8 @@ const DELAY_MAX: Duration = Duration::from_secs(600);
 const CLOCK_LATENCY: Duration = Duration::from_secs(2);
 
 /// The state that is saved after a failure.
-const DUMPS: [(&str, &str); 7] = [
+const DUMPS: [(&str, &str); 8] = [
+    ("volumes", ledger::VOLUMES),
     ("members", MEMBERS),
     ("nodes", "/api/v1/nodes"),
     ("pods", "/api/v1/pods"),
@@ -90,7 +91,10 @@ impl Trial<'_> {
         }
     }
 
-    fn verify_writes(&mut self, written: &[String]) {
+    fn verify_writes(&mut self, Written { config_maps: written, rows }: &Written) {
+        self.journal.note(&format!("verifying {} confirmed rows of the ledger", rows.len()));
+        let stored = self.cluster.poll(Instant::now() + READ_TIMEOUT, ledger::read).context("reading the ledger");
+        self.record(stored.and_then(|stored| ledger::verify(&stored, rows)));
         self.journal.note(&format!("verifying {} acknowledged writes on each server", written.len()));
         if written.is_empty() {
             self.failures.push("no write was acknowledged".to_owned());
@@ -112,7 +116,12 @@ impl Trial<'_> {
                 let healthy = self.cluster.wait_until_healthy(&agents, Instant::now() + RECOVERY_TIMEOUT);
                 healthy.with_context(|| format!("no recovery within {RECOVERY_TIMEOUT:?} of the last fault"))?;
             }
-            self.play_episode(episode).with_context(|| format!("while {}", episode.describe()))?;
+            let mut episode = episode.clone();
+            if episode.follows_primary {
+                let primary = self.cluster.poll(Instant::now() + RECOVERY_TIMEOUT, ledger::healthy_primary)?;
+                episode.faults.iter_mut().for_each(|fault| fault.host = primary);
+            }
+            self.play_episode(&episode).with_context(|| format!("while {}", episode.describe()))?;
         }
         Ok(())
     }
@@ -168,6 +177,7 @@ impl Trial<'_> {
         let earlier_jobs = self.cluster.poll(deadline, |api| api.get(SERVERS[0], JOBS)).with_context(context)?;
         let mut outcomes = vec![self.cluster.wait_until_healthy(&AGENTS, deadline)];
         outcomes.push(self.cluster.wait_until_serving(deadline));
+        outcomes.push(self.cluster.poll(deadline, ledger::healthy_primary).map(drop));
         outcomes.extend(SERVERS.map(|server| self.cluster.wait_for_kubeconfig(server, deadline)));
         outcomes.push(self.cluster.wait_for_new_job(&earlier_jobs, deadline));
         outcomes.into_iter().for_each(|outcome| self.record(outcome.with_context(context)));
@@ -181,6 +191,7 @@ impl Trial<'_> {
         Host::all().try_for_each(|host| self.cluster.testbed.machine(host).restart())?;
         let deadline = Instant::now() + RECOVERY_TIMEOUT;
         self.cluster.wait_until_healthy(&AGENTS, deadline)?;
+        self.cluster.poll(deadline, ledger::healthy_primary)?;
         self.cluster.wait_until_serving(deadline)
     }
 
