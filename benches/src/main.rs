@@ -18,6 +18,7 @@ mod pods;
 mod runtime;
 mod startup;
 mod store;
+mod volumes;
 mod workloads;
 
 use clap::{Parser, ValueEnum};
@@ -123,6 +124,8 @@ enum What {
     Fleet,
     /// The web dashboard in Chromium, with 10,000 Pods and during a rollout
     Dashboard,
+    /// Replicated volumes beside `local`: SQLite commits and reads, failover, and the bytes copied after a restart
+    Volumes,
 }
 
 #[tokio::main]
@@ -188,6 +191,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Dashboard) {
         dashboard::measure(args.replicas.unwrap_or(10_000))?;
+    }
+    if wants(What::Volumes) {
+        volumes::measure(args.seconds).await?;
     }
     Ok(())
 }

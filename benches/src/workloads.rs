@@ -9,7 +9,7 @@
 //! considered lost.
 
 mod deciding;
-mod lost;
+pub(crate) mod lost;
 mod plane;
 
 use crate::cluster::{Sum, post, until};

@@ -26,11 +26,31 @@ const NODES: [(&str, IpAddr); 2] =
 
 /// How a node is lost.
 #[derive(Clone, Copy)]
-enum Loss {
+pub(crate) enum Loss {
     /// Its agent is killed.
     Killed,
     /// Its agent is stopped, and nothing answers in its place: as if the machine was switched off.
     Silent,
+}
+
+impl Loss {
+    /// Keeps a node lost while `work` runs.
+    pub(crate) async fn during<T>(
+        self,
+        agent: Agent,
+        (control, name): (&Control, &str),
+        work: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<(Agent, T)> {
+        match self {
+            Self::Killed => agent.around(control, name, work).await,
+            Self::Silent => {
+                agent.signal(libc::SIGSTOP)?;
+                let result = work.await?;
+                agent.signal(libc::SIGCONT)?;
+                Ok((agent, result))
+            }
+        }
+    }
 }
 
 pub(super) async fn measure() -> anyhow::Result<()> {
@@ -48,26 +68,22 @@ pub(super) async fn measure() -> anyhow::Result<()> {
         for _ in 0..ROUNDS {
             let at = settled(&client).await?;
             let service = SocketAddr::new(NODES[1 - at].1, port);
-            answered(service).await?;
-            let agent = agents.remove(at);
-            let (agent, took) = match loss {
-                Loss::Killed => agent.around(&control, NODES[at].0, answered(service)).await?,
-                Loss::Silent => {
-                    agent.signal(libc::SIGSTOP)?;
-                    let took = answered(service).await?;
-                    agent.signal(libc::SIGCONT)?;
-                    (agent, took)
-                }
-            };
+            answered(service, "/", ANSWER).await?;
+            let recovered = answered(service, "/", ANSWER);
+            let (agent, took) = loss.during(agents.remove(at), (&control, NODES[at].0), recovered).await?;
             agents.insert(at, agent);
             times.push(took);
         }
-        times.sort();
-        let each: Vec<String> = times.iter().map(|took| format!("{:.2}", took.as_secs_f64())).collect();
-        let value = format!("{} s (of {})", each[ROUNDS / 2], each.join(", "));
-        figure(&format!("recovery of a Service whose node was {what}"), value);
+        figure_of_times(&format!("recovery of a Service whose node was {what}"), times);
     }
     Ok(())
+}
+
+/// Prints the median and each time.
+pub(crate) fn figure_of_times(name: &str, mut times: Vec<Duration>) {
+    times.sort();
+    let each: Vec<String> = times.iter().map(|took| format!("{:.2}", took.as_secs_f64())).collect();
+    figure(name, format!("{} s (of {})", each[each.len() / 2], each.join(", ")));
 }
 
 /// Makes a Service with one pod, and gives its port on the nodes.
@@ -112,10 +128,10 @@ async fn settled(client: &Client) -> anyhow::Result<usize> {
 }
 
 /// Asks until there is an answer, and gives the time that it took.
-async fn answered(service: SocketAddr) -> anyhow::Result<Duration> {
+pub(crate) async fn answered(service: SocketAddr, path: &str, timeout: Duration) -> anyhow::Result<Duration> {
     let begun = Instant::now();
     loop {
-        if tokio::task::spawn_blocking(move || ask(service)).await?.is_ok_and(|answer| answer.contains("Hello from")) {
+        if ask(service, path, timeout).await.is_ok() {
             return Ok(begun.elapsed());
         }
         if begun.elapsed() > TIMEOUT {
@@ -125,11 +141,17 @@ async fn answered(service: SocketAddr) -> anyhow::Result<Duration> {
     }
 }
 
-fn ask(service: SocketAddr) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&service, ANSWER)?;
-    stream.set_read_timeout(Some(ANSWER))?;
-    stream.write_all(b"GET / HTTP/1.1\r\nhost: one\r\nconnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+/// Returns the whole response to a request, if its status is 200.
+pub(crate) async fn ask(service: SocketAddr, path: &str, timeout: Duration) -> anyhow::Result<String> {
+    let request = format!("GET {path} HTTP/1.1\r\nhost: one\r\nconnection: close\r\n\r\n");
+    let exchange = move || {
+        let mut stream = TcpStream::connect_timeout(&service, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.write_all(request.as_bytes())?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        anyhow::ensure!(answer.starts_with("HTTP/1.1 200"), "the Service responded: {answer}");
+        Ok(answer)
+    };
+    tokio::task::spawn_blocking(exchange).await?
 }
