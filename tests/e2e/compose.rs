@@ -102,7 +102,10 @@ fn a_changed_file_keeps_ports_networks_and_external_objects() {
     assert_eq!(names("networkpolicies,secrets"), "kept");
 
     // `up` has released `a`, and `down` finds the others in the file.
-    write(&port, "", "", "volumes: {b_1: {external: true}}\nsecrets: {kept: {external: true}}");
+    let external = "volumes: {b_1: {external: true}}\nsecrets: {kept: {external: true}}";
+    write(&port, "hostname: '${UNSET_VARIABLE:?}'", "", external);
+    assert!(cluster.refused(DHOW, &["compose", "-f", &file, "down", "-v"]).contains("omit `-v`"));
+    write(&port, "", "", external);
     compose("down -v");
     assert_eq!(names("deployments,pvc,secrets"), "a b-1 kept");
 }

@@ -22,7 +22,7 @@ mod tests;
 
 pub use convert::{Plan, Selection, Service, convert};
 pub use image::{Image, external_hint};
-pub use load::{Project, Sources, is_compose_file, load, project_name};
+pub use load::{Project, Sources, has_files, is_compose_file, load, project_name};
 pub use mounts::external_objects;
 pub use network::PublishedPort;
 pub use select::{Condition, Dependency};

@@ -86,9 +86,14 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     match action {
         Action::Up(args) => up::run(&args, &compose::load(&sources)?, &profiles, global).await,
         Action::Down { volumes, .. } => {
-            // A project can be removed without its files.
-            let external = compose::load(&sources).map(|project| compose::external_objects(&project));
-            stack()?.down(volumes, &external.unwrap_or_default()).await
+            // A project can be removed without its files, but an invalid file may mark a volume as external.
+            let external = match compose::load(&sources) {
+                Err(err) if volumes && compose::has_files(&sources) => {
+                    anyhow::bail!("{err}\nhint: `-v` needs the file to keep external volumes; correct it, or omit `-v`")
+                }
+                loaded => loaded.map(|project| compose::external_objects(&project)).unwrap_or_default(),
+            };
+            stack()?.down(volumes, &external).await
         }
         Action::Ps { services, .. } => ps(&stack()?, &services).await,
         Action::Logs(args) => logs::run(&stack()?, &args).await,

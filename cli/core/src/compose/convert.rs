@@ -4,7 +4,7 @@ use super::image::{EXTERNAL_KEY, Image, image};
 use super::mounts::Mounts;
 use super::network::{self, Network, PublishedPort};
 use super::node::{Node, Report};
-use super::select::{Condition, Dependency, Selected, select};
+use super::select::{Condition, Dependency, Selected, enabled, select};
 use super::{Diagnostic, HASH_ANNOTATION, PROJECT_LABEL, Project, Reader, SERVICE_LABEL};
 use super::{container, is_label, object_name};
 use serde_json::{Map, Value as Tree, json};
@@ -97,6 +97,8 @@ pub(super) struct Context<'a> {
     pub(super) root: Node<'a>,
     /// All services in the files, without dependencies. Faults that are found through these nodes are not reported.
     pub(super) defined: &'a [Selected<'a>],
+    /// The services of the active profiles, in the same form.
+    pub(super) enabled: &'a [Selected<'a>],
     /// The top-level volumes, secrets, configs and networks that converted services use.
     pub(super) used: RefCell<Vec<Node<'a>>>,
 }
@@ -129,10 +131,13 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
     if services.is_empty() {
         root.get("services").error("no service is selected");
     }
-    // Aliases and policies come from all services, so that they do not depend on the command line.
-    let defined = Node::root(&project.model, &unreported).get("services").entries().into_iter();
-    let defined: Vec<_> = defined.map(|(name, node)| Selected { name, node, dependencies: Vec::new() }).collect();
-    let context = Context { project, read, selection, root: root.clone(), defined: &defined, used: RefCell::default() };
+    // Policies come from all services, and aliases from all enabled ones, so that `up SERVICE` does not change them.
+    let all = Node::root(&project.model, &unreported).get("services");
+    let [defined, enabled] = [all.entries(), enabled(&all, selection, &profiles)].map(|services| -> Vec<_> {
+        services.into_iter().map(|(name, node)| Selected { name, node, dependencies: Vec::new() }).collect()
+    });
+    let (defined, enabled) = (&defined[..], &enabled[..]);
+    let context = Context { project, read, selection, root: root.clone(), defined, enabled, used: RefCell::default() };
     let mut plan = Plan {
         objects: Vec::new(),
         spare_policies: Vec::new(),
@@ -144,11 +149,11 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
     };
     let (external, inside): (Vec<_>, Vec<_>) = services.iter().partition(|it| it.node.get(EXTERNAL_KEY).is_set());
     let mut hosts = Vec::new();
-    for service in &defined {
-        let key = service.node.get(EXTERNAL_KEY);
-        if key.is_set() {
-            hosts.extend(network::external(&context, service, &key).1);
-        } else if is_label(service.name) {
+    for service in enabled.iter().filter(|service| service.node.get(EXTERNAL_KEY).is_set()) {
+        hosts.extend(network::external(&context, service, &service.node.get(EXTERNAL_KEY)).1);
+    }
+    for service in defined {
+        if !service.node.get(EXTERNAL_KEY).is_set() && is_label(service.name) {
             match network::policy(&context, service) {
                 (policy, true) => add_objects(&mut plan, &root.get("services").get(service.name), vec![policy]),
                 (policy, false) => plan.spare_policies.push(policy),

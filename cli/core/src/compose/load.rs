@@ -65,6 +65,23 @@ pub fn project_name(sources: &Sources<'_>) -> Result<String, Diagnostic> {
     }
 }
 
+/// Checks whether a Compose file is named, or exists in a default location.
+pub fn has_files(sources: &Sources<'_>) -> bool {
+    let start = sources.start();
+    let names_none = |(variables, _): (Variables, _)| variables.get("COMPOSE_FILE").is_none_or(String::is_empty);
+    !sources.files.is_empty()
+        || default_files(sources.read, &start).is_ok()
+        || !environment(sources, &start).is_ok_and(names_none)
+}
+
+impl Sources<'_> {
+    /// Returns the directory in which the search for files starts.
+    fn start(&self) -> PathBuf {
+        let given = self.project_directory.as_deref();
+        given.map_or(self.directory.clone(), |path| normalize::absolute(&self.directory, path))
+    }
+}
+
 /// Reads and merges a project's files.
 pub fn load(sources: &Sources<'_>) -> Result<Project, Diagnostic> {
     let Location { name, directory, files, mut environment, mut warnings } = Location::find(sources)?;
@@ -106,7 +123,7 @@ struct Location {
 impl Location {
     fn find(sources: &Sources<'_>) -> Result<Self, Diagnostic> {
         let absolute = |path: &Path| normalize::absolute(&sources.directory, path);
-        let start = sources.project_directory.as_deref().map_or(sources.directory.clone(), absolute);
+        let start = sources.start();
         let mut files: Vec<_> = sources.files.iter().map(|file| absolute(file)).collect();
         if files.is_empty() {
             files = match environment(sources, &start)?.0.get("COMPOSE_FILE").filter(|list| !list.is_empty()) {

@@ -121,7 +121,7 @@ fn host_names(context: &Context<'_>, service: &Selected<'_>) -> BTreeSet<String>
     let mut names = vec![service.name.to_owned()];
     names.extend(["container_name", "hostname"].iter().filter_map(|key| service.node.get(key).text()));
     names.extend(service.node.get("networks").entries().iter().flat_map(|(_, entry)| entry.get("aliases").texts()));
-    let links = context.defined.iter().flat_map(|other| other.node.get("links").texts());
+    let links = context.enabled.iter().flat_map(|other| other.node.get("links").texts());
     names.extend(links.filter_map(|link| Some(link.strip_prefix(service.name)?.strip_prefix(':')?.to_owned())));
     let label = |name: &String| {
         let label = object_name(name);

@@ -34,8 +34,12 @@ pub(super) struct Selected<'a> {
     pub(super) dependencies: Vec<Dependency>,
 }
 
-/// Returns the enabled services, each after its dependencies.
-pub(super) fn select<'a>(services: &Node<'a>, selection: &Selection<'_>, profiles: &[String]) -> Vec<Selected<'a>> {
+/// Returns the services that `profiles` enable, or the profiles of the services that the command line names.
+pub(super) fn enabled<'a>(
+    services: &Node<'a>,
+    selection: &Selection<'_>,
+    profiles: &[String],
+) -> Vec<(&'a str, Node<'a>)> {
     let all = services.entries();
     let mut active = profiles.to_vec();
     for name in selection.services {
@@ -48,7 +52,12 @@ pub(super) fn select<'a>(services: &Node<'a>, selection: &Selection<'_>, profile
         let own = node.get("profiles").texts();
         own.is_empty() || active.iter().any(|profile| profile == "*" || own.contains(profile))
     };
-    let enabled = all.iter().filter(|service| is_enabled(service)).cloned().collect();
+    all.into_iter().filter(is_enabled).collect()
+}
+
+/// Returns the services to start, each after its dependencies.
+pub(super) fn select<'a>(services: &Node<'a>, selection: &Selection<'_>, profiles: &[String]) -> Vec<Selected<'a>> {
+    let (all, enabled) = (services.entries(), enabled(services, selection, profiles));
     let mut search = Search { services, enabled, path: Vec::new(), order: Vec::new() };
     for (name, node) in search.enabled.clone() {
         if selection.services.is_empty() || selection.services.iter().any(|wanted| wanted == name) {

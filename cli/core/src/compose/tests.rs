@@ -195,6 +195,18 @@ fn aliases_and_policies_do_not_depend_on_the_selection() {
 }
 
 #[test]
+fn services_of_inactive_profiles_add_no_aliases() {
+    let text = "services: {web: {image: app, links: ['db:database']}, db: {image: app}, other: {image: app}, \
+        test: {image: app, profiles: [test], links: ['other:database']}, \
+        remote: {profiles: [prod], x-dhow-external: 192.0.2.1, networks: {default: {aliases: [store]}}}}";
+    for (profiles, address) in [(&[][..], Tree::Null), (&["prod"], json!("192.0.2.1"))] {
+        let objects = objects(&plan(&[("compose.yaml", text)], &["web"], profiles).unwrap());
+        assert_eq!(objects["Deployment.web"]["spec"]["template"]["spec"]["hostAliases"][0]["ip"], address);
+        assert_eq!(objects["Service.database"]["spec"]["selector"][SERVICE_LABEL], "db");
+    }
+}
+
+#[test]
 fn every_spelling_gives_the_same_objects() {
     let short = "services:\n  web:\n    image: app\n    ports: ['81:80']\n    environment: [A=1, B=2]\n    \
                  volumes: ['data:/d']\n    command: a b\nvolumes:\n  data:\n";

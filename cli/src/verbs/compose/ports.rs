@@ -37,7 +37,11 @@ pub(super) async fn check(stack: &Stack, plan: &Plan, is_replaced: impl Fn(&str)
             let holder = pods.iter().chain(&services).find(holds).map(service_of);
             // Only an object of the same kind gives up the port before its successor needs it.
             let same_kind = if host_ip.is_some() { &pods } else { &services };
-            let is_inherited = same_kind.iter().filter(holds).any(|object| is_replaced(service_of(object)));
+            // The Pod of another service may be replaced only after this one has started.
+            let is_in_time =
+                |other: &str| host_ip.is_none() || other == name || !plan.defined.iter().any(|it| it == other);
+            let is_inherited =
+                same_kind.iter().filter(holds).map(service_of).any(|it| is_replaced(it) && is_in_time(it));
             for ip in host_ip.map_or_else(|| nodes.clone(), |ip| vec![ip]) {
                 let retries = if holder.is_some() { 0 } else { RETRIES };
                 match (bind_error((ip, number).into(), protocol, retries).await, holder) {
@@ -47,8 +51,9 @@ pub(super) async fn check(stack: &Stack, plan: &Plan, is_replaced: impl Fn(&str)
                     ),
                     (Some(ErrorKind::AddrInUse), None) => return Err(in_use(name, &port)),
                     (Some(ErrorKind::AddrInUse), Some(holder)) if !is_inherited => bail!(
-                        "the service `{name}` cannot publish {port}: an earlier `up` opened it for `{holder}` with \
-                         other settings\nhint: run `dhow compose down` first; it keeps the volumes"
+                        "the service `{name}` cannot publish {port}: an earlier `up` opened it for `{holder}`\nhint: \
+                         run `dhow compose down` first, which keeps the volumes, or pass `--remove-orphans` if that \
+                         service was removed"
                     ),
                     _ => {}
                 }
