@@ -15,12 +15,13 @@ use dhow_logs::{
     NODE_SEARCH_PATH, Newest, NodePage, NodeSearch, PAGE_BYTES_MAX, Page, Query, Scope, Warning, WarningReason, record,
 };
 use dhow_state::Key;
-use dhow_tasks::Share;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -30,6 +31,8 @@ pub(crate) const SEARCHES_MAX: usize = 16;
 const NODES_AT_ONCE: usize = 16;
 /// Maximum time of a search. Nodes that have not responded by then are named in a warning.
 const TIME_MAX: Duration = Duration::from_secs(20);
+/// Maximum time for the client to read a response. Then the response fails.
+const SEND_MAX: Duration = Duration::from_secs(60);
 /// While a node searches, its health is checked at this interval. One that does not respond in [`SILENCE_MAX`] is skipped.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(3);
@@ -92,12 +95,13 @@ pub(crate) async fn search(
         })
     };
     // Authorization visits every namespace, so it needs a place too.
-    let authorizing = take(account(&user.name))?;
+    let own = take(account(&user.name))?;
     streams.store.barrier().await?;
     let access = access(user, &query, &streams.store.view())?;
     let caller = access.caller(&user.name);
-    drop(authorizing);
-    let share = take(&caller)?;
+    // The user's place is kept, so that permissions in several namespaces give no more places.
+    let namespace = (caller != account(&user.name)).then(|| take(&caller)).transpose()?;
+    let shares = (own, namespace);
     let (mut newest, mut warnings) = (Newest::new(query.limit), Vec::new());
     let search = NodeSearch { query, scopes: access.scopes(), caller };
     let request = Bytes::from(serde_json::to_vec(&search).expect("it is serializable"));
@@ -131,7 +135,7 @@ pub(crate) async fn search(
     let page =
         serde_json::to_vec(&Page { time: record::stamp(now), lines, older, warnings }).expect("it is serializable");
     let style = Style { gzip: response::accepts_gzip(headers), ..Style::PLAIN };
-    Ok(response::json_bytes(200, page.into(), style).map(|body| holding(share, body)))
+    Ok(response::json_bytes(200, page.into(), style).map(|body| holding(shares, body)))
 }
 
 /// Adds a node's lines, unless its page is invalid. Returns an error if lines may be missing.
@@ -151,15 +155,29 @@ fn warning(node: String, (reason, message): Fault) -> Warning {
     Warning { node, reason, message: message.chars().take(WARNING_CHARS_MAX).collect() }
 }
 
-/// Keeps a place until a body is sent. A connection would buffer a single piece at once, and a slice would keep the
-/// whole page in memory, so the pieces are small copies.
-fn holding(share: Share, body: Body) -> Body {
+/// Keeps places until a body is sent, for at most [`SEND_MAX`]. A connection would buffer a single piece at once, and a
+/// slice would keep the whole page in memory, so the pieces are small copies.
+fn holding(shares: impl Send + 'static, body: Body) -> Body {
     let pieces = body.into_data_stream().map_ok(move |bytes| {
-        let _kept = &share;
+        let _kept = &shares;
         let starts = (0..bytes.len()).step_by(PIECE_BYTES);
         stream::iter(starts.map(move |at| Ok(Bytes::copy_from_slice(&bytes[at..bytes.len().min(at + PIECE_BYTES)]))))
     });
-    response::streamed(pieces.try_flatten())
+    let unsent = Arc::new(Mutex::new(Some(Box::pin(pieces.try_flatten()))));
+    let expiring = Arc::downgrade(&unsent);
+    // The body is not polled while the client does not read.
+    tokio::spawn(async move {
+        sleep(SEND_MAX).await;
+        if let Some(unsent) = expiring.upgrade() {
+            *unsent.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
+    });
+    response::streamed(stream::poll_fn(move |context| {
+        match unsent.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
+            Some(pieces) => pieces.poll_next_unpin(context),
+            None => Poll::Ready(Some(Err("the client did not read the response in time".into()))),
+        }
+    }))
 }
 
 /// Returns the logs that a user may read among those of a query, or the refusal if there are none.
@@ -274,8 +292,19 @@ mod tests {
         assert_eq!((lines, cut), (vec![("shop", "n")], None));
     }
 
-    #[test]
-    fn a_place_is_held_until_the_last_piece_is_sent() {
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_stops_reading_loses_its_place() {
+        let pool = Shares::new(4);
+        let mut body = holding(pool.take("a").unwrap(), response::full("abc".repeat(PIECE_BYTES)));
+        body.frame().await.unwrap().unwrap();
+        assert_eq!(pool.held("a"), 1);
+        sleep(SEND_MAX * 2).await;
+        assert_eq!(pool.held("a"), 0);
+        assert!(body.frame().await.unwrap().is_err());
+    }
+
+    #[tokio::test]
+    async fn a_place_is_held_until_the_last_piece_is_sent() {
         let (pool, page) = (Shares::new(4), "abc".repeat(PIECE_BYTES - 1));
         let mut body = holding(pool.take("a").unwrap(), response::full(page.clone()));
         let mut pieces = Vec::new();
