@@ -117,7 +117,7 @@ fn parse_line(line: &str) -> Option<((Pair, Counter), f64)> {
         }
         _ => return None,
     };
-    let source = (label("source_namespace")?, label("source_workload")?);
+    let source = (label("source_namespace")?, label("source_proxy").or_else(|| label("source_workload"))?);
     let destination = (label("destination_namespace")?, label("destination_workload")?);
     Some((((source, destination), counter), value.parse().ok()?))
 }
@@ -160,8 +160,10 @@ mod tests {
 
     /// A page with the requests answered within 10 ms, and all of them.
     fn page(quick: u32, all: u32) -> Reading {
-        let ends =
-            r#"source_namespace="",source_workload="ingress",destination_namespace="a",destination_workload="b""#;
+        let ends = concat!(
+            r#"source_namespace="",source_workload="node",source_proxy="ingress","#,
+            r#"destination_namespace="a",destination_workload="b""#
+        );
         let lines = [
             "# TYPE dhow_traffic_requests counter".to_owned(),
             format!("dhow_traffic_requests_total{{{ends}}} {all}.0"),

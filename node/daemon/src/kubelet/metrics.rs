@@ -304,12 +304,16 @@ fn denials(page: &mut Page, denials: &[(Denial, u64)]) {
 }
 
 fn ends(source: &WorkloadName, destination: &WorkloadName) -> Labels {
-    vec![
+    // Existing queries select the proxy's traffic by `node`, so a label of its own tells the two apart.
+    let is_proxy = source.0.is_empty() && source.1 == "ingress";
+    let mut labels = vec![
         ("source_namespace", source.0.clone()),
-        ("source_workload", source.1.clone()),
+        ("source_workload", if is_proxy { "node".to_owned() } else { source.1.clone() }),
         ("destination_namespace", destination.0.clone()),
         ("destination_workload", destination.1.clone()),
-    ]
+    ];
+    labels.extend(is_proxy.then(|| ("source_proxy", source.1.clone())));
+    labels
 }
 
 /// By which path other nodes are linked.
@@ -469,6 +473,15 @@ mod tests {
         let (uid, disk) = (Uid::new("u"), Arc::new(disk));
         let pod = PodReading { uid, pod: Arc::new(pod), traffic, containers: vec![container], disk };
         Reading { at: Time::from_ms(2_000), node, pods: vec![pod] }
+    }
+
+    #[test]
+    fn the_ingress_proxy_keeps_the_source_workload_of_earlier_releases() {
+        for (namespace, workload, proxy) in [("", "node", Some("ingress")), ("shop", "ingress", None)] {
+            let labels = ends(&(namespace.into(), "ingress".into()), &("shop".into(), "web".into()));
+            let label = |name| labels.iter().find(|(key, _)| *key == name).map(|(_, value)| value.as_str());
+            assert_eq!((label("source_workload"), label("source_proxy")), (Some(workload), proxy));
+        }
     }
 
     #[test]
