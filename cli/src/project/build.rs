@@ -66,10 +66,17 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         let result = locate(component, &text)?;
         if result == *directory && site::is_site(directory) {
             let published = tempfile::tempdir().context("creating a temporary folder")?;
-            let parents: Vec<&Path> = directory.ancestors().skip(1).take(super::DEPTH_MAX).collect();
+            // As in Git, the rules of a folder above the repository do not apply.
+            let inside = directory.ancestors().take(super::DEPTH_MAX).take_while(|it| !it.join(".git").exists());
+            let parents: Vec<&Path> = inside.filter_map(Path::parent).collect();
             let inherited = parents.into_iter().rev().fold(Rules::default(), with_gitignore);
             let rules = inherited.with(directory, [format!("/{MANIFESTS}/").as_str(), SETTINGS]);
             copy_site(directory, published.path(), rules).context("collecting the site's files")?;
+            if !site::is_site(published.path()) {
+                bail!(
+                    "a .gitignore excludes the site's index.html\nhint: run `git init` in its folder, or change the rule"
+                );
+            }
             let mut image = Image::load(published.path()).await?;
             image.path = result;
             return Ok(image);

@@ -127,8 +127,9 @@ async fn upload(global: &Global, namespace: &str, name: &str, program: Bytes) ->
     let app = Application { name: name.to_owned(), image, shape, env: BTreeMap::new(), restarted_at: None };
     // A new build of a running application keeps its number of replicas and its Service.
     let mut objects = vec![app.deployment()];
-    if let Some(spec) = objects[0]["spec"].as_object_mut() {
-        spec.remove("replicas");
+    let deployment = resource_path("apps", "v1", "deployments", Some(namespace), Some(name));
+    if let Ok(existing) = global.session()?.client.get(&deployment).await {
+        objects[0]["spec"]["replicas"] = existing["spec"]["replicas"].clone();
     }
     let service = resource_path("", "v1", "services", Some(namespace), Some(name));
     // The review reports any other failure than a missing Service.
