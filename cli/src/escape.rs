@@ -11,6 +11,7 @@ pub(crate) fn cell(text: &str) -> String {
 }
 
 /// Escapes DEL and the C1 controls, which compact JSON may have in its strings. The value stays the same.
+#[cfg(feature = "control")]
 pub(crate) fn json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
