@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// The shortest pause between scans. It is longer for large projects, so that scans use at most a tenth of a processor.
-const INTERVAL: Duration = Duration::from_millis(30);
+const INTERVAL: Duration = Duration::from_millis(15);
 const PAUSE_PER_SCAN: u32 = 10;
 
 /// The quiet time that ends a save, and the longest wait for it.
-const QUIET: Duration = Duration::from_millis(20);
+const QUIET: Duration = Duration::from_millis(10);
 const QUIET_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The files and folders of one scan. The rest is not watched, with a warning.
