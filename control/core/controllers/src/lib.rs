@@ -3,7 +3,8 @@
 //! Its inputs are object changes ([`In::Changed`]) and write results ([`In::Written`]); its outputs are writes
 //! ([`Out::Write`]). It requests Pod metrics with [`Out::Measure`] and receives them as [`In::Measured`]. `cache` holds
 //! the observed state, `queue` orders the keys to reconcile, `plan` defines a controller's input and output,
-//! `controllers` has one file per controller, `scheduler` has one file per rule, and `machine` connects them.
+//! `controllers` has one file per controller, `scheduler` one per rule, `drivers` one per storage driver, and `machine`
+//! connects them.
 //!
 //! Invariants:
 //! * Level-triggered: a controller receives a key, never the event that changed it.
@@ -18,6 +19,7 @@ mod cache;
 mod conditions;
 mod config;
 mod controllers;
+mod drivers;
 mod events;
 mod io;
 mod machine;

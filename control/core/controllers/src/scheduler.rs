@@ -223,9 +223,8 @@ impl Scheduler {
             self.binding.volume_created(&mut self.account, &seen.key.name);
         }
         for (side, sign) in [(&seen.old, -1), (&seen.new, 1)] {
-            let volume = side.as_ref().and_then(Side::get::<Volume>);
-            if let Some((volume, node)) = volume.and_then(|volume| Some((volume, volume.local_node.as_deref()?))) {
-                self.account.add_volume(node, sign * volume.offered.bytes);
+            if let Some(volume) = side.as_ref().and_then(Side::get::<Volume>) {
+                volume.holders().for_each(|node| self.account.add_volume(node, sign * volume.offered.bytes));
             }
         }
     }

@@ -43,8 +43,7 @@ pub(crate) use secret::Secret;
 pub(crate) use service::{FAMILIES, Service, Target, Traffic};
 pub(crate) use statefulset::{DaemonSet, StatefulSet};
 pub(crate) use storage::{
-    BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, Class, HOSTNAME, LOCAL_DRIVER, SELECTED_NODE, Volume, bound_volume,
-    claim_ref,
+    BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, Class, HOSTNAME, SELECTED_NODE, Volume, bound_volume, claim_ref,
 };
 pub(crate) use taints::{
     NOT_READY, Toleration, UNREACHABLE, UNSCHEDULABLE, evicts_by_condition, has_lost_pods, is_condition_taint,

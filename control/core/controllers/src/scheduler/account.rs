@@ -238,6 +238,7 @@ impl Account {
                 && old.taints == new.taints
                 && old.unschedulable == new.unschedulable
                 && old.ready == new.ready
+                && old.volume_features == new.volume_features
                 && old.object.index.labels == new.object.index.labels
         })
     }

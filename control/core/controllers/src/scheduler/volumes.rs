@@ -8,7 +8,7 @@ use super::account::Account;
 use super::pod_topology::Assumed;
 use crate::cache::Cache;
 use crate::io::Write;
-use crate::views::{Claim, Class, LOCAL_DRIVER, Node, Pod, SELECTED_NODE, Term, Volume, bound_volume};
+use crate::views::{Claim, Class, Node, Pod, SELECTED_NODE, Term, Volume, bound_volume};
 use dhow_api::meta;
 use dhow_state::Key;
 use dhow_types::{Revision, Time};
@@ -29,12 +29,14 @@ pub(super) struct VolumeNeeds {
     pub(super) wanting: Vec<UnboundClaim>,
     /// Whether another pod has a claim that is for one pod at a time.
     pub(super) taken: bool,
+    /// The volume features that the node must have.
+    pub(super) features: BTreeSet<&'static str>,
 }
 
 impl VolumeNeeds {
     /// Whether every node will do.
     pub(super) fn is_empty(&self) -> bool {
-        self.bound.is_empty() && self.wanting.is_empty() && !self.taken
+        self.bound.is_empty() && self.wanting.is_empty() && !self.taken && self.features.is_empty()
     }
 }
 
@@ -100,8 +102,14 @@ pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &
                     ));
                 };
                 needs.bound.extend(volume.affinity.clone());
+                needs.features.extend(volume.driver.and_then(|driver| driver.feature));
             }
-            None => needs.wanting.push(wanting(cache, binding, claim)?),
+            None => {
+                needs.wanting.push(wanting(cache, binding, claim)?);
+                needs
+                    .features
+                    .extend(cache.named::<Class>(&claim.wanted.class).and_then(|class| class.driver?.feature));
+            }
         }
     }
     Ok(needs)
@@ -141,7 +149,7 @@ fn wanting(cache: &Cache, binding: &Binding, claim: &Claim) -> Result<UnboundCla
     let made = (class.provisioner != NOBODY).then(|| VolumeToProvision {
         name: claim.volume_to_make(),
         bytes: claim.wanted.bytes,
-        local: class.provisioner == LOCAL_DRIVER,
+        local: class.driver.is_some_and(|driver| driver.on_node_disk),
         node: claim.selected_node.clone().or_else(|| binding.promised_at(&claim.volume_to_make())),
     });
     if made.as_ref().is_some_and(|made| binding.chosen.contains_key(&made.name)) {

@@ -77,6 +77,8 @@ pub(crate) struct Node {
     pub(crate) host_ports: Option<[HostPorts; 2]>,
     /// The names of the images that it has.
     pub(crate) images: BTreeSet<String>,
+    /// The value of [`VOLUME_FEATURES`].
+    pub(crate) volume_features: String,
 }
 
 /// Where the world can come in by a node.
@@ -102,8 +104,15 @@ impl<'a> Entry<'a> {
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// The label of a node that the world is not to be sent to.
 const NO_ENTRY: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+/// The annotation in which an agent lists its optional volume features, separated by commas.
+const VOLUME_FEATURES: &str = "dhow.dev/volume-features";
 
 impl Node {
+    /// Returns whether its agent has a volume feature. Small agents and those of earlier releases have none.
+    pub(crate) fn supports(&self, feature: &str) -> bool {
+        self.volume_features.split(',').any(|listed| listed == feature)
+    }
+
     /// The zone that the node is in, if it has one.
     pub(crate) fn zone(&self) -> Option<&str> {
         self.object.index.label(ZONE).filter(|zone| !zone.is_empty())
@@ -169,6 +178,7 @@ impl Node {
                 .flat_map(|image| meta::list(image, "names"))
                 .filter_map(|name| name.as_str().map(str::to_owned))
                 .collect(),
+            volume_features: meta::annotation(&tree, VOLUME_FEATURES).unwrap_or_default().to_owned(),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
             has_one_range: meta::annotation(&tree, "dhow.dev/quic-address").is_some()
                 && meta::annotation(&tree, "dhow.dev/key-id").is_none(),

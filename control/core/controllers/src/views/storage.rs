@@ -2,6 +2,7 @@
 
 use super::affinity::Term;
 use super::read;
+use crate::drivers::{Driver, local};
 use dhow_api::quantity::Quantity;
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, kinds, meta};
@@ -9,10 +10,9 @@ use dhow_state::{Key, Object};
 use dhow_types::Time;
 use serde::Deserialize;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The provisioner and CSI driver of volumes on the disk of one node. Agents recognise their volumes by it.
-pub(crate) const LOCAL_DRIVER: &str = "dhow.dev/local";
 /// Set on a claim when it has been bound once: what it had then is lost if it is gone.
 pub(crate) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 /// Set on a claim and its volume if it was us who brought them together.
@@ -90,12 +90,25 @@ pub(crate) struct Volume {
     pub(crate) reclaim: String,
     /// It can be used from nodes that match one of these; from all if `None`.
     pub(crate) affinity: Option<Vec<Term>>,
-    /// The node whose own disk holds it, if it is one of our driver.
+    /// The node that its affinity names, if it is a volume of the driver `local`.
     pub(crate) local_node: Option<String>,
-    pub(crate) ours: bool,
+    /// Its driver, if that is built in.
+    pub(crate) driver: Option<&'static Driver>,
+    /// `spec.csi.volumeAttributes`.
+    pub(crate) attributes: BTreeMap<String, String>,
 }
 
 impl Volume {
+    /// Returns the nodes on whose disks it takes room.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &str> {
+        self.local_node.as_deref().into_iter()
+    }
+
+    /// Returns the node that has its directory.
+    pub(crate) fn primary(&self) -> Option<&str> {
+        self.local_node.as_deref()
+    }
+
     pub(crate) fn name(&self) -> &str {
         &self.object.key.name
     }
@@ -155,8 +168,9 @@ pub(crate) struct Class {
     /// Whether a claim waits for a pod that needs it.
     pub(crate) waits: bool,
     pub(crate) reclaim: String,
-    /// Whether writes beyond a volume's capacity fail. Any value of the parameter but `false` asks for that.
-    pub(crate) enforces_size: bool,
+    /// The driver that `provisioner` names, if that is built in.
+    pub(crate) driver: Option<&'static Driver>,
+    pub(crate) parameters: BTreeMap<String, String>,
     pub(crate) default: bool,
     pub(crate) created: Time,
 }
@@ -197,19 +211,20 @@ impl Volume {
         });
         let affinity = read::<VolumeJson>(object).spec.node_affinity.and_then(|affinity| affinity.required);
         let affinity = affinity.map(|required| required.node_selector_terms.unwrap_or_default());
-        let ours = meta::text(&tree, "spec.csi.driver") == LOCAL_DRIVER;
+        let driver = meta::text(&tree, "spec.csi.driver");
         Volume {
             object: Arc::clone(object),
             offered: storage(&tree, "spec.capacity"),
             claim,
             phase: meta::text(&tree, "status.phase").to_owned(),
             reclaim: meta::text(&tree, "spec.persistentVolumeReclaimPolicy").to_owned(),
-            local_node: affinity.as_deref().filter(|_| ours).and_then(|terms| match terms {
+            local_node: affinity.as_deref().filter(|_| driver == local::DRIVER.name).and_then(|terms| match terms {
                 [term] => term.only(HOSTNAME).map(str::to_owned),
                 _ => None,
             }),
             affinity,
-            ours,
+            driver: Driver::named(driver),
+            attributes: texts(&tree, "spec.csi.volumeAttributes"),
         }
     }
 }
@@ -222,7 +237,8 @@ impl Class {
             provisioner: meta::text(&tree, "provisioner").to_owned(),
             waits: meta::text(&tree, "volumeBindingMode") == "WaitForFirstConsumer",
             reclaim: meta::text(&tree, "reclaimPolicy").to_owned(),
-            enforces_size: meta::at(&tree, "parameters.enforceSize").is_some_and(|value| value != "false"),
+            driver: Driver::named(meta::text(&tree, "provisioner")),
+            parameters: texts(&tree, "parameters"),
             default: kinds::is_default_class(&tree),
             created: meta::creation_timestamp(&tree).unwrap_or_default(),
         }
@@ -247,6 +263,10 @@ pub(crate) fn claim_ref(claim: &Claim) -> Tree {
         "kind": "PersistentVolumeClaim", "apiVersion": "v1", "namespace": &*object.key.namespace,
         "name": &*object.key.name, "uid": object.index.uid, "resourceVersion": object.revision.to_string(),
     })
+}
+
+fn texts(tree: &Tree, path: &str) -> BTreeMap<String, String> {
+    meta::texts(tree, path).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 fn storage(tree: &Tree, amounts: &str) -> Storage {

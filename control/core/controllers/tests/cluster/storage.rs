@@ -370,7 +370,10 @@ fn a_claim_grows_as_far_as_its_nodes_disk_and_waits_for_room() {
 fn a_claim_for_what_a_nodes_disk_cannot_be_says_why() {
     for (spec, why) in [
         (json!({"volumeMode": "Block"}), "block volumes are not supported; use volumeMode Filesystem"),
-        (json!({"accessModes": ["ReadWriteMany"]}), "a node-local volume cannot be ReadWriteMany; use ReadWriteOnce"),
+        (
+            json!({"accessModes": ["ReadWriteMany"]}),
+            "a volume of dhow.dev/local cannot be ReadWriteMany; use ReadWriteOnce or ReadWriteOncePod",
+        ),
         // An empty volume in the place of a copy would cost the data if somebody relied on it.
         (
             json!({"dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}}),

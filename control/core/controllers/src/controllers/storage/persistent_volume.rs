@@ -1,4 +1,4 @@
-//! Binds claims to volumes, provisions volumes of the built-in driver, and reclaims volumes whose claim was deleted.
+//! Binds claims to volumes, provisions volumes of the built-in drivers, and reclaims volumes whose claim was deleted.
 //!
 //! Binding first sets the volume's `spec.claimRef`, then the claim's `spec.volumeName`. Each step is a separate write
 //! derived from stored state, so a new leader resumes where the old one stopped. The node decides where a volume of the
@@ -17,8 +17,6 @@ use std::sync::Arc;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "persistentvolume-controller", wakes, reconcile };
 
-/// Keeps a volume until its node's agent has removed what it held.
-const DATA_FINALIZER: &str = "dhow.dev/local-volume";
 /// Tells volumes that were made for a claim, and by whom.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 /// The annotation of a claim that names its provisioner. External provisioners wait for it.
@@ -41,7 +39,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     } else if seen.is(resource::CLASSES) {
         cache.unbound_claims().for_each(|claim| wake(claim.object.key.clone()));
     } else if seen.is(resource::NODES) && (seen.new.is_none() || seen.old.is_none()) {
-        let here = cache.all::<Volume>("").filter(|volume| volume.local_node.as_deref() == Some(&*seen.key.name));
+        let here = cache.all::<Volume>("").filter(|volume| volume.holders().any(|node| *node == *seen.key.name));
         here.for_each(|volume| wake(volume.object.key.clone()));
     }
 }

@@ -17,6 +17,9 @@ pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reas
         reasons.push(IN_USE.into());
         return;
     }
+    for feature in volumes.features.iter().filter(|feature| !node.node.supports(feature)) {
+        reasons.push(format!("node(s) had an agent without the volume feature \"{feature}\"").into());
+    }
     if !volumes.bound.iter().all(|terms| terms.iter().any(|term| term.matches(node.node))) {
         reasons.push("node(s) didn't match PersistentVolume's node affinity".into());
     }

@@ -1,11 +1,12 @@
-//! Provisions and expands volumes of the built-in driver, each a directory on one node's disk.
+//! Provisions and expands volumes of the built-in drivers.
 
-use super::{DATA_FINALIZER, IN_TREE, PROVISIONED_BY, PROVISIONER};
+use super::{IN_TREE, PROVISIONED_BY, PROVISIONER};
 use crate::cache::Cache;
+use crate::drivers::{Disks, Driver, Provisioned, Request};
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan};
-use crate::views::{Claim, Class, ConditionStatus, HOSTNAME, LOCAL_DRIVER, Node, SELECTED_NODE, Volume, claim_ref};
+use crate::views::{Claim, Class, ConditionStatus, Node, SELECTED_NODE, Volume, claim_ref};
 use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta};
 use serde_json::json;
@@ -19,14 +20,12 @@ const BETA_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
 
 /// Makes a volume for a claim, or says why there is none.
 pub(super) fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: &Class, plan: &mut Plan) {
-    if class.provisioner != LOCAL_DRIVER {
-        return delegate(claim, &class.provisioner, plan);
-    }
-    match place(ctx, claim) {
-        Ok(node) => {
+    let Some(driver) = class.driver else { return delegate(claim, &class.provisioner, plan) };
+    match provision(ctx.cache, claim, class, driver) {
+        Ok(provisioned) => {
             let words = format!("Successfully provisioned volume {}", claim.volume_to_make());
             let done = Note::normal(&claim.object, "ProvisioningSucceeded", words);
-            plan.write_noted(Write::Create { tree: volume(claim, class, node) }, done);
+            plan.write_noted(Write::Create { tree: volume(claim, class, provisioned) }, done);
         }
         Err(why) => {
             let words = format!("failed to provision volume with StorageClass \"{}\": {why}", class.name());
@@ -49,14 +48,15 @@ pub(super) fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: &Class, plan: &m
 /// Lets a claim's volume be for as much as the claim asks for now. The directory has room as its disk has; what grows
 /// is the share that is promised.
 pub(super) fn grow(ctx: &Ctx<'_>, claim: &Arc<Claim>, volume: &Volume, plan: &mut Plan) {
-    if !volume.ours {
+    if volume.driver.is_none() {
         let words = "waiting for an external controller to expand this PVC";
         plan.notes.push(Note::normal(&claim.object, "ExternalExpanding", words));
         return;
     }
     let more = claim.wanted.bytes - volume.offered.bytes;
-    let node = volume.local_node.as_deref().and_then(|name| ctx.cache.named::<Node>(name));
-    if node.is_some_and(|node| free_bytes(ctx.cache, node) >= more) {
+    let disks = Disks::of(ctx.cache);
+    let has_room = |name: &str| ctx.cache.named::<Node>(name).is_some_and(|node| disks.free_bytes(node) >= more);
+    if volume.holders().all(has_room) {
         let mut tree = volume.object.tree();
         meta::set(&mut tree, "spec.capacity.storage", Quantity::from_bytes(claim.wanted.bytes).to_canonical());
         let done = Note::normal(&claim.object, "VolumeResizeSuccessful", "Resize volume succeeded");
@@ -93,10 +93,15 @@ fn waits_for_others(claim: &Arc<Claim>, provisioner: &str) -> Note {
     Note::normal(&claim.object, "ExternalProvisioning", words)
 }
 
-/// The node that is to hold the claim's volume.
-fn place<'a>(ctx: &Ctx<'a>, claim: &Claim) -> Result<&'a Arc<Node>, String> {
-    let wanted = &claim.wanted;
-    if wanted.block {
+fn provision(cache: &Cache, claim: &Claim, class: &Class, driver: &Driver) -> Result<Provisioned, String> {
+    check(claim, driver)?;
+    let node = place(cache, claim, driver)?;
+    (driver.provision)(cache, &Request { claim, class, node })
+}
+
+/// Refuses a claim that the driver cannot serve.
+fn check(claim: &Claim, driver: &Driver) -> Result<(), String> {
+    if claim.wanted.block {
         return Err("block volumes are not supported; use volumeMode Filesystem".into());
     }
     if claim.selector.is_some() {
@@ -105,65 +110,65 @@ fn place<'a>(ctx: &Ctx<'a>, claim: &Claim) -> Result<&'a Arc<Node>, String> {
     if claim.has_source {
         return Err("cloning a volume is not supported; remove dataSource and dataSourceRef".into());
     }
-    if let Some(mode) = wanted.modes.iter().find(|mode| !matches!(mode.as_str(), "ReadWriteOnce" | "ReadWriteOncePod"))
-    {
-        return Err(format!("a node-local volume cannot be {mode}; use ReadWriteOnce"));
+    match claim.wanted.modes.iter().find(|mode| !driver.modes.contains(&mode.as_str())) {
+        Some(mode) => Err(format!("a volume of {} cannot be {mode}; use {}", driver.name, driver.modes.join(" or "))),
+        None => Ok(()),
     }
-    let room = |node: &Node| free_bytes(ctx.cache, node) >= wanted.bytes;
+}
+
+/// Returns the node to provision the volume for, if there is or must be one.
+fn place<'a>(cache: &'a Cache, claim: &Claim, driver: &Driver) -> Result<Option<&'a Node>, String> {
+    let disks = Disks::of(cache);
+    let room = |node: &Node| !driver.on_node_disk || disks.free_bytes(node) >= claim.wanted.bytes;
     match &claim.selected_node {
-        Some(name) => match ctx.cache.named::<Node>(name) {
+        Some(name) => match cache.named::<Node>(name) {
             None => Err(format!("node \"{name}\" not found")),
+            Some(node) if !driver.runs_on(node) => {
+                Err(format!("the agent of node \"{name}\" does not support {}", driver.name))
+            }
             Some(node) if !room(node) => Err(format!("node \"{name}\" does not have enough free storage")),
-            Some(node) => Ok(node),
+            Some(node) => Ok(Some(node)),
         },
+        None if !driver.on_node_disk => Ok(None),
         // Of the nodes that could run a pod, the one with the most room.
         None => {
             let usable = |node: &&Arc<Node>| {
                 !node.unschedulable
                     && !node.object.index.deleting
                     && node.ready == Some(ConditionStatus::True)
+                    && driver.runs_on(node)
                     && room(node)
             };
-            let nodes = ctx.cache.all::<Node>("").filter(usable);
-            let best = nodes.max_by_key(|node| (free_bytes(ctx.cache, node), std::cmp::Reverse(&node.object.key.name)));
-            best.ok_or_else(|| "no ready node has enough free storage".into())
+            let nodes = cache.all::<Node>("").filter(usable);
+            let best = nodes.max_by_key(|node| (disks.free_bytes(node), std::cmp::Reverse(&node.object.key.name)));
+            let feature = driver.feature.map(|name| format!(" and the volume feature \"{name}\"")).unwrap_or_default();
+            best.map(|node| Some(&**node)).ok_or_else(|| format!("no ready node has enough free storage{feature}"))
         }
     }
 }
 
-/// The bytes of a node's disk that are not promised to volumes; without end if the node does not say how large it is.
-fn free_bytes(cache: &Cache, node: &Node) -> i64 {
-    if node.allocatable.ephemeral == 0 {
-        return i64::MAX;
-    }
-    let here = cache.all::<Volume>("").filter(|volume| volume.local_node.as_deref() == Some(&*node.object.key.name));
-    here.fold(node.allocatable.ephemeral, |free, volume| free.saturating_sub(volume.offered.bytes))
-}
-
-fn volume(claim: &Claim, class: &Class, node: &Node) -> Tree {
+fn volume(claim: &Claim, class: &Class, provisioned: Provisioned) -> Tree {
+    let Provisioned { attributes, mut annotations, affinity, finalizer } = provisioned;
+    annotations.insert(PROVISIONED_BY.to_owned(), class.provisioner.clone());
     let name = claim.volume_to_make();
-    let asked = claim.object.tree();
-    let asked = |path: &str| meta::at(&asked, path).cloned().unwrap_or(Tree::Null);
-    let size = Quantity::from_bytes(claim.wanted.bytes).to_canonical();
-    let mut source = json!({"driver": LOCAL_DRIVER, "volumeHandle": name});
-    if class.enforces_size {
-        source["volumeAttributes"] = json!({"enforceSize": "true"});
-    }
-    json!({
+    let mut tree = json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
-        "metadata": {
-            "name": name, "annotations": {PROVISIONED_BY: LOCAL_DRIVER}, "finalizers": [DATA_FINALIZER],
-        },
+        "metadata": {"name": name, "annotations": annotations, "finalizers": finalizer.as_slice()},
         "spec": {
-            "capacity": {"storage": size},
-            "accessModes": asked("spec.accessModes"),
+            "capacity": {"storage": Quantity::from_bytes(claim.wanted.bytes).to_canonical()},
+            "accessModes": claim.wanted.modes,
             "claimRef": claim_ref(claim),
             "persistentVolumeReclaimPolicy": class.reclaim,
             "storageClassName": class.name(),
             "volumeMode": "Filesystem",
-            "csi": source,
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [
-                {"key": HOSTNAME, "operator": "In", "values": [&*node.object.key.name]}]}]}},
+            "csi": {"driver": class.provisioner, "volumeHandle": name},
         },
-    })
+    });
+    if !attributes.is_empty() {
+        meta::set(&mut tree, "spec.csi.volumeAttributes", json!(attributes));
+    }
+    if let Some(affinity) = affinity {
+        meta::set(&mut tree, "spec.nodeAffinity", affinity);
+    }
+    tree
 }

@@ -1,6 +1,7 @@
 //! Reconciles a volume: updates its phase, and reclaims it when its claim is deleted.
 
-use super::{DATA_FINALIZER, IN_TREE, PROVISIONED_BY};
+use super::{IN_TREE, PROVISIONED_BY};
+use crate::drivers::DATA_FINALIZER;
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Ctx, Plan, delete};
@@ -47,7 +48,7 @@ fn released(ctx: &Ctx<'_>, volume: &Arc<Volume>, plan: &mut Plan) {
         return say(ctx, volume, "Released", None, plan);
     }
     match volume.reclaim.as_str() {
-        "Delete" if volume.ours => plan.write(delete(&volume.object, Propagation::Background)),
+        "Delete" if volume.driver.is_some() => plan.write(delete(&volume.object, Propagation::Background)),
         "Delete" if has_external_deleter(volume) => {}
         "Delete" | "Recycle" if volume.phase != "Failed" => {
             let why = format!(
