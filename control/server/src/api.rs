@@ -2,6 +2,7 @@
 
 pub(crate) mod components;
 pub(crate) mod read;
+pub(crate) mod replication;
 pub(crate) mod statuses;
 pub(crate) mod volumes;
 pub(crate) mod watch;

@@ -55,6 +55,7 @@ pub(crate) static CONTROLLERS: &[Controller] = &[
     workloads::pod_gc::CONTROLLER,
     nodes::taint_eviction::CONTROLLER,
     storage::persistent_volume::CONTROLLER,
+    storage::replication::CONTROLLER,
     network::ingress::CONTROLLER,
     network::load_balancer::CONTROLLER,
     network::gateway::CONTROLLER,

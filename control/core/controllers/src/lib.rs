@@ -26,6 +26,7 @@ mod machine;
 mod metrics;
 mod plan;
 mod queue;
+pub mod replication;
 mod scheduler;
 mod views;
 

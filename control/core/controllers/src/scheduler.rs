@@ -10,6 +10,7 @@
 mod account;
 mod bind;
 mod choose;
+mod copies;
 mod explain;
 mod filter;
 mod groups;

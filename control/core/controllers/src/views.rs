@@ -33,7 +33,7 @@ pub(crate) use budget::Budget;
 pub(crate) use ingress::{ACME_SECRET, Ingress, Issuer, secret_of_attempts};
 pub(crate) use job::{Concurrency, CronJob, Job};
 pub(crate) use neighbours::{Label, Neighbours, PodTerm, Spread};
-pub(crate) use node::{ConditionStatus, Entry, Node, Taint};
+pub(crate) use node::{ConditionStatus, Entry, Node, Taint, VOLUME_FEATURES};
 pub(crate) use pod::{Phase, Pod, TRACKING_FINALIZER};
 pub(crate) use quota::Quota;
 pub(crate) use resources::Resources;
@@ -47,7 +47,7 @@ pub(crate) use storage::{
 };
 pub(crate) use taints::{
     NOT_READY, Toleration, UNREACHABLE, UNSCHEDULABLE, evicts_by_condition, has_lost_pods, is_condition_taint,
-    taints_of_condition, template_tolerations, tolerations,
+    stays_on_lost_node, taints_of_condition, template_tolerations, tolerations,
 };
 pub(crate) use template::{POD_TEMPLATE_HASH, REVISION_HASH, Template};
 pub(crate) use workload::{Counts, Deployment, Marks, ReplicaSet, ReplicationController, annotation, round_up};

@@ -30,6 +30,7 @@ mod pod_status;
 mod policy;
 mod quota;
 mod ranges;
+mod replication;
 mod routes;
 mod rules;
 mod scale;

@@ -1,5 +1,5 @@
 //! Creates the default objects of a cluster: the token signing key, the namespaces, the Service `kubernetes` and its
-//! ServiceCIDR, a StorageClass, an IngressClass, the Gateway API's kinds and SpinApp, the system PriorityClasses and
+//! ServiceCIDR, two StorageClasses, an IngressClass, the Gateway API's kinds and SpinApp, the system PriorityClasses and
 //! the default roles.
 
 use crate::access::token_keys;
@@ -49,7 +49,9 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
     )?;
     let roles = dhow_gate::rbac::default_roles().into_iter().map(|tree| (tree, refresh_default_role as Refresh));
     let flows = default_flows().map(|tree| (tree, refresh_default_flow as Refresh));
-    let classes = system_priority_classes().chain([ingress_class(), local_class()]).map(|tree| (tree, keep as Refresh));
+    let classes = system_priority_classes()
+        .chain([ingress_class(), local_class(), replicated_class()])
+        .map(|tree| (tree, keep as Refresh));
     let renewed = try_join_all(classes.chain(roles).chain(flows).map(|(tree, refresh)| renew(leader, tree, refresh)));
     let kinds = async {
         // A cluster is of use without them.
@@ -156,6 +158,15 @@ fn local_class() -> Tree {
         "volumeBindingMode": "WaitForFirstConsumer",
         "allowVolumeExpansion": true,
     })
+}
+
+/// Volumes with a second copy on another node.
+fn replicated_class() -> Tree {
+    let mut class = local_class();
+    class["metadata"] = json!({"name": "replicated"});
+    class["provisioner"] = dhow_replication::REPLICATED_DRIVER.into();
+    class["parameters"] = json!({"copies": "2"});
+    class
 }
 
 /// Brings the endpoints of the API up to date: the members that serve it, and whether each can be reached now. One that

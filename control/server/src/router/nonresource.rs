@@ -3,7 +3,7 @@
 use crate::access::auth::ClientCertificate;
 use crate::access::{accounts, token_keys};
 use crate::aggregation::{self, Aggregation};
-use crate::api::{statuses, volumes, workloads, write};
+use crate::api::{replication, statuses, volumes, workloads, write};
 use crate::backup;
 use crate::images::{self, compiled};
 use crate::membership::{agents, encryption, members, renewal, rotation};
@@ -108,6 +108,7 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
     match (&head.method, rest) {
         (&Method::POST, "join") => agents::join(&app.membership, user, body).await,
         (&Method::POST, "volumes") => volumes::mark_created(&app.admission, user, body).await,
+        (&Method::POST, "volumes/replication") => replication::call(&app.store, &app.admission, user, body).await,
         (&Method::POST, "statuses") => statuses::write(&app.admission, user, body).await,
         (&Method::GET, "certificates") => {
             app.store.barrier().await?;

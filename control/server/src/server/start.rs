@@ -680,6 +680,11 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
         next_member: recorded.as_ref().map_or(FOUNDER + 1, |recorded| recorded.next_member),
         generation: recorded.map_or(0, |recorded| now().as_ms().unsigned_abs().max(recorded.generation + 1)),
     };
+    let marks = super::restored_volumes::mark(&replica.state(), cluster.generation);
+    for txn in marks {
+        let written = replica.write(txn).await;
+        written.map_err(|error| ServerError::Refused(format!("marking the restored volumes: {error}")))?;
+    }
     let ops = founding(&replica, &cluster, &member);
     let written = replica.write(Txn { ops }).await;
     written.map_err(|error| ServerError::Refused(format!("writing the initial cluster record: {error}")))?;

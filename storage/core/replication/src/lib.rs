@@ -13,16 +13,20 @@
 //!
 //! Nothing here sees the data: the driver carries it, and reports how far each copy has got.
 
+mod annotations;
 mod io;
 mod member;
+mod parameters;
 mod primary;
 mod record;
 mod report;
 #[cfg(test)]
 mod tests;
 
+pub use annotations::{MOVE_ANNOTATION, PROMOTE_ANNOTATION, REPORTS_ANNOTATION, Reports};
 pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
 pub use member::{Member, RETRY_MS};
+pub use parameters::{ParameterError, Parameters, REPLICATED_DRIVER};
 pub use primary::{FENCE_MS, HEARTBEAT_MS, SILENCE_MS};
 pub use record::{MEMBERS_MAX, RECORD_ANNOTATION, Record, Refusal, Request, Restore};
 pub use report::{Answer, Call, Progress, ROUTE, Report};

@@ -21,7 +21,7 @@ fn provision(_: &Cache, request: &Request<'_>) -> Result<Provisioned, String> {
 }
 
 /// Returns the attribute that makes writes beyond the capacity fail, if the class has any value for it but `false`.
-pub(super) fn size_attributes(class: &Class) -> BTreeMap<String, String> {
+fn size_attributes(class: &Class) -> BTreeMap<String, String> {
     const ENFORCE_SIZE: &str = "enforceSize";
     let enforces = class.parameters.get(ENFORCE_SIZE).is_some_and(|value| value != "false");
     enforces.then(|| (ENFORCE_SIZE.to_owned(), "true".to_owned())).into_iter().collect()

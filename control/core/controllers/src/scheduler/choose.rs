@@ -6,7 +6,7 @@ use super::needs::Needs;
 use super::pod_topology::ClusterView;
 use super::preemption::claimed;
 use super::volumes::{self, Choice, VolumeNeeds};
-use super::{Scheduler, score};
+use super::{Scheduler, copies, score};
 use crate::cache::Cache;
 use crate::views::Pod;
 use std::collections::BTreeMap;
@@ -57,7 +57,12 @@ impl Scheduler {
         }
         let world = ClusterView { cache, account: &self.account, assumed: &self.assumed, nominated: &self.nominated };
         let near = self.known.take(world, needs, pod);
-        let placed = self.choose(&Case { needs, near: &near }, pod);
+        let preferred = copies::preferred(&needs.volumes.copies).into_iter().find_map(|nodes| {
+            let needs =
+                Needs { volumes: VolumeNeeds { within: Some(nodes), ..needs.volumes.clone() }, ..needs.clone() };
+            self.choose(&Case { needs: &needs, near: &near }, pod).ok()
+        });
+        let placed = preferred.map_or_else(|| self.choose(&Case { needs, near: &near }, pod), Ok);
         self.known.keep(needs, pod, near);
         placed
     }

@@ -5,13 +5,14 @@
 //! node meanwhile, and is bound once all its claims are.
 
 use super::account::Account;
+use super::copies::Copies;
 use super::pod_topology::Assumed;
 use crate::cache::Cache;
 use crate::io::Write;
 use crate::views::{Claim, Class, Node, Pod, SELECTED_NODE, Term, Volume, bound_volume};
 use dhow_api::meta;
 use dhow_state::Key;
-use dhow_types::{Revision, Time};
+use dhow_types::{NodeName, Revision, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -31,12 +32,20 @@ pub(super) struct VolumeNeeds {
     pub(super) taken: bool,
     /// The volume features that the node must have.
     pub(super) features: BTreeSet<&'static str>,
+    /// The bound volumes that have a record.
+    pub(super) copies: Vec<Copies>,
+    /// The preferred nodes, while only those are being tried.
+    pub(super) within: Option<BTreeSet<NodeName>>,
 }
 
 impl VolumeNeeds {
     /// Whether every node will do.
     pub(super) fn is_empty(&self) -> bool {
-        self.bound.is_empty() && self.wanting.is_empty() && !self.taken && self.features.is_empty()
+        self.bound.is_empty()
+            && self.wanting.is_empty()
+            && !self.taken
+            && self.features.is_empty()
+            && self.copies.is_empty()
     }
 }
 
@@ -101,7 +110,10 @@ pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &
                         "persistentvolumeclaim \"{name}\" bound to non-existent persistentvolume \"{volume}\""
                     ));
                 };
-                needs.bound.extend(volume.affinity.clone());
+                match Copies::of(cache, assumed, pod, claim, volume) {
+                    Some(copies) => needs.copies.push(copies),
+                    None => needs.bound.extend(volume.affinity.clone()),
+                }
                 needs.features.extend(volume.driver.and_then(|driver| driver.feature));
             }
             None => {

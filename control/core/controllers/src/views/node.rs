@@ -7,7 +7,7 @@ use dhow_api::{Tree, meta};
 use dhow_net_types::{Cidr, INGRESS_NODE_LABEL, is_ingress_node};
 use dhow_routes::{HostPorts, INGRESS_PORTS, SERVICE_PORTS};
 use dhow_state::Object;
-use dhow_types::Time;
+use dhow_types::{NodeName, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -105,9 +105,13 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// The label of a node that the world is not to be sent to.
 const NO_ENTRY: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// The annotation in which an agent lists its optional volume features, separated by commas.
-const VOLUME_FEATURES: &str = "dhow.dev/volume-features";
+pub(crate) const VOLUME_FEATURES: &str = "dhow.dev/volume-features";
 
 impl Node {
+    pub(crate) fn name(&self) -> NodeName {
+        NodeName::new(Arc::clone(&self.object.key.name))
+    }
+
     /// Returns whether its agent has a volume feature. Small agents and those of earlier releases have none.
     pub(crate) fn supports(&self, feature: &str) -> bool {
         self.volume_features.split(',').any(|listed| listed == feature)

@@ -6,8 +6,9 @@ use crate::drivers::{Driver, local};
 use dhow_api::quantity::Quantity;
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, kinds, meta};
+use dhow_replication::{MOVE_ANNOTATION, PROMOTE_ANNOTATION, RECORD_ANNOTATION, REPORTS_ANNOTATION, Record, Reports};
 use dhow_state::{Key, Object};
-use dhow_types::Time;
+use dhow_types::{NodeName, Time};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -96,17 +97,25 @@ pub(crate) struct Volume {
     pub(crate) driver: Option<&'static Driver>,
     /// `spec.csi.volumeAttributes`.
     pub(crate) attributes: BTreeMap<String, String>,
+    /// The nodes that hold it, if it is replicated or was ever moved.
+    pub(crate) record: Option<Record>,
+    pub(crate) reports: Reports,
+    /// The node that an administrator moves it to.
+    pub(crate) move_to: Option<NodeName>,
+    /// The node whose stale copy an administrator wants to lead.
+    pub(crate) promote: Option<NodeName>,
 }
 
 impl Volume {
     /// Returns the nodes on whose disks it takes room.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &str> {
-        self.local_node.as_deref().into_iter()
+        let members = self.record.iter().flat_map(|record| &record.members).map(NodeName::as_str);
+        members.chain(self.local_node.as_deref().filter(|_| self.record.is_none()))
     }
 
     /// Returns the node that has its directory.
     pub(crate) fn primary(&self) -> Option<&str> {
-        self.local_node.as_deref()
+        self.record.as_ref().map(|record| record.primary.as_str()).or(self.local_node.as_deref())
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -225,6 +234,10 @@ impl Volume {
             affinity,
             driver: Driver::named(driver),
             attributes: texts(&tree, "spec.csi.volumeAttributes"),
+            record: meta::annotation(&tree, RECORD_ANNOTATION).and_then(|json| Record::parse(json).ok()),
+            reports: Reports::parse(meta::annotation(&tree, REPORTS_ANNOTATION)),
+            move_to: meta::annotation(&tree, MOVE_ANNOTATION).map(NodeName::new),
+            promote: meta::annotation(&tree, PROMOTE_ANNOTATION).map(NodeName::new),
         }
     }
 }

@@ -122,6 +122,12 @@ pub(crate) fn tolerations(pod: &Object) -> Vec<Toleration> {
     read::<PodJson>(pod).spec.tolerations.unwrap_or_default()
 }
 
+/// Returns whether a Pod with these tolerations stays on an unreachable node without a time limit.
+pub(crate) fn stays_on_lost_node(tolerations: &[Toleration]) -> bool {
+    let taint = Taint { key: UNREACHABLE.into(), value: String::new(), effect: "NoExecute".into(), added: None };
+    tolerations.iter().find(|toleration| toleration.covers(&taint)).is_some_and(|first| first.seconds().is_none())
+}
+
 /// The tolerations in the pod template of an object.
 pub(crate) fn template_tolerations(owner: &Object) -> Vec<Toleration> {
     read::<OwnerJson>(owner).spec.template.spec.tolerations.unwrap_or_default()

@@ -5,8 +5,8 @@
 //! allocates unique values in the object's transaction; `release` frees them.
 
 use super::{
-    Context, Part, approval, classes, images, limits, node, pod, pod_ranges, pod_security, policy, quota, service,
-    storage,
+    Context, Part, approval, classes, images, limits, node, pod, pod_ranges, pod_security, policy, quota, replication,
+    service, storage,
 };
 use crate::access::rbac;
 use crate::policies::{BINDINGS, POLICIES};
@@ -78,6 +78,8 @@ const ADMISSION: &[Plugin] = &[
         admit: storage::check_growth,
         ..NOTHING
     },
+    Plugin { resources: &["storageclasses.storage.k8s.io"], admit: replication::admit_class, ..NOTHING },
+    Plugin { resources: &[replication::VOLUMES], admit: replication::admit_volume, ..NOTHING },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },
     Plugin {
         resources: super::routes::RESOURCES,

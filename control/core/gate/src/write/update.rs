@@ -287,7 +287,8 @@ pub(super) fn plan(
     match part {
         Part::Main => {
             kind.prepare_update(&mut new, old_tree);
-            warnings = rules::check_update(kind, &new, old_tree)?;
+            let moved = super::replication::moved(ctx, &new, old_tree);
+            warnings = rules::check_update(kind, &new, moved.as_ref().unwrap_or(old_tree))?;
             served.check_form(&new, Some(old_tree))?;
             warnings.extend(admission::admit(&attributes, &new)?);
             claimed = admission::claim(&attributes, &mut new, &mut rng)?;
@@ -297,6 +298,7 @@ pub(super) fn plan(
             kind.prepare_status(&mut new, old_tree);
             super::routes::keep_annotations(&attributes, &mut new);
             super::pod_ranges::keep_extra(&attributes, &mut new);
+            super::replication::keep_annotations(&attributes, &mut new);
             if kind.has(Subresource::Approval) {
                 approval::timestamp_conditions(&mut new, old_tree, ctx.now);
             }

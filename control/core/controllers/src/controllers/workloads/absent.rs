@@ -5,7 +5,7 @@
 
 use crate::cache::{Absence, Cache, Seen};
 use crate::plan::Ctx;
-use crate::views::{Node, Pod, ReplicaSet, Taint, UNREACHABLE, has_lost_pods, template_tolerations};
+use crate::views::{Node, Pod, ReplicaSet, has_lost_pods, stays_on_lost_node, template_tolerations};
 use dhow_state::Key;
 use dhow_types::NodeName;
 
@@ -32,7 +32,7 @@ pub(super) struct Absent<'a> {
 
 impl<'a> Absent<'a> {
     pub(super) fn of(ctx: &'a Ctx<'a>, set: &ReplicaSet) -> Self {
-        Self { ctx, replaces: ctx.cache.has_absences() && !stays_for_ever(set) }
+        Self { ctx, replaces: ctx.cache.has_absences() && !stays_on_lost_node(&template_tolerations(&set.object)) }
     }
 
     pub(super) fn standing(&self, pod: &Pod) -> Presence {
@@ -47,14 +47,7 @@ impl<'a> Absent<'a> {
     }
 }
 
-/// Whether the pods of a set bear an unreachable node without end.
-fn stays_for_ever(set: &ReplicaSet) -> bool {
-    let taint = Taint { key: UNREACHABLE.into(), value: String::new(), effect: "NoExecute".into(), added: None };
-    let first = template_tolerations(&set.object).into_iter().find(|toleration| toleration.covers(&taint));
-    first.is_some_and(|toleration| toleration.seconds().is_none())
-}
-
-/// Whether a pod can run elsewhere: the files of a claim stay on their node.
+/// Whether a pod can run elsewhere: the files of a claim stay on their node, or follow only once the pod is deleted.
 fn can_move(pod: &Pod) -> bool {
     pod.claims.len() == pod.brought.len()
 }

@@ -91,7 +91,7 @@ fn give_up_all<'a>(pods: impl Iterator<Item = &'a Arc<Pod>>, why: Option<&Tree>,
 
 /// Deletes a pod at once. One that a finalizer keeps is marked as failed before, as its job waits for that, and is told
 /// why.
-fn give_up(pod: &Arc<Pod>, why: Option<&Tree>, plan: &mut Plan) {
+pub(crate) fn give_up(pod: &Arc<Pod>, why: Option<&Tree>, plan: &mut Plan) {
     if !pod.has_finalizers {
         plan.write(delete_within(&pod.object, Propagation::Background, Some(0)));
     } else if !pod.phase.is_terminal() {

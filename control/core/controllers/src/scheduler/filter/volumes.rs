@@ -17,6 +17,17 @@ pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reas
         reasons.push(IN_USE.into());
         return;
     }
+    let name = node.node.name();
+    if volumes.within.as_ref().is_some_and(|nodes| !nodes.contains(&name)) {
+        reasons.push("node(s) had no copy of the replicated volume".into());
+    }
+    for copies in &volumes.copies {
+        match &copies.only {
+            Some((only, why)) if *only != name => reasons.push((*why).into()),
+            _ if copies.failed.contains(&name) => reasons.push("node(s) had a failed copy of the volume".into()),
+            _ => {}
+        }
+    }
     for feature in volumes.features.iter().filter(|feature| !node.node.supports(feature)) {
         reasons.push(format!("node(s) had an agent without the volume feature \"{feature}\"").into());
     }
@@ -31,7 +42,8 @@ pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reas
         Choice::Make(_, made) if made.local => Some(made.bytes),
         _ => None,
     });
-    let asked: i64 = made.fold(0, i64::saturating_add);
+    let copied = volumes.copies.iter().filter(|copies| !copies.members.contains(&name)).map(|copies| copies.bytes);
+    let asked: i64 = made.chain(copied).fold(0, i64::saturating_add);
     let disk = node.outline.ephemeral;
     // A node that does not say how large its disk is takes what comes.
     let taken = node.volume_bytes.saturating_add(node.used.ephemeral);

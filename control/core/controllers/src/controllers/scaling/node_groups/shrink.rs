@@ -4,10 +4,11 @@ use super::Round;
 use super::group::{Group, MemberState, machine, mark_machine};
 use super::residents;
 use super::template::{DRAINED, is_drained};
+use crate::cache::Cache;
 use crate::events::Note;
 use crate::io::Write;
 use crate::scheduler::{Placed, Row, Simulation};
-use crate::views::{Node, Pod};
+use crate::views::{Node, Pod, Volume};
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 use serde_json::json;
@@ -90,7 +91,10 @@ impl<'a> Round<'a> {
             }
             let candidate = self.candidate(group, node, standing);
             tried += usize::from(!candidate.pods.is_empty());
-            if is_kept(node) || candidate.pods.iter().any(|pod| residents::holds(self.ctx.cache, pod)) {
+            if is_kept(node)
+                || has_current_copy(self.ctx.cache, node)
+                || candidate.pods.iter().any(|pod| residents::holds(self.ctx.cache, pod))
+            {
                 continue;
             }
             if let Some(placed) = vacate(simulation, &candidate, &mut row) {
@@ -160,6 +164,12 @@ fn spare(group: &Group<'_>) -> i64 {
 
 fn is_kept(node: &Node) -> bool {
     meta::annotation(&node.object.metadata(), DISABLED) == Some("true")
+}
+
+/// Returns whether a replicated volume relies on the node. Otherwise, all its copies could be removed at once.
+fn has_current_copy(cache: &Cache, node: &Node) -> bool {
+    let name = node.name();
+    cache.all::<Volume>("").any(|volume| volume.record.as_ref().is_some_and(|record| record.in_sync.contains(&name)))
 }
 
 /// Takes a node away and places its pods elsewhere. If one has no place, everything is as before.

@@ -4,7 +4,7 @@ use super::group::{Group, MEMBER, MemberState};
 use crate::cache::Cache;
 use crate::controllers::workloads::pods;
 use crate::scheduler::{Fit, Placement};
-use crate::views::{DaemonSet, Node, Pod, Resources, Viewed, is_condition_taint, resource, view};
+use crate::views::{DaemonSet, Node, Pod, Resources, VOLUME_FEATURES, Viewed, is_condition_taint, resource, view};
 use dhow_api::kinds::pod_requests::Amounts as _;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
@@ -100,7 +100,9 @@ fn like(node: &Tree) -> Tree {
     taints.retain(|taint| !is_condition_taint(meta::text(taint, "key")));
     let allocatable =
         if meta::at(node, "status.allocatable").is_some() { "status.allocatable" } else { "status.capacity" };
-    ready(part("metadata.labels"), taints, part(allocatable))
+    let mut like = ready(part("metadata.labels"), taints, part(allocatable));
+    meta::set_annotation(&mut like, VOLUME_FEATURES, meta::annotation(node, VOLUME_FEATURES).unwrap_or_default());
+    like
 }
 
 /// A new node by the annotations of its group, which have to give processor and memory at least.

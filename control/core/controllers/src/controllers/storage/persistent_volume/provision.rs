@@ -62,7 +62,8 @@ pub(super) fn grow(ctx: &Ctx<'_>, claim: &Arc<Claim>, volume: &Volume, plan: &mu
         let done = Note::normal(&claim.object, "VolumeResizeSuccessful", "Resize volume succeeded");
         plan.write_noted(Write::Update { tree }, done);
     } else {
-        let words = format!("resize volume \"{}\" failed: its node does not have enough free storage", volume.name());
+        let node = if volume.holders().count() > 1 { "a node with a copy" } else { "its node" };
+        let words = format!("resize volume \"{}\" failed: {node} does not have enough free storage", volume.name());
         plan.notes.push(Note::warning(&claim.object, "VolumeResizeFailed", words));
         plan.again_in(AGAIN_MS);
     }

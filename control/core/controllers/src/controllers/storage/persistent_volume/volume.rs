@@ -7,6 +7,7 @@ use crate::io::{Propagation, Write};
 use crate::plan::{Ctx, Plan, delete};
 use crate::views::{BOUND_BY_CONTROLLER, Claim, Node, Volume};
 use dhow_api::{Tree, meta};
+use dhow_types::NodeName;
 use std::sync::Arc;
 
 /// Compares a volume with its claim.
@@ -91,12 +92,15 @@ fn say(ctx: &Ctx<'_>, volume: &Arc<Volume>, phase: &str, why: Option<(&'static s
     }
 }
 
-/// A volume goes when its node has removed the content. A node that is no more has taken it along.
+/// Removes the finalizer of a volume when each of its nodes has released it or was deleted. The node of a volume without
+/// a record removes the finalizer itself.
 fn let_go(ctx: &Ctx<'_>, volume: &Volume, plan: &mut Plan) {
-    let Some(node) = &volume.local_node else { return };
+    let is_done = |node: &str| {
+        ctx.cache.named::<Node>(node).is_none() || volume.reports.of(&NodeName::new(node)).is_some_and(|it| it.removed)
+    };
     let mut tree = volume.object.tree();
     let finalizers = meta::finalizers(&tree);
-    if ctx.cache.named::<Node>(node).is_some() || !finalizers.contains(&DATA_FINALIZER) {
+    if volume.primary().is_none() || !volume.holders().all(is_done) || !finalizers.contains(&DATA_FINALIZER) {
         return;
     }
     let kept: Vec<Tree> = finalizers.into_iter().filter(|one| *one != DATA_FINALIZER).map(Tree::from).collect();

@@ -1,0 +1,68 @@
+//! Ends the Pods that cannot get their volume where they are, so that their controllers replace them.
+
+use super::survey::{self, Survey, User};
+use crate::controllers::workloads::pod_gc;
+use crate::events::Note;
+use crate::io::Write;
+use crate::plan::{Ctx, Plan, Planned, disrupt};
+use crate::replication::Health;
+use crate::views::Volume;
+use dhow_types::Uid;
+use serde_json::json;
+use std::sync::Arc;
+
+/// The reason of the Pods' events and of their condition `DisruptionTarget`.
+const REASON: &str = "VolumeFailover";
+/// The delay before an eviction that a disruption budget refused is tried again.
+const EVICT_AGAIN_MS: u64 = 5_000;
+
+pub(super) fn end(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
+    let Survey { volume, record, .. } = survey;
+    let Some(leader) = record.leader().filter(|node| record.restore.is_none() && survey.health(node) == Health::Ready)
+    else {
+        return;
+    };
+    let target = volume.move_to.as_ref().filter(|node| record.in_sync.contains(*node) && survey.obstacle.is_none());
+    let target = target.filter(|node| survey.health(node) == Health::Ready);
+    for user in &survey.users {
+        let User { pod, node, health } = *user;
+        let is_active = !pod.deleting();
+        if matches!(health, Health::Lost | Health::Deleted) {
+            if node != leader && survey::pin(ctx, user).is_none() && is_fenced(ctx, user) {
+                abandon(ctx, user, plan);
+            }
+        } else if is_active && target.is_some_and(|target| target != node) && pod.controller.is_some() {
+            evict(user, plan);
+        } else if let Some(fault) = volume.reports.fault(node).filter(|_| is_active && !record.in_sync.contains(node))
+            && survey::pin(ctx, user).is_none()
+        {
+            let message = format!("The copy of volume {} on node {node} has failed: {fault}", volume.name());
+            plan.write_noted(disrupt(&pod.object, None, REASON, &message), Note::warning(&pod.object, REASON, message));
+        }
+    }
+}
+
+/// Returns whether all replicated volumes of a Pod are led from other nodes, so that it can confirm no more writes.
+fn is_fenced(ctx: &Ctx<'_>, user: &User<'_>) -> bool {
+    survey::volumes(ctx, user.pod).all(|volume: &Arc<Volume>| volume.primary() != Some(user.node.as_str()))
+}
+
+/// Deletes a Pod without waiting for its node.
+fn abandon(ctx: &Ctx<'_>, user: &User<'_>, plan: &mut Plan) {
+    let message = format!("Node {} is lost, and the Pod's volumes have a current copy on another node", user.node);
+    let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": REASON, "message": message,
+        "lastTransitionTime": ctx.now.to_rfc3339()});
+    pod_gc::give_up(user.pod, Some(&condition), plan);
+    plan.notes.push(Note::warning(&user.pod.object, REASON, message));
+}
+
+fn evict(user: &User<'_>, plan: &mut Plan) {
+    let pod = &user.pod.object;
+    let (namespace, name) = (Arc::clone(&pod.key.namespace), Arc::clone(&pod.key.name));
+    plan.writes.push(Planned {
+        write: Write::Evict { namespace, pod: name, uid: Uid::new(user.pod.uid()) },
+        done: Some(Note::normal(pod, "VolumeMove", "Evicted because its volume moves to another node")),
+        refused: Some(Note::warning(pod, "VolumeMove", "Cannot evict the Pod to move its volume")),
+    });
+    plan.again_in(EVICT_AGAIN_MS);
+}

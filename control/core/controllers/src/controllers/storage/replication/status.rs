@@ -1,0 +1,124 @@
+//! Reports the state of a volume's copies in the conditions of its claim.
+
+use super::survey::{self, Survey};
+use crate::conditions::{condition, remove_condition, set_condition};
+use crate::drivers::replicated;
+use crate::events::Note;
+use crate::io::Write;
+use crate::plan::{Ctx, Plan, Planned};
+use crate::replication::Health;
+use dhow_api::{Tree, meta};
+use dhow_types::NodeName;
+use serde_json::json;
+
+/// True while a replicated volume has all its copies in sync.
+const REPLICATED: &str = "Replicated";
+/// Present while the volume is needed on another node than its primary. False if it cannot go there.
+const MOVING: &str = "Moving";
+
+/// The content of a condition.
+struct Verdict {
+    is_true: bool,
+    reason: &'static str,
+    message: String,
+}
+
+pub(super) fn report(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
+    let Some(claim) = survey.claim.filter(|claim| claim.phase == "Bound") else { return };
+    let old = claim.object.tree();
+    let (mut tree, mut done) = (old.clone(), None);
+    let copies = survey.volume.local_node.is_none().then(|| copies(ctx, survey));
+    for (kind, verdict) in [(MOVING, moving(survey)), (REPLICATED, copies)] {
+        let Some(Verdict { is_true, reason, message }) = verdict else {
+            remove_condition(&mut tree, kind);
+            continue;
+        };
+        let status = if is_true { "True" } else { "False" };
+        let before = condition(&old, kind).unwrap_or(&Tree::Null);
+        if meta::text(before, "reason") != reason {
+            let note = if is_true || reason == "Rebuilding" { Note::normal } else { Note::warning };
+            done = Some(note(&claim.object, reason, message.clone()));
+        } else if meta::text(before, "message") == message {
+            continue;
+        }
+        let now = ctx.now.to_rfc3339();
+        let since =
+            if meta::text(before, "status") == status { meta::text(before, "lastTransitionTime") } else { &now };
+        let entry = json!({"type": kind, "status": status, "reason": reason, "message": message,
+            "lastProbeTime": now, "lastTransitionTime": since});
+        set_condition(&mut tree, entry);
+    }
+    if tree != old {
+        plan.writes.push(Planned { write: Write::UpdateStatus { tree }, done, refused: None });
+    }
+}
+
+fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
+    let Survey { volume, record, situation, .. } = survey;
+    let is_up = |node: &&NodeName| matches!(survey.health(node), Health::Ready | Health::NotReady);
+    let current = record.in_sync.iter().filter(is_up).count();
+    let is_building = |node: &NodeName| !record.in_sync.contains(node) && volume.reports.fault(node).is_none();
+    let promote = "or accept the loss of data with `dhow volume promote`";
+    let (reason, advice) = if let Some(restore) = &record.restore {
+        let nodes = list(&restore.awaited);
+        ("Restoring", format!("The cluster was restored, and waits for these nodes: {nodes}. Start them, {promote}."))
+    } else if record.in_sync.is_empty() {
+        ("NoCurrentCopy", "No copy is known to have all data. Choose one with `dhow volume promote`.".to_owned())
+    } else if current == 0 {
+        let nodes = list(&record.in_sync);
+        ("NoCurrentCopy", format!("Only these nodes have all data: {nodes}. Start one of them, {promote}."))
+    } else if record.leader().filter(is_up).is_none() {
+        let mut on_primary = survey.users.iter().filter(|user| *user.node == record.primary);
+        let pinned = on_primary.find_map(|user| Some((&user.pod.object.key.name, survey::pin(ctx, user)?)));
+        let advice = pinned.map(|(pod, why)| format!("Pod {pod} {why}. Delete it by force to fail over."));
+        ("PrimaryLost", advice.unwrap_or_else(|| "No node with a current copy is ready.".to_owned()))
+    } else if current >= situation.copies {
+        ("InSync", String::new())
+    } else if current < record.min_copies {
+        ("BelowMinimum", format!("No write is confirmed until {} copies are in sync.", record.min_copies))
+    } else if record.members.iter().filter(is_up).any(is_building) {
+        ("Rebuilding", String::new())
+    } else if survey.next_overdue_ms.is_some() {
+        ("Degraded", "The copy of a node that does not return is rebuilt on another node.".to_owned())
+    } else {
+        ("TooFewNodes", format!("No other node can hold a copy: {}.", replicated::SPARE_NEEDS))
+    };
+    let members: Vec<String> = record.members.iter().map(|node| describe(survey, node)).collect();
+    let message = format!("{current} of {} copies in sync. {}. {advice}", situation.copies, members.join("; "));
+    Verdict { is_true: reason == "InSync", reason, message: message.trim_end().to_owned() }
+}
+
+fn moving(survey: &Survey<'_>) -> Option<Verdict> {
+    let Survey { record, situation, .. } = survey;
+    let blocked = |message| Some(Verdict { is_true: false, reason: "MoveBlocked", message });
+    if let Some(why) = &survey.obstacle {
+        return blocked(format!("The volume cannot be moved: {why}."));
+    }
+    let Some(to) = situation.wanted.as_ref().filter(|node| **node != record.primary) else {
+        let mut waiting = survey.users.iter().filter(|user| !user.pod.deleting() && user.health == Health::Ready);
+        let user = waiting.find(|user| *user.node != record.primary)?;
+        let (pod, node, primary) = (&user.pod.object.key.name, user.node, &record.primary);
+        return blocked(format!("Pod {pod} is on node {node}, but the volume stays on node {primary}."));
+    };
+    let holder = survey.users.iter().find(|user| *user.node == record.primary);
+    let (reason, state) = match holder {
+        _ if !record.in_sync.contains(to) => ("Copying", describe(survey, to)),
+        Some(user) => ("WaitingForPod", format!("Pod {} has to end first", user.pod.object.key.name)),
+        None => ("WaitingForHandover", format!("Node {} has to hand it over", record.primary)),
+    };
+    Some(Verdict { is_true: true, reason, message: format!("The volume moves to node {to}. {state}.") })
+}
+
+fn describe(survey: &Survey<'_>, node: &NodeName) -> String {
+    let health = match survey.health(node) {
+        Health::Ready => "",
+        Health::NotReady => ", node not ready",
+        Health::Lost => ", node unreachable",
+        Health::Deleted => ", node deleted",
+    };
+    format!("{node}: {}{health}", survey.volume.reports.describe(survey.record, node))
+}
+
+fn list<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+    nodes.into_iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ")
+}

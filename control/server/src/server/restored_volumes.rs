@@ -1,0 +1,21 @@
+//! Marks the records of replicated volumes after a restore or a recovery, since their nodes may know newer ones.
+
+use dhow_api::meta;
+use dhow_replication::{RECORD_ANNOTATION, Record};
+use dhow_state::{Expect, Object, Op, State, Txn};
+
+/// Maximum volumes in one transaction: each has a few KiB, and a transaction at most 8 MiB. The rest go into the next.
+const VOLUMES_MAX: usize = 32;
+
+/// Returns the transactions that move all records to the cluster's new generation.
+pub(super) fn mark(state: &State, generation: u64) -> Vec<Txn> {
+    let marked = |volume: &Object| {
+        let mut tree = volume.tree();
+        let record = Record::parse(meta::annotation(&tree, RECORD_ANNOTATION)?).ok()?.in_generation(generation);
+        meta::set_annotation(&mut tree, RECORD_ANNOTATION, &record.to_json());
+        let (key, expect) = (volume.key.clone(), Expect::At(volume.revision));
+        Some(Op::Put { key, value: tree.to_string().into(), expect, expires: None })
+    };
+    let ops: Vec<Op> = state.list("persistentvolumes", None).filter_map(|volume| marked(volume)).collect();
+    ops.chunks(VOLUMES_MAX).map(|ops| Txn { ops: ops.to_vec() }).collect()
+}

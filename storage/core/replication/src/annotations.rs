@@ -1,0 +1,74 @@
+//! The annotations of a PersistentVolume beside its record: the reports of nodes, and the requests of administrators.
+
+use std::collections::BTreeMap;
+
+use dhow_types::NodeName;
+use serde::{Deserialize, Serialize};
+
+use crate::{Record, Report};
+
+/// The annotation that holds a volume's [`Reports`].
+pub const REPORTS_ANNOTATION: &str = "dhow.dev/replication-reports";
+/// The annotation that names the node to move a volume to. It is removed when the move is complete.
+pub const MOVE_ANNOTATION: &str = "dhow.dev/move-to";
+/// The annotation that names the node whose stale copy is to lead. It is removed when it has been handled.
+pub const PROMOTE_ANNOTATION: &str = "dhow.dev/promote-copy";
+/// Maximum characters of a reported fault, which is an error message. The rest is dropped.
+const FAULT_CHARS_MAX: usize = 256;
+
+/// The latest report of each member that has something to report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reports(BTreeMap<NodeName, Report>);
+
+impl Reports {
+    /// Decodes the value of [`REPORTS_ANNOTATION`]. An invalid one counts as empty.
+    pub fn parse(json: Option<&str>) -> Self {
+        json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    }
+
+    /// Encodes the value of [`REPORTS_ANNOTATION`], or returns `None` if there are no reports.
+    pub fn to_json(&self) -> Option<String> {
+        (!self.0.is_empty()).then(|| serde_json::to_string(self).expect("reports have only string keys"))
+    }
+
+    /// Returns a node's report.
+    pub fn of(&self, node: &NodeName) -> Option<&Report> {
+        self.0.get(node)
+    }
+
+    /// Returns the failure of a node's copy.
+    pub fn fault(&self, node: &NodeName) -> Option<&str> {
+        self.of(node)?.fault.as_deref()
+    }
+
+    /// Replaces a node's report.
+    pub fn set(&mut self, node: &NodeName, mut report: Report) {
+        report.fault = report.fault.map(|fault| fault.chars().take(FAULT_CHARS_MAX).collect());
+        self.0.insert(node.clone(), report);
+    }
+
+    /// Drops all that does not apply to `record`: other nodes, and progress that a former primary reported.
+    pub fn prune(&mut self, record: &Record) {
+        self.0.retain(|node, report| {
+            report.copies.retain(|copy, _| *node == record.primary && record.members.contains(copy));
+            record.members.contains(node) && *report != Report::default()
+        });
+    }
+
+    /// Describes a member's copy, such as `in sync` or `rebuilding (40%)`.
+    pub fn describe(&self, record: &Record, node: &NodeName) -> String {
+        let progress = self.of(&record.primary).and_then(|report| report.copies.get(node)).copied().unwrap_or_default();
+        if record.leader() == Some(node) {
+            "primary".to_owned()
+        } else if record.in_sync.contains(node) {
+            match progress.lag_bytes {
+                0 => "in sync".to_owned(),
+                bytes => format!("in sync ({} KiB not yet confirmed)", bytes.div_ceil(1024)),
+            }
+        } else if let Some(fault) = self.fault(node) {
+            format!("failed ({fault})")
+        } else {
+            progress.rebuild_percent.map_or_else(|| "stale".to_owned(), |percent| format!("rebuilding ({percent}%)"))
+        }
+    }
+}

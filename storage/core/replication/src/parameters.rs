@@ -1,0 +1,68 @@
+//! The parameters of a StorageClass of the replicated driver, which its volumes keep as attributes.
+
+use std::ops::RangeInclusive;
+
+/// The provisioner and CSI driver of replicated volumes.
+pub const REPLICATED_DRIVER: &str = "dhow.dev/replicated";
+/// The numbers of copies that a class may ask for. Other numbers are refused.
+const COPIES: RangeInclusive<u64> = 2..=3;
+
+/// The settings of a replicated volume that the control plane acts on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Parameters {
+    /// The number of nodes that should hold the volume, including the primary.
+    pub copies: usize,
+    /// The number of copies in sync below which no write is confirmed.
+    pub min_copies: usize,
+    /// The time for which a node may be down before its copy is replaced.
+    pub rebuild_after_s: u64,
+}
+
+/// An invalid parameter.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParameterError {
+    #[error("parameters.{name} is `{value}`, but must be {expected}")]
+    Invalid { name: String, value: String, expected: String },
+    #[error(
+        "parameters.{0} is unknown; {REPLICATED_DRIVER} has copies, minCopies, rebuildAfterSeconds, holdResponses and \
+         enforceSize"
+    )]
+    Unknown(String),
+}
+
+impl Default for Parameters {
+    fn default() -> Self {
+        Self { copies: 2, min_copies: 1, rebuild_after_s: 60 }
+    }
+}
+
+impl Parameters {
+    /// Checks all parameters of a class, including those that only nodes read.
+    pub fn parse<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Self, ParameterError> {
+        let mut parsed = Self::default();
+        for (name, value) in pairs {
+            let number = |range: RangeInclusive<u64>| {
+                let expected = format!("a number from {} to {}", range.start(), range.end());
+                value.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| invalid(name, value, expected))
+            };
+            let count = |range| number(range).map(|number| usize::try_from(number).unwrap_or(usize::MAX));
+            match name {
+                "copies" => parsed.copies = count(COPIES)?,
+                "minCopies" => parsed.min_copies = count(1..=*COPIES.end())?,
+                "rebuildAfterSeconds" => parsed.rebuild_after_s = number(0..=u32::MAX.into())?,
+                "holdResponses" | "enforceSize" if matches!(value, "true" | "false") => {}
+                "holdResponses" | "enforceSize" => return Err(invalid(name, value, "`true` or `false`".to_owned())),
+                _ => return Err(ParameterError::Unknown(name.to_owned())),
+            }
+        }
+        if parsed.min_copies > parsed.copies {
+            let expected = format!("at most the number of copies, {}", parsed.copies);
+            return Err(invalid("minCopies", &parsed.min_copies.to_string(), expected));
+        }
+        Ok(parsed)
+    }
+}
+
+fn invalid(name: &str, value: &str, expected: String) -> ParameterError {
+    ParameterError::Invalid { name: name.to_owned(), value: value.to_owned(), expected }
+}
