@@ -23,6 +23,7 @@ export const KINDS = {
   ConfigMap: builtIn("", "ConfigMap"),
   Secret: builtIn("", "Secret"),
   PersistentVolumeClaim: builtIn("", "PersistentVolumeClaim"),
+  PersistentVolume: builtIn("", "PersistentVolume", "persistentvolumes", false),
   Node: builtIn("", "Node", "nodes", false),
   Namespace: builtIn("", "Namespace", "namespaces", false),
   Deployment: builtIn("apps", "Deployment"),

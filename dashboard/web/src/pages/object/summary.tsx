@@ -26,6 +26,7 @@ import { buildTree } from "../../core/tree.ts";
 import { Age, Button, chips, Facts, Link, Notice, Pending, Reference, Section, Status } from "../../ui/basics.tsx";
 import { DenialCard, Evidence, LastOutput, ProblemCard, usePodProblem } from "../../ui/problem.tsx";
 import { TreeTable } from "../workloads.tsx";
+import { ClaimCopies, Copies } from "./copies.tsx";
 import type { Subject } from "./page.tsx";
 
 /** The characters of a ConfigMap's or Secret's value that the summary shows. The YAML tab has all. */
@@ -53,6 +54,8 @@ export function Summary({ resource, object }: Subject): JSX.Element {
       )}
       <Details object={object} entries={node ? [...printed, ...nodeEntries(node)] : printed} />
       {isKind(resource, "Secret", "ConfigMap") && <Data resource={resource} object={object} />}
+      {isKind(resource, "PersistentVolumeClaim") && <ClaimCopies claim={object} />}
+      {isKind(resource, "PersistentVolume") && <Copies volume={object} />}
       {selector && <SelectedPods namespace={namespace} selector={selector} />}
       <Conditions object={object} />
     </>
