@@ -18,6 +18,7 @@ use crate::layout::AttemptDir;
 use crate::pods::container_files::encode;
 
 pub(crate) mod api_access;
+pub(crate) mod claim;
 pub(crate) mod host_path;
 pub(crate) mod in_memory;
 mod local;
@@ -65,6 +66,12 @@ pub(crate) enum DiskError {
     /// The directory of a local volume has gone missing since the Pod was set up.
     #[error("the data of PersistentVolume `{0}` is missing on this node; restore its directory, or delete the Pod")]
     Vanished(String),
+    /// The node may not use the volume at present.
+    #[error("this node does not hold the volume's current data; see the claim's conditions")]
+    Fenced,
+    /// A replicated volume would not see the writes to such a mount.
+    #[error("the subPath `{0}` is a single file of a replicated volume: mount its directory, or set `readOnly: true`")]
+    SingleFile(String),
     /// Nothing is there to be mounted.
     #[error("the subPath `{0}` does not exist in the volume, and is not created for a read-only mount")]
     NoSubPath(String),

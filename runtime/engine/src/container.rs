@@ -42,6 +42,8 @@ pub(crate) use end::End;
 
 /// How long the last lines of a container may take to reach their log before its end is reported all the same.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
+/// The warning for a command with ports on a claim that holds responses.
+const NOT_HELD: &str = "warning: the volume holds only responses of `wasi:http` handlers; this program must call `sync` before it responds";
 /// What is kept of the reason why a request failed; its log has all of it.
 const FAULT_BYTES_MAX: usize = 256;
 
@@ -349,7 +351,7 @@ pub(crate) fn start(
             let handle = aside.as_ref().ok().and_then(Option::as_ref).map(|aside| aside.handle().clone());
             let pod = engine.pods().open(&spec.pod_uid, spec.pod_limits);
             let memory = pod.as_ref().map(|pod| pod.memory.clone());
-            let files = FileAccount::new(engine.quotas(), &spec.size_limits);
+            let files = FileAccount::new(engine.quotas(), &spec.size_limits).with_volumes(engine.volumes().clone());
             let accounts = Accounts::new(engine.memory(), memory_terms(&spec.bounds), memory, files);
             (Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, handle), accounts)
         }
@@ -463,6 +465,9 @@ async fn run(
                     Box::pin(triggers::run(engine, programs, templates, http, sink, shared)).await
                 }
                 [Routed { program, .. }] if let Pre::Command(program) = &program.inner.pre => {
+                    if matches!(sink, Sink::Log { .. }) && !http.0.is_empty() && templates[0].held_volumes().is_some() {
+                        sink.note(NOT_HELD);
+                    }
                     command::run(engine, program, &templates[0], input.open(), sink, shared).await
                 }
                 _ => serve::run(engine, programs, templates, http, sink, shared).await,

@@ -12,6 +12,7 @@ use dhow_host::{ApiAccess, ClusterApi, ClusterBuckets, HostInterface, NodeMemory
 use dhow_runtime_contract::ContainerSpec;
 use dhow_spans::Tracer;
 use dhow_switch::PodNet;
+use dhow_volume::Volumes;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::mpsc;
@@ -123,6 +124,7 @@ struct Inner {
     memory: Arc<NodeMemory>,
     pods: Pods,
     quotas: Quotas,
+    volumes: Volumes,
     linger_max: Duration,
     buckets: Option<Arc<dyn ClusterBuckets>>,
     api_access: Option<Arc<dyn ApiAccess>>,
@@ -176,6 +178,7 @@ impl Engine {
                 memory: Arc::default(),
                 pods: Pods::default(),
                 quotas: Quotas::default(),
+                volumes: Volumes::default(),
                 linger_max,
                 buckets,
                 api_access,
@@ -190,6 +193,11 @@ impl Engine {
         };
         engine.runtime().spawn(keep_balance(Arc::downgrade(&engine.inner), engine.ticker().clone()));
         Ok(engine)
+    }
+
+    /// Returns the claims of the node. A container's changes pass the volume that is open there when it starts.
+    pub fn volumes(&self) -> &Volumes {
+        &self.inner.volumes
     }
 
     /// Makes the program in the file `wasm`, whose content has this digest, ready to be started. Compiles it unless

@@ -11,6 +11,7 @@ mod clients;
 mod concurrent_instances;
 pub(crate) mod connection_timeouts;
 pub(crate) mod handler;
+mod held_responses;
 mod http1;
 mod http2;
 pub(crate) mod instance_slots;
@@ -406,7 +407,17 @@ impl Server {
             self.shared.requests().failed.fetch_add(1, Ordering::Relaxed);
         }
         let response = match answer {
-            Ok(response) => response,
+            // A probe promises nothing, and must not restart the container because a copy is slow.
+            Ok(response) => match server.instances.held_volumes().filter(|_| caller.requester != Requester::Node) {
+                Some(volumes) => Box::pin(held_responses::hold(response, volumes)).await.unwrap_or_else(|_| {
+                    self.shared.requests().failed.fetch_add(1, Ordering::Relaxed);
+                    page(
+                        StatusCode::INTERNAL_SERVER_ERROR,
+                        "the volume's copies did not confirm the program's writes\n",
+                    )
+                }),
+                None => response,
+            },
             Err(Failure::Late) => page(StatusCode::GATEWAY_TIMEOUT, "the program did not respond in time\n"),
             Err(Failure::NoRoom) => come_again("no capacity for another instance\n"),
             Err(Failure::NoMemory) => come_again("the program is at its memory limit\n"),

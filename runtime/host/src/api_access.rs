@@ -169,6 +169,7 @@ mod tests {
             inner: WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table },
             account: Arc::default(),
             access: Some(access.clone()),
+            claims: &mut Default::default(),
         };
         HostDescriptor::get_type(&mut view, held()).await.unwrap();
         HostDescriptor::get_flags(&mut view, held()).await.unwrap();

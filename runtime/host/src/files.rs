@@ -8,11 +8,13 @@ use std::sync::{Arc, OnceLock};
 
 use dhow_files::Found;
 use dhow_runtime_contract::{Mount, Scratch};
+use dhow_volume::Volume;
 use wasmtime::component::{HasData, Resource};
 use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemCtx, WasiFilesystemView};
 use wasmtime_wasi::p2::bindings::filesystem::preopens;
 use wasmtime_wasi::{FsPerms, WasiCtxBuilder};
 
+use crate::accounts::file_account::FileAccount;
 use crate::api_access::AccessDir;
 use crate::guest::{Guest, SetupError};
 
@@ -24,6 +26,8 @@ const ROOT_DIRS: [&str; 6] = ["home", "opt", "root", "usr/share", "var/lib", "va
 pub(crate) struct Files {
     mounted: WasiFilesystemCtx,
     mounts: Arc<[Mount]>,
+    /// The volume of each mount, if any of them is a claim.
+    claims: Option<Arc<[Option<Arc<Volume>>]>>,
     late: Option<Arc<Late>>,
     pub(crate) access: Option<Arc<AccessDir>>,
 }
@@ -43,7 +47,18 @@ impl Files {
     ) -> Result<Self, SetupError> {
         let mounted = open(&mounts)?;
         let late = (!scratch.is_empty()).then(|| Arc::new(Late { scratch, opened: OnceLock::new() }));
-        Ok(Self { mounted, mounts: mounts.into(), late, access })
+        Ok(Self { mounted, mounts: mounts.into(), claims: None, late, access })
+    }
+
+    /// Looks up the mounts that are claims.
+    pub(crate) fn with_claims(self, account: &FileAccount) -> Self {
+        let claims: Vec<_> = self.mounts.iter().map(|mount| account.volume(&mount.host)).collect();
+        Self { claims: claims.iter().any(Option::is_some).then(|| claims.into()), ..self }
+    }
+
+    /// Returns the volume of each mount in order, or nothing if none is a claim.
+    pub(crate) fn claims(&self) -> &[Option<Arc<Volume>>] {
+        self.claims.as_deref().unwrap_or_default()
     }
 
     /// The directories of volumes.
@@ -175,6 +190,10 @@ impl Preopens<'_> {
         if let Some(access) = access {
             let (dir, path) = access.preopened()?;
             directories.push((view.table.push(dir)?, path.to_owned()));
+        }
+        // The mounts come first.
+        for (at, (fd, _)) in directories.iter().enumerate() {
+            self.0.claims.set(fd, self.0.files.claims().get(at).cloned().flatten());
         }
         Ok(directories)
     }

@@ -10,8 +10,10 @@ use dhow_spin::{AllowedHosts, HostError, VARIABLE_PREFIX, Variables};
 #[cfg(feature = "keyvalue")]
 use dhow_switch::PodIdentity;
 use dhow_switch::PodNet;
+use dhow_volume::Volume;
 use wasmtime::component::{HasData, Resource, ResourceTable};
 use wasmtime_wasi::cli::{StdinStream, StdoutStream};
+use wasmtime_wasi::filesystem::WasiFilesystemCtxView;
 #[cfg(feature = "logging")]
 use wasmtime_wasi::p2::OutputStream;
 use wasmtime_wasi::p2::bindings::sockets::network;
@@ -22,6 +24,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 use crate::accounts::file_account::FileAccount;
 use crate::accounts::memory::{Charge, MemoryAccount, MemoryBounds, MemoryMeter, MemoryTally, NodeMemory};
 use crate::api_access::{AccessDir, ApiAccess};
+use crate::claims::Claims;
 use crate::cluster::ClusterBuckets;
 use crate::cluster_api::ClusterApi;
 #[cfg(feature = "keyvalue")]
@@ -34,6 +37,7 @@ use crate::http::local::LocalCalls;
 use crate::http::{HttpClient, Outgoing};
 use crate::kubernetes::Caller;
 use crate::p1::Descriptors;
+use crate::p2::filesystem::FilesystemView;
 use crate::pod::{PodInfo, StopNotice};
 use crate::services::dial::Dialer;
 use crate::services::grants::Grants;
@@ -231,7 +235,7 @@ impl Template {
                 let PodIdentity { namespace, uid, .. } = net.identity();
                 Arc::new(Shared::new(cluster, namespace.clone(), uid.clone()))
             }),
-            files: Files::open(mounts, scratch, access)?,
+            files: Files::open(mounts, scratch, access)?.with_claims(&accounts.files),
             net,
             about: Arc::new(about),
             caller,
@@ -248,6 +252,12 @@ impl Template {
     /// Lets a Spin component send requests to its own application.
     pub fn enable_local_calls(&self, calls: &Arc<LocalCalls>) {
         self.http.local.get_or_init(|| calls.clone());
+    }
+
+    /// Returns the mounted volumes whose changes an HTTP response must wait for, if there are any.
+    pub fn held_volumes(&self) -> Option<Arc<[Arc<Volume>]>> {
+        let held = self.files.claims().iter().flatten().filter(|volume| volume.holds_responses());
+        held.clone().next().map(|_| held.cloned().collect())
     }
 
     /// The account that all instances draw on.
@@ -307,6 +317,7 @@ impl Template {
             outgoing: Outgoing::new(self.http.clone()),
             net: self.net.clone(),
             files: self.files.clone(),
+            claims: Claims::default(),
             file_account: self.accounts.files.clone(),
             environment: self.environment.clone(),
             #[cfg(feature = "logging")]
@@ -363,6 +374,7 @@ pub struct Guest {
     pub(crate) outgoing: Outgoing,
     net: PodNet,
     pub(crate) files: Files,
+    pub(crate) claims: Claims,
     pub(crate) file_account: Arc<FileAccount>,
     pub(crate) environment: Arc<Environment>,
     /// Where `wasi:logging` writes to.
@@ -390,6 +402,16 @@ pub struct Guest {
 impl Guest {
     pub(crate) fn table(&mut self) -> &mut ResourceTable {
         &mut self.table
+    }
+
+    /// Returns its files, with the limits of the container.
+    pub(crate) fn guarded_files(&mut self) -> FilesystemView<'_> {
+        FilesystemView {
+            inner: WasiFilesystemCtxView { ctx: self.wasi.filesystem(), table: &mut self.table },
+            account: self.file_account.clone(),
+            access: self.files.access.clone(),
+            claims: &mut self.claims,
+        }
     }
 
     pub(crate) fn net(&self) -> &PodNet {

@@ -14,10 +14,12 @@
 //! * A guest's host-side memory is bounded: streams and tables have limits, linear memory and tables are counted in the
 //!   container's [`MemoryAccount`] and the node's [`NodeMemory`], and open files in its [`FileAccount`]. Every file
 //!   operation has a timeout.
+//! * Every change to the files of a claim passes its `dhow_volume::Volume`.
 //! * Nothing here decides when a guest runs; the engine does.
 
 mod accounts;
 mod api_access;
+mod claims;
 mod cluster;
 mod cluster_api;
 mod device;

@@ -15,7 +15,7 @@ use rustix::fs::{self as sys, Mode, OFlags};
 
 use crate::change::{FileId, Seq};
 use crate::paths::path_of;
-use crate::volume::Volume;
+use crate::volume::{Volume, WAIT_MAX, timed_out};
 
 /// Changed files and directories that stay open until the next response. Beyond it, that response syncs the whole file
 /// system instead.
@@ -97,6 +97,10 @@ impl Volume {
 
     /// Waits until all changes so far are on this node's disk and confirmed, if the volume holds responses.
     pub async fn settle(self: Arc<Self>) -> io::Result<()> {
+        tokio::time::timeout(WAIT_MAX, self.flush_and_confirm()).await.unwrap_or_else(|_| Err(timed_out()))
+    }
+
+    async fn flush_and_confirm(self: Arc<Self>) -> io::Result<()> {
         let Some(hold) = self.hold.as_ref().filter(|_| !self.is_settled()) else { return Ok(()) };
         let seq = self.request_sync();
         let turn = hold.turn.clone().lock_owned().await;

@@ -24,5 +24,5 @@ pub use change::{Change, Entry, FileId, Kind, Record, Seq, WRITE_BYTES_MAX};
 pub use registry::Volumes;
 pub use sqlite_locks::remove_sqlite_locks;
 pub use subscription::{Ended, Event, QUEUE_BYTES_MAX, Subscription};
-pub use volume::{Flush, Paused, Replicated, Volume, WAIT_MAX};
+pub use volume::{Bypass, Flush, Paused, Replicated, Volume, WAIT_MAX};
 pub use writes::{Offset, Times};

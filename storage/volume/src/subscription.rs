@@ -28,7 +28,7 @@ pub enum Ended {
     #[error("the volume was closed")]
     Closed,
     /// The directory may differ from the delivered changes.
-    #[error("the volume's disk failed")]
+    #[error("changes to the volume were missed: its disk failed, or a Pod has mounted a single file of it for writing")]
     Failed,
 }
 

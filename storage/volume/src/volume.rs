@@ -66,6 +66,7 @@ pub(crate) struct State {
     confirmed: Option<Seq>,
     pub(crate) queues: BTreeMap<u64, Queue>,
     next_queue: u64,
+    bypasses: usize,
 }
 
 /// `Open ⇄ Fenced`, and from both to `Closed` and `Failed`, which are final.
@@ -150,6 +151,18 @@ impl Volume {
         self.writers.wake();
     }
 
+    /// Declares that a file is written through a hard link in another directory while the guard lives. Subscriptions
+    /// fail, because they would miss these writes. `None` for a replicated volume.
+    pub fn bypass(self: &Arc<Self>) -> Option<Bypass> {
+        if self.is_replicated {
+            return None;
+        }
+        let mut state = self.state.lock();
+        state.bypasses += 1;
+        self.fail_queues(&mut state);
+        Some(Bypass(self.clone()))
+    }
+
     /// Fails with `EIO` if the volume is fenced, closed or has failed.
     pub fn check(&self) -> io::Result<()> {
         if self.is_open.load(Ordering::Acquire) { Ok(()) } else { Err(Errno::IO.into()) }
@@ -202,7 +215,11 @@ impl Volume {
             self.set_access(Access::Failed);
             self.failure.send_modify(|failure| _ = failure.get_or_insert_with(|| error.to_string()));
         }
-        self.state.lock().queues.values_mut().for_each(Queue::fail);
+        self.fail_queues(&mut self.state.lock());
+    }
+
+    fn fail_queues(&self, state: &mut State) {
+        state.queues.values_mut().for_each(Queue::fail);
         self.readers.wake();
         self.writers.wake();
     }
@@ -226,14 +243,7 @@ impl Volume {
             return apply(None);
         }
         drop(shared);
-        let (mut state, deadline) = (self.state.lock(), Instant::now() + WAIT_MAX);
-        while state.queued_bytes() >= 2 * QUEUE_BYTES_MAX {
-            self.check()?;
-            if self.writers.threads.wait_until(&mut state, deadline).timed_out() {
-                return Err(timed_out());
-            }
-        }
-        drop(state);
+        self.wait_blocking(|state| state.queued_bytes() < 2 * QUEUE_BYTES_MAX)?;
         let _order = self.order.write();
         self.check()?;
         apply(Some(Recorder(self)))
@@ -299,6 +309,24 @@ impl Volume {
         self.wait(|| self.is_confirmed(seq)).await
     }
 
+    /// Blocks until `seq` is confirmed. A local volume needs no confirmation.
+    pub fn confirmed_blocking(&self, seq: Seq) -> io::Result<()> {
+        self.wait_blocking(|state| !self.is_replicated || state.confirmed >= Some(seq))
+    }
+
+    fn wait_blocking(&self, is_done: impl Fn(&State) -> bool) -> io::Result<()> {
+        let (mut state, deadline) = (self.state.lock(), Instant::now() + WAIT_MAX);
+        loop {
+            self.check()?;
+            if is_done(&state) {
+                return Ok(());
+            }
+            if self.writers.threads.wait_until(&mut state, deadline).timed_out() {
+                return Err(timed_out());
+            }
+        }
+    }
+
     async fn wait(&self, is_done: impl Fn() -> bool) -> io::Result<()> {
         if is_done() {
             return self.check();
@@ -317,7 +345,7 @@ impl Volume {
     }
 }
 
-fn timed_out() -> io::Error {
+pub(crate) fn timed_out() -> io::Error {
     let why = format!("timed out after {} s waiting for the volume's copies", WAIT_MAX.as_secs());
     io::Error::new(io::ErrorKind::TimedOut, why)
 }
@@ -325,6 +353,16 @@ fn timed_out() -> io::Error {
 impl State {
     fn queued_bytes(&self) -> usize {
         self.queues.values().map(|queue| queue.bytes).max().unwrap_or(0)
+    }
+}
+
+/// The guard of [`Volume::bypass`].
+#[derive(Debug)]
+pub struct Bypass(Arc<Volume>);
+
+impl Drop for Bypass {
+    fn drop(&mut self) {
+        self.0.state.lock().bypasses -= 1;
     }
 }
 
@@ -347,7 +385,12 @@ impl Paused<'_> {
         let mut state = self.volume.state.lock();
         let mut queue = Queue::default();
         match state.access {
-            Access::Failed => return Err(io::Error::other(Ended::Failed)),
+            Access::Failed => return Err(io::Error::other("the volume's disk failed")),
+            _ if state.bypasses > 0 => {
+                let why =
+                    "a Pod mounts a single file of the volume for writing: stop it, or mount the file's directory";
+                return Err(io::Error::other(why));
+            }
             Access::Closed => queue.ended = Some(Ended::Closed),
             Access::Open | Access::Fenced => {}
         }

@@ -13,6 +13,7 @@ use dhow_runtime_contract::Mount;
 use dhow_types::{Chain, IpPair, Uid};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::claim::MountedClaim;
 use super::{DiskError, VolumeDir, in_memory, local, mount, open_to_all, remove_if_there, write_files};
 use crate::layout::{AttemptDir, Layout, Removal};
 use crate::shared::Shared;
@@ -30,6 +31,8 @@ pub(crate) struct PodVolumes {
     pub(crate) images: Vec<Image>,
     /// The PersistentVolume of each local volume, by its name in the pod.
     local: BTreeMap<String, String>,
+    /// The claims whose directories are on this node, by their names in the Pod.
+    claims: BTreeMap<String, MountedClaim>,
     /// The enforced sizes of local volumes, by their names in the Pod.
     pub(crate) size_limits: BTreeMap<String, u64>,
     /// Whether it has files that were made when a program looked for them.
@@ -45,6 +48,7 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             places,
             images: Vec::new(),
             local: BTreeMap::new(),
+            claims: BTreeMap::new(),
             size_limits: BTreeMap::new(),
             late_files: AtomicBool::new(false),
             removal: Mutex::default(),
@@ -92,7 +96,7 @@ impl PodVolumes {
         let mounted = match self.local.get(name) {
             // `mount` would create it, empty.
             Some(volume) if !place.root.exists() => Err(DiskError::Vanished(volume.clone())),
-            _ => mount(place, plan, private),
+            _ => self.claims.get(name).map_or_else(|| mount(place, plan, private), |claim| claim.mount(plan)),
         };
         mounted.map_err(|err| format!("mounting volume \"{name}\": {}", Chain(&err)))
     }
@@ -133,7 +137,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
     }
     let node = Disk { layout: shared.layout.clone(), host_paths: shared.host_paths.clone() };
     let (uid, unreported, local) = (uid.clone(), local::unreported(&plans), local::volumes(&plans));
-    let size_limits = local::size_limits(&plans);
+    let (size_limits, registry) = (local::size_limits(&plans), shared.engine.volumes().clone());
     let volumes = on_disk(shared, move || {
         let prepare = |VolumePlan { name, content }: VolumePlan| {
             let place = match images.get(&name) {
@@ -145,6 +149,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
         Ok(PodVolumes {
             images: images.into_values().map(|(image, _)| image).collect(),
+            claims: local.keys().map(|name| (name.clone(), registry.open(&places[name].root).into())).collect(),
             local,
             size_limits,
             ..places.into()

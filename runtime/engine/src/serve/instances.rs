@@ -213,6 +213,11 @@ impl Instances {
         self.serving.concurrency > 1 && self.serving.reuse > 1 && matches!(self.pre(), ProxyPre::P3(_))
     }
 
+    /// Returns the mounted volumes whose changes a response must wait for, if there are any.
+    pub(crate) fn held_volumes(&self) -> Option<Arc<[Arc<dhow_volume::Volume>]>> {
+        self.template.held_volumes()
+    }
+
     /// The network of the container's pod.
     pub(crate) fn net(&self) -> &PodNet {
         self.template.net()

@@ -3,10 +3,11 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use dhow_volume::{Volume, Volumes};
 use parking_lot::Mutex;
 use wasmtime_wasi::filesystem::Descriptor;
 
@@ -26,6 +27,8 @@ pub struct FileAccount {
     written_bytes: AtomicU64,
     /// Of the volumes that are kept in memory.
     quotas: Vec<Arc<Quota>>,
+    /// The claims of the node.
+    volumes: Option<Volumes>,
 }
 
 /// The files that are open, and those that are being opened. A stream keeps its file open after the guest has let go of
@@ -55,6 +58,16 @@ impl FileAccount {
         let open = Arc::<Mutex<Open>>::default();
         let quotas = size_limits.iter().map(|(dir, max)| node.join(dir, *max, &open)).collect();
         Self { open, quotas, ..Self::default() }
+    }
+
+    /// Makes changes in the directories of these claims pass their volumes.
+    pub fn with_volumes(self, volumes: Volumes) -> Self {
+        Self { volumes: Some(volumes), ..self }
+    }
+
+    /// Returns the volume of the claim whose directory is the host side of a mount.
+    pub(crate) fn volume(&self, host: &Path) -> Option<Arc<Volume>> {
+        self.volumes.as_ref()?.find(host)
     }
 
     /// What bounds a file, or the files of a directory, beyond their disk. Fails if it lies so deep that nobody can tell.

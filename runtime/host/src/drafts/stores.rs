@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,8 +16,9 @@ use std::time::{Duration, SystemTime};
 use dhow_files::Found;
 use dhow_runtime_contract::Mount;
 use dhow_types::Backoff;
+use dhow_volume::{Flush, Offset, Times, Volume};
 use parking_lot::Mutex;
-use rustix::fs::{self as sys, AtFlags, FileType, FlockOperation, Mode, OFlags};
+use rustix::fs::{self as sys, FileType, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 use tokio::time::{Instant, sleep};
 
@@ -45,6 +46,9 @@ const UNFINISHED: &str = ".new.";
 #[cfg(feature = "keyvalue")]
 const OPEN_STORES_MAX: usize = 256;
 
+/// The bytes of a value or blob that are written at a time.
+const PIECE_BYTES: usize = 64 << 10;
+
 /// Tells the files apart that one process writes at a time.
 static COUNTER: AtomicU64 = AtomicU64::new(0);
 
@@ -68,6 +72,8 @@ pub(crate) struct StoreLocation {
     below: PathBuf,
     pub(crate) read_only: bool,
     account: Arc<FileAccount>,
+    /// The volume, if the store is in a claim.
+    claim: Option<Arc<Volume>>,
 }
 
 impl Stores {
@@ -78,7 +84,8 @@ impl Stores {
             if let Some(volume) = &mount.volume {
                 let (root, below) = (mount.host.clone(), mount.below.clone());
                 let (read_only, account) = (mount.read_only, account.clone());
-                volumes.entry(volume.clone()).or_insert(StoreLocation { root, below, read_only, account });
+                let claim = account.volume(&root);
+                volumes.entry(volume.clone()).or_insert(StoreLocation { root, below, read_only, account, claim });
             }
         }
         Self { volumes, own, account, open: Mutex::default() }
@@ -93,7 +100,7 @@ impl Stores {
     pub(crate) fn default(&self) -> Option<StoreLocation> {
         let own = || {
             let (root, below) = (self.own.clone()?, PathBuf::new());
-            Some(StoreLocation { root, below, read_only: false, account: self.account.clone() })
+            Some(StoreLocation { root, below, read_only: false, account: self.account.clone(), claim: None })
         };
         self.volume(DEFAULT).or_else(own)
     }
@@ -144,14 +151,16 @@ impl Stores {
 impl StoreLocation {
     /// The directory below the hidden one that these names lead to. `None` if it is not there and may not be made.
     pub(crate) fn dir(&self, path: &[&str]) -> io::Result<Option<Dir>> {
-        if !self.read_only {
+        let volume = self.checked_volume()?;
+        // An empty directory must not take the place of a claim that has moved to another node.
+        if !self.read_only && self.claim.is_none() {
             std::fs::create_dir_all(&self.root)?;
         }
         let found = Found::open(&self.root, &self.below)?;
         let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
-        let mut dir = Dir { quota: self.account.quota(&fd)?, fd };
+        let mut dir = Dir { quota: self.account.quota(&fd)?, fd, volume };
         for name in [HIDDEN].iter().chain(path) {
-            match dir.enter(name, !self.read_only)? {
+            match dir.descend(name, !self.read_only)? {
                 Some(below) => dir = below,
                 None => return Ok(None),
             }
@@ -161,12 +170,19 @@ impl StoreLocation {
         }
         Ok(Some(dir))
     }
+
+    /// Returns the writer for this location. Fails if it is a fenced claim.
+    fn checked_volume(&self) -> io::Result<Arc<Volume>> {
+        let volume = self.claim.clone().unwrap_or_else(Volume::unmanaged);
+        volume.check().map(|()| volume)
+    }
 }
 
 #[cfg(any(feature = "secrets", feature = "sqlite"))]
 impl StoreLocation {
     /// Reads one of the volume's own files. Links are followed within the volume, as ConfigMaps and Secrets need.
     pub(crate) fn read_file(&self, name: &str, bytes_max: usize) -> io::Result<Vec<u8>> {
+        self.checked_volume()?;
         let found = Found::open(&Found::open(&self.root, &self.below)?.path(), name.as_ref())?;
         if !found.is_file()? {
             return Err(io::ErrorKind::NotFound.into());
@@ -178,7 +194,8 @@ impl StoreLocation {
     #[cfg(feature = "sqlite")]
     pub(crate) fn file_names(&self) -> io::Result<Vec<String>> {
         let found = Found::open(&self.root, &self.below)?;
-        let mut names = Dir { fd: sys::open(found.path(), DIRECTORY, Mode::empty())?, quota: None }.file_names()?;
+        let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
+        let mut names = Dir { fd, quota: None, volume: self.checked_volume()? }.file_names()?;
         names.sort_unstable();
         Ok(names)
     }
@@ -190,6 +207,8 @@ pub(crate) struct Dir {
     fd: OwnedFd,
     /// Bounds what is written.
     quota: Option<Arc<Quota>>,
+    /// Makes all changes.
+    pub(crate) volume: Arc<Volume>,
 }
 
 impl AsFd for Dir {
@@ -199,31 +218,47 @@ impl AsFd for Dir {
 }
 
 /// While this lives, nobody else changes the directory, on this node.
-pub(crate) struct Locked(#[expect(dead_code, reason = "dropping it releases the lock")] OwnedFd);
+pub(crate) struct Locked(#[expect(dead_code, reason = "dropping it releases the lock")] File);
 
 const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
 impl Dir {
     /// The directory of this name, made if it is to be.
+    #[cfg(feature = "blobstore")]
     pub(crate) fn enter(&self, name: &str, make: bool) -> io::Result<Option<Self>> {
+        let dir = self.descend(name, make)?;
+        if make {
+            self.volume.confirmed_blocking(self.volume.request_sync())?;
+        }
+        Ok(dir)
+    }
+
+    /// Does the same without waiting for the copies of a replicated volume, which the first write will do.
+    fn descend(&self, name: &str, make: bool) -> io::Result<Option<Self>> {
         let open = || sys::openat(&self.fd, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty());
         let found = match open() {
             Err(Errno::NOENT) if make => {
                 self.take(SpaceNeeded::Name)?;
-                match sys::mkdirat(&self.fd, name, Mode::from_raw_mode(0o755)) {
-                    Ok(()) => sys::fsync(&self.fd)?,
-                    Err(Errno::EXIST) => {}
-                    Err(error) => return Err(error.into()),
+                match self.volume.create_dir(self, name) {
+                    Ok(()) => self.sync()?,
+                    Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                    Err(error) => return Err(error),
                 }
                 open()
             }
             found => found,
         };
         match found {
-            Ok(fd) => Ok(Some(Self { fd, quota: self.quota.clone() })),
+            Ok(fd) => Ok(Some(Self { fd, quota: self.quota.clone(), volume: self.volume.clone() })),
             Err(Errno::NOENT) => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Syncs the directory on this node, and has the copies of a replicated volume begin to sync.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.volume.request_sync();
+        self.volume.sync_local(self, Flush::All)
     }
 
     /// Takes room in a volume that may be full.
@@ -234,8 +269,7 @@ impl Dir {
 
     /// The right to change the directory; `None` while somebody else does.
     fn try_lock(&self) -> io::Result<Option<Locked>> {
-        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let file = sys::openat(&self.fd, LOCK, flags, Mode::from_raw_mode(0o644))?;
+        let file = self.volume.open(self, LOCK, OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW)?;
         match sys::flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Locked(file))),
             Err(Errno::WOULDBLOCK) => Ok(None),
@@ -245,6 +279,7 @@ impl Dir {
 
     /// The file of this name, for reading.
     pub(crate) fn open(&self, name: &str) -> io::Result<Option<File>> {
+        self.volume.check()?;
         // Not to wait for ever at a named pipe that a guest has put there.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         match sys::openat(&self.fd, encode(name)?, flags, Mode::empty()) {
@@ -268,42 +303,42 @@ impl Dir {
         let name = encode(name)?;
         self.take(SpaceNeeded::Name)?;
         let unfinished = format!("{UNFINISHED}{}", COUNTER.fetch_add(1, Ordering::Relaxed));
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let mut file = File::from(sys::openat(&self.fd, &unfinished, flags, Mode::from_raw_mode(0o644))?);
-        let copied = match &self.quota {
-            Some(_) => io::copy(&mut content, &mut Bounded { file: &file, dir: self }),
-            None => io::copy(&mut content, &mut file),
-        };
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW;
+        let file = self.volume.open(self, &unfinished, flags)?;
+        let mut writer = BufWriter::with_capacity(PIECE_BYTES, Bounded { file: &file, dir: self, len: 0 });
+        let copied = io::copy(&mut content, &mut writer).and_then(|_| writer.flush());
         // The kernel's own timestamps are too coarse to tell two writes apart. Not every file system accepts this.
-        file.set_modified(SystemTime::now()).ok();
-        let written = copied.and_then(|_| file.sync_all());
-        let named = written.and_then(|()| Ok(sys::renameat(&self.fd, &unfinished, &self.fd, &name)?));
+        self.volume.set_times(&file, Times { accessed: None, modified: Some(SystemTime::now()) }).ok();
+        let written = copied.and_then(|()| self.volume.sync_local(&file, Flush::All));
+        let named = written.and_then(|()| self.volume.rename(self, &unfinished, self, &name));
         if let Err(error) = named {
             // Who opens the directory next removes it.
-            sys::unlinkat(&self.fd, &unfinished, AtFlags::empty()).ok();
+            self.volume.remove_file(self, &unfinished).ok();
             return Err(error);
         }
-        Ok(sys::fsync(&self.fd)?)
+        self.sync()
     }
 
     /// Removes a file; nothing if it is not there.
     pub(crate) fn remove(&self, name: &str, _: &Locked) -> io::Result<()> {
-        match sys::unlinkat(&self.fd, encode(name)?, AtFlags::empty()) {
-            Ok(()) => Ok(sys::fsync(&self.fd)?),
-            Err(Errno::NOENT) => Ok(()),
-            Err(error) => Err(error.into()),
+        match self.volume.remove_file(self, encode(name)?) {
+            Ok(()) => self.sync(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
         }
     }
 
     #[cfg(feature = "blobstore")]
     /// Removes a directory below, with the files in it.
     pub(crate) fn remove_dir(&self, name: &str) -> io::Result<()> {
-        let Some(dir) = self.enter(name, false)? else { return Ok(()) };
-        for file in dir.file_names()? {
-            sys::unlinkat(&dir.fd, file, AtFlags::empty())?;
+        if let Some(dir) = self.descend(name, false)? {
+            for file in dir.file_names()? {
+                self.volume.remove_file(&dir, file)?;
+            }
+            self.volume.remove_dir(self, name)?;
+            self.sync()?;
         }
-        sys::unlinkat(&self.fd, name, AtFlags::REMOVEDIR)?;
-        Ok(sys::fsync(&self.fd)?)
+        self.volume.confirmed_blocking(self.volume.request_sync())
     }
 
     /// What is stored here, in order.
@@ -320,6 +355,7 @@ impl Dir {
     }
 
     fn file_names(&self) -> io::Result<Vec<String>> {
+        self.volume.check()?;
         let mut names = Vec::new();
         for entry in sys::Dir::read_from(&self.fd)? {
             let entry = entry?;
@@ -340,7 +376,7 @@ impl Dir {
         }
         let Some(_locked) = self.try_lock()? else { return Ok(()) };
         for name in self.file_names()?.iter().filter(|name| is_unfinished(name)) {
-            sys::unlinkat(&self.fd, name.as_str(), AtFlags::empty())?;
+            self.volume.remove_file(self, name)?;
         }
         Ok(())
     }
@@ -361,16 +397,19 @@ pub(crate) fn read_at_most(file: File, bytes_max: usize) -> io::Result<Vec<u8>> 
 struct Bounded<'a> {
     file: &'a File,
     dir: &'a Dir,
+    len: u64,
 }
 
 impl Write for Bounded<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.dir.take(SpaceNeeded::Bytes(bytes.len()))?;
-        self.file.write(bytes)
+        let written = self.dir.volume.write_some(self.file, Offset::At(self.len), bytes)?;
+        self.len += written as u64;
+        Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
+        Ok(())
     }
 }
 
@@ -424,21 +463,22 @@ fn decode(file: &str) -> Option<String> {
 }
 
 /// Changes a directory while nobody else does. Who waits for that takes no thread: they are few, and all guests' files
-/// need them.
+/// need them. On a replicated volume, it returns when the copies have confirmed the change.
 pub(crate) async fn change<T: Send + 'static>(
     dir: &Arc<Dir>,
     mut work: impl FnOnce(&Dir, &Locked) -> T + Send + 'static,
 ) -> io::Result<T> {
     let (deadline, mut backoff) = (Instant::now() + LOCK_MAX, WRITE_RETRY);
     loop {
-        let dir = dir.clone();
+        let (dir, volume) = (dir.clone(), &dir.volume);
+        volume.room().await?;
         let tried = blocking(move || match dir.try_lock() {
             Ok(Some(locked)) => Ok(Ok(work(&dir, &locked))),
             Ok(None) => Ok(Err(work)),
             Err(error) => Err(error),
         });
         work = match tried.await? {
-            Ok(done) => return Ok(done),
+            Ok(done) => return volume.confirmed(volume.request_sync()).await.map(|()| done),
             Err(work) => work,
         };
         if Instant::now() >= deadline {
@@ -463,7 +503,7 @@ mod tests {
     use std::path::Path;
 
     fn place(root: &Path, read_only: bool) -> StoreLocation {
-        StoreLocation { root: root.to_owned(), below: PathBuf::new(), read_only, account: Arc::default() }
+        StoreLocation { root: root.to_owned(), below: PathBuf::new(), read_only, account: Arc::default(), claim: None }
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! `wasi:filesystem` with the limits of a container: open files, timeouts, bytes read and written, quotas of volumes in
-//! memory. `wasmtime-wasi` does the work.
+//! memory. `wasmtime-wasi` does the work, except for changes to claims ([`crate::claims`]).
 
 use std::fs::File;
 use std::io;
@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dhow_volume::{Flush, Offset, Volume};
 use rustix::fs::fstat;
 use rustix::io::Errno;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 use wasmtime::component::{HasData, Resource, ResourceTableError};
-use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemCtxView, WasiFilesystemView};
+use wasmtime_wasi::filesystem::{Descriptor, WasiFilesystemCtxView};
 use wasmtime_wasi::p2::bindings::filesystem::types::{
     Advice, DescriptorFlags, DescriptorStat, DescriptorType, DirectoryEntry, DirectoryEntryStream, ErrorCode, Filesize,
     Host, HostDescriptor, HostDirectoryEntryStream, MetadataHashValue, NewTimestamp, OpenFlags, PathFlags,
@@ -24,7 +25,7 @@ use wasmtime_wasi::p2::{
 use crate::accounts::file_account::{FileAccount, file_of};
 use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
 use crate::api_access::AccessDir;
-use crate::guest::Guest;
+use crate::claims::{Claimed, Claims, open_of, times_of};
 use crate::p2::file_reader::FileReader;
 
 /// How long one operation on a file may take. A disk that hangs, or a pipe that nobody writes to, is then an error that
@@ -43,19 +44,12 @@ pub(crate) struct FilesystemView<'a> {
     pub(crate) inner: WasiFilesystemCtxView<'a>,
     pub(crate) account: Arc<FileAccount>,
     pub(crate) access: Option<Arc<AccessDir>>,
-}
-
-impl Guest {
-    /// Its files, as the container's.
-    pub(crate) fn guarded_files(&mut self) -> FilesystemView<'_> {
-        let (account, access) = (self.file_account.clone(), self.files.access.clone());
-        FilesystemView { inner: self.filesystem(), account, access }
-    }
+    pub(crate) claims: &'a mut Claims,
 }
 
 /// Ends an operation that hangs. Its thread stays with it until it comes back; nobody waits for that.
-async fn bounded<T>(operation: impl Future<Output = FsResult<T>>) -> FsResult<T> {
-    timeout(OPERATION_MAX, operation).await.unwrap_or_else(|_| Err(ErrorCode::Io.into()))
+async fn bounded<T, E: Into<FsError>>(operation: impl Future<Output = Result<T, E>>) -> FsResult<T> {
+    timeout(OPERATION_MAX, operation).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
 }
 
 /// Ends a comparison that hangs. It has no error that a guest could be told, and a wrong answer may cost it a file: so it
@@ -75,12 +69,16 @@ impl Host for FilesystemView<'_> {
     }
 }
 
-/// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first.
+/// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first. In a claim, those that
+/// change something pass its volume.
 macro_rules! bounded {
-    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, needs $need:ident)?;)*) => {$(
+    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
         async fn $name(&mut self, fd: Resource<Descriptor>, $($arg: $ty),*) -> FsResult<$ret> {
             self.look(&fd).await?;
             $(self.take(&fd, SpaceNeeded::$need).await?;)?
+            $(if let Some(claimed) = self.claimed(&fd)? {
+                return bounded(claimed.$change $with).await;
+            })?
             bounded(self.inner.$name(fd, $($arg),*)).await
         }
     )*};
@@ -89,19 +87,20 @@ macro_rules! bounded {
 impl HostDescriptor for FilesystemView<'_> {
     bounded! {
         advise(offset: Filesize, len: Filesize, advice: Advice) -> ();
-        sync_data() -> ();
-        set_size(size: Filesize) -> ();
-        set_times(accessed: NewTimestamp, modified: NewTimestamp) -> ();
+        sync_data() -> (), changes sync(Flush::Data);
+        set_size(size: Filesize) -> (), changes set_size(size);
+        set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
         read_directory() -> Resource<DirectoryEntryStream>;
-        sync() -> ();
-        create_directory_at(path: String) -> (), needs Name;
+        sync() -> (), changes sync(Flush::All);
+        create_directory_at(path: String) -> (), needs Name, changes create_dir(path);
         stat() -> DescriptorStat;
         stat_at(flags: PathFlags, path: String) -> DescriptorStat;
-        set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> ();
+        set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
+            changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
         readlink_at(path: String) -> String;
-        remove_directory_at(path: String) -> ();
-        symlink_at(target: String, path: String) -> (), needs Link;
-        unlink_file_at(path: String) -> ();
+        remove_directory_at(path: String) -> (), changes remove_dir(path);
+        symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
+        unlink_file_at(path: String) -> (), changes remove_file(path);
         metadata_hash() -> MetadataHashValue;
         metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue;
     }
@@ -130,7 +129,12 @@ impl HostDescriptor for FilesystemView<'_> {
             let there = self.stat_at(Resource::new_borrow(fd.rep()), path_flags, path.clone()).await;
             there.map_err(|_| ErrorCode::InsufficientSpace)?;
         }
-        let opened = bounded(self.inner.open_at(fd, path_flags, path, open_flags, flags)).await?;
+        let (open, volume) = (open_of!(path_flags, open_flags, flags), self.claims.volume(&fd).cloned());
+        let opened = match self.claimed(&fd)?.filter(|_| open.changes()) {
+            Some(claimed) => self.inner.table.push(bounded(claimed.open(path, open)).await?)?,
+            None => bounded(self.inner.open_at(fd, path_flags, path, open_flags, flags)).await?,
+        };
+        self.claims.set(&opened, volume);
         room.take(self.inner.table.get(&opened)?);
         Ok(opened)
     }
@@ -145,6 +149,9 @@ impl HostDescriptor for FilesystemView<'_> {
     ) -> FsResult<()> {
         self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
         self.take(&to, SpaceNeeded::Name).await?;
+        if let Some((from, to)) = self.claimed(&fd)?.zip(self.claimed(&to)?) {
+            return bounded(from.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, &to, new_path)).await;
+        }
         let dirs = self.files(&fd, &to)?;
         told_apart(bounded(self.inner.link_at(fd, flags, path, to, new_path)).await, dirs).await
     }
@@ -157,25 +164,32 @@ impl HostDescriptor for FilesystemView<'_> {
         new_path: String,
     ) -> FsResult<()> {
         self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
+        if let Some((from, to)) = self.claimed(&fd)?.zip(self.claimed(&to)?) {
+            return bounded(from.rename(path, &to, new_path)).await;
+        }
         let dirs = self.files(&fd, &to)?;
         told_apart(bounded(self.inner.rename_at(fd, path, to, new_path)).await, dirs).await
     }
 
     async fn read(&mut self, fd: Resource<Descriptor>, len: Filesize, offset: Filesize) -> FsResult<(Vec<u8>, bool)> {
+        self.claims.check(&fd)?;
         let read = bounded(self.inner.read(fd, len, offset)).await?;
         self.account.count_read(read.0.len());
         Ok(read)
     }
 
     async fn write(&mut self, fd: Resource<Descriptor>, buffer: Vec<u8>, offset: Filesize) -> FsResult<Filesize> {
-        let quota = self.quota(&fd)??;
+        let (quota, claimed) = (self.quota(&fd)??, self.claimed(&fd)?);
         let write = async {
             if let Some(quota) = quota
                 && !quota.take(SpaceNeeded::Bytes(buffer.len())).await
             {
                 return Err(ErrorCode::InsufficientSpace.into());
             }
-            self.inner.write(fd, buffer, offset).await
+            match claimed {
+                Some(claimed) => Ok(claimed.write(buffer.into(), offset).await?),
+                None => self.inner.write(fd, buffer, offset).await,
+            }
         };
         let written = bounded(write).await?;
         self.account.count_written(usize::try_from(written).unwrap_or(usize::MAX));
@@ -185,22 +199,17 @@ impl HostDescriptor for FilesystemView<'_> {
     fn read_via_stream(&mut self, fd: Resource<Descriptor>, offset: Filesize) -> FsResult<Resource<DynInputStream>> {
         let Descriptor::File(file) = self.inner.table.get(&fd)? else { return Err(ErrorCode::IsDirectory.into()) };
         let reader: DynInputStream = Box::new(FileReader::new(file.file.clone(), offset));
-        let stream: DynInputStream = Box::new(Guarded::new(reader, &self.account));
+        let volume = self.claims.volume(&fd).cloned();
+        let stream: DynInputStream = Box::new(Guarded { volume, ..Guarded::new(reader, &self.account) });
         Ok(self.inner.table.push(stream)?)
     }
 
     fn write_via_stream(&mut self, fd: Resource<Descriptor>, offset: Filesize) -> FsResult<Resource<DynOutputStream>> {
-        let quota = self.quota(&fd)??;
-        let stream = self.inner.write_via_stream(fd, offset)?;
-        self.guard_output(&stream, quota)?;
-        Ok(stream)
+        self.output(fd, Offset::At(offset))
     }
 
     fn append_via_stream(&mut self, fd: Resource<Descriptor>) -> FsResult<Resource<DynOutputStream>> {
-        let quota = self.quota(&fd)??;
-        let stream = self.inner.append_via_stream(fd)?;
-        self.guard_output(&stream, quota)?;
-        Ok(stream)
+        self.output(fd, Offset::End)
     }
 
     async fn is_same_object(&mut self, a: Resource<Descriptor>, b: Resource<Descriptor>) -> wasmtime::Result<bool> {
@@ -208,6 +217,7 @@ impl HostDescriptor for FilesystemView<'_> {
     }
 
     fn drop(&mut self, fd: Resource<Descriptor>) -> wasmtime::Result<()> {
+        self.claims.set(&fd, None);
         HostDescriptor::drop(&mut self.inner, fd)
     }
 }
@@ -221,9 +231,15 @@ impl FilesystemView<'_> {
         Ok(self.account.quota(file_of(self.inner.table.get(fd)?)))
     }
 
+    /// Returns the writer for a descriptor in a claim.
+    pub(crate) fn claimed(&self, fd: &Resource<Descriptor>) -> Result<Option<Claimed>, ResourceTableError> {
+        Ok(self.claims.get(fd, self.inner.table.get(fd)?))
+    }
+
     /// Sees to it that there are files behind a directory that the node fills only for those who look. Guests ask for the type
     /// and flags of each directory when they begin: that is no look.
     async fn look(&mut self, fd: &Resource<Descriptor>) -> FsResult<()> {
+        self.claims.check(fd)?;
         if let Some(access) = self.access.clone()
             && access.is(self.inner.table.get(fd)?)
         {
@@ -239,13 +255,17 @@ impl FilesystemView<'_> {
     }
 
     /// Fails with `apart` if no file may go from one directory to the other. All volumes in memory lie on one file system; but as
-    /// each has a bound, they are to a guest what they are elsewhere: file systems of their own.
+    /// each has a bound, they are to a guest what they are elsewhere: file systems of their own. So is each claim, whose copies
+    /// know no file outside it.
     pub(crate) fn one_volume<E: From<ResourceTableError>>(
         &self,
         one: &Resource<Descriptor>,
         other: &Resource<Descriptor>,
         apart: E,
     ) -> Result<(), E> {
+        if self.claims.volume(one).map(Arc::as_ptr) != self.claims.volume(other).map(Arc::as_ptr) {
+            return Err(apart);
+        }
         match (self.quota(one)?, self.quota(other)?) {
             (Ok(one), Ok(other)) if one.as_ref().map(Arc::as_ptr) == other.as_ref().map(Arc::as_ptr) => Ok(()),
             _ => Err(apart),
@@ -261,15 +281,21 @@ impl FilesystemView<'_> {
         Ok([file_of(self.inner.table.get(one)?).clone(), file_of(self.inner.table.get(other)?).clone()])
     }
 
-    fn guard_output(&mut self, stream: &Resource<DynOutputStream>, quota: Option<Arc<Quota>>) -> FsResult<()> {
-        let slot = self.inner.table.get_mut(stream)?;
+    fn output(&mut self, fd: Resource<Descriptor>, at: Offset) -> FsResult<Resource<DynOutputStream>> {
+        let quota = self.quota(&fd)??;
+        let stream = match (self.claimed(&fd)?, at) {
+            (Some(claimed), at) => self.inner.table.push(claimed.stream(at)?)?,
+            (None, Offset::At(offset)) => self.inner.write_via_stream(fd, offset)?,
+            (None, Offset::End) => self.inner.append_via_stream(fd)?,
+        };
+        let slot = self.inner.table.get_mut(&stream)?;
         let inner = std::mem::replace(slot, Box::new(wasmtime_wasi::p2::pipe::ClosedOutputStream));
         let inner = match quota {
             Some(quota) => Box::new(Bounded::new(inner, quota)),
             None => inner,
         };
         *slot = Box::new(Guarded::new(inner, &self.account));
-        Ok(())
+        Ok(stream)
     }
 }
 
@@ -319,16 +345,22 @@ struct Guarded<S> {
     /// Until when the operation that is waited for has to be done.
     deadline: Option<Instant>,
     overdue: bool,
+    /// The claim that is being read, whose fence ends the stream.
+    volume: Option<Arc<Volume>>,
 }
 
 impl<S> Guarded<S> {
     fn new(inner: S, account: &Arc<FileAccount>) -> Self {
-        Self { inner, account: account.clone(), deadline: None, overdue: false }
+        Self { inner, account: account.clone(), deadline: None, overdue: false, volume: None }
     }
 
     /// Fails once an operation was given up: what it does is not known.
     fn check(&self) -> StreamResult<()> {
-        if self.overdue { Err(overdue()) } else { Ok(()) }
+        if self.overdue {
+            return Err(overdue());
+        }
+        let fenced = self.volume.as_ref().map_or(Ok(()), |volume| volume.check());
+        fenced.map_err(|error| StreamError::LastOperationFailed(error.into()))
     }
 }
 
@@ -457,7 +489,7 @@ mod tests {
         let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
         let dirs = preopens::Host::get_directories(&mut inner).unwrap();
         let dir = |number: usize| Resource::new_borrow(dirs[number].0.rep());
-        let mut view = FilesystemView { inner, account, access: None };
+        let mut view = FilesystemView { inner, account, access: None, claims: &mut Claims::default() };
         let refused =
             |done: FsResult<()>| matches!(done.map_err(|e| e.downcast().unwrap()), Err(ErrorCode::CrossDevice));
         for (from, to, stays) in [(0, 1, true), (0, 2, true), (2, 0, true), (0, 0, false)] {
@@ -493,7 +525,7 @@ mod tests {
         let (mut ctx, mut table) = (Files::open(mounts, Vec::new(), None).unwrap().mounted(), ResourceTable::new());
         let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
         let found = preopens::Host::get_directories(&mut inner).unwrap();
-        let mut view = FilesystemView { inner, account: Arc::default(), access: None };
+        let mut view = FilesystemView { inner, account: Arc::default(), access: None, claims: &mut Claims::default() };
         let dir = |number: usize| Resource::new_borrow(found[number].0.rep());
         let moved = view.rename_at(dir(0), "f".to_owned(), dir(1), "g".to_owned()).await;
         assert_eq!(moved.unwrap_err().downcast().unwrap(), ErrorCode::CrossDevice);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use dhow_volume::Flush;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use wasmtime::StoreContextMut;
@@ -24,6 +25,7 @@ use wasmtime_wasi::p3::filesystem::{FilesystemError, FilesystemResult};
 
 use super::directory::{Listed, Listing};
 use crate::accounts::quota::SpaceNeeded;
+use crate::claims::{Claimed, open_of, times_of};
 use crate::guest::Guest;
 use crate::p2::filesystem::{self, Filesystem, FilesystemView, OPERATION_MAX, compared};
 
@@ -34,8 +36,8 @@ const PIECE_BYTES_MAX: usize = 64 * 1024;
 pub(super) type Ended = oneshot::Sender<Result<(), ErrorCode>>;
 
 /// Ends an operation that hangs, as in 0.2.
-async fn bounded<T>(operation: impl Future<Output = FilesystemResult<T>>) -> FilesystemResult<T> {
-    timeout(OPERATION_MAX, operation).await.unwrap_or_else(|_| Err(ErrorCode::Io.into()))
+async fn bounded<T, E: Into<FilesystemError>>(operation: impl Future<Output = Result<T, E>>) -> FilesystemResult<T> {
+    timeout(OPERATION_MAX, operation).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
 }
 
 impl Host for FilesystemView<'_> {
@@ -46,13 +48,14 @@ impl Host for FilesystemView<'_> {
 
 impl HostDescriptor for FilesystemView<'_> {
     fn drop(&mut self, fd: Resource<Descriptor>) -> wasmtime::Result<()> {
-        HostDescriptor::drop(&mut self.inner, fd)
+        FilesOfP2::drop(self, fd)
     }
 }
 
-/// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first.
+/// Operations that are `wasmtime-wasi`'s but for their end, and for what they need first. In a claim, those that
+/// change something pass its volume.
 macro_rules! bounded {
-    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, needs $need:ident)?;)*) => {$(
+    ($($name:ident($($arg:ident: $ty:ty),*) -> $ret:ty $(, needs $need:ident)? $(, changes $change:ident $with:tt)?;)*) => {$(
         async fn $name(
             store: &Accessor<Guest, Self>,
             fd: Resource<Descriptor>,
@@ -60,6 +63,9 @@ macro_rules! bounded {
         ) -> FilesystemResult<$ret> {
             look(store, &fd).await?;
             $(take(store, &fd, SpaceNeeded::$need).await?;)?
+            $(if let Some(claimed) = claimed(store, &fd)? {
+                return bounded(claimed.$change $with).await;
+            })?
             let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
             bounded(WasiFilesystem::$name(&store, fd, $($arg),*)).await
         }
@@ -69,18 +75,19 @@ macro_rules! bounded {
 impl HostDescriptorWithStore<Guest> for Filesystem {
     bounded! {
         advise(offset: Filesize, length: Filesize, advice: Advice) -> ();
-        sync_data() -> ();
-        set_size(size: Filesize) -> ();
-        set_times(accessed: NewTimestamp, modified: NewTimestamp) -> ();
-        sync() -> ();
-        create_directory_at(path: String) -> (), needs Name;
+        sync_data() -> (), changes sync(Flush::Data);
+        set_size(size: Filesize) -> (), changes set_size(size);
+        set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
+        sync() -> (), changes sync(Flush::All);
+        create_directory_at(path: String) -> (), needs Name, changes create_dir(path);
         stat() -> DescriptorStat;
         stat_at(flags: PathFlags, path: String) -> DescriptorStat;
-        set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> ();
+        set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
+            changes set_times_at(flags.contains(PathFlags::SYMLINK_FOLLOW), path, times_of!(accessed, modified));
         readlink_at(path: String) -> String;
-        remove_directory_at(path: String) -> ();
-        symlink_at(target: String, path: String) -> (), needs Link;
-        unlink_file_at(path: String) -> ();
+        remove_directory_at(path: String) -> (), changes remove_dir(path);
+        symlink_at(target: String, path: String) -> (), needs Link, changes symlink(target, path);
+        unlink_file_at(path: String) -> (), changes remove_file(path);
         metadata_hash() -> MetadataHashValue;
         metadata_hash_at(flags: PathFlags, path: String) -> MetadataHashValue;
     }
@@ -110,8 +117,17 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
             let there = WasiFilesystem::stat_at(&inner, Resource::new_borrow(fd.rep()), path_flags, path.clone());
             bounded(there).await.map_err(|_| ErrorCode::InsufficientSpace)?;
         }
-        let opened = bounded(WasiFilesystem::open_at(&inner, fd, path_flags, path, open_flags, flags)).await?;
+        let open = open_of!(path_flags, open_flags, flags);
+        let volume = store.with(|mut access| access.get().claims.volume(&fd).cloned());
+        let opened = match claimed(store, &fd)?.filter(|_| open.changes()) {
+            Some(claimed) => {
+                let opened = bounded(claimed.open(path, open)).await?;
+                store.with(|mut access| access.get().inner.table.push(opened))?
+            }
+            None => bounded(WasiFilesystem::open_at(&inner, fd, path_flags, path, open_flags, flags)).await?,
+        };
         store.with(|mut access| -> FilesystemResult<()> {
+            access.get().claims.set(&opened, volume);
             room.take(access.get().inner.table.get(&opened)?);
             Ok(())
         })?;
@@ -129,6 +145,9 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         let apart = FilesystemError::from(ErrorCode::CrossDevice);
         store.with(|mut access| access.get().one_volume(&fd, &to, apart))?;
         take(store, &to, SpaceNeeded::Name).await?;
+        if let Some((from, to)) = claimed(store, &fd)?.zip(claimed(store, &to)?) {
+            return bounded(from.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, &to, new_path)).await;
+        }
         let dirs = store.with(|mut access| access.get().files(&fd, &to))?;
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
         told_apart(bounded(WasiFilesystem::link_at(&store, fd, flags, path, to, new_path)).await, dirs).await
@@ -143,6 +162,9 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
     ) -> FilesystemResult<()> {
         let apart = FilesystemError::from(ErrorCode::CrossDevice);
         store.with(|mut access| access.get().one_volume(&fd, &to, apart))?;
+        if let Some((from, to)) = claimed(store, &fd)?.zip(claimed(store, &to)?) {
+            return bounded(from.rename(path, &to, new_path)).await;
+        }
         let dirs = store.with(|mut access| access.get().files(&fd, &to))?;
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
         told_apart(bounded(WasiFilesystem::rename_at(&store, fd, path, to, new_path)).await, dirs).await
@@ -164,14 +186,17 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         let (ended, end) = oneshot::channel();
         let view = store.get();
         let dir = match view.inner.table.get(&fd)? {
-            dir if view.access.as_ref().is_some_and(|access| access.is(dir)) => view.access.map(Listed::Access),
-            Descriptor::Dir(dir) => Some(Listed::Open(dir.dir.clone())),
-            Descriptor::File(_) => None,
+            _ if view.claims.check(&fd).is_err() => Err(ErrorCode::Io),
+            dir if view.access.as_ref().is_some_and(|access| access.is(dir)) => {
+                view.access.map(Listed::Access).ok_or(ErrorCode::Io)
+            }
+            Descriptor::Dir(dir) => Ok(Listed::Open(dir.dir.clone())),
+            Descriptor::File(_) => Err(ErrorCode::NotDirectory),
         };
         let reader = match dir {
-            Some(dir) => StreamReader::new(&mut store, Listing::new(dir, ended))?,
-            None => {
-                report_end(&mut Some(ended), Err(ErrorCode::NotDirectory));
+            Ok(dir) => StreamReader::new(&mut store, Listing::new(dir, ended))?,
+            Err(code) => {
+                report_end(&mut Some(ended), Err(code));
                 StreamReader::new(&mut store, std::iter::empty())?
             }
         };
@@ -232,6 +257,7 @@ async fn told_apart(done: FilesystemResult<()>, dirs: [Arc<File>; 2]) -> Filesys
 async fn look(store: &Accessor<Guest, Filesystem>, fd: &Resource<Descriptor>) -> FilesystemResult<()> {
     let access = store.with(|mut access| -> FilesystemResult<_> {
         let view = access.get();
+        view.claims.check(fd)?;
         let descriptor = view.inner.table.get(fd)?;
         Ok(view.access.filter(|access| access.is(descriptor)))
     })?;
@@ -243,6 +269,11 @@ async fn look(store: &Accessor<Guest, Filesystem>, fd: &Resource<Descriptor>) ->
         })?;
     }
     Ok(())
+}
+
+/// Returns the writer for a descriptor in a claim.
+fn claimed(store: &Accessor<Guest, Filesystem>, fd: &Resource<Descriptor>) -> FilesystemResult<Option<Claimed>> {
+    Ok(store.with(|mut access| access.get().claimed(fd))?)
 }
 
 /// Takes room in the volume of a directory.

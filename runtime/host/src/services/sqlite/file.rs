@@ -4,15 +4,17 @@
 //! open file and not to the process, so they also work between the Pods of a node, and end when the file is closed.
 
 use std::cell::{Cell, RefCell};
-use std::ffi::{CStr, c_int};
+use std::ffi::{CStr, OsStr, c_int};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 
+use dhow_volume::{Flush, Offset};
 use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_PENDING, SQLITE_LOCK_RESERVED, SQLITE_LOCK_SHARED};
-use rustix::fs::{self as sys, AtFlags, Mode, OFlags};
+use rustix::fs::{self as sys, AtFlags, OFlags};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use tokio::sync::oneshot;
 
@@ -43,14 +45,30 @@ pub(super) struct Directory {
     pub(super) read_only: bool,
     /// The database file, which carries the locks.
     main: RefCell<Option<Arc<File>>>,
+    /// The transaction has synced a file, so its program wants it to be durable.
+    has_synced: Cell<bool>,
+    /// The journal was removed, and the directory has not been synced since.
+    has_removed_journal: Cell<bool>,
 }
 
 impl Directory {
     /// This may block.
     pub(super) fn new(dir: Arc<Dir>, account: Arc<FileAccount>, read_only: bool) -> io::Result<Self> {
         let is_local = LOCAL_FILE_SYSTEMS.contains(&(sys::fstatfs(dir.as_fd())?.f_type as u32));
-        Ok(Self { dir, account, is_local, read_only, main: RefCell::default() })
+        Ok(Self {
+            dir,
+            account,
+            is_local,
+            read_only,
+            main: RefCell::default(),
+            has_synced: Cell::new(false),
+            has_removed_journal: Cell::new(false),
+        })
     }
+}
+
+fn path(name: &CStr) -> &OsStr {
+    OsStr::from_bytes(name.to_bytes())
 }
 
 fn closed() -> io::Error {
@@ -69,6 +87,29 @@ impl Context {
             sender.send(result).ok();
         }));
         receiver.try_recv().ok().filter(|_| !self.is_abandoned()).unwrap_or_else(|| Err(closed()))
+    }
+
+    /// Suspends the statement until a future of the volume is ready.
+    fn wait_for(&self, future: impl Future<Output = io::Result<()>> + Send + 'static) -> io::Result<()> {
+        let (sender, mut receiver) = oneshot::channel();
+        self.wait(async { _ = sender.send(future.await) });
+        receiver.try_recv().unwrap_or_else(|_| Err(closed()))
+    }
+
+    /// Ends a transaction that has written. On a replicated volume, it waits here for the copies, and not in each of its
+    /// syncs: a copy always has a prefix of the changes, which is all that the earlier syncs are for.
+    pub(super) fn commit(&self) -> io::Result<()> {
+        let Directory { dir, has_synced, has_removed_journal, .. } = &self.directory;
+        let (has_synced, has_removed_journal) = (has_synced.take(), has_removed_journal.take());
+        if !has_synced || !dir.volume.is_replicated() {
+            return Ok(());
+        }
+        let (volume, seq) = (dir.volume.clone(), dir.volume.request_sync());
+        if has_removed_journal {
+            // A journal that came back after a power cut would undo the confirmed transaction.
+            self.slow(Dir::sync)?;
+        }
+        self.wait_for(async move { volume.confirmed(seq).await })
     }
 
     /// Runs an operation that a local file system answers from memory.
@@ -93,9 +134,10 @@ impl Context {
         if self.directory.read_only {
             return Err(Errno::ROFS.into());
         }
+        self.directory.has_removed_journal.set(!sync);
         self.slow(move |dir| {
-            sys::unlinkat(dir, JOURNAL, AtFlags::empty())?;
-            if sync { Ok(sys::fsync(dir)?) } else { Ok(()) }
+            dir.volume.remove_file(dir, path(JOURNAL))?;
+            if sync { dir.sync() } else { Ok(()) }
         })
     }
 
@@ -129,11 +171,13 @@ impl OpenFile {
         // Without `NONBLOCK`, opening a named pipe would wait forever.
         let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = Arc::new(context.slow(move |dir| {
-            let open = |flags| sys::openat(dir, name, flags, Mode::from_raw_mode(0o644));
-            let file = File::from(match open(flags - OFlags::CREATE) {
-                Err(Errno::NOENT) if is_new => dir.take(SpaceNeeded::Name).and_then(|()| Ok(open(flags)?))?,
+            let open = |flags| dir.volume.open(dir, path(name), flags);
+            let file = match open(flags - OFlags::CREATE) {
+                Err(error) if is_new && error.kind() == io::ErrorKind::NotFound => {
+                    dir.take(SpaceNeeded::Name).and_then(|()| open(flags))?
+                }
                 opened => opened?,
-            });
+            };
             if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is not a regular file")) }
         })?);
         permit.hold(&file);
@@ -150,6 +194,7 @@ impl OpenFile {
         if buffer.len() >= 512 {
             context.checkpoint();
         }
+        context.directory.dir.volume.check()?;
         let len = buffer.len();
         let is_direct = context.directory.is_local && !context.is_abandoned();
         let cached = if is_direct { self.read_cached(buffer, offset) } else { None };
@@ -180,13 +225,17 @@ impl OpenFile {
         let (file, copy) = (self.file.clone(), bytes.to_vec());
         // A commit or a rollback can write a whole database without reporting progress.
         context.checkpoint();
+        if !context.directory.dir.volume.has_room() {
+            let volume = context.directory.dir.volume.clone();
+            context.wait_for(async move { volume.room().await })?;
+        }
         context.transfer(move |dir| {
             // Overwriting takes no room, so a rollback works on a full volume.
             let meta = file.metadata()?;
             if meta.blocks() * 512 < meta.len().max(offset + copy.len() as u64) {
                 dir.take(SpaceNeeded::Bytes(copy.len()))?;
             }
-            file.write_all_at(&copy, offset)
+            dir.volume.write(&file, Offset::At(offset), &copy)
         })?;
         context.directory.account.count_written(bytes.len());
         Ok(())
@@ -194,12 +243,16 @@ impl OpenFile {
 
     pub(super) fn truncate(&self, context: &Context, len: u64) -> io::Result<()> {
         let file = self.file.clone();
-        context.slow(move |_| file.set_len(len))
+        context.slow(move |dir| dir.volume.set_len(&file, len))
     }
 
     pub(super) fn sync(&mut self, context: &Context) -> io::Result<()> {
         let (file, is_new) = (self.file.clone(), std::mem::take(&mut self.is_new));
-        context.slow(move |dir| file.sync_data().and_then(|()| if is_new { Ok(sys::fsync(dir)?) } else { Ok(()) }))
+        context.directory.has_synced.set(true);
+        context.slow(move |dir| {
+            dir.volume.sync_local(&file, Flush::Data)?;
+            if is_new { dir.volume.sync_local(dir, Flush::All) } else { Ok(()) }
+        })
     }
 
     pub(super) fn len(&self, context: &Context) -> io::Result<i64> {

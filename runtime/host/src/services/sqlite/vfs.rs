@@ -238,8 +238,14 @@ unsafe extern "C" fn check_reserved_lock(slot: *mut sqlite3_file, is_reserved: *
     })
 }
 
-extern "C" fn file_control(_: *mut sqlite3_file, _: c_int, _: *mut c_void) -> c_int {
-    ffi::SQLITE_NOTFOUND
+extern "C" fn file_control(_: *mut sqlite3_file, operation: c_int, _: *mut c_void) -> c_int {
+    match operation {
+        // SQLite has finished with the journal, and still holds its lock.
+        ffi::SQLITE_FCNTL_COMMIT_PHASETWO => {
+            call(ffi::SQLITE_IOERR_FSYNC, |context| context.commit().map(|()| SQLITE_OK))
+        }
+        _ => ffi::SQLITE_NOTFOUND,
+    }
 }
 
 extern "C" fn device_characteristics(_: *mut sqlite3_file) -> c_int {

@@ -1,0 +1,103 @@
+//! The output stream of a file in a claim. A write goes on in the background, and is recorded when it reaches the file.
+
+use std::fs::File;
+use std::io;
+use std::mem;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dhow_volume::{Offset, Volume};
+use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
+use wasmtime_wasi::runtime::{AbortOnDropJoinHandle, spawn_blocking};
+
+/// The bytes that a guest is offered to write at a time, as in other directories.
+const PERMIT_BYTES: usize = 64 << 10;
+
+pub(super) struct FileWriter {
+    volume: Arc<Volume>,
+    file: Arc<File>,
+    /// The place of the next write.
+    at: Offset,
+    step: Step,
+}
+
+/// `Idle ⇄ Writing`, and from both to `Failed → Closed`.
+enum Step {
+    Idle,
+    Writing(AbortOnDropJoinHandle<io::Result<()>>),
+    Failed(io::Error),
+    Closed,
+}
+
+impl FileWriter {
+    pub(super) fn new(volume: Arc<Volume>, file: Arc<File>, at: Offset) -> Self {
+        Self { volume, file, at, step: Step::Idle }
+    }
+
+    /// Reports a failure once, and then that the stream is closed.
+    fn check(&mut self) -> StreamResult<()> {
+        match mem::replace(&mut self.step, Step::Closed) {
+            Step::Failed(error) => Err(StreamError::LastOperationFailed(error.into())),
+            Step::Closed => Err(StreamError::Closed),
+            step => {
+                self.step = step;
+                Ok(())
+            }
+        }
+    }
+
+    /// Waits for the write in progress.
+    async fn finish(&mut self) {
+        if let Step::Writing(writing) = &mut self.step {
+            self.step = writing.await.map_or_else(Step::Failed, |()| Step::Idle);
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Pollable for FileWriter {
+    async fn ready(&mut self) {
+        self.finish().await;
+        if matches!(self.step, Step::Idle)
+            && let Err(error) = self.volume.room().await
+        {
+            self.step = Step::Failed(error);
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl OutputStream for FileWriter {
+    fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
+        self.check()?;
+        if matches!(self.step, Step::Writing(_)) {
+            return Err(StreamError::trap("write not permitted: check_write not called first"));
+        }
+        let (volume, file, at) = (self.volume.clone(), self.file.clone(), self.at);
+        if let Offset::At(offset) = &mut self.at {
+            *offset = offset.saturating_add(bytes.len() as u64);
+        }
+        self.step = Step::Writing(spawn_blocking(move || volume.write(&file, at, &bytes)));
+        Ok(())
+    }
+
+    fn flush(&mut self) -> StreamResult<()> {
+        self.check()
+    }
+
+    fn check_write(&mut self) -> StreamResult<usize> {
+        self.check()?;
+        Ok(if matches!(self.step, Step::Idle) && self.volume.has_room() { PERMIT_BYTES } else { 0 })
+    }
+
+    async fn blocking_write_and_flush(&mut self, bytes: Bytes) -> StreamResult<()> {
+        self.ready().await;
+        self.write(bytes)?;
+        self.finish().await;
+        self.check()
+    }
+
+    async fn cancel(&mut self) {
+        self.finish().await;
+    }
+}
