@@ -12,6 +12,8 @@
 //! * Nothing here knows about nodes, epochs or the network.
 
 mod change;
+#[cfg(feature = "copy")]
+mod copy;
 mod hold;
 mod paths;
 mod registry;
@@ -21,6 +23,11 @@ mod volume;
 mod writes;
 
 pub use change::{Change, Entry, FileId, Kind, Record, Seq, WRITE_BYTES_MAX};
+#[cfg(feature = "copy")]
+pub use copy::{
+    CopyError, FRAME_BYTES_MAX, Frame, Limits, MANIFEST_BYTES_MAX, Position, Replica, Scrub, catch_up, clone_dir,
+    read_archive, snapshot, write_archive,
+};
 pub use registry::Volumes;
 pub use sqlite_locks::remove_sqlite_locks;
 pub use subscription::{Ended, Event, QUEUE_BYTES_MAX, Subscription};

@@ -1,0 +1,189 @@
+//! The primary's end of a catch-up: sends a copy the differences from its manifest while guests go on writing.
+//!
+//! A block can be read in the middle of a change. Every change that the read may have missed is sent after the block,
+//! and repeating one that it saw is harmless. The copy is therefore exact once the last read is followed by all changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use rustix::fs::OFlags;
+
+use super::checkpoint::Checkpoint;
+use super::files::{BLOCK_BYTES, Content, checksum};
+use super::survey::{PASSES_MAX, Step, Walk, open_root, survey, unstable};
+use super::tree::{Effect, Tree};
+use super::{CopyError, Frame, Limits, Position, Result, disk};
+use crate::{Change, Entry, FileId, Record, Seq};
+
+/// Sends the frames from `Begin` to `Commit` that make a copy equal to the directory `plain`. Returns the number of the
+/// last change that they include.
+///
+/// `from` holds the primary's epoch and the change after which `changes` starts. `changes` must return every change that
+/// was made since its last call, as [`Subscription::take_all`](crate::Subscription::take_all) does.
+pub fn catch_up(
+    plain: &Path,
+    manifest: &[u8],
+    from: Position,
+    limits: Limits,
+    changes: impl FnMut() -> io::Result<Vec<Record>>,
+    mut send: impl FnMut(Frame) -> io::Result<()>,
+) -> Result<Seq> {
+    let base = Checkpoint::from_manifest(manifest, limits)?;
+    send_differences(plain, base, from, limits, changes, |frame| Ok(send(frame)?))
+}
+
+pub(super) fn send_differences(
+    plain: &Path,
+    base: Checkpoint,
+    from: Position,
+    limits: Limits,
+    changes: impl FnMut() -> io::Result<Vec<Record>>,
+    send: impl FnMut(Frame) -> Result<()>,
+) -> Result<Seq> {
+    let root = open_root(plain)?;
+    let mut feed = Feed { changes, last: from.seq };
+    let tree = survey(&root, limits, || feed.take())?;
+    let unsent = tree.nodes().map(|(file, _)| file).collect();
+    let mut sender = Sender { feed, send, limits, tree, unsent, base, buffer: vec![0; BLOCK_BYTES as usize] };
+    sender.send_names()?;
+    for _ in 0..PASSES_MAX {
+        sender.send_contents(&root)?;
+        if sender.unsent.is_empty() {
+            let seq = sender.feed.last;
+            (sender.send)(Frame::Commit { epoch: from.epoch, seq })?;
+            return Ok(seq);
+        }
+    }
+    Err(unstable().into())
+}
+
+/// The changes of the volume, checked for gaps.
+struct Feed<C> {
+    changes: C,
+    last: Seq,
+}
+
+impl<C: FnMut() -> io::Result<Vec<Record>>> Feed<C> {
+    fn take(&mut self) -> Result<Vec<Record>> {
+        let records = (self.changes)()?;
+        for record in &records {
+            if self.last.checked_add(1) != Some(record.seq) {
+                return Err(CopyError::Refused("a change is out of sequence"));
+            }
+            self.last = record.seq;
+        }
+        Ok(records)
+    }
+}
+
+struct Sender<C, S> {
+    feed: Feed<C>,
+    send: S,
+    limits: Limits,
+    /// The state that the copy has been sent.
+    tree: Tree,
+    /// Nodes whose contents and time are still to be read.
+    unsent: BTreeSet<FileId>,
+    /// The copy's old state. Contents are taken out of it as they are reused.
+    base: Checkpoint,
+    buffer: Vec<u8>,
+}
+
+impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sender<C, S> {
+    fn send_names(&mut self) -> Result<()> {
+        (self.send)(Frame::Begin { root: self.tree.root, mode: self.tree.node(self.tree.root).mode })?;
+        let mut seen = BTreeSet::new();
+        for (dir, name, file) in self.tree.walk() {
+            let (entry, node) = (Entry { dir, name: name.to_owned() }, self.tree.node(file));
+            let change = if seen.insert(file) {
+                Change::Create { entry, file, kind: node.kind.clone(), mode: node.mode }
+            } else {
+                Change::Link { entry, file }
+            };
+            (self.send)(Frame::Fill { modified: UNIX_EPOCH, change })?;
+        }
+        Ok(())
+    }
+
+    /// Makes one pass over the tree. Nodes that have moved since it started stay unsent.
+    fn send_contents(&mut self, root: &File) -> Result<()> {
+        let mut walk = Walk::new(root, self.tree.root);
+        // Numbers differ between primaries, so files are matched by path first, and by number if they were renamed.
+        let mut matches = BTreeMap::from([(self.tree.root, self.base.tree.root)]);
+        while let Some(step) = walk.next() {
+            let by_path = matches.get(&step.dir).and_then(|dir| self.base.tree.lookup(*dir, &step.name));
+            let base = *matches.entry(step.file).or_insert(by_path.unwrap_or(step.file));
+            if self.unsent.contains(&step.file) {
+                self.send_node(&mut walk, &step, base)?;
+                self.forward_changes()?;
+            }
+            if let Some(node) = self.tree.get(step.file) {
+                walk.descend(&step, &node.entries);
+            }
+        }
+        Ok(())
+    }
+
+    fn send_node(&mut self, walk: &mut Walk<'_>, step: &Step, base: FileId) -> Result<()> {
+        let (file, is_file) = (step.file, self.tree.node(step.file).is_file());
+        let opened = walk.open(step, if is_file { OFlags::RDONLY } else { OFlags::PATH })?;
+        let Some((opened, metadata)) = opened.filter(|(_, metadata)| metadata.is_file() == is_file) else {
+            return Ok(());
+        };
+        self.unsent.remove(&file);
+        if is_file {
+            let old = self.reuse(file, base)?;
+            self.fill(Change::SetLen { file, len: metadata.len() }, UNIX_EPOCH)?;
+            self.send_blocks(file, &opened, metadata.len(), &old)?;
+        }
+        self.fill(Change::Touch { file }, opened.metadata()?.modified()?)
+    }
+
+    /// Returns the contents that `file` starts from on the copy.
+    fn reuse(&mut self, file: FileId, base: FileId) -> Result<Content> {
+        let stored = self.base.tree.get(base).filter(|node| node.is_file()).map(|node| node.stored);
+        let Some(content) = stored.and_then(|stored| self.base.contents.remove(&stored)) else {
+            return Ok(Content::default());
+        };
+        (self.send)(Frame::Reuse { file, base })?;
+        Ok(content)
+    }
+
+    fn send_blocks(&mut self, file: FileId, opened: &File, len: u64, old: &Content) -> Result<()> {
+        for block in 0..len.div_ceil(BLOCK_BYTES) {
+            let offset = block * BLOCK_BYTES;
+            let bytes = disk::read_at(opened, &mut self.buffer, offset)?;
+            if !bytes.is_empty() && checksum(bytes) != old.sums.get(&block).copied() {
+                let bytes = Bytes::copy_from_slice(bytes);
+                self.fill(Change::Write { file, offset, bytes }, UNIX_EPOCH)?;
+            }
+            self.forward_changes()?;
+            if self.tree.get(file).is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn forward_changes(&mut self) -> Result<()> {
+        for record in self.feed.take()? {
+            match record.change {
+                // The file will be read after this change.
+                Change::Write { file, .. } | Change::SetLen { file, .. } if self.unsent.contains(&file) => {}
+                change => self.fill(change, record.modified)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn fill(&mut self, change: Change, modified: SystemTime) -> Result<()> {
+        if let Effect::Released(file, _) = self.tree.apply(&change, modified, self.limits)? {
+            self.unsent.remove(&file);
+        }
+        (self.send)(Frame::Fill { modified, change })
+    }
+}

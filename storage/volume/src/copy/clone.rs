@@ -1,0 +1,94 @@
+//! Snapshots, clones and archives: a catch-up with an empty copy, which is then promoted.
+//!
+//! An archive is `dhowarch`, a format byte, and the frames from `Begin` to `Commit`. Each frame follows its length and
+//! the CRC-32C of all frames so far, 4 bytes each.
+
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use super::catch_up::send_differences;
+use super::checkpoint::Checkpoint;
+use super::codec::Reader;
+use super::{CopyError, FORMAT, FRAME_BYTES_MAX, Frame, Limits, Position, Replica, Result};
+use crate::Volume;
+
+const MAGIC: &[u8; 8] = b"dhowarch";
+const DAMAGED: CopyError = CopyError::Damaged("the volume's archive");
+
+/// Makes the new directory `to` equal to a volume at one instant during the call, while guests go on writing. `to`
+/// appears atomically and durably; `<to>.partial` is used meanwhile. Returns the sum of the lengths of its files.
+pub fn snapshot(volume: &Volume, to: &Path, limits: Limits) -> Result<u64> {
+    build(to, limits, |replica| {
+        let subscription = volume.subscribe()?;
+        let from = Position { epoch: 0, seq: subscription.start() };
+        let changes = || subscription.take_all().map_err(io::Error::other);
+        send_differences(volume.dir(), Checkpoint::empty(), from, limits, changes, |frame| replica.append(&frame))
+            .map(drop)
+    })
+}
+
+/// Copies a directory that nothing writes to, as [`snapshot`] does.
+pub fn clone_dir(from: &Path, to: &Path, limits: Limits) -> Result<u64> {
+    build(to, limits, |replica| send_all(from, limits, |frame| replica.append(&frame)))
+}
+
+/// Writes the archive of a directory that nothing writes to.
+pub fn write_archive(dir: &Path, mut out: impl Write, limits: Limits) -> Result<()> {
+    out.write_all(MAGIC)?;
+    out.write_all(&[FORMAT])?;
+    let (mut body, mut crc) = (Vec::new(), 0);
+    send_all(dir, limits, |frame| {
+        body.clear();
+        frame.encode(&mut body);
+        crc = crc32c::crc32c_append(crc, &body);
+        out.write_all([(body.len() as u32).to_le_bytes(), crc.to_le_bytes()].as_flattened())?;
+        Ok(out.write_all(&body)?)
+    })?;
+    Ok(out.flush()?)
+}
+
+/// Unpacks an untrusted archive into the new directory `to`, as [`snapshot`] does. Reads nothing past its end.
+pub fn read_archive(mut input: impl Read, to: &Path, limits: Limits) -> Result<u64> {
+    let mut read = |buffer: &mut [u8]| {
+        input
+            .read_exact(buffer)
+            .map_err(|error| if error.kind() == io::ErrorKind::UnexpectedEof { DAMAGED } else { error.into() })
+    };
+    let mut start = [0; MAGIC.len() + 1];
+    read(&mut start)?;
+    Reader(start.strip_prefix(MAGIC).ok_or(CopyError::Refused("not an archive of a volume"))?).format()?;
+    build(to, limits, |replica| {
+        let (mut header, mut body, mut crc) = ([0; 8], Vec::new(), 0);
+        while replica.position().is_none() {
+            read(&mut header)?;
+            let mut fields = Reader(&header);
+            body.resize(Some(fields.u32()? as usize).filter(|len| *len <= FRAME_BYTES_MAX).ok_or(DAMAGED)?, 0);
+            read(&mut body)?;
+            crc = crc32c::crc32c_append(crc, &body);
+            if crc != fields.u32()? {
+                return Err(DAMAGED);
+            }
+            replica.append(&Frame::decode(&body)?)?;
+        }
+        Ok(())
+    })
+}
+
+fn send_all(dir: &Path, limits: Limits, send: impl FnMut(Frame) -> Result<()>) -> Result<()> {
+    send_differences(dir, Checkpoint::empty(), Position::default(), limits, || Ok(Vec::new()), send).map(drop)
+}
+
+fn build(to: &Path, limits: Limits, fill: impl FnOnce(&mut Replica) -> Result<()>) -> Result<u64> {
+    let partial = to.with_added_extension("partial");
+    Replica::remove(&partial)?;
+    if to.symlink_metadata().is_ok() {
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, format!("`{}` exists", to.display())).into());
+    }
+    let mut replica = Replica::open(&partial, limits)?;
+    let built = fill(&mut replica).map(|()| replica.bytes()).and_then(|bytes| replica.promote(to).map(|_| bytes));
+    if built.is_err() {
+        // The first error is the one to report, and the next attempt removes what is left.
+        let _removed = Replica::remove(&partial);
+    }
+    built
+}

@@ -1,0 +1,103 @@
+//! The calls that change a copy's files or make them durable. Tests inject faults and power cuts here.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use rustix::fs::{Advice, CWD, RenameFlags};
+
+#[cfg(test)]
+use super::tests::power::step;
+
+/// Above this many files or directories, one `syncfs` replaces their individual syncs. It also waits for unrelated data.
+pub(super) const SINGLE_SYNCS_MAX: usize = 256;
+
+/// A call that is about to be made.
+#[cfg_attr(not(test), expect(dead_code, reason = "only the simulated disk reads the fields"))]
+pub(super) enum Step<'a> {
+    Change,
+    Sync(&'a File),
+    SyncFileSystem,
+    Replaced(&'a Path),
+}
+
+#[cfg(not(test))]
+fn step(_: Step<'_>) -> io::Result<()> {
+    Ok(())
+}
+
+pub(super) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    step(Step::Change)?;
+    file.write_all_at(bytes, offset)
+}
+
+pub(super) fn set_len(file: &File, len: u64) -> io::Result<()> {
+    step(Step::Change)?;
+    file.set_len(len)
+}
+
+pub(super) fn sync_data(file: &File) -> io::Result<()> {
+    step(Step::Sync(file))?;
+    file.sync_data()
+}
+
+pub(super) fn sync_dir(dir: &File) -> io::Result<()> {
+    step(Step::Sync(dir))?;
+    dir.sync_all()
+}
+
+pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    sync_dir(&File::open(parent.unwrap_or(Path::new(".")))?)
+}
+
+/// Syncs the file system of `dir`. Reports the write errors since `dir` was opened.
+pub(super) fn sync_file_system(dir: &File) -> io::Result<()> {
+    step(Step::SyncFileSystem)?;
+    Ok(rustix::fs::syncfs(dir)?)
+}
+
+/// Replaces a file atomically and durably.
+pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    step(Step::Change)?;
+    dhow_files::write(path, bytes, dhow_files::Access::Private)?;
+    step(Step::Replaced(path))
+}
+
+/// Renames durably. Fails if `to` exists.
+pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    step(Step::Change)?;
+    match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        // NFS and older ZFS lack the flag. A plain rename replaces at most an empty directory.
+        Err(rustix::io::Errno::INVAL) => std::fs::rename(from, to)?,
+        done => done?,
+    }
+    sync_parent(to)?;
+    sync_parent(from)
+}
+
+/// Drops a file's clean pages from the cache, so that the next read shows what the disk holds.
+pub(super) fn uncache(file: &File, offset: u64, len: u64) {
+    // Without it, reads are still correct.
+    let _advised = rustix::fs::fadvise(file, offset, len.try_into().ok(), Advice::DontNeed);
+}
+
+/// Reads until `buffer` is full or the file ends, and returns the part that was read.
+pub(super) fn read_at<'a>(file: &File, buffer: &'a mut [u8], offset: u64) -> io::Result<&'a [u8]> {
+    let mut filled = 0;
+    while filled < buffer.len() {
+        match file.read_at(&mut buffer[filled..], offset + filled as u64) {
+            Ok(0) => break,
+            Ok(read) => filled += read,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(&buffer[..filled])
+}
+
+/// Treats the removal of something that does not exist as a success.
+pub(super) fn removed(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

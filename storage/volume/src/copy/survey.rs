@@ -1,0 +1,232 @@
+//! Lists the names in a plain directory while guests change them.
+//!
+//! A listing can be stale or ahead of the recorded changes. Each change is therefore replayed over the listings as a
+//! plain assignment of a name, which makes them exact. A node that was moved out of the way of the walk shows up as a
+//! name without a node, and is read in the next pass.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use rustix::fs::{self as sys, AtFlags, Mode, OFlags};
+use rustix::io::Errno;
+
+use super::tree::{Stored, Tree};
+use super::{Limits, Result, check_limit};
+use crate::{Change, Entry, FileId, Kind, Record};
+
+/// Maximum passes over a tree whose files keep being moved away. After that, the scan fails.
+pub(super) const PASSES_MAX: usize = 1000;
+
+/// A name that a [`Walk`] has reached.
+pub(super) struct Step {
+    index: usize,
+    pub(super) dir: FileId,
+    pub(super) name: OsString,
+    pub(super) file: FileId,
+}
+
+/// One pass over a tree in memory, which opens the matching files on disk. It holds one directory open at any depth, and
+/// follows no link.
+pub(super) struct Walk<'a> {
+    root: &'a File,
+    /// The parent's index, the name and the file of each name that was reached. The first is the root, as `.`.
+    names: Vec<(usize, OsString, FileId)>,
+    pending: Vec<usize>,
+    seen: BTreeSet<FileId>,
+    /// A directory, by its index in `names`.
+    open: Option<(usize, File)>,
+}
+
+impl<'a> Walk<'a> {
+    pub(super) fn new(root: &'a File, file: FileId) -> Self {
+        Self { root, names: vec![(0, ".".into(), file)], pending: vec![0], seen: BTreeSet::new(), open: None }
+    }
+
+    /// Returns the next file, once even if it has several names.
+    pub(super) fn next(&mut self) -> Option<Step> {
+        loop {
+            let index = self.pending.pop()?;
+            let (parent, name, file) = &self.names[index];
+            if self.seen.insert(*file) {
+                return Some(Step { index, dir: self.names[*parent].2, name: name.clone(), file: *file });
+            }
+        }
+    }
+
+    pub(super) fn descend(&mut self, step: &Step, entries: &BTreeMap<OsString, FileId>) {
+        for (name, file) in entries {
+            self.pending.push(self.names.len());
+            self.names.push((step.index, name.clone(), *file));
+        }
+    }
+
+    /// Opens a step's file. Returns `None` if its path no longer leads to it.
+    pub(super) fn open(&mut self, step: &Step, flags: OFlags) -> io::Result<Option<(File, Metadata)>> {
+        let file = match self.dir(step).and_then(|dir| open_beneath(dir, &step.name, flags)) {
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(None),
+            opened => opened?,
+        };
+        let metadata = file.metadata()?;
+        if metadata.dev() != self.root.metadata()?.dev() {
+            return Err(io::Error::other(format!("`{}` in the volume is a mount point", step.name.display())));
+        }
+        Ok((metadata.ino() == step.file.0).then_some((file, metadata)))
+    }
+
+    /// Opens the directory that holds a step's name.
+    pub(super) fn dir(&mut self, step: &Step) -> rustix::io::Result<&File> {
+        let parent = self.names[step.index].0;
+        let (mut path, mut at, mut open) = (Vec::new(), parent, self.open.take());
+        while at != 0 && open.as_ref().is_none_or(|(index, _)| *index != at) {
+            path.push(at);
+            at = self.names[at].0;
+        }
+        open.take_if(|(index, _)| *index != at);
+        for index in path.into_iter().rev() {
+            let dir = open.as_ref().map_or(self.root, |(_, dir)| dir);
+            open = Some((index, open_beneath(dir, &self.names[index].1, OFlags::PATH | OFlags::DIRECTORY)?));
+        }
+        self.open = open;
+        Ok(self.open.as_ref().map_or(self.root, |(_, dir)| dir))
+    }
+}
+
+pub(super) fn open_beneath(dir: &File, name: &OsStr, flags: OFlags) -> rustix::io::Result<File> {
+    // `NONBLOCK`, in case the name has become a FIFO.
+    let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    sys::openat(dir, name, flags, Mode::empty()).map(File::from)
+}
+
+pub(super) fn open_root(path: &Path) -> io::Result<File> {
+    Ok(sys::open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into())
+}
+
+pub(super) fn unstable() -> io::Error {
+    io::Error::other("files in the volume keep moving, or were changed by a program outside Dhow")
+}
+
+struct Found {
+    /// `None` for FIFOs, sockets and devices, which are not copied.
+    kind: Option<Kind>,
+    mode: u32,
+    entries: BTreeMap<OsString, FileId>,
+}
+
+/// Returns the names as they are after the last record that `changes` has returned. All files are empty in it.
+pub(super) fn survey(root: &File, limits: Limits, mut changes: impl FnMut() -> Result<Vec<Record>>) -> Result<Tree> {
+    let root_id = FileId(root.metadata()?.ino());
+    let mut nodes = BTreeMap::new();
+    for _ in 0..PASSES_MAX {
+        let (mut walk, mut complete) = (Walk::new(root, root_id), true);
+        while let Some(step) = walk.next() {
+            if !nodes.contains_key(&step.file) {
+                complete = false;
+                nodes.extend(read(&mut walk, &step, limits)?.map(|found| (step.file, found)));
+                changes()?.iter().for_each(|record| replay(&mut nodes, &record.change));
+            }
+            if let Some(found) = nodes.get(&step.file) {
+                walk.descend(&step, &found.entries);
+                check_limit(walk.names.len() as u64 - 1, limits.names, "names")?;
+            }
+        }
+        if complete {
+            return into_tree(nodes, root_id, limits);
+        }
+    }
+    Err(unstable().into())
+}
+
+fn read(walk: &mut Walk<'_>, step: &Step, limits: Limits) -> Result<Option<Found>> {
+    let Some((file, metadata)) = walk.open(step, OFlags::PATH)? else { return Ok(None) };
+    let mut found = Found { kind: None, mode: metadata.mode() & 0o7777, entries: BTreeMap::new() };
+    if metadata.is_file() {
+        found.kind = Some(Kind::File);
+    } else if metadata.is_symlink() {
+        let target = sys::readlinkat(&file, c"", Vec::new()).map_err(io::Error::from)?;
+        found.kind = Some(Kind::Symlink { target: OsString::from_vec(target.into_bytes()) });
+    } else if metadata.is_dir() {
+        found.kind = Some(Kind::Directory);
+        found.entries = match list(&file, limits.names) {
+            Err(Errno::NOENT) => return Ok(None),
+            entries => entries.map_err(io::Error::from)?,
+        };
+    }
+    Ok(Some(found))
+}
+
+/// Lists a directory. Stops after the first entry beyond `names_max`.
+fn list(dir: &File, names_max: u64) -> rustix::io::Result<BTreeMap<OsString, FileId>> {
+    let mut entries = BTreeMap::new();
+    for entry in sys::Dir::new(open_beneath(dir, ".".as_ref(), OFlags::RDONLY)?)? {
+        let entry = entry?;
+        let name = OsStr::from_bytes(entry.file_name().to_bytes());
+        if name == "." || name == ".." {
+            continue;
+        }
+        // The entry's own number differs from `st_ino` on some file systems.
+        match sys::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW) {
+            Err(Errno::NOENT) => continue,
+            stat => entries.insert(name.to_owned(), FileId(stat?.st_ino)),
+        };
+        if entries.len() as u64 > names_max {
+            break;
+        }
+    }
+    Ok(entries)
+}
+
+fn replay(nodes: &mut BTreeMap<FileId, Found>, change: &Change) {
+    let mut assign = |entry: &Entry, file: Option<FileId>| {
+        // A directory that is not listed yet will be listed after this change.
+        let dir = nodes.get_mut(&entry.dir).filter(|dir| dir.kind == Some(Kind::Directory))?;
+        match file {
+            Some(file) => dir.entries.insert(entry.name.clone(), file),
+            None => dir.entries.remove(&entry.name),
+        }
+    };
+    match change {
+        Change::Create { entry, file, kind, mode } => {
+            assign(entry, Some(*file));
+            nodes.insert(*file, Found { kind: Some(kind.clone()), mode: *mode, entries: BTreeMap::new() });
+        }
+        Change::Link { entry, file } => {
+            assign(entry, Some(*file));
+        }
+        Change::Remove { entry, file } => {
+            assign(entry, None);
+            // If it has another name, it is read again.
+            nodes.remove(file);
+        }
+        Change::Rename { from, to, file } => {
+            assign(from, None);
+            assign(to, Some(*file));
+        }
+        Change::Write { .. } | Change::SetLen { .. } | Change::Touch { .. } => {}
+    }
+}
+
+fn into_tree(mut nodes: BTreeMap<FileId, Found>, root: FileId, limits: Limits) -> Result<Tree> {
+    let top = nodes.remove(&root).ok_or_else(unstable)?;
+    let (mut tree, mut pending) = (Tree::new(root, top.mode, Stored(1)), vec![(root, top.entries)]);
+    while let Some((dir, entries)) = pending.pop() {
+        for (name, file) in entries {
+            let entry = Entry { dir, name };
+            let change = match nodes.remove(&file) {
+                Some(Found { kind: Some(kind), mode, entries }) => {
+                    pending.push((file, entries));
+                    Change::Create { entry, file, kind, mode }
+                }
+                None if tree.get(file).is_some() => Change::Link { entry, file },
+                _ => continue,
+            };
+            tree.apply(&change, UNIX_EPOCH, limits)?;
+        }
+    }
+    Ok(tree)
+}
