@@ -6,6 +6,8 @@
 //!
 //! A connection can fail silently. A caller that is waiting for a response detects this and dials a second connection.
 
+pub(crate) mod volumes;
+
 use crate::NODE_PREFIX;
 use crate::connection::{BiStream, Connection, Opened};
 use crate::endpoint::Endpoint;
@@ -25,7 +27,7 @@ use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
@@ -77,6 +79,7 @@ struct Inner {
     endpoint: Endpoint,
     switch: Switch,
     kubelet: mpsc::Sender<KubeletStream>,
+    volumes: OnceLock<mpsc::Sender<volumes::VolumeStream>>,
     peers: Mutex<BTreeMap<NodeName, Arc<Peer>>>,
     roster: Roster,
     /// How the peers are linked that are.
@@ -163,6 +166,7 @@ impl Fabric {
             endpoint,
             switch: switch.clone(),
             kubelet,
+            volumes: OnceLock::new(),
             peers: Mutex::default(),
             roster: Roster::default(),
             paths: watch::Sender::new(BTreeMap::new()),
@@ -594,6 +598,11 @@ async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Ope
             let node = NodeAddr::of(node_of(&peer).as_str());
             inner.endpoint.socket().direct().shared(node, mark, addrs);
         }
+        StreamHeader::Volume { epoch, handle } if trust == Trust::Node => {
+            volumes::deliver(&inner, volumes::VolumeStream { peer: node_of(&peer), volume: handle, epoch, stream })
+                .await;
+        }
+        StreamHeader::Volume { .. } => tracing::warn!(peer, "rejected volume data from a peer that is not a node"),
         StreamHeader::Kubelet if trust == Trust::Control => {
             if inner.kubelet.send(KubeletStream { peer, stream }).await.is_err() {
                 tracing::debug!("kubelet stream arrived during shutdown");

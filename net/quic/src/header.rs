@@ -58,6 +58,14 @@ pub enum StreamHeader {
         /// The pod's address.
         ip: IpAddr,
     },
+    /// The data of a replicated volume, from its primary to a copy. One byte of answer comes first: zero when the peer has
+    /// read the header.
+    Volume {
+        /// The sender's epoch as the primary.
+        epoch: u64,
+        /// The volume's handle, of at most 255 bytes.
+        handle: String,
+    },
 }
 
 const TCP: u8 = 1;
@@ -68,6 +76,7 @@ const SNAPSHOT: u8 = 5;
 const IDENTIFY: u8 = 6;
 const CHANGED: u8 = 7;
 const CANDIDATES: u8 = 8;
+const VOLUME: u8 = 9;
 
 /// Limit for the addresses that a node names: what is beyond is left out.
 const ADDRS_MAX: usize = 16;
@@ -104,6 +113,14 @@ impl StreamHeader {
                 body.put_u8(CHANGED);
                 put_addr(&mut body, SocketAddr::new(*ip, 0));
             }
+            StreamHeader::Volume { epoch, handle } => {
+                body.put_u8(VOLUME);
+                body.put_u64(*epoch);
+                // A longer handle names no directory, and neither does the empty one.
+                let len = u8::try_from(handle.len()).unwrap_or(0);
+                body.put_u8(len);
+                body.put_slice(&handle.as_bytes()[..usize::from(len)]);
+            }
             StreamHeader::Candidates { mark, addrs } => {
                 body.put_u8(CANDIDATES);
                 body.put_slice(mark);
@@ -134,6 +151,11 @@ impl StreamHeader {
                 let count = body.try_get_u8().map_err(|_| QuicError::Header)?;
                 let addrs = (0..count).map(|_| get_addr(&mut body)).collect::<Result<_, _>>()?;
                 Ok(StreamHeader::Candidates { mark, addrs })
+            }
+            VOLUME => {
+                let (epoch, [len]) = (u64::from_be_bytes(get_bytes(&mut body)?), get_bytes(&mut body)?);
+                let handle = body.get(..usize::from(len)).and_then(|handle| str::from_utf8(handle).ok());
+                Ok(StreamHeader::Volume { epoch, handle: handle.ok_or(QuicError::Header)?.to_owned() })
             }
             _ => Err(QuicError::Header),
         }
@@ -203,6 +225,7 @@ mod tests {
             StreamHeader::Identify { ip: v6.ip() },
             StreamHeader::Changed { ip: v4.ip() },
             StreamHeader::Candidates { mark: [3; 8], addrs: vec![v4, v6] },
+            StreamHeader::Volume { epoch: 7, handle: "pvc-1".to_owned() },
         ] {
             let wire = header.encode();
             assert_eq!(usize::from(u16::from_be_bytes([wire[0], wire[1]])), wire.len() - 2);
@@ -214,7 +237,7 @@ mod tests {
             longer.extend_from_slice(b"more");
             assert_eq!(StreamHeader::decode(&longer), Ok(header));
         }
-        assert_eq!(StreamHeader::decode(&[9]), Err(QuicError::Header));
+        assert_eq!(StreamHeader::decode(&[99]), Err(QuicError::Header));
         assert_eq!(StreamHeader::decode(&[TCP, 5, 0, 0, 0, 0, 0, 0]), Err(QuicError::Header));
         let payload = Bytes::from_static(b"payload");
         assert_eq!(decode_datagram(encode_datagram(v4, v6, &payload)), Ok((v4, v6, payload)));

@@ -27,6 +27,7 @@ mod unread;
 pub use connection::{BiStream, Connection, Opened};
 pub use endpoint::Endpoint;
 pub use error::QuicError;
+pub use fabric::volumes::VolumeStream;
 pub use fabric::{Fabric, KubeletStream, Path};
 pub use header::StreamHeader;
 pub use relay::{Relay, RelayFigures};

@@ -257,6 +257,8 @@ fn metrics_page(shared: &Shared, which: &[&str], request: &Request<Incoming>) ->
             };
             let mut page = metrics::agent(&shared.node, &reading, data_dir, &network, &shared.counters);
             shared.logs.add_to(&mut page);
+            #[cfg(feature = "replication")]
+            shared.replication.add_to(&mut page);
             page.text()
         }
         ["probes"] => shared.counters.probes(),

@@ -11,6 +11,8 @@
 //! generation                                      the cluster's generation, once it has been restored
 //! pods/<uid>/volumes/<volume>/                    volumes that are removed with their Pod
 //! volumes/<handle>/                               volumes that outlive Pods
+//! volumes/.replication/copies/<handle>/           copies of volumes whose primary is another node
+//! volumes/.replication/states/<handle>            the last known record of each replicated volume
 //! pods/<uid>/containers/<container>/<n>/          private files of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.log  output of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.exit how attempt n ended
@@ -236,6 +238,17 @@ impl Layout {
     /// The directory of the volumes that outlive Pods.
     pub(crate) fn local_volumes(&self) -> PathBuf {
         self.root.join("volumes")
+    }
+
+    /// The directory of this node's copies of replicated volumes. It is on the file system of the other volumes.
+    pub(crate) fn volume_copies(&self) -> PathBuf {
+        self.local_volumes().join(".replication/copies")
+    }
+
+    /// The directory of the state files of replicated volumes. It is lost together with their data.
+    #[cfg(feature = "replication")]
+    pub(crate) fn replication_states(&self) -> PathBuf {
+        self.local_volumes().join(".replication/states")
     }
 
     /// A volume that outlives pods; `None` if a name could leave the directory.

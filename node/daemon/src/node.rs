@@ -251,6 +251,9 @@ impl Node {
             disk: Semaphore::new(DISK_WORK_MAX),
             host_paths: HostPaths::new(config.allow_host_paths),
             volume_sizes: RwLock::default(),
+            gates: Default::default(),
+            #[cfg(feature = "replication")]
+            replication: Default::default(),
             refresh,
             allocatable_cpu_m: i64::try_from(capacity.cpus.saturating_mul(1000)).unwrap_or(i64::MAX),
             allocatable_memory: i64::try_from(capacity.allocatable_memory()).unwrap_or(i64::MAX),
@@ -313,6 +316,11 @@ impl Node {
         };
         let numbers = node_ports.as_ref().map(|ports| ports.numbers());
         ingress.spawn("ingress", network::ingress::serve(shared.clone(), listening, numbers, ingress.stop_token()));
+        #[cfg(feature = "replication")]
+        background.spawn(
+            "replication",
+            crate::volumes::replication::run(shared.clone(), fabric.clone(), background.stop_token()),
+        );
         pods.spawn("start", run((shared.clone(), changed), registration, pods.clone(), background.clone()));
         Ok(Node {
             shared,

@@ -31,6 +31,7 @@ use crate::objects::ObjectReader;
 use crate::pods::images::Images;
 use crate::pods::runner::Drain;
 use crate::pods::sandbox::Sandboxes;
+use crate::volumes::gates::Gates;
 use crate::volumes::host_path::HostPaths;
 use crate::volumes::refresh::Refresh;
 use crate::volumes::tokens::Tokens;
@@ -83,6 +84,9 @@ pub(crate) struct Shared {
     pub(crate) host_paths: HostPaths,
     /// How many bytes the volumes on this node's disk are for, by where they lie.
     pub(crate) volume_sizes: RwLock<BTreeMap<PathBuf, u64>>,
+    pub(crate) gates: Gates,
+    #[cfg(feature = "replication")]
+    pub(crate) replication: crate::volumes::replication::Statuses,
     pub(crate) refresh: Refresh,
     pub(crate) allocatable_cpu_m: i64,
     pub(crate) allocatable_memory: i64,

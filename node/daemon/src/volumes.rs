@@ -19,11 +19,15 @@ use crate::pods::container_files::encode;
 
 pub(crate) mod api_access;
 pub(crate) mod claim;
+pub(crate) mod features;
+pub(crate) mod gates;
 pub(crate) mod host_path;
 pub(crate) mod in_memory;
 mod local;
 pub(crate) mod reclaim;
 pub(crate) mod refresh;
+#[cfg(feature = "replication")]
+pub(crate) mod replication;
 pub(crate) mod set_up;
 pub(crate) mod tokens;
 

@@ -15,8 +15,8 @@ mod tokens;
 
 use claims::claimed;
 pub use claims::{
-    CREATED_ANNOTATION, DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, claim_name, size,
-    to_release,
+    CREATED_ANNOTATION, DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, Replication, claim_name,
+    size, to_release,
 };
 pub use tokens::TokenRequest;
 
@@ -45,6 +45,8 @@ pub enum VolumeContent {
         volume: String,
         /// Whether a node has reported the directory's creation. If it is missing then, its data is lost.
         was_created: bool,
+        /// Whether the volume has a replication record. Then that decides where it can be mounted, and creates it.
+        is_replicated: bool,
         /// The size beyond which writes fail, if it is enforced.
         size_limit: Option<u64>,
     },

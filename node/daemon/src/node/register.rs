@@ -25,6 +25,7 @@ use crate::kubelet::counters::Counters;
 use crate::node::events::record_node_event;
 use crate::node::gc::node_images;
 use crate::node::host;
+use crate::volumes::features;
 
 /// As a kubelet: the lease is renewed each 10 s and holds for 40 s.
 const LEASE_EVERY: Duration = Duration::from_secs(10);
@@ -209,6 +210,7 @@ impl Registration {
         labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let mut annotations =
             json!({"dhow.dev/quic-address": self.quic.borrow().to_string(), KEY_ANNOTATION: self.key});
+        annotations[features::FEATURES_ANNOTATION] = json!(features::announced());
         for (name, ports) in &*self.host_ports.borrow() {
             annotations[*name] = json!(ports);
         }

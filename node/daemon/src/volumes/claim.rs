@@ -7,7 +7,7 @@ use std::sync::Arc;
 use dhow_agent::volumes::MountPlan;
 use dhow_files::Found;
 use dhow_runtime_contract::Mount;
-use dhow_volume::{Bypass, Volume};
+use dhow_volume::{Bypass, Volume, Volumes};
 use parking_lot::Mutex;
 
 use super::{DiskError, io_at};
@@ -16,24 +16,25 @@ use super::{DiskError, io_at};
 #[derive(Debug)]
 pub(crate) struct MountedClaim {
     volume: Arc<Volume>,
+    registry: Volumes,
     /// Set once a container has mounted a single file for writing. That is a hard link in another directory.
     bypass: Mutex<Option<Bypass>>,
 }
 
-impl From<Arc<Volume>> for MountedClaim {
-    fn from(volume: Arc<Volume>) -> Self {
-        Self { volume, bypass: Mutex::default() }
-    }
-}
-
 impl MountedClaim {
+    pub(crate) fn open(registry: &Volumes, dir: &Path) -> Self {
+        Self { volume: registry.open(dir), registry: registry.clone(), bypass: Mutex::default() }
+    }
+
     /// Returns a container's mount, and creates its `subPath`. Never creates the claim's own directory. Blocks.
     pub(crate) fn mount(&self, plan: &MountPlan) -> Result<Mount, DiskError> {
-        self.volume.check().map_err(|_| DiskError::Fenced)?;
-        let (host, below) = (self.volume.dir(), Path::new(&plan.sub_path));
+        // A replicated volume is opened again when this node becomes its primary again.
+        let volume = self.registry.find(self.volume.dir()).unwrap_or_else(|| self.volume.clone());
+        volume.check().map_err(|_| DiskError::Fenced)?;
+        let (host, below) = (volume.dir(), Path::new(&plan.sub_path));
         let found = match Found::open(host, below) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Found::open(host, Path::new(""))
-                .and_then(|root| self.volume.create_dirs(root, below))
+                .and_then(|root| volume.create_dirs(root, below))
                 .and_then(|()| Found::open(host, below)),
             found => found,
         };
@@ -42,7 +43,7 @@ impl MountedClaim {
             _ => io_at(below)(error),
         })?;
         if !plan.read_only && found.is_file().map_err(io_at(below))? {
-            let bypass = self.volume.bypass().ok_or_else(|| DiskError::SingleFile(plan.sub_path.clone()))?;
+            let bypass = volume.bypass().ok_or_else(|| DiskError::SingleFile(plan.sub_path.clone()))?;
             *self.bypass.lock() = Some(bypass);
         }
         let (guest, read_only, volume) = (plan.guest.clone(), plan.read_only, Some(plan.volume.clone()));
@@ -53,7 +54,7 @@ impl MountedClaim {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dhow_volume::{Change, Kind, Replicated, Volumes};
+    use dhow_volume::{Change, Kind, Replicated};
     use std::os::unix::fs::symlink;
 
     fn plan(sub_path: &str, read_only: bool) -> MountPlan {
@@ -65,8 +66,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         symlink("..", dir.path().join("out")).unwrap();
         symlink("missing", dir.path().join("dangling")).unwrap();
-        let volume = Volumes::default().open_replicated(dir.path(), Replicated::default()).unwrap();
-        let (subscription, claim) = (volume.subscribe().unwrap(), MountedClaim::from(volume.clone()));
+        let volumes = Volumes::default();
+        let volume = volumes.open_replicated(dir.path(), Replicated::default()).unwrap();
+        let (subscription, claim) = (volume.subscribe().unwrap(), MountedClaim::open(&volumes, dir.path()));
         for sub_path in ["", "a/b", "a/b", "dangling/c"] {
             let mount = claim.mount(&plan(sub_path, false)).unwrap();
             assert!(mount.host == dir.path() && mount.host.join(mount.below).is_dir(), "{sub_path}");
@@ -86,7 +88,7 @@ mod tests {
         let (dir, volumes) = (tempfile::tempdir().unwrap(), Volumes::default());
         std::fs::write(dir.path().join("file"), "").unwrap();
         let local = volumes.open(dir.path());
-        let (subscription, claim) = (local.subscribe().unwrap(), MountedClaim::from(local.clone()));
+        let (subscription, claim) = (local.subscribe().unwrap(), MountedClaim::open(&volumes, dir.path()));
         claim.mount(&plan("file", true)).unwrap();
         assert!(subscription.try_next().is_ok());
         claim.mount(&plan("file", false)).unwrap();
@@ -95,7 +97,8 @@ mod tests {
         drop(claim);
         assert!(local.subscribe().is_ok());
 
-        let claim = MountedClaim::from(volumes.open_replicated(dir.path(), Replicated::default()).unwrap());
+        let claim = MountedClaim::open(&volumes, dir.path());
+        let _replicated = volumes.open_replicated(dir.path(), Replicated::default()).unwrap();
         assert!(matches!(claim.mount(&plan("file", false)), Err(DiskError::SingleFile(_))));
         assert!(claim.mount(&plan("file", true)).is_ok());
     }

@@ -73,9 +73,13 @@ pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
 
 /// Reports directories that no PersistentVolume names, as after a restore from a backup that is older than they are.
 async fn report_orphans(shared: &Shared) {
-    let entries = std::fs::read_dir(shared.layout.local_volumes()).into_iter().flatten().flatten();
-    let unknown = entries.filter(|entry| !shared.volume_sizes.read().contains_key(&entry.path()));
-    let names: Vec<String> = unknown.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+    let (root, copies) = (shared.layout.local_volumes(), shared.layout.volume_copies());
+    let entries = [&root, &copies].into_iter().flat_map(std::fs::read_dir).flatten().flatten();
+    let is_known = |entry: &std::fs::DirEntry| {
+        copies.starts_with(entry.path()) || shared.volume_sizes.read().contains_key(&root.join(entry.file_name()))
+    };
+    let name = |entry: std::fs::DirEntry| Some(entry.path().strip_prefix(&root).ok()?.display().to_string());
+    let names: Vec<String> = entries.filter(|entry| !is_known(entry)).filter_map(name).collect();
     if !names.is_empty() {
         let message = format!(
             "no PersistentVolume names {} of the directories in {}: {}; move the files to a new claim, or delete them",
@@ -127,7 +131,7 @@ async fn reclaim(
 }
 
 /// Whatever links are in it are removed, not followed. It goes by another name first, so that no half of it is found.
-fn remove_dir(dir: &Path) -> std::io::Result<()> {
+pub(super) fn remove_dir(dir: &Path) -> std::io::Result<()> {
     let going = PathBuf::from(format!("{}.deleted", dir.display()));
     // What an interrupted removal left.
     if_there(dhow_files::remove_dir_all(&going))?;
@@ -135,7 +139,7 @@ fn remove_dir(dir: &Path) -> std::io::Result<()> {
     if_there(dhow_files::remove_dir_all(&going))
 }
 
-fn if_there(result: std::io::Result<()>) -> std::io::Result<()> {
+pub(super) fn if_there(result: std::io::Result<()>) -> std::io::Result<()> {
     match result {
         Err(err) if err.kind() == std::io::ErrorKind::NotFound => Ok(()),
         result => result,

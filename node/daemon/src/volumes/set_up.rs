@@ -14,6 +14,7 @@ use dhow_types::{Chain, IpPair, Uid};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::claim::MountedClaim;
+use super::gates::Use;
 use super::{DiskError, VolumeDir, in_memory, local, mount, open_to_all, remove_if_there, write_files};
 use crate::layout::{AttemptDir, Layout, Removal};
 use crate::shared::Shared;
@@ -33,6 +34,8 @@ pub(crate) struct PodVolumes {
     local: BTreeMap<String, String>,
     /// The claims whose directories are on this node, by their names in the Pod.
     claims: BTreeMap<String, MountedClaim>,
+    /// Keep the claims on this node.
+    _uses: Vec<Use>,
     /// The enforced sizes of local volumes, by their names in the Pod.
     pub(crate) size_limits: BTreeMap<String, u64>,
     /// Whether it has files that were made when a program looked for them.
@@ -49,6 +52,7 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             images: Vec::new(),
             local: BTreeMap::new(),
             claims: BTreeMap::new(),
+            _uses: Vec::new(),
             size_limits: BTreeMap::new(),
             late_files: AtomicBool::new(false),
             removal: Mutex::default(),
@@ -138,6 +142,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
     let node = Disk { layout: shared.layout.clone(), host_paths: shared.host_paths.clone() };
     let (uid, unreported, local) = (uid.clone(), local::unreported(&plans), local::volumes(&plans));
     let (size_limits, registry) = (local::size_limits(&plans), shared.engine.volumes().clone());
+    let _uses = Box::pin(shared.gates.enter(&plans)).await?;
     let volumes = on_disk(shared, move || {
         let prepare = |VolumePlan { name, content }: VolumePlan| {
             let place = match images.get(&name) {
@@ -149,8 +154,12 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
         Ok(PodVolumes {
             images: images.into_values().map(|(image, _)| image).collect(),
-            claims: local.keys().map(|name| (name.clone(), registry.open(&places[name].root).into())).collect(),
+            claims: local
+                .keys()
+                .map(|name| (name.clone(), MountedClaim::open(&registry, &places[name].root)))
+                .collect(),
             local,
+            _uses,
             size_limits,
             ..places.into()
         })
@@ -339,6 +348,7 @@ mod tests {
             handle: "pvc-1".to_owned(),
             volume: "pv".to_owned(),
             was_created: false,
+            is_replicated: false,
             size_limit: None,
         };
         let place = disk.prepare(&uid, "v", &content).unwrap();

@@ -93,7 +93,7 @@ pub enum Out {
     Unfence,
     /// Fails the reads, writes and syncs of guests until [`Out::Unfence`].
     Fence,
-    /// Fences the directory for good, and makes it durable.
+    /// Fences the directory for good.
     Resign,
     /// Opens a link, catches the copy up, asks it to acknowledge that, and then sends every change in order.
     Connect { link: LinkId, to: NodeName, epoch: u64 },

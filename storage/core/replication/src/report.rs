@@ -44,6 +44,9 @@ pub struct Report {
     /// The copies that are behind, as the primary sees them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<NodeName, Progress>,
+    /// The reason why the primary cannot send the volume to a copy, such as its size.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<String>,
     /// The last time that a copy out of sync was known to be current, in seconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub synced_at: Option<i64>,

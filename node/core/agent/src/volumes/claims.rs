@@ -14,6 +14,10 @@ use crate::k8s::{
 
 /// The driver whose volumes are directories of one node.
 pub const LOCAL_DRIVER: &str = "dhow.dev/local";
+/// The driver whose volumes have copies on several nodes.
+const REPLICATED_DRIVER: &str = "dhow.dev/replicated";
+/// Holds the replication record of a replicated volume, or of a local one that has been moved.
+const RECORD_ANNOTATION: &str = "dhow.dev/replication";
 /// By which label a volume names its node.
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// Keeps a volume until its node has let go of what it held.
@@ -50,6 +54,52 @@ pub struct PersistentVolumeSpec {
     volume_mode: Option<String>,
 }
 
+/// The part of a [`PersistentVolume`] that its replication needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replication<'a> {
+    /// The name of its directory.
+    pub handle: &'a str,
+    /// The JSON of its record.
+    pub record: &'a str,
+    /// Whether it is a local volume, which has a record only to be moved.
+    pub is_local: bool,
+    /// Whether HTTP responses wait until the copies have their writes.
+    pub hold_responses: bool,
+    /// Set once nodes must release the volume: whether they remove its content.
+    pub removal: Option<bool>,
+}
+
+impl PersistentVolume {
+    /// Returns `None` unless the volume has a replication record.
+    pub fn replication(&self) -> Option<Replication<'_>> {
+        let source = self.spec.on_disk()?;
+        Some(Replication {
+            handle: &source.volume_handle,
+            record: self.metadata.annotations.as_ref()?.get(RECORD_ANNOTATION)?,
+            is_local: source.driver == LOCAL_DRIVER,
+            hold_responses: is_set(source, "holdResponses"),
+            removal: self.removal(),
+        })
+    }
+
+    fn removal(&self) -> Option<bool> {
+        let has = |name: &str| self.metadata.finalizers.iter().flatten().any(|one| one == name);
+        let due = self.metadata.deletion_timestamp.is_some() && has(DATA_FINALIZER) && !has(PROTECTION);
+        due.then(|| self.spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete"))
+    }
+}
+
+impl PersistentVolumeSpec {
+    /// Returns the source if its driver keeps the data on the disks of nodes.
+    fn on_disk(&self) -> Option<&CSIPersistentVolumeSource> {
+        self.csi.as_ref().filter(|source| [LOCAL_DRIVER, REPLICATED_DRIVER].contains(&source.driver.as_str()))
+    }
+}
+
+fn is_set(source: &CSIPersistentVolumeSource, attribute: &str) -> bool {
+    source.volume_attributes.iter().flatten().any(|(key, value)| key == attribute && value != "false")
+}
+
 /// The claim that a volume is of; one that the pod brings along has a name that follows from the pod's.
 pub fn claim_name(pod: &Pod, volume: &Volume) -> Option<String> {
     match (&volume.persistent_volume_claim, &volume.ephemeral) {
@@ -80,7 +130,7 @@ pub(super) fn claimed(
         return Err(format!("persistentvolumeclaim \"{name}\" was not created for this pod (pod is not owner)"));
     }
     let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default();
-    let Some(PersistentVolume { metadata, spec }) = volume.as_ref().filter(|_| phase == "Bound") else {
+    let Some(volume @ PersistentVolume { metadata, spec }) = volume.as_ref().filter(|_| phase == "Bound") else {
         return Err(format!("persistentvolumeclaim \"{name}\" has no volume: its phase is \"{phase}\""));
     };
     let of = spec.claim_ref.as_ref().and_then(|of| of.uid.as_deref());
@@ -90,18 +140,19 @@ pub(super) fn claimed(
     if spec.volume_mode.as_deref() == Some("Block") {
         return Err("block volumes are not supported; use volumeMode Filesystem".to_owned());
     }
-    Ok(if let Some(source) = spec.csi.as_ref().filter(|source| source.driver == LOCAL_DRIVER) {
+    Ok(if let Some(source) = spec.on_disk() {
+        let is_replicated = source.driver == REPLICATED_DRIVER || volume.replication().is_some();
         // What lies on another node's disk would be found empty here.
-        if !lies_on(spec, &place.node_name) {
+        if !is_replicated && !lies_on(spec, &place.node_name) {
             return Err("the volume is on another node".to_owned());
         }
         Some(VolumeContent::Local {
             handle: source.volume_handle.clone(),
             volume: metadata.name.clone().unwrap_or_default(),
-            was_created: metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
-            size_limit: capacity(spec).filter(|_| {
-                source.volume_attributes.iter().flatten().any(|(key, value)| key == "enforceSize" && value != "false")
-            }),
+            is_replicated,
+            was_created: is_replicated
+                || metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
+            size_limit: capacity(spec).filter(|_| is_set(source, "enforceSize")),
         })
     } else if let Some(source) = &spec.local {
         Some(VolumeContent::HostPath { path: source.path.clone(), kind: "Directory".to_owned() })
@@ -124,10 +175,10 @@ fn lies_on(spec: &PersistentVolumeSpec, node: &str) -> bool {
     })
 }
 
-/// The handle of a volume on this node's disk, and how many bytes it is for now: it may grow while pods have it.
+/// The handle of a volume that can be on this node's disk, and how many bytes it is for now: it may grow while pods have it.
 pub fn size(volume: &PersistentVolume, node: &str) -> Option<(String, u64)> {
-    let spec = Some(&volume.spec).filter(|spec| lies_on(spec, node))?;
-    let source = spec.csi.as_ref().filter(|source| source.driver == LOCAL_DRIVER)?;
+    let spec = Some(&volume.spec).filter(|spec| lies_on(spec, node) || volume.replication().is_some())?;
+    let source = spec.on_disk()?;
     Some((source.volume_handle.clone(), capacity(spec)?))
 }
 
@@ -138,11 +189,9 @@ fn capacity(spec: &PersistentVolumeSpec) -> Option<u64> {
 /// Returns the handle of a deleted volume that this node must release, and whether to remove its content. A volume is
 /// released only after its claim is gone, and its content is removed only if its reclaim policy requires it.
 pub fn to_release(volume: &PersistentVolume, node: &str) -> Option<(String, bool)> {
-    let (meta, spec) = (&volume.metadata, &volume.spec);
-    let finalizers = meta.finalizers.as_deref().unwrap_or_default();
-    let has = |name: &str| finalizers.iter().any(|one| one == name);
+    let spec = &volume.spec;
     let source = spec.csi.as_ref().filter(|source| source.driver == LOCAL_DRIVER)?;
-    let due = meta.deletion_timestamp.is_some() && has(DATA_FINALIZER) && !has(PROTECTION);
-    let removed = spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete");
-    (due && lies_on(spec, node)).then(|| (source.volume_handle.clone(), removed))
+    // Each member of a volume with a record releases its own copy.
+    let removed = volume.removal().filter(|_| lies_on(spec, node) && volume.replication().is_none())?;
+    Some((source.volume_handle.clone(), removed))
 }

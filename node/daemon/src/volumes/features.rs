@@ -1,0 +1,12 @@
+//! The kinds of volumes that this build of the agent supports, as its Node announces them to the scheduler.
+
+/// The annotation of a Node that lists the features.
+pub(crate) const FEATURES_ANNOTATION: &str = "dhow.dev/volume-features";
+
+const FEATURES: &[(&str, bool)] = &[("replication", cfg!(feature = "replication"))];
+
+/// Returns the value of [`FEATURES_ANNOTATION`]. Without any feature it is empty, which replaces an earlier agent's.
+pub(crate) fn announced() -> String {
+    let built = FEATURES.iter().filter(|(_, is_built)| *is_built);
+    built.map(|(name, _)| *name).collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,407 @@
+//! Runs one volume's [`Member`]: gives it the events of the node, and has its actions carried out.
+
+mod actions;
+mod reports;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use dhow_quic::{BiStream, Fabric, VolumeStream};
+use dhow_replication::{Content, In, LinkId, Member, Seq, StreamId};
+use dhow_tasks::Stop;
+use dhow_types::{Machine as _, Time};
+use dhow_volume::{CopyError, Limits, Scrub, Volume};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use self::reports::Reporter;
+use super::disk::{Disk, Inspection, Paths, SharedDisk};
+use super::state_file::{State, StateFile};
+use super::status::Status;
+use super::{Settings, View, blocking};
+use crate::shared::Shared;
+use crate::volumes::gates::Gate;
+
+/// The interval of reports and of looks at the data, and so of the steps of a scrub.
+const TICK: Duration = Duration::from_secs(1);
+/// The rest after a failure of the disk, before the node tries to use it again.
+const FAULT_REST: Duration = Duration::from_secs(5);
+/// The rest between two scrubs of a copy. The first starts with the agent.
+const SCRUB_REST: Duration = Duration::from_secs(24 * 60 * 60);
+/// The interval at which a current copy stores the time, for the message of a forced promotion.
+const SYNCED_AT_EVERY_S: i64 = 600;
+/// Acknowledgements that wait for the member. Then their links wait.
+const INPUTS_QUEUED_MAX: usize = 64;
+
+/// The parts of the node that the tasks of one volume share.
+pub(super) struct Context {
+    shared: Arc<Shared>,
+    pub(super) fabric: Fabric,
+    pub(super) handle: String,
+    pub(super) limits: Limits,
+    pub(super) status: Arc<Status>,
+    settings: Settings,
+    paths: Paths,
+    disk: Arc<SharedDisk>,
+    gate: Arc<watch::Sender<Gate>>,
+    /// Identifies the kernel's page cache. A directory that was written to during another boot may have lost data.
+    boot: String,
+}
+
+impl Context {
+    pub(super) fn new(shared: Arc<Shared>, fabric: Fabric, handle: String, settings: Settings, paths: Paths) -> Self {
+        // A claim's size is not enforced by default, so only the disk bounds its copies.
+        let limits =
+            Limits::new(u64::try_from(shared.allocatable_storage).ok().filter(|bytes| *bytes > 0).unwrap_or(u64::MAX));
+        let disk =
+            Arc::new(SharedDisk { disk: Mutex::new(Disk::new(paths.clone(), limits)), writer: Mutex::default() });
+        let (status, gate) = (shared.replication.add(&settings.volume), shared.gates.get(&handle));
+        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned();
+        Self { shared, fabric, handle, limits, status, settings, paths, disk, gate, boot }
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Disk) -> Result<T, CopyError> + Send + 'static,
+    ) -> Result<T, CopyError> {
+        let disk = self.disk.clone();
+        blocking(move || work(&mut disk.disk.lock())).await
+    }
+
+    fn set_access(&self, access: Result<(), String>) {
+        self.gate.send_if_modified(|gate| gate.access.replace(access) != gate.access);
+    }
+}
+
+/// Runs a volume until it is deleted or the node stops.
+pub(super) async fn run(
+    context: Context,
+    mut views: watch::Receiver<View>,
+    mut streams: mpsc::Receiver<VolumeStream>,
+    stop: Stop,
+) {
+    let context = Arc::new(context);
+    let (mut reporter, mut trust) = (Reporter::new(context.clone()), Content::Whole);
+    context.set_access(Err("the volume is starting on this node".to_owned()));
+    while !stop.is_stopped() {
+        let view = views.borrow_and_update().clone();
+        let result = match view {
+            View::Unknown | View::Live(_) => {
+                let driver = Driver::start(context.clone(), &mut reporter, trust);
+                async { driver.await?.run(&mut views, &mut streams, &stop, &mut trust).await }.await
+            }
+            View::Orphaned => {
+                context.set_access(Err("the cluster does not know the volume".to_owned()));
+                stop.or(views.changed()).await;
+                Ok(())
+            }
+            View::Deleted { remove } => match stop.or(release(&context, &mut reporter, remove)).await {
+                None | Some(Ok(())) => return,
+                Some(failed) => failed,
+            },
+        };
+        if let Err(error) = result {
+            context.set_access(Err(format!("the volume has failed on this node: {error}")));
+            reporter.set_fault(Some(error.to_string()));
+            stop.or(async { tokio::join!(reporter.send_fault(), tokio::time::sleep(FAULT_REST)) }).await;
+        }
+    }
+}
+
+async fn release(context: &Context, reporter: &mut Reporter, remove: bool) -> Result<(), CopyError> {
+    context.set_access(Err("the volume is being deleted".to_owned()));
+    drop(context.gate.subscribe().wait_for(|gate| gate.users == 0).await);
+    context.on_disk(move |disk| disk.release(remove)).await?;
+    tracing::info!(volume = context.settings.volume, remove, "released a deleted volume");
+    reporter.send_removed().await;
+    Ok(())
+}
+
+/// One life of a member, from the state on disk to a failure or the end.
+struct Driver<'a> {
+    context: Arc<Context>,
+    reporter: &'a mut Reporter,
+    member: Member,
+    began: Instant,
+    file: StateFile,
+    state: Option<State>,
+    synced_at: Option<i64>,
+    leading: Option<Leading>,
+    /// The number of streams so far, and the last one until the member has decided on it.
+    offered: (u64, Option<BiStream>),
+    receiving: Option<Receiving>,
+    /// Streams are refused until then, after a failure of the disk.
+    rests_until: Option<Instant>,
+    /// The start of the next scrub.
+    scrub_at: Instant,
+    is_inspecting: bool,
+    inputs: (mpsc::Sender<In>, mpsc::Receiver<In>),
+    tasks: JoinSet<Event>,
+}
+
+/// The volume while this node is its primary.
+struct Leading {
+    volume: Arc<Volume>,
+    wanted: watch::Receiver<Option<Seq>>,
+    failure: watch::Receiver<Option<String>>,
+    /// The last [`In::Busy`] or [`In::Idle`].
+    usage: Option<In>,
+    links: BTreeMap<LinkId, (AbortHandle, Arc<Notify>)>,
+}
+
+struct Receiving {
+    id: StreamId,
+    task: AbortHandle,
+    acks: watch::Sender<Seq>,
+}
+
+enum Event {
+    /// Nothing but the time or the number of Pods has changed.
+    Wake,
+    Tick,
+    Input(In),
+    Stream(VolumeStream),
+    Inspected(Result<Inspection, CopyError>),
+    CopyFailed(CopyError),
+    DirectoryFailed(String),
+    Reported(reports::Sent),
+}
+
+impl<'a> Driver<'a> {
+    /// `trust` is the best that the data can be, given how the previous life has ended.
+    async fn start(context: Arc<Context>, reporter: &'a mut Reporter, trust: Content) -> Result<Self, CopyError> {
+        let (path, boot) = (context.paths.state.clone(), context.boot.clone());
+        let examine = move |disk: &mut Disk| {
+            let (file, state) = StateFile::open(&path)?;
+            Ok((disk.examine(state.as_ref(), &boot)?, file, state))
+        };
+        let (found, file, state) = context.on_disk(examine).await?;
+        let stored = state.as_ref().map(|state| state.stored.clone());
+        Ok(Self {
+            member: Member::new(context.shared.node.clone(), stored, found.min(trust)),
+            context,
+            reporter,
+            began: Instant::now(),
+            file,
+            synced_at: state.as_ref().and_then(|state| state.synced_at),
+            state,
+            leading: None,
+            offered: (0, None),
+            receiving: None,
+            rests_until: None,
+            scrub_at: Instant::now(),
+            is_inspecting: false,
+            inputs: mpsc::channel(INPUTS_QUEUED_MAX),
+            tasks: JoinSet::new(),
+        })
+    }
+
+    async fn run(
+        mut self,
+        views: &mut watch::Receiver<View>,
+        streams: &mut mpsc::Receiver<VolumeStream>,
+        stop: &Stop,
+        trust: &mut Content,
+    ) -> Result<(), CopyError> {
+        let served = self.serve(views, streams, stop).await;
+        *trust = match &served {
+            Err(CopyError::Damaged(_)) => Content::Damaged,
+            // A degradation may not have been stored.
+            _ => self.member.content(),
+        };
+        let ended = self.shut_down(served.is_ok()).await;
+        served.and(ended)
+    }
+
+    async fn serve(
+        &mut self,
+        views: &mut watch::Receiver<View>,
+        streams: &mut mpsc::Receiver<VolumeStream>,
+        stop: &Stop,
+    ) -> Result<(), CopyError> {
+        let (mut gate, mut ticks) = (self.context.gate.subscribe(), tokio::time::interval(TICK));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The newest record first, so that a primary that was replaced does not start to lead.
+        let mut event = event_of(&views.borrow_and_update());
+        while let Some(current) = event {
+            self.apply(current).await?;
+            let wake = self.member.next_wake().map(|at| self.began + Duration::from_millis(at.as_ms().unsigned_abs()));
+            event = tokio::select! {
+                () = stop.stopped() => None,
+                Some(input) = self.inputs.1.recv() => Some(Event::Input(input)),
+                event = guest_event(self.leading.as_mut()) => Some(event),
+                Ok(()) = views.changed() => event_of(&views.borrow_and_update()),
+                Some(stream) = streams.recv() => Some(Event::Stream(stream)),
+                Some(done) = self.tasks.join_next() => match done {
+                    Err(error) if error.is_panic() => return Err(std::io::Error::other(error).into()),
+                    done => Some(done.unwrap_or(Event::Wake)),
+                },
+                _ = gate.changed() => Some(Event::Wake),
+                _ = ticks.tick() => Some(Event::Tick),
+                () = tokio::time::sleep_until(wake.unwrap_or(self.began)), if wake.is_some() => Some(Event::Wake),
+            };
+        }
+        Ok(())
+    }
+
+    async fn apply(&mut self, event: Event) -> Result<(), CopyError> {
+        let input = match event {
+            Event::Wake => None,
+            Event::Input(input) => Some(input),
+            Event::Tick => return self.tick().await,
+            Event::Stream(_) if self.rests_until.is_some_and(|until| Instant::now() < until) => None,
+            Event::Stream(VolumeStream { peer, epoch, stream, .. }) => {
+                self.offered = (self.offered.0 + 1, Some(stream));
+                Some(In::Hello { stream: StreamId(self.offered.0), from: peer, epoch })
+            }
+            Event::Inspected(found) => self.inspected(found),
+            Event::CopyFailed(error) => self.copy_failed(&error),
+            Event::DirectoryFailed(why) => {
+                self.reporter.set_fault(Some(why));
+                Some(In::Degraded(Content::Suspect))
+            }
+            Event::Reported(sent) => {
+                self.reporter.sent(sent);
+                None
+            }
+        };
+        self.step(input).await
+    }
+
+    /// Gives the member one input, and carries out its actions.
+    async fn step(&mut self, input: Option<In>) -> Result<(), CopyError> {
+        let now = Time::from_ms(i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX));
+        let mut actions = Vec::new();
+        // Under the gate's lock, so that no Pod mounts the volume unseen while the member decides to hand it over.
+        self.context.gate.send_if_modified(|gate| {
+            if let Some(Leading { volume, usage, .. }) = &mut self.leading {
+                let current = if gate.users > 0 { In::Busy } else { In::Idle(volume.last()) };
+                if usage.replace(current.clone()).as_ref() != Some(&current) {
+                    self.member.handle(now, current, &mut actions);
+                }
+            }
+            match input {
+                Some(input) => self.member.handle(now, input, &mut actions),
+                None => self.member.wake(now, &mut actions),
+            }
+            if gate.access == Some(Ok(())) && !self.member.may_mount() {
+                gate.access = Some(Err(String::new()));
+            }
+            false
+        });
+        for action in actions {
+            self.perform(action).await?;
+        }
+        self.publish();
+        Ok(())
+    }
+
+    /// Shows the member's state to Pods that wait and to metrics.
+    fn publish(&self) {
+        let (Context { shared, status, .. }, record) = (&*self.context, self.member.record());
+        status.is_primary.store(self.leading.is_some(), Relaxed);
+        status.is_in_sync.store(record.is_some_and(|record| record.in_sync.contains(&shared.node)), Relaxed);
+        status.epoch.store(record.map_or(0, |record| record.epoch), Relaxed);
+        self.context.set_access(match record.map(|record| (record.leader(), &record.successor)) {
+            _ if self.member.may_mount() => Ok(()),
+            None => Err("the control plane has not confirmed the volume's record".to_owned()),
+            Some((None, _)) => {
+                Err("the volume has no primary with current data; see its claim's conditions".to_owned())
+            }
+            Some((Some(node), _)) if *node != shared.node => Err(format!("the volume is still on node `{node}`")),
+            Some((_, Some(node))) => Err(format!("the volume is moving to node `{node}`")),
+            Some(_) => Err("waiting for the volume's other copies, or for the control plane".to_owned()),
+        });
+    }
+
+    async fn tick(&mut self) -> Result<(), CopyError> {
+        let (content, node) = (self.member.content(), &self.context.shared.node);
+        let Some(record) = self.member.record().filter(|record| record.members.contains(node)) else { return Ok(()) };
+        let status = &self.context.status;
+        status.blocked.lock().retain(|copy, _| self.leading.is_some() && record.members.contains(copy));
+        let is_in_sync = record.in_sync.contains(node);
+        if !std::mem::replace(&mut self.is_inspecting, true) {
+            let (context, scrub) = (self.context.clone(), content == Content::Whole && self.scrub_at <= Instant::now());
+            self.tasks.spawn(async move { Event::Inspected(context.on_disk(move |disk| disk.inspect(scrub)).await) });
+        }
+        if self.leading.as_ref().is_some_and(|leading| leading.volume.check().is_ok()) {
+            self.note_current();
+        }
+        if let Some(report) = self.reporter.due(self.synced_at.filter(|_| !is_in_sync)) {
+            self.tasks.spawn(async move { Event::Reported(report.await) });
+        }
+        let stored_at = self.state.as_ref().and_then(|state| state.synced_at).unwrap_or(0);
+        if self.synced_at.is_some_and(|at| at - stored_at >= SYNCED_AT_EVERY_S) {
+            self.save(|_| {}).await?;
+        }
+        Ok(())
+    }
+
+    fn note_current(&mut self) {
+        self.synced_at = Some(crate::clock::now().as_ms() / 1000);
+    }
+
+    fn inspected(&mut self, found: Result<Inspection, CopyError>) -> Option<In> {
+        self.is_inspecting = false;
+        match (found, self.member.content()) {
+            (Ok(Inspection::Directory), Content::Missing) => Some(In::Created),
+            (Ok(Inspection::Missing), content) if content != Content::Missing && self.is_missing() => {
+                self.reporter.set_fault(Some("its data has disappeared from the disk".to_owned()));
+                Some(In::Degraded(Content::Missing))
+            }
+            (Ok(Inspection::Copy(Scrub::Done)), _) => {
+                self.scrub_at = Instant::now() + SCRUB_REST;
+                None
+            }
+            (Ok(_), _) => None,
+            (Err(error), _) => self.copy_failed(&error),
+        }
+    }
+
+    /// Confirms an inspection, which may have preceded the creation of the data.
+    fn is_missing(&self) -> bool {
+        let Paths { plain, copy, .. } = &self.context.paths;
+        [plain, copy, plain].iter().all(|path| !path.exists())
+    }
+
+    fn copy_failed(&mut self, error: &CopyError) -> Option<In> {
+        self.reporter.set_fault(Some(error.to_string()));
+        if !matches!(error, CopyError::Damaged(_)) {
+            self.rests_until = Some(Instant::now() + FAULT_REST);
+        }
+        match error {
+            CopyError::Damaged(_) => Some(In::Degraded(Content::Damaged)),
+            CopyError::Io(_) => Some(In::Degraded(Content::Suspect)),
+            _ => None,
+        }
+    }
+}
+
+/// Returns `None` if the member must end.
+fn event_of(view: &View) -> Option<Event> {
+    match view {
+        View::Unknown => Some(Event::Wake),
+        View::Live(record) => Some(Event::Input(In::Record((**record).clone()))),
+        View::Deleted { .. } | View::Orphaned => None,
+    }
+}
+
+/// Waits until a guest syncs, or the primary's disk fails.
+async fn guest_event(leading: Option<&mut Leading>) -> Event {
+    let Some(Leading { wanted, failure, .. }) = leading else { return std::future::pending().await };
+    tokio::select! {
+        _ = wanted.changed() => wanted.borrow_and_update().map_or(Event::Wake, |seq| Event::Input(In::Sync(seq))),
+        _ = failure.changed() => failure.borrow_and_update().clone().map_or(Event::Wake, Event::DirectoryFailed),
+    }
+}
+
+impl Drop for Driver<'_> {
+    fn drop(&mut self) {
+        *self.context.disk.writer.lock() = None;
+        self.leading.iter().for_each(|leading| self.set_fenced(&leading.volume, true));
+    }
+}

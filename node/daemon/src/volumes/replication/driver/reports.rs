@@ -1,0 +1,107 @@
+//! Calls to the control plane about one volume, and the pace of its reports.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use dhow_client::ClientError;
+use dhow_replication::{Answer, Call, ROUTE, Report};
+use dhow_types::Chain;
+use tokio::time::Instant;
+
+use super::Context;
+
+/// The longest wait for an answer. It bounds the calls in flight, because a member repeats its request each second.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shortest interval between two reports that differ only in progress, and between attempts.
+const REPORT_REST: Duration = Duration::from_secs(5);
+/// The time for which a fault is still reported after the node has started to lead again.
+const FAULT_SHOWN: Duration = Duration::from_secs(10);
+
+/// The report that the control plane has accepted, if it has.
+pub(super) struct Sent(Option<Report>);
+
+/// Reports changes of the node's state.
+pub(super) struct Reporter {
+    context: Arc<Context>,
+    fault: Option<String>,
+    fault_until: Option<Instant>,
+    accepted: Option<Report>,
+    /// The last attempt.
+    tried: Option<(Instant, Report)>,
+}
+
+impl Reporter {
+    pub(super) fn new(context: Arc<Context>) -> Self {
+        Self { context, fault: None, fault_until: None, accepted: None, tried: None }
+    }
+
+    pub(super) fn set_fault(&mut self, fault: Option<String>) {
+        if let Some(fault) = fault.as_ref().filter(|_| fault != self.fault) {
+            tracing::warn!(volume = self.context.settings.volume, fault, "this node's copy of a volume has failed");
+        }
+        self.context.status.has_fault.store(fault.is_some(), Relaxed);
+        (self.fault, self.fault_until) = (fault, None);
+    }
+
+    /// Clears the fault unless it recurs, once the claim has had time to show it.
+    pub(super) fn forget_fault_later(&mut self) {
+        self.fault_until = Some(Instant::now() + FAULT_SHOWN);
+    }
+
+    /// Returns the call that sends the current report, if one is due.
+    pub(super) fn due(&mut self, synced_at: Option<i64>) -> Option<impl Future<Output = Sent> + use<>> {
+        if self.fault_until.is_some_and(|until| until <= Instant::now()) {
+            self.set_fault(None);
+        }
+        let status = &self.context.status;
+        let blocked =
+            status.blocked.lock().first_key_value().map(|(node, why)| format!("copying to node `{node}`: {why}"));
+        let report = Report { fault: self.fault.clone(), removed: false, copies: status.behind(), blocked, synced_at };
+        let rests = |(at, tried): &(Instant, Report)| {
+            at.elapsed() < REPORT_REST && tried.fault == report.fault && tried.copies.len() <= report.copies.len()
+        };
+        if self.accepted.as_ref() == Some(&report) || self.tried.as_ref().is_some_and(rests) {
+            return None;
+        }
+        (self.accepted, self.tried) = (None, Some((Instant::now(), report.clone())));
+        let context = self.context.clone();
+        Some(async move { Sent(send(&context, report.clone()).await.is_ok().then_some(report)) })
+    }
+
+    pub(super) fn sent(&mut self, sent: Sent) {
+        self.accepted = sent.0;
+    }
+
+    /// Reports the fault that keeps the member from running.
+    pub(super) async fn send_fault(&mut self) {
+        if let Some(call) = self.due(None) {
+            self.sent(call.await);
+        }
+    }
+
+    /// Reports that the node has released a deleted volume, until the control plane knows or no longer asks.
+    pub(super) async fn send_removed(&self) {
+        let is_final = |error: Option<ClientError>| error.is_some_and(|error| error.is(403) || error.is(404));
+        while send(&self.context, Report { removed: true, ..Report::default() })
+            .await
+            .is_err_and(|error| !is_final(error))
+        {
+            tokio::time::sleep(REPORT_REST).await;
+        }
+    }
+}
+
+async fn send(context: &Context, report: Report) -> Result<Answer, Option<ClientError>> {
+    call(context, &Call { volume: context.settings.volume.clone(), request: None, report: Some(report) }).await
+}
+
+/// Posts a call. The error is `None` if the answer is late or unreadable.
+pub(super) async fn call(context: &Context, call: &Call) -> Result<Answer, Option<ClientError>> {
+    let body = serde_json::to_value(call).map_err(|_| None)?;
+    let answer =
+        tokio::time::timeout(CALL_TIMEOUT, context.shared.client.create(ROUTE, &body)).await.map_err(|_| None)?;
+    let answer = answer
+        .inspect_err(|error| tracing::debug!(call.volume, err = %Chain(error), "a call about a volume failed"))?;
+    serde_json::from_value(answer).map_err(|_| None)
+}

@@ -1,0 +1,129 @@
+//! The copy's end of a link: sends its manifest, stores frames, and acknowledges them.
+//!
+//! Each answer starts with a tag. [`MANIFEST`] is followed by a length in four bytes and the manifest, [`ACK`] by the
+//! number of a change in eight bytes, and [`ALIVE`] by nothing.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, BytesMut};
+use dhow_quic::BiStream;
+use dhow_replication::{Content, In, Seq, StreamId};
+use dhow_volume::{CopyError, FRAME_BYTES_MAX, Frame};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::disk::SharedDisk;
+use super::{Failure, blocking};
+
+pub(super) const ALIVE: u8 = 0;
+pub(super) const MANIFEST: u8 = 1;
+pub(super) const ACK: u8 = 2;
+
+/// The time without another message after which [`ALIVE`] is sent. A catch-up of a large volume takes minutes.
+const ALIVE_EVERY: Duration = Duration::from_secs(2);
+/// The free space of the buffer before each read, which bounds the frames that are stored in one step.
+const READ_BYTES: usize = 256 << 10;
+
+/// One stream from the primary.
+pub(super) struct Receiver {
+    pub(super) disk: Arc<SharedDisk>,
+    pub(super) id: StreamId,
+    /// The state of the data when the stream was accepted.
+    pub(super) content: Content,
+    pub(super) inputs: mpsc::Sender<In>,
+}
+
+impl Receiver {
+    /// Runs the stream until it fails. Only numbers from `acks` are acknowledged.
+    pub(super) async fn run(self, stream: BiStream, acks: watch::Receiver<Seq>) -> Result<(), Failure> {
+        let ((reader, writer), (manifest, made)) = (tokio::io::split(stream), oneshot::channel());
+        tokio::select! {
+            stored = self.store(reader, manifest) => stored,
+            answered = answer(writer, made, acks) => Ok(answered?),
+        }
+    }
+
+    async fn store(&self, mut reader: ReadHalf<BiStream>, manifest: oneshot::Sender<Vec<u8>>) -> Result<(), Failure> {
+        let (disk, id, content) = (self.disk.clone(), self.id, self.content);
+        let made = blocking(move || disk.write(id, |disk| disk.follow(content))).await?;
+        manifest.send(made).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
+        let mut buffer = BytesMut::new();
+        loop {
+            buffer.reserve(READ_BYTES);
+            if reader.read_buf(&mut buffer).await? == 0 {
+                return Ok(());
+            }
+            let (frames, flush) = take_frames(&mut buffer)?;
+            if frames.is_empty() && !flush {
+                continue;
+            }
+            let disk = self.disk.clone();
+            if let Some(seq) = blocking(move || disk.write(id, |disk| disk.append(&frames, flush))).await? {
+                self.inputs.send(In::Durable { stream: id, seq }).await.map_err(io::Error::other)?;
+            }
+        }
+    }
+}
+
+async fn answer(
+    mut writer: WriteHalf<BiStream>,
+    mut manifest: oneshot::Receiver<Vec<u8>>,
+    mut acks: watch::Receiver<Seq>,
+) -> io::Result<()> {
+    loop {
+        let message = tokio::select! {
+            made = &mut manifest, if !manifest.is_terminated() => {
+                let made = made.map_err(io::Error::other)?;
+                [&[MANIFEST], &u32::try_from(made.len()).map_err(io::Error::other)?.to_be_bytes()[..], &made].concat()
+            }
+            changed = acks.changed() => {
+                changed.map_err(io::Error::other)?;
+                [&[ACK], &acks.borrow_and_update().to_be_bytes()[..]].concat()
+            }
+            () = tokio::time::sleep(ALIVE_EVERY) => vec![ALIVE],
+        };
+        writer.write_all(&message).await?;
+    }
+}
+
+/// Takes the complete frames out of `buffer`, and tells whether an acknowledgement was asked for among them.
+fn take_frames(buffer: &mut BytesMut) -> Result<(Vec<Frame>, bool), CopyError> {
+    let (mut frames, mut flush) = (Vec::new(), false);
+    while let Some(len) = buffer.first_chunk().map(|len| u32::from_be_bytes(*len) as usize) {
+        if len > FRAME_BYTES_MAX {
+            return Err(CopyError::Refused("a frame is too large"));
+        }
+        match buffer[4..].get(..len) {
+            None => break,
+            Some([]) => flush = true,
+            Some(body) => frames.push(Frame::decode(body)?),
+        }
+        buffer.advance(4 + len);
+    }
+    Ok((frames, flush))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_are_taken_when_complete_and_bad_ones_are_refused() {
+        let (frame, mut body) = (Frame::Commit { epoch: 1, seq: 2 }, Vec::new());
+        frame.encode(&mut body);
+        let wire = [&(body.len() as u32).to_be_bytes()[..], &body, &[0; 4]].concat();
+        for cut in 0..wire.len() {
+            let mut buffer = BytesMut::from(&wire[..cut]);
+            let (mut frames, early) = take_frames(&mut buffer).unwrap();
+            buffer.extend_from_slice(&wire[cut..]);
+            let (rest, flush) = take_frames(&mut buffer).unwrap();
+            frames.extend(rest);
+            assert_eq!((frames, early, flush, buffer.len()), (vec![frame.clone()], false, true, 0), "cut at {cut}");
+        }
+        for bad in [&[0xff; 4][..], &[0, 0, 0, 1, 99]] {
+            assert!(take_frames(&mut BytesMut::from(bad)).is_err());
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! The primary's end of a link: catches the copy up, then sends each change.
+//!
+//! Each frame follows its length in four bytes, and a length of zero asks for an acknowledgement. See
+//! [`receiver`](super::receiver) for the answers.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use dhow_quic::BiStream;
+use dhow_replication::{In, LinkId};
+use dhow_types::NodeName;
+use dhow_volume::{Change, CopyError, Event, Frame, MANIFEST_BYTES_MAX, Position, Subscription, Volume};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, WriteHalf};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, timeout};
+
+use super::driver::Context;
+use super::receiver::{ACK, ALIVE, MANIFEST};
+use super::status::LinkStatus;
+use super::{Failure, blocking};
+
+/// The longest time without a message from the copy, or without room to send. Then the link is closed.
+const STALL: Duration = Duration::from_secs(10);
+/// The longest time that a change waits for others, unless a guest syncs. A transaction then travels in one piece.
+const LINGER: Duration = Duration::from_millis(2);
+/// The size at which waiting changes are sent.
+const BATCH_BYTES: usize = 256 << 10;
+/// The interval of acknowledgements within a backlog, so that a copy that makes progress does not count as silent.
+const BACKLOG_FLUSH: Duration = Duration::from_millis(500);
+/// Frames between the thread that scans the volume and the stream. The scan waits while the queue is full.
+const FRAMES_QUEUED_MAX: usize = 16;
+const FLUSH: [u8; 4] = [0; 4];
+
+/// One link from this node to a copy.
+pub(super) struct Sender {
+    pub(super) context: Arc<Context>,
+    pub(super) volume: Arc<Volume>,
+    pub(super) id: LinkId,
+    pub(super) epoch: u64,
+    pub(super) flush: Arc<Notify>,
+    pub(super) status: Arc<LinkStatus>,
+    pub(super) inputs: mpsc::Sender<In>,
+}
+
+impl Sender {
+    /// Runs the link until it fails.
+    pub(super) async fn run(&self, to: &NodeName) -> Result<(), Failure> {
+        let Context { fabric, handle, .. } = &*self.context;
+        let stream = fabric.open_volume(to, handle, self.epoch).await.map_err(io::Error::other)?;
+        let (reader, mut writer) = tokio::io::split(stream);
+        let mut reader = BufReader::new(reader);
+        let manifest = read_manifest(&mut reader).await?;
+        let send = async {
+            let subscription = self.catch_up(manifest, &mut writer).await?;
+            Ok(self.send_changes(&subscription, &mut writer).await?)
+        };
+        tokio::select! {
+            sent = send => sent,
+            read = self.read_acks(&mut reader, to) => Ok(read?),
+        }
+    }
+
+    async fn catch_up(&self, manifest: Vec<u8>, writer: &mut WriteHalf<BiStream>) -> Result<Subscription, Failure> {
+        let (frames, mut queue) = mpsc::channel(FRAMES_QUEUED_MAX);
+        let (volume, status, epoch, limits) =
+            (self.volume.clone(), self.status.clone(), self.epoch, self.context.limits);
+        let scan = blocking(move || {
+            let files = dhow_files::walk(volume.dir()).flatten().filter(|meta| meta.is_file());
+            status.rebuild_bytes.store(files.fold(1, |sum: u64, meta| sum.saturating_add(meta.len())), Relaxed);
+            let subscription = volume.subscribe()?;
+            let changes = || match frames.is_closed() {
+                true => Err(io::ErrorKind::BrokenPipe.into()),
+                false => subscription.take_all().map_err(io::Error::other),
+            };
+            let send = |frame| frames.blocking_send(frame).map_err(|_| io::ErrorKind::BrokenPipe.into());
+            let from = Position { epoch, seq: subscription.start() };
+            dhow_volume::catch_up(volume.dir(), &manifest, from, limits, changes, send)?;
+            Ok::<_, CopyError>(subscription)
+        });
+        let forward = async {
+            let (mut batch, mut buffer) = (Vec::new(), Vec::new());
+            while queue.recv_many(&mut batch, FRAMES_QUEUED_MAX).await > 0 {
+                for frame in batch.drain(..) {
+                    if let Frame::Fill { change: Change::Write { bytes, .. }, .. } = &frame {
+                        self.status.rebuilt_bytes.fetch_add(bytes.len() as u64, Relaxed);
+                    }
+                    put(&mut buffer, &frame);
+                }
+                self.context.status.catch_up_bytes.fetch_add(buffer.len() as u64, Relaxed);
+                write(writer, &mut buffer).await?;
+            }
+            Ok::<_, Failure>(())
+        };
+        let (subscription, ()) = tokio::try_join!(async { Ok(scan.await?) }, forward)?;
+        write(writer, &mut FLUSH.to_vec()).await?;
+        Ok(subscription)
+    }
+
+    async fn send_changes(&self, subscription: &Subscription, writer: &mut WriteHalf<BiStream>) -> io::Result<()> {
+        let mut buffer = Vec::new();
+        loop {
+            let (next, flush) = tokio::select! {
+                biased;
+                () = self.flush.notified() => (None, true),
+                event = subscription.next() => {
+                    let is_quiet = subscription.queued_bytes() < BATCH_BYTES;
+                    let flush = is_quiet && timeout(LINGER, self.flush.notified()).await.is_ok();
+                    (Some(event.map_err(io::Error::other)?), flush)
+                }
+            };
+            let (last, mut flushed_at) = (self.volume.last(), Instant::now());
+            for event in next.map(Ok).into_iter().chain(std::iter::from_fn(|| subscription.try_next().transpose())) {
+                let Event::Change(record) = event.map_err(io::Error::other)? else { continue };
+                let is_last = record.seq >= last;
+                put(&mut buffer, &Frame::Change(record));
+                if is_last {
+                    break;
+                }
+                if buffer.len() >= BATCH_BYTES {
+                    if flushed_at.elapsed() >= BACKLOG_FLUSH {
+                        buffer.extend(FLUSH);
+                        flushed_at = Instant::now();
+                    }
+                    self.send(subscription, writer, &mut buffer).await?;
+                }
+            }
+            if flush {
+                buffer.extend(FLUSH);
+            }
+            self.send(subscription, writer, &mut buffer).await?;
+        }
+    }
+
+    async fn send(
+        &self,
+        queue: &Subscription,
+        writer: &mut WriteHalf<BiStream>,
+        buffer: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        self.status.lag_bytes.store(queue.queued_bytes() as u64, Relaxed);
+        self.context.status.sent_bytes.fetch_add(buffer.len() as u64, Relaxed);
+        write(writer, buffer).await
+    }
+
+    async fn read_acks(&self, reader: &mut (impl AsyncRead + Unpin), to: &NodeName) -> io::Result<()> {
+        loop {
+            read_tag(reader, ACK).await?;
+            let seq = reader.read_u64().await?;
+            if !self.status.is_level.swap(true, Relaxed) {
+                self.context.status.blocked.lock().remove(to);
+            }
+            self.inputs.send(In::Acked { link: self.id, seq }).await.map_err(io::Error::other)?;
+        }
+    }
+}
+
+async fn read_manifest(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    read_tag(reader, MANIFEST).await?;
+    let (len, mut manifest) = (timeout(STALL, reader.read_u32()).await?? as usize, Vec::new());
+    if len > MANIFEST_BYTES_MAX {
+        return Err(io::Error::other("the copy's manifest is too large"));
+    }
+    let mut reader = reader.take(len as u64);
+    while timeout(STALL, reader.read_buf(&mut manifest)).await?? > 0 {}
+    Ok(manifest)
+}
+
+/// Waits for the copy's next message, while it shows that it is working.
+async fn read_tag(reader: &mut (impl AsyncRead + Unpin), expected: u8) -> io::Result<()> {
+    loop {
+        match timeout(STALL, reader.read_u8()).await?? {
+            ALIVE => {}
+            tag if tag == expected => return Ok(()),
+            tag => return Err(io::Error::other(format!("unexpected message {tag} from the copy"))),
+        }
+    }
+}
+
+fn put(buffer: &mut Vec<u8>, frame: &Frame) {
+    let start = buffer.len();
+    buffer.extend([0; 4]);
+    frame.encode(buffer);
+    let len = u32::try_from(buffer.len() - start - 4).expect("a frame is at most FRAME_BYTES_MAX");
+    buffer[start..start + 4].copy_from_slice(&len.to_be_bytes());
+}
+
+async fn write(writer: &mut WriteHalf<BiStream>, buffer: &mut Vec<u8>) -> io::Result<()> {
+    let mut rest = &buffer[..];
+    while !rest.is_empty() {
+        timeout(STALL, writer.write_buf(&mut rest)).await??;
+    }
+    buffer.clear();
+    Ok(())
+}
