@@ -31,6 +31,7 @@ mod pods;
 mod policies;
 mod printer;
 mod released;
+mod replicated;
 mod rotation;
 mod run;
 mod sites;

@@ -24,6 +24,8 @@ pub struct Member {
     greeting: Option<Request>,
     /// The request that is still needed, and the time to repeat it.
     pending: Option<(Request, Time)>,
+    /// Whether the node was in sync in a record that a restore has missed.
+    is_diverged: bool,
     /// The number of links that earlier primaries of this process have opened.
     links: u64,
 }
@@ -42,7 +44,7 @@ impl Member {
     pub fn new(node: NodeName, stored: Option<Stored>, found: Content) -> Self {
         let state = stored.clone().map(|stored| Stored { content: stored.content.min(found), ..stored });
         let role = Role::None;
-        Self { node, found, state, stored, role, greeting: None, pending: None, links: 0 }
+        Self { node, found, state, stored, role, greeting: None, pending: None, is_diverged: false, links: 0 }
     }
 
     /// Returns the record on which the member acts.
@@ -53,6 +55,12 @@ impl Member {
     /// Returns the state of the node's data.
     pub fn content(&self) -> Content {
         self.state.as_ref().map_or(self.found, |state| state.content)
+    }
+
+    /// Whether the node has data that a restored cluster does not know of. It keeps that data and takes no role, until an
+    /// administrator promotes a copy.
+    pub fn is_diverged(&self) -> bool {
+        self.is_diverged
     }
 
     /// Whether another Pod may start to use the volume. The driver then sends [`In::Busy`] before any other input.
@@ -82,10 +90,18 @@ impl Member {
             None if !is_fresh || !is_member => return self.greeting = is_member.then_some(Request::Enter),
             None => self.found,
             Some(state) if !record.is_newer_than(&state.record) => return,
+            Some(Stored { record: own, content, .. })
+                if record.has_missed(own)
+                    && own.created
+                    && own.in_sync.contains(&self.node)
+                    && *content > Content::Missing =>
+            {
+                return (self.greeting, self.is_diverged) = (None, true);
+            }
             Some(state) => state.content,
         };
         self.state = Some(Stored { record, asked: BTreeSet::new(), content });
-        self.greeting = None;
+        (self.greeting, self.is_diverged) = (None, false);
     }
 
     fn hello(&mut self, stream: StreamId, from: NodeName, epoch: u64, out: &mut Vec<Out>) {
@@ -98,7 +114,8 @@ impl Member {
     }
 
     fn follows(&self, record: &Record, from: &NodeName, epoch: u64) -> bool {
-        record.epoch == epoch
+        !self.is_diverged
+            && record.epoch == epoch
             && record.leader() == Some(from)
             && *from != self.node
             && record.members.contains(&self.node)
@@ -132,7 +149,7 @@ impl Member {
     fn choose_role(&mut self, now: Time, out: &mut Vec<Out>) {
         let Some(state) = &self.state else { return };
         let record = &state.record;
-        let is_leader = record.leader() == Some(&self.node);
+        let is_leader = record.leader() == Some(&self.node) && !self.is_diverged;
         let leads = is_leader && is_usable(state);
         let creates = is_leader && !record.created && state.content == Content::Missing;
         // After a restore, a node outside the record may hold the only current data: an administrator decides.
@@ -169,6 +186,7 @@ impl Member {
         self.choose_role(now, out);
         let wanted = match (&mut self.role, &self.state) {
             (Role::Primary(primary), Some(state)) => primary.act(now, state, out),
+            _ if self.is_diverged => None,
             (_, Some(state)) if state.record.in_sync.contains(&self.node) && state.record.created => {
                 // Suspect data is the best there is, unless an unanswered request has put another node in sync.
                 let is_last = state.content == Content::Suspect && state.record.in_sync.len() == 1;

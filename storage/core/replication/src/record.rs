@@ -43,6 +43,9 @@ pub struct Record {
     /// Set while the record comes from a backup and may be older than what the nodes know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
+    /// The generation and version on which the last such search has ended, unless an administrator has decided since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<(u64, u64)>,
 }
 
 /// The search for the newest record after a restore.
@@ -118,6 +121,7 @@ impl Record {
             lost: None,
             forced: false,
             restore: None,
+            restored_from: None,
         }
     }
 
@@ -142,8 +146,7 @@ impl Record {
     #[must_use]
     pub fn in_generation(mut self, generation: u64) -> Self {
         if self.restore.as_ref().map_or(self.generation, |restore| restore.generation) < generation {
-            let awaited = self.in_sync.iter().chain([&self.primary]).cloned().collect();
-            self.restore = Some(Restore { generation, awaited, heard: BTreeSet::new() });
+            self.restore = Some(Restore { generation, awaited: self.witnesses(), heard: BTreeSet::new() });
         }
         self
     }
@@ -196,7 +199,7 @@ impl Record {
         let mut next = self.clone().settled().next()?.led_by(to);
         next.members.insert(to.clone());
         next.in_sync = BTreeSet::from([to.clone()]);
-        next.forced = true;
+        (next.forced, next.restored_from) = (true, None);
         next.check().map(|()| next)
     }
 
@@ -237,10 +240,20 @@ impl Record {
         (self.generation, self.version) > (other.generation, other.version)
     }
 
+    /// Whether this record descends from a restore that has missed `known`, an earlier generation's record.
+    pub(crate) fn has_missed(&self, known: &Self) -> bool {
+        known.generation < self.generation
+            && self.restored_from.is_some_and(|from| from < (known.generation, known.version))
+    }
+
     fn recall(&self, caller: &NodeName, known: Option<&Self>, asked: &BTreeSet<NodeName>) -> Result<Self, Refusal> {
         let mut restore = self.restore.clone().ok_or(Refusal::Conflict)?;
         if !restore.awaited.remove(caller) {
             return Err(Refusal::Conflict);
+        }
+        // A node that has lost its disk cannot say whether it took over from the others.
+        if known.is_none() && self.created && self.in_sync.len() > 1 {
+            return Err(Refusal::Restoring);
         }
         restore.heard.insert(caller.clone());
         let mut next = self.clone();
@@ -251,14 +264,24 @@ impl Record {
             }
             if known.is_newer_than(self) {
                 next = known.clone();
-                restore.awaited = next.in_sync.iter().chain([&next.primary]).cloned().collect();
+                restore.awaited = next.witnesses();
             }
             restore.awaited.extend(asked.iter().cloned());
         }
         restore.awaited.retain(|node| !restore.heard.contains(node));
         let is_complete = restore.awaited.is_empty();
         next.restore = Some(restore);
-        if is_complete { next.settled().next() } else { Ok(next) }
+        if !is_complete {
+            return Ok(next);
+        }
+        next.restored_from = Some((next.generation, next.version));
+        next.settled().next()
+    }
+
+    /// Returns the nodes of which one must know of any later record that had an effect.
+    fn witnesses(&self) -> BTreeSet<NodeName> {
+        let nodes = if self.created { &self.in_sync } else { &self.members };
+        nodes.iter().chain([&self.primary]).cloned().collect()
     }
 
     /// Ends the search after a restore.

@@ -1,0 +1,286 @@
+//! Tests replicated volumes with real nodes that are killed, stopped, wiped and drained.
+//!
+//! The guest counts visits by appending to a file and syncing it, so a lost write shows as a repeated number.
+
+use crate::harness::{ON_FULL_DISKS, eventually, get_once, http_get, own_address, reserve_processors, signal};
+use crate::members::{Member, Process};
+use dhow_testing::ChildExt as _;
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const VISITS: &str = "
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: visits}
+spec:
+  selector: {matchLabels: {app: visits}}
+  template:
+    metadata: {labels: {app: visits}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: visits, image: 'visits:1.0', volumeMounts: [{name: data, mountPath: /data}]}]
+  volumeClaimTemplates:
+  - metadata: {name: data}
+    spec: {storageClassName: CLASS, accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Mi}}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: visits}
+spec: {type: NodePort, selector: {app: visits}, ports: [{port: 80, targetPort: 8080}]}
+";
+const CLAIM: &str = "data-visits-0";
+const LARGE_BYTES: usize = 2 << 20;
+
+/// A control node, agents, and the guest with its claim.
+struct Fleet {
+    agents: BTreeMap<String, Process>,
+    server: Member,
+    volume: String,
+    port: u16,
+    /// The number of the last confirmed visit.
+    visits: u64,
+    dir: tempfile::TempDir,
+}
+
+impl Fleet {
+    fn start(nodes: usize, class: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Member::first(dir.path());
+        let mut fleet = Self { agents: BTreeMap::new(), server, volume: String::new(), port: 0, visits: 0, dir };
+        (1..=nodes).for_each(|number| fleet.start_agent(&format!("n{number}")));
+        fleet.server.dhow(&["push", "samples/visits/visits.wasm", "visits:1.0"]);
+        let file = fleet.dir.path().join("visits.yaml");
+        fs::write(&file, VISITS.replace("CLASS", class)).unwrap();
+        fleet.server.dhow(&["apply", "-f", file.to_str().unwrap()]);
+        fleet.port = fleet.get(&["service", "visits"], "{.spec.ports[0].nodePort}").parse().unwrap();
+        fleet.visit();
+        fleet.volume = fleet.get(&["pvc", CLAIM], "{.spec.volumeName}");
+        fleet
+    }
+
+    fn start_agent(&mut self, name: &str) {
+        let (data, token) = (self.dir.path().join(name), self.server.dhow(&["token", "create"]));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
+        command.args(["agent", "--server", &self.server.url, "--token", token.trim(), "--name", name]);
+        command.args(["--node-ip", &own_address(&data).to_string()]).args(ON_FULL_DISKS).arg("--data-dir").arg(data);
+        self.agents.insert(name.to_owned(), Process::start(&mut command).0);
+    }
+
+    fn stop_agent(&mut self, name: &str) {
+        let mut agent = self.agents.remove(name).unwrap();
+        signal(&agent.0, libc::SIGTERM);
+        assert!(agent.0.wait_in_time().unwrap().success());
+    }
+
+    fn get(&self, object: &[&str], path: &str) -> String {
+        let output = format!("jsonpath={path}");
+        self.server.try_dhow(&[&["get"], object, &["-o", &output]].concat()).unwrap_or_default().trim().to_owned()
+    }
+
+    fn service_at(&self, node: &str) -> SocketAddr {
+        (own_address(&self.dir.path().join(node)), self.port).into()
+    }
+
+    /// Waits for the next answer through the Pod's own node, and checks that no visit was lost or invented.
+    #[track_caller]
+    fn visit(&mut self) -> String {
+        let node = eventually(|| {
+            let state = self.get(&["pod", "visits-0"], "{.spec.nodeName} {.status.containerStatuses[0].ready}");
+            let node = state.strip_suffix(" true").filter(|node| self.agents.contains_key(*node));
+            let node = node.ok_or_else(|| format!("the Pod is `{state}`; {}", self.condition()))?;
+            let answer = get_once(self.service_at(node), "/")?;
+            let count = answer.lines().find_map(|line| line.strip_prefix("visit ")).ok_or(answer.clone())?;
+            assert_eq!(count.parse(), Ok(self.visits + 1));
+            Ok(node.to_owned())
+        });
+        self.visits += 1;
+        node
+    }
+
+    fn condition(&self) -> String {
+        self.get(&["pvc", CLAIM], "{.status.conditions[*].message}")
+    }
+
+    fn record(&self) -> Value {
+        let json = self.get(&["pv", &self.volume], r"{.metadata.annotations.dhow\.dev/replication}");
+        serde_json::from_str(&json).unwrap_or_default()
+    }
+
+    /// Waits until exactly `count` running nodes are in sync, and returns them, the primary first.
+    #[track_caller]
+    fn in_sync(&self, count: usize) -> Vec<String> {
+        eventually(|| {
+            let record = self.record();
+            let mut nodes: Vec<String> = serde_json::from_value(record["inSync"].clone()).unwrap_or_default();
+            nodes.sort_by_key(|node| record["primary"] != *node);
+            let is_settled = nodes.len() == count && nodes.iter().all(|node| self.agents.contains_key(node));
+            if is_settled { Ok(nodes) } else { Err(format!("{record}; {}", self.condition())) }
+        })
+    }
+
+    /// Returns the place of the volume in a folder of a node's `volumes`.
+    fn path(&self, node: &str, folder: &str) -> PathBuf {
+        self.dir.path().join(node).join("volumes").join(folder).join(&self.volume)
+    }
+
+    fn copy(&self, node: &str) -> PathBuf {
+        self.path(node, ".replication/copies")
+    }
+
+    fn metric(&self, node: &str, name: &str) -> f64 {
+        let page = self.server.dhow(&["get", "--raw", &format!("/api/v1/nodes/{node}/proxy/metrics")]);
+        let line = page.lines().find(|line| line.starts_with(&format!("{name}{{"))).unwrap_or_else(|| panic!("{page}"));
+        line.rsplit(' ').next().unwrap().parse().unwrap()
+    }
+}
+
+fn holds(what: &str, is_true: bool) -> Result<(), String> {
+    if is_true { Ok(()) } else { Err(format!("waiting until {what}")) }
+}
+
+/// Makes a killed node's state look as it does after a reboot.
+fn change_boot(state: &Path) {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
+    let (boot, mut bytes) = (boot.trim(), fs::read(state).unwrap());
+    let slot_bytes = bytes.len() / 2;
+    for slot in bytes.chunks_mut(slot_bytes) {
+        let (json, digest) = slot.split_at_mut(slot_bytes - 32);
+        json.copy_from_slice(str::from_utf8(json).unwrap().replace(boot, &"0".repeat(boot.len())).as_bytes());
+        digest.copy_from_slice(&Sha256::digest(json));
+    }
+    fs::write(state, bytes).unwrap();
+}
+
+#[test]
+fn a_volume_survives_a_killed_and_a_stopped_primary() {
+    let _processors = reserve_processors();
+    let mut fleet = Fleet::start(2, "replicated");
+    let [first, second] = fleet.in_sync(2).try_into().unwrap();
+    (0..20).for_each(|_| assert_eq!(fleet.visit(), first));
+
+    fleet.agents.remove(&first);
+    assert_eq!(fleet.visit(), second);
+    fleet.start_agent(&first);
+    assert_eq!(fleet.in_sync(2), [second.clone(), first.clone()]);
+    assert_eq!(fleet.visit(), second);
+
+    // The stopped node finds a request waiting when it continues, and still believes that it is the primary.
+    let stopped = fleet.agents.remove(&second).unwrap();
+    signal(&stopped.0, libc::SIGSTOP);
+    let service = fleet.service_at(&second);
+    let late = std::thread::spawn(move || get_once(service, "/").unwrap_or_default());
+    (0..3).for_each(|_| assert_eq!(fleet.visit(), first));
+    signal(&stopped.0, libc::SIGCONT);
+    fleet.agents.insert(second.clone(), stopped);
+    if let Some(count) = late.join().unwrap().lines().find_map(|line| line.strip_prefix("visit ")) {
+        fleet.visits += 1;
+        assert_eq!(count.parse(), Ok(fleet.visits), "only the new primary can have counted it");
+    }
+    assert_eq!(fleet.in_sync(2), [first.clone(), second.clone()]);
+    fleet.visit();
+
+    fleet.server.dhow(&["delete", "statefulset", "visits"]);
+    fleet.server.dhow(&["delete", "pvc", CLAIM]);
+    eventually(|| holds("the volume is deleted", fleet.server.dhow(&["get", "pv", "-o", "name"]).is_empty()));
+    for folder in ["", ".replication/copies", ".replication/states"] {
+        assert!([&first, &second].iter().all(|node| !fleet.path(node, folder).exists()), "{folder}");
+    }
+}
+
+#[test]
+fn a_copy_catches_up_is_repaired_and_takes_over_at_a_drain() {
+    let _processors = reserve_processors();
+    let mut fleet = Fleet::start(2, "replicated");
+    let [primary, copy] = fleet.in_sync(2).try_into().unwrap();
+    let large: Vec<u8> = (0..LARGE_BYTES).map(|at| (at % 251) as u8 + 1).collect();
+    let caught_up = |fleet: &Fleet| fleet.metric(&primary, "dhow_volume_catch_up_bytes_total") as usize;
+
+    fleet.stop_agent(&copy);
+    fs::write(fleet.path(&primary, "").join("large"), &large).unwrap();
+    fleet.visit();
+    assert_eq!(fleet.in_sync(1), [primary.as_str()], "a sync returns only after the copy was dropped");
+    fleet.start_agent(&copy);
+    fleet.in_sync(2);
+    let before = caught_up(&fleet);
+    assert!(before > LARGE_BYTES, "{before}");
+
+    fleet.stop_agent(&copy);
+    let mut files = fs::read_dir(fleet.copy(&copy).join("files")).unwrap().map(|entry| entry.unwrap().path());
+    let file = files.find(|file| fs::read(file).unwrap() == large).unwrap();
+    fs::write(&file, [&[0], &large[1..]].concat()).unwrap();
+    fleet.start_agent(&copy);
+    eventually(|| holds("the scrub has found the damage", fs::read(&file).unwrap() == large));
+    fleet.in_sync(2);
+    let sent = caught_up(&fleet) - before;
+    assert!(sent < LARGE_BYTES / 8, "only the damaged block is sent again, not {sent} bytes");
+
+    fleet.visit();
+    fleet.server.dhow(&["drain", &primary]);
+    assert_eq!(fleet.visit(), copy);
+    assert_eq!(fleet.in_sync(2), [copy.clone(), primary.clone()]);
+    assert!(fs::read(fleet.path(&copy, "").join("large")).unwrap() == large);
+}
+
+#[test]
+fn a_primary_that_has_lost_data_gets_it_back_from_its_copy() {
+    let _processors = reserve_processors();
+    let mut fleet = Fleet::start(2, "replicated");
+    let power_cut = |fleet: &Fleet, node: &str| {
+        change_boot(&fleet.path(node, ".replication/states"));
+        fs::write(fleet.path(node, "").join("visits"), "").unwrap();
+    };
+    let new_disk = |fleet: &Fleet, node: &str| fs::remove_dir_all(fleet.dir.path().join(node).join("volumes")).unwrap();
+    for lose in [&power_cut as &dyn Fn(&Fleet, &str), &new_disk] {
+        fleet.in_sync(2);
+        let primary = fleet.visit();
+        // All at once, so that no failover precedes the primary's return.
+        fleet.server.kill();
+        let nodes: Vec<String> = std::mem::take(&mut fleet.agents).into_keys().collect();
+        lose(&fleet, &primary);
+        fleet.server.restart();
+        fleet.start_agent(&primary);
+        nodes.iter().filter(|node| **node != primary).for_each(|node| fleet.start_agent(node));
+        fleet.visit();
+    }
+}
+
+#[test]
+fn a_restored_record_does_not_bring_back_an_old_primary() {
+    let _processors = reserve_processors();
+    let mut fleet = Fleet::start(2, "replicated");
+    let [old, new] = fleet.in_sync(2).try_into().unwrap();
+    let backup = fleet.dir.path().join("backup").display().to_string();
+    fleet.server.dhow(&["backup", &backup]);
+    fleet.agents.remove(&old);
+    (0..3).for_each(|_| assert_eq!(fleet.visit(), new));
+
+    fleet.server.kill();
+    fleet.agents.clear();
+    fs::remove_dir_all(&fleet.server.data).unwrap();
+    fleet.server.dhow(&["restore", &backup, "--data-dir", fleet.server.data.to_str().unwrap()]);
+    fleet.server.restart();
+    fleet.start_agent(&old);
+    let awaited = serde_json::json!([new]);
+    eventually(|| holds("only the newer node is awaited", fleet.record()["restore"]["awaited"] == awaited));
+    fleet.start_agent(&new);
+    fleet.visit();
+}
+
+#[test]
+fn a_local_volume_moves_to_another_node() {
+    let _processors = reserve_processors();
+    let mut fleet = Fleet::start(2, "local");
+    let from = fleet.visit();
+    let to = fleet.agents.keys().find(|node| **node != from).unwrap().clone();
+    fleet.server.dhow(&["volume", "move", CLAIM, &to]);
+    assert_eq!(fleet.visit(), to);
+    eventually(|| holds("the old node has no data", !fleet.path(&from, "").exists() && !fleet.copy(&from).exists()));
+    fleet.agents.remove(&to);
+    fleet.start_agent(&to);
+    assert_eq!(http_get(fleet.service_at(&to), "/").lines().find(|line| line.starts_with("visit")), Some("visit 4"));
+}
