@@ -40,7 +40,7 @@ pub struct Site {
 pub struct Situation {
     /// The members. A missing one counts as deleted.
     pub sites: BTreeMap<NodeName, Site>,
-    /// The number of copies that the volume should have.
+    /// The number of copies that the volume should have: one if it is local.
     pub copies: usize,
     /// The node that should be the primary, because a Pod or a move needs it there. It has room for a copy.
     pub wanted: Option<NodeName>,
@@ -86,9 +86,13 @@ pub fn next_step(
     }
     let case = Case { record, situation };
     match record.leader() {
-        Some(leader) if !case.is_lost(leader) => case.follow().or_else(|| case.shed()).or_else(|| case.rebuild(spare)),
-        Some(_) if situation.is_pinned => None,
-        _ => case.fail_over(),
+        None => case.fail_over(),
+        // The syncs of a local volume do not wait for the target of its move.
+        Some(leader) if case.is_lost(leader) && (situation.is_pinned || situation.copies == 1) => None,
+        Some(leader) if case.is_lost(leader) => case.fail_over(),
+        Some(leader) => {
+            case.relieve(leader).or_else(|| case.follow()).or_else(|| case.shed()).or_else(|| case.rebuild(spare))
+        }
     }
 }
 
@@ -103,8 +107,15 @@ impl Case<'_> {
         let Record { created, members, in_sync, .. } = self.record;
         let candidates = if *created || self.situation.copies == 1 { in_sync } else { members };
         let ready = candidates.iter().filter(|node| self.is_ready(node));
-        let best = ready.min_by_key(|node| (self.situation.wanted.as_ref() != Some(node), self.is_leaving(node)));
+        let is_wanted = |node: &NodeName| self.situation.wanted.as_ref() == Some(node);
+        let best = ready.min_by_key(|node| (self.has_fault(node), !is_wanted(node), self.is_leaving(node)));
         best.cloned().map(Step::FailOver)
+    }
+
+    /// Replaces a primary that reports a fault, if a copy without one can take over.
+    fn relieve(&self, leader: &NodeName) -> Option<Step> {
+        let step = (self.has_fault(leader) && self.situation.copies > 1).then(|| self.fail_over())?;
+        step.filter(|step| matches!(step, Step::FailOver(node) if !self.has_fault(node)))
     }
 
     /// Brings the primary to the node that needs it, or takes an unused one off a node that is being drained.
@@ -112,9 +123,10 @@ impl Case<'_> {
         let Record { primary, members, in_sync, successor, .. } = self.record;
         let next = match &self.situation.wanted {
             Some(node) if !members.contains(node) => return self.add(node.clone()),
+            Some(node) if self.has_fault(node) => None,
             Some(node) => Some(node).filter(|node| !self.situation.is_patient || in_sync.contains(*node)),
             None if self.situation.copies > 1 && self.is_leaving(primary) && self.situation.used_on.is_empty() => {
-                in_sync.iter().find(|node| self.is_ready(node) && !self.is_leaving(node))
+                in_sync.iter().find(|node| self.is_ready(node) && !self.is_leaving(node) && !self.has_fault(node))
             }
             None => None,
         };
@@ -192,6 +204,10 @@ impl Case<'_> {
 
     fn is_lost(&self, node: &NodeName) -> bool {
         matches!(self.health(node), Health::Lost | Health::Deleted)
+    }
+
+    fn has_fault(&self, node: &NodeName) -> bool {
+        self.site(node).is_some_and(|site| site.has_fault)
     }
 
     fn is_leaving(&self, node: &NodeName) -> bool {

@@ -26,4 +26,5 @@ mod rotation;
 mod streams;
 mod trio;
 mod versions;
+mod volumes;
 mod webhooks;

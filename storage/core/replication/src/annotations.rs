@@ -13,8 +13,8 @@ pub const REPORTS_ANNOTATION: &str = "dhow.dev/replication-reports";
 pub const MOVE_ANNOTATION: &str = "dhow.dev/move-to";
 /// The annotation that names the node whose stale copy is to lead. It is removed when it has been handled.
 pub const PROMOTE_ANNOTATION: &str = "dhow.dev/promote-copy";
-/// Maximum characters of a reported fault, which is an error message. The rest is dropped.
-const FAULT_CHARS_MAX: usize = 256;
+/// Maximum characters of an error message in a report. The rest is dropped.
+const MESSAGE_CHARS_MAX: usize = 256;
 
 /// The latest report of each member that has something to report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,9 @@ impl Reports {
 
     /// Replaces a node's report.
     pub fn set(&mut self, node: &NodeName, mut report: Report) {
-        report.fault = report.fault.map(|fault| fault.chars().take(FAULT_CHARS_MAX).collect());
+        for message in [&mut report.fault, &mut report.blocked].into_iter().flatten() {
+            *message = message.chars().take(MESSAGE_CHARS_MAX).collect();
+        }
         self.0.insert(node.clone(), report);
     }
 

@@ -50,7 +50,11 @@ impl Copies {
         };
         Some(Self {
             only,
-            failed: members.difference(in_sync).filter(|node| volume.reports.fault(node).is_some()).cloned().collect(),
+            failed: members
+                .iter()
+                .filter(|node| *node != primary && volume.reports.fault(node).is_some())
+                .cloned()
+                .collect(),
             members: members.clone(),
             bytes: volume.offered.bytes,
             primary: successor.as_ref().filter(is_current).unwrap_or(primary).clone(),

@@ -17,6 +17,7 @@ mod node_groups;
 mod nodes;
 mod promises;
 mod quotas;
+mod replication;
 mod roles;
 mod rollouts;
 mod scheduling;

@@ -33,7 +33,7 @@ pub(super) fn end(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
             }
         } else if is_active && target.is_some_and(|target| target != node) && pod.controller.is_some() {
             evict(user, plan);
-        } else if let Some(fault) = volume.reports.fault(node).filter(|_| is_active && !record.in_sync.contains(node))
+        } else if let Some(fault) = volume.reports.fault(node).filter(|_| is_active && node != leader)
             && survey::pin(ctx, user).is_none()
         {
             let message = format!("The copy of volume {} on node {node} has failed: {fault}", volume.name());

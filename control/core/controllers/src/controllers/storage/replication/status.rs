@@ -74,6 +74,8 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
         ("PrimaryLost", advice.unwrap_or_else(|| "No node with a current copy is ready.".to_owned()))
     } else if current >= situation.copies {
         ("InSync", String::new())
+    } else if let Some(why) = copy_obstacle(survey) {
+        ("CopyBlocked", format!("The primary cannot copy the volume: {why}."))
     } else if current < record.min_copies {
         ("BelowMinimum", format!("No write is confirmed until {} copies are in sync.", record.min_copies))
     } else if record.members.iter().filter(is_up).any(is_building) {
@@ -100,6 +102,9 @@ fn moving(survey: &Survey<'_>) -> Option<Verdict> {
         let (pod, node, primary) = (&user.pod.object.key.name, user.node, &record.primary);
         return blocked(format!("Pod {pod} is on node {node}, but the volume stays on node {primary}."));
     };
+    if let Some(why) = copy_obstacle(survey).filter(|_| !record.in_sync.contains(to)) {
+        return blocked(format!("The volume cannot be copied to node {to}: {why}."));
+    }
     let holder = survey.users.iter().find(|user| *user.node == record.primary);
     let (reason, state) = match holder {
         _ if !record.in_sync.contains(to) => ("Copying", describe(survey, to)),
@@ -107,6 +112,10 @@ fn moving(survey: &Survey<'_>) -> Option<Verdict> {
         None => ("WaitingForHandover", format!("Node {} has to hand it over", record.primary)),
     };
     Some(Verdict { is_true: true, reason, message: format!("The volume moves to node {to}. {state}.") })
+}
+
+fn copy_obstacle<'a>(survey: &Survey<'a>) -> Option<&'a str> {
+    survey.volume.reports.of(&survey.record.primary)?.blocked.as_deref()
 }
 
 fn describe(survey: &Survey<'_>, node: &NodeName) -> String {

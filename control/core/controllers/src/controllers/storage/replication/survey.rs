@@ -117,6 +117,9 @@ impl<'a> Survey<'a> {
         if let Some(old) = ends.into_iter().find(|node| !node.supports(replicated::FEATURE)) {
             return Err(format!("the agent of node {} does not support replication", old.object.key.name));
         }
+        if let Some(fault) = self.volume.reports.fault(name) {
+            return Err(format!("the copy on node {name} has failed: {fault}"));
+        }
         if health(ctx, name) != Health::Ready && !members.contains(name) {
             return Err(format!("node {name} is not ready"));
         }
@@ -140,6 +143,7 @@ fn health(ctx: &Ctx<'_>, name: &NodeName) -> Health {
 pub(super) fn pin(ctx: &Ctx<'_>, user: &User<'_>) -> Option<&'static str> {
     let pod = user.pod;
     let can_leave = |volume: &Arc<Volume>| match (&volume.record, volume.driver) {
+        (Some(record), _) if volume.local_node.is_some() => record.primary != *user.node,
         (Some(record), _) => record.in_sync.iter().any(|node| node != user.node && health(ctx, node) == Health::Ready),
         (None, driver) => driver.is_some_and(|driver| !driver.on_node_disk),
     };
