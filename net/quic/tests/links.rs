@@ -777,3 +777,22 @@ async fn links_end_when_a_node_is_removed_or_its_name_gets_another_key() {
     assert!(!is_served(&new_machine.connect(n1.addr, "n1").await.unwrap()).await);
     n1.stop().await;
 }
+
+#[tokio::test]
+async fn a_volume_stream_names_its_sender_by_its_certificate() {
+    let ca = Ca::new();
+    let (n1, n2) = two(&ca);
+    let to = NodeName::new("n2");
+    assert_eq!(n1.fabric.open_volume(&to, "pvc-1", 7).await.err(), Some(NetError::Refused));
+    assert!(n1.fabric.paths().borrow().contains_key(&to), "a refusal keeps the link");
+
+    let (sender, mut streams) = mpsc::channel(1);
+    n2.fabric.accept_volumes(sender);
+    let mut stream = n1.fabric.open_volume(&to, "pvc-1", 7).await.unwrap();
+    let mut offer = streams.recv().await.unwrap();
+    assert_eq!((offer.peer.as_str(), offer.volume.as_str(), offer.epoch), ("n1", "pvc-1", 7));
+    stream.write_u8(42).await.unwrap();
+    assert_eq!(offer.stream.read_u8().await.unwrap(), 42);
+    n1.stop().await;
+    n2.stop().await;
+}
