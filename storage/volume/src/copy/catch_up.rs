@@ -19,6 +19,12 @@ use super::tree::{Effect, Tree};
 use super::{CopyError, Frame, Limits, Position, Result, disk};
 use crate::{Change, Entry, FileId, Record, Seq};
 
+/// After it has forwarded changes, the scan reads about as much before it takes more, up to this many blocks or files.
+/// Otherwise a guest that writes as fast as the copy accepts would keep it from ever finishing.
+const BURST_READS_MAX: u64 = 64;
+/// The cost of forwarding a change, apart from its data, in bytes of data.
+const CHANGE_COST_BYTES: u64 = 4096;
+
 /// Sends the frames from `Begin` to `Commit` that make a copy equal to the directory `plain`. Returns the number of the
 /// last change that they include.
 ///
@@ -48,10 +54,11 @@ pub(super) fn send_differences(
     let mut feed = Feed { changes, last: from.seq };
     let tree = survey(&root, limits, || feed.take())?;
     let unsent = tree.nodes().map(|(file, _)| file).collect();
-    let mut sender = Sender { feed, send, limits, tree, unsent, base, buffer: vec![0; BLOCK_BYTES as usize] };
+    let mut sender = Sender { feed, send, limits, tree, unsent, base, burst: 0, buffer: vec![0; BLOCK_BYTES as usize] };
     sender.send_names()?;
     for _ in 0..PASSES_MAX {
         sender.send_contents(&root)?;
+        sender.forward_changes()?;
         if sender.unsent.is_empty() {
             let seq = sender.feed.last;
             (sender.send)(Frame::Commit { epoch: from.epoch, seq })?;
@@ -90,6 +97,8 @@ struct Sender<C, S> {
     unsent: BTreeSet<FileId>,
     /// The copy's old state. Contents are taken out of it as they are reused.
     base: Checkpoint,
+    /// Reads that are left before changes are taken again.
+    burst: u64,
     buffer: Vec<u8>,
 }
 
@@ -119,7 +128,7 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
             let base = *matches.entry(step.file).or_insert(by_path.unwrap_or(step.file));
             if self.unsent.contains(&step.file) {
                 self.send_node(&mut walk, &step, base)?;
-                self.forward_changes()?;
+                self.count_read()?;
             }
             if let Some(node) = self.tree.get(step.file) {
                 walk.descend(&step, &node.entries);
@@ -161,7 +170,7 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
                 let bytes = Bytes::copy_from_slice(bytes);
                 self.fill(Change::Write { file, offset, bytes }, UNIX_EPOCH)?;
             }
-            self.forward_changes()?;
+            self.count_read()?;
             if self.tree.get(file).is_none() {
                 break;
             }
@@ -169,14 +178,23 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         Ok(())
     }
 
+    fn count_read(&mut self) -> Result<()> {
+        self.burst = self.burst.saturating_sub(1);
+        if self.burst == 0 { self.forward_changes() } else { Ok(()) }
+    }
+
     fn forward_changes(&mut self) -> Result<()> {
+        let mut cost = 0;
         for record in self.feed.take()? {
+            let data = if let Change::Write { bytes, .. } = &record.change { bytes.len() as u64 } else { 0 };
+            cost += CHANGE_COST_BYTES + data;
             match record.change {
                 // The file will be read after this change.
                 Change::Write { file, .. } | Change::SetLen { file, .. } if self.unsent.contains(&file) => {}
                 change => self.fill(change, record.modified)?,
             }
         }
+        self.burst = cost.div_ceil(BLOCK_BYTES).min(BURST_READS_MAX);
         Ok(())
     }
 

@@ -22,8 +22,9 @@ pub fn snapshot(volume: &Volume, to: &Path, limits: Limits) -> Result<u64> {
         let subscription = volume.subscribe()?;
         let from = Position { epoch: 0, seq: subscription.start() };
         let changes = || subscription.take_all().map_err(io::Error::other);
-        send_differences(volume.dir(), Checkpoint::empty(), from, limits, changes, |frame| replica.append(&frame))
-            .map(drop)
+        send_differences(volume.dir(), Checkpoint::empty(), from, limits, changes, |frame| replica.append(&frame))?;
+        // A fenced primary may have been replaced.
+        Ok(volume.check()?)
     })
 }
 
