@@ -17,6 +17,7 @@ pub mod protobuf;
 pub mod quic_header;
 pub mod socks;
 pub mod spdy;
+pub mod volume;
 
 mod executor;
 mod included;
