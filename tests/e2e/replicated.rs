@@ -2,9 +2,11 @@
 //!
 //! The guest counts visits by appending to a file and syncing it, so a lost write shows as a repeated number.
 
-use crate::harness::{ON_FULL_DISKS, eventually, get_once, http_get, own_address, reserve_processors, signal};
+use crate::harness::{
+    ON_FULL_DISKS, eventually, find_kubectl, get_once, http_get, own_address, reserve_processors, signal, text,
+};
 use crate::members::{Member, Process};
-use dhow_testing::ChildExt as _;
+use dhow_testing::{ChildExt as _, CommandExt as _};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -132,8 +134,16 @@ impl Fleet {
         self.path(node, ".replication/copies")
     }
 
-    fn metric(&self, node: &str, name: &str) -> f64 {
-        let page = self.server.dhow(&["get", "--raw", &format!("/api/v1/nodes/{node}/proxy/metrics")]);
+    fn kubectl(&self, program: &str, args: &[&str]) -> String {
+        let mut command = Command::new(program);
+        command.env("KUBECONFIG", self.server.data.join("dhow.kubeconfig")).env("HOME", self.dir.path());
+        let output = command.args(args).output_in_time().unwrap();
+        assert!(output.status.success(), "{args:?}: {}", text(&output.stderr));
+        text(&output.stdout)
+    }
+
+    fn metric(&self, kubectl: &str, node: &str, name: &str) -> f64 {
+        let page = self.kubectl(kubectl, &["get", "--raw", &format!("/api/v1/nodes/{node}/proxy/metrics")]);
         let line = page.lines().find(|line| line.starts_with(&format!("{name}{{"))).unwrap_or_else(|| panic!("{page}"));
         line.rsplit(' ').next().unwrap().parse().unwrap()
     }
@@ -194,11 +204,12 @@ fn a_volume_survives_a_killed_and_a_stopped_primary() {
 
 #[test]
 fn a_copy_catches_up_is_repaired_and_takes_over_at_a_drain() {
+    let Some((kubectl, _)) = find_kubectl() else { return };
     let _processors = reserve_processors();
     let mut fleet = Fleet::start(2, "replicated");
     let [primary, copy] = fleet.in_sync(2).try_into().unwrap();
     let large: Vec<u8> = (0..LARGE_BYTES).map(|at| (at % 251) as u8 + 1).collect();
-    let caught_up = |fleet: &Fleet| fleet.metric(&primary, "dhow_volume_catch_up_bytes_total") as usize;
+    let caught_up = |fleet: &Fleet| fleet.metric(&kubectl, &primary, "dhow_volume_catch_up_bytes_total") as usize;
 
     fleet.stop_agent(&copy);
     fs::write(fleet.path(&primary, "").join("large"), &large).unwrap();
@@ -220,7 +231,7 @@ fn a_copy_catches_up_is_repaired_and_takes_over_at_a_drain() {
     assert!(sent < LARGE_BYTES / 8, "only the damaged block is sent again, not {sent} bytes");
 
     fleet.visit();
-    fleet.server.dhow(&["drain", &primary]);
+    fleet.kubectl(&kubectl, &["drain", &primary]);
     assert_eq!(fleet.visit(), copy);
     assert_eq!(fleet.in_sync(2), [copy.clone(), primary.clone()]);
     assert!(fs::read(fleet.path(&copy, "").join("large")).unwrap() == large);
