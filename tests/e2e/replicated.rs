@@ -284,11 +284,13 @@ fn a_restored_record_does_not_bring_back_an_old_primary() {
 
 #[test]
 fn a_local_volume_moves_to_another_node() {
+    let Some((kubectl, _)) = find_kubectl() else { return };
     let _processors = reserve_processors();
     let mut fleet = Fleet::start(2, "local");
     let from = fleet.visit();
     let to = fleet.agents.keys().find(|node| **node != from).unwrap().clone();
-    fleet.server.dhow(&["volume", "move", CLAIM, &to]);
+    fleet.kubectl(&kubectl, &["annotate", "pv", &fleet.volume, &format!("dhow.dev/move-to={to}")]);
+    eventually(|| holds("the volume has moved", fleet.record()["primary"] == to));
     assert_eq!(fleet.visit(), to);
     eventually(|| holds("the old node has no data", !fleet.path(&from, "").exists() && !fleet.copy(&from).exists()));
     fleet.agents.remove(&to);
