@@ -3,7 +3,7 @@
 //! The guest counts visits by appending to a file and syncing it, so a lost write shows as a repeated number.
 
 use crate::harness::{
-    ON_FULL_DISKS, eventually, find_kubectl, get_once, http_get, own_address, reserve_processors, signal, text,
+    ON_FULL_DISKS, eventually, find_kubectl, get_once, own_address, reserve_processors, signal, text,
 };
 use crate::members::{Member, Process};
 use dhow_testing::{ChildExt as _, CommandExt as _};
@@ -88,20 +88,25 @@ impl Fleet {
         (own_address(&self.dir.path().join(node)), self.port).into()
     }
 
-    /// Waits for the next answer through the Pod's own node, and checks that no visit was lost or invented.
+    /// Waits for the next answer through the Pod's own node, and checks that no visit was lost.
     #[track_caller]
     fn visit(&mut self) -> String {
-        let node = eventually(|| {
+        let (node, count) = eventually(|| {
             let state = self.get(&["pod", "visits-0"], "{.spec.nodeName} {.status.containerStatuses[0].ready}");
             let node = state.strip_suffix(" true").filter(|node| self.agents.contains_key(*node));
             let node = node.ok_or_else(|| format!("the Pod is `{state}`; {}", self.condition()))?;
             let answer = get_once(self.service_at(node), "/")?;
-            let count = answer.lines().find_map(|line| line.strip_prefix("visit ")).ok_or(answer.clone())?;
-            assert_eq!(count.parse(), Ok(self.visits + 1));
-            Ok(node.to_owned())
+            Ok((node.to_owned(), count_in(&answer).ok_or(answer)?))
         });
-        self.visits += 1;
+        self.confirm(count);
         node
+    }
+
+    /// A request that failed may still have been counted, so numbers can be skipped.
+    #[track_caller]
+    fn confirm(&mut self, count: u64) {
+        assert!(count > self.visits, "visit {count} follows visit {}", self.visits);
+        self.visits = count;
     }
 
     fn condition(&self) -> String {
@@ -149,6 +154,10 @@ impl Fleet {
     }
 }
 
+fn count_in(answer: &str) -> Option<u64> {
+    answer.lines().find_map(|line| line.strip_prefix("visit ")?.parse().ok())
+}
+
 fn holds(what: &str, is_true: bool) -> Result<(), String> {
     if is_true { Ok(()) } else { Err(format!("waiting until {what}")) }
 }
@@ -187,9 +196,8 @@ fn a_volume_survives_a_killed_and_a_stopped_primary() {
     (0..3).for_each(|_| assert_eq!(fleet.visit(), first));
     signal(&stopped.0, libc::SIGCONT);
     fleet.agents.insert(second.clone(), stopped);
-    if let Some(count) = late.join().unwrap().lines().find_map(|line| line.strip_prefix("visit ")) {
-        fleet.visits += 1;
-        assert_eq!(count.parse(), Ok(fleet.visits), "only the new primary can have counted it");
+    if let Some(count) = count_in(&late.join().unwrap()) {
+        fleet.confirm(count);
     }
     assert_eq!(fleet.in_sync(2), [first.clone(), second.clone()]);
     fleet.visit();
@@ -295,5 +303,5 @@ fn a_local_volume_moves_to_another_node() {
     eventually(|| holds("the old node has no data", !fleet.path(&from, "").exists() && !fleet.copy(&from).exists()));
     fleet.agents.remove(&to);
     fleet.start_agent(&to);
-    assert_eq!(http_get(fleet.service_at(&to), "/").lines().find(|line| line.starts_with("visit")), Some("visit 4"));
+    assert_eq!(fleet.visit(), to);
 }
