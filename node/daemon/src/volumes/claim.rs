@@ -1,0 +1,105 @@
+//! Mounts the directory of a claim, whose changes must all pass its [`Volume`].
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use dhow_agent::volumes::MountPlan;
+use dhow_files::Found;
+use dhow_runtime_contract::Mount;
+use dhow_volume::{Bypass, Volume, Volumes};
+use parking_lot::Mutex;
+
+use super::{DiskError, io_at};
+
+/// A Pod's use of a claim. Its containers find the volume in the engine's registry for as long as this lives.
+#[derive(Debug)]
+pub(crate) struct MountedClaim {
+    volume: Arc<Volume>,
+    registry: Volumes,
+    /// Set once a container has mounted a single file for writing. That is a hard link in another directory.
+    bypass: Mutex<Option<Bypass>>,
+}
+
+impl MountedClaim {
+    pub(crate) fn open(registry: &Volumes, dir: &Path) -> Self {
+        Self { volume: registry.open(dir), registry: registry.clone(), bypass: Mutex::default() }
+    }
+
+    /// Returns a container's mount, and creates its `subPath`. Never creates the claim's own directory. Blocks.
+    pub(crate) fn mount(&self, plan: &MountPlan) -> Result<Mount, DiskError> {
+        // A replicated volume is opened again when this node becomes its primary again.
+        let volume = self.registry.find(self.volume.dir()).unwrap_or_else(|| self.volume.clone());
+        volume.check().map_err(|_| DiskError::Fenced)?;
+        let (host, below) = (volume.dir(), Path::new(&plan.sub_path));
+        let found = match Found::open(host, below) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Found::open(host, Path::new(""))
+                .and_then(|root| volume.create_dirs(root, below))
+                .and_then(|()| Found::open(host, below)),
+            found => found,
+        };
+        let found = found.map_err(|error| match error.kind() {
+            io::ErrorKind::CrossesDevices => DiskError::Escapes(plan.sub_path.clone()),
+            _ => io_at(below)(error),
+        })?;
+        if !plan.read_only && found.is_file().map_err(io_at(below))? {
+            let bypass = volume.bypass().ok_or_else(|| DiskError::SingleFile(plan.sub_path.clone()))?;
+            *self.bypass.lock() = Some(bypass);
+        }
+        let (guest, read_only, volume) = (plan.guest.clone(), plan.read_only, Some(plan.volume.clone()));
+        Ok(Mount { host: host.to_owned(), below: below.to_owned(), guest, read_only, volume })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use dhow_volume::{Change, Kind, Replicated};
+    use std::os::unix::fs::symlink;
+
+    fn plan(sub_path: &str, read_only: bool) -> MountPlan {
+        MountPlan { volume: "v".into(), sub_path: sub_path.into(), guest: "/data".into(), read_only, frozen: false }
+    }
+
+    #[test]
+    fn sub_paths_are_recorded_and_stay_inside() {
+        let dir = tempfile::tempdir().unwrap();
+        symlink("..", dir.path().join("out")).unwrap();
+        symlink("missing", dir.path().join("dangling")).unwrap();
+        let volumes = Volumes::default();
+        let volume = volumes.open_replicated(dir.path(), Replicated::default()).unwrap();
+        let (subscription, claim) = (volume.subscribe().unwrap(), MountedClaim::open(&volumes, dir.path()));
+        for sub_path in ["", "a/b", "a/b", "dangling/c"] {
+            let mount = claim.mount(&plan(sub_path, false)).unwrap();
+            assert!(mount.host == dir.path() && mount.host.join(mount.below).is_dir(), "{sub_path}");
+        }
+        let created = subscription.take_all().unwrap().into_iter().map(|record| match record.change {
+            Change::Create { entry, kind: Kind::Directory, .. } => entry.name,
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(created.collect::<Vec<_>>(), ["a", "b", "missing", "c"]);
+        assert!(matches!(claim.mount(&plan("out/made", false)), Err(DiskError::Escapes(_))));
+        volume.fence();
+        assert!(matches!(claim.mount(&plan("", true)), Err(DiskError::Fenced)));
+    }
+
+    #[test]
+    fn a_writable_single_file_is_never_copied_unnoticed() {
+        let (dir, volumes) = (tempfile::tempdir().unwrap(), Volumes::default());
+        std::fs::write(dir.path().join("file"), "").unwrap();
+        let local = volumes.open(dir.path());
+        let (subscription, claim) = (local.subscribe().unwrap(), MountedClaim::open(&volumes, dir.path()));
+        claim.mount(&plan("file", true)).unwrap();
+        assert!(subscription.try_next().is_ok());
+        claim.mount(&plan("file", false)).unwrap();
+        assert!(subscription.try_next().is_err());
+        assert!(local.subscribe().unwrap_err().to_string().contains("single file"));
+        drop(claim);
+        assert!(local.subscribe().is_ok());
+
+        let claim = MountedClaim::open(&volumes, dir.path());
+        let _replicated = volumes.open_replicated(dir.path(), Replicated::default()).unwrap();
+        assert!(matches!(claim.mount(&plan("file", false)), Err(DiskError::SingleFile(_))));
+        assert!(claim.mount(&plan("file", true)).is_ok());
+    }
+}
