@@ -22,6 +22,8 @@ pub(crate) enum Verb {
     Member(verbs::member::Args),
     /// Show the state of the control nodes, and what is wrong with the cluster
     Status(verbs::status::Args),
+    /// List the copies of persistent volumes, move a volume, or promote a stale copy
+    Volume(verbs::volume::Args),
     /// Back up the cluster's state to a file
     Backup(verbs::backup::Args),
     /// Restore a control node's data directory from a backup
@@ -101,6 +103,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Token(args) => verbs::token::run(args, global).await,
         Verb::Node(args) => verbs::node::run(args, global).await,
         Verb::Member(args) => verbs::member::run(args, global).await,
+        Verb::Volume(args) => verbs::volume::run(args, global).await,
         Verb::Status(args) => verbs::status::run(args, global).await,
         Verb::Backup(args) => verbs::backup::run(args, global).await,
         Verb::Recover(args) => verbs::recover::run(args).await,

@@ -99,4 +99,6 @@ pub(crate) mod up;
 #[cfg(feature = "control")]
 pub(crate) mod version;
 #[cfg(feature = "control")]
+pub(crate) mod volume;
+#[cfg(feature = "control")]
 pub(crate) mod wit;

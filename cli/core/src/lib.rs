@@ -5,7 +5,7 @@
 //! | `words`, `selector`, `ports`, `hosts`, `images` | arguments: types and names, labels, ports, hosts, `CONTAINER=IMAGE` |
 //! | `columns`, `sort` | templates, tables and sorting for `get` |
 //! | `yaml` | YAML as `kubectl` reads and writes it |
-//! | `describe`, `members`, `usage` | output of `describe`, `member`, `status`, `certificate` and `top` |
+//! | `describe`, `members`, `usage`, `volumes` | output of `describe`, `member`, `status`, `certificate`, `top` and `volume` |
 //! | `run`, `secret`, `kubeconfig` | objects for `run`, Secrets for `apply`, the file that `up` writes |
 //! | `templates` | the files that `new` and `wit` write |
 //! | `project` | builds, objects and rollouts of `build`, `deploy` and `dev` |
@@ -35,6 +35,7 @@ pub mod sort;
 pub mod templates;
 pub mod usage;
 pub mod variables;
+pub mod volumes;
 pub mod words;
 pub mod yaml;
 

@@ -50,6 +50,8 @@ pub struct Situation {
     pub is_pinned: bool,
     /// Whether a Pod has yet to start. Until it has, the primary may still turn out to have lost its data.
     pub is_starting: bool,
+    /// The members that may have newer data than the primary, and so are never removed.
+    pub diverged: BTreeSet<NodeName>,
     /// The nodes with a Pod that uses the volume.
     pub used_on: BTreeSet<NodeName>,
 }
@@ -169,8 +171,9 @@ impl Case<'_> {
     }
 
     fn removable(&self) -> impl Iterator<Item = &NodeName> {
-        let Situation { wanted, used_on, .. } = self.situation;
-        let is_needed = |node: &NodeName| wanted.as_ref() == Some(node) || used_on.contains(node);
+        let Situation { wanted, diverged, used_on, .. } = self.situation;
+        let is_needed =
+            |node: &NodeName| wanted.as_ref() == Some(node) || used_on.contains(node) || diverged.contains(node);
         self.record.members.iter().filter(move |node| !is_needed(node) && self.record.remove_member(node).is_ok())
     }
 

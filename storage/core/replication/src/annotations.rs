@@ -13,8 +13,19 @@ pub const REPORTS_ANNOTATION: &str = "dhow.dev/replication-reports";
 pub const MOVE_ANNOTATION: &str = "dhow.dev/move-to";
 /// The annotation that names the node whose stale copy is to lead. It is removed when it has been handled.
 pub const PROMOTE_ANNOTATION: &str = "dhow.dev/promote-copy";
+/// The fault of a node that a restored record has missed. Its copy is kept until an administrator promotes one.
+pub const DIVERGED: &str = "it has newer data than the restored cluster knows of";
 /// Maximum characters of an error message in a report. The rest is dropped.
 const MESSAGE_CHARS_MAX: usize = 256;
+
+/// The reason why a copy is not promoted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PromotionError {
+    #[error("node `{0}` has no copy of the volume")]
+    NoCopy(NodeName),
+    #[error("node `{0}` is ready and has a current copy")]
+    NotNeeded(NodeName),
+}
 
 /// The latest report of each member that has something to report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +50,27 @@ impl Reports {
     /// Returns the failure of a node's copy.
     pub fn fault(&self, node: &NodeName) -> Option<&str> {
         self.of(node)?.fault.as_deref()
+    }
+
+    /// Returns the members that have newer data than a restored record knows of.
+    pub fn diverged(&self) -> impl Iterator<Item = &NodeName> {
+        self.0.iter().filter(|(_, report)| report.fault.as_deref() == Some(DIVERGED)).map(|(node, _)| node)
+    }
+
+    /// Checks that an administrator has a reason to promote the copy on `node`: no current copy is on a ready node, or a
+    /// restore has left it in doubt which copy is current. After a restore, a node outside the record may have one too.
+    pub fn check_promotion(
+        &self,
+        record: &Record,
+        node: &NodeName,
+        is_ready: impl Fn(&NodeName) -> bool,
+    ) -> Result<(), PromotionError> {
+        if !record.members.contains(node) && record.restore.is_none() && record.generation == 0 {
+            return Err(PromotionError::NoCopy(node.clone()));
+        }
+        let is_in_doubt = record.restore.is_some() || self.diverged().next().is_some();
+        let current = record.in_sync.iter().find(|node| !is_in_doubt && is_ready(node));
+        current.map_or(Ok(()), |current| Err(PromotionError::NotNeeded(current.clone())))
     }
 
     /// Replaces a node's report.

@@ -23,7 +23,7 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-pub use annotations::{MOVE_ANNOTATION, PROMOTE_ANNOTATION, REPORTS_ANNOTATION, Reports};
+pub use annotations::{DIVERGED, MOVE_ANNOTATION, PROMOTE_ANNOTATION, PromotionError, REPORTS_ANNOTATION, Reports};
 pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
 pub use member::{Member, RETRY_MS};
 pub use parameters::{ParameterError, Parameters, REPLICATED_DRIVER};

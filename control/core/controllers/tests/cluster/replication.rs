@@ -217,7 +217,7 @@ fn a_stale_copy_leads_only_on_request() {
     let mut world = running(5, &json!({}));
     annotate(&mut world, "data", PROMOTE_ANNOTATION, "b");
     lose(&mut world, "b");
-    assert_eq!(world.events("PromotionRefused"), ["Did not promote node b: node a has a current copy"]);
+    assert_eq!(world.events("PromotionRefused"), ["Did not promote node b: node `a` is ready and has a current copy"]);
     lose(&mut world, "a");
     world.bring_back("b");
     run(&mut world, 3);
@@ -226,6 +226,18 @@ fn a_stale_copy_leads_only_on_request() {
     run(&mut world, 1);
     assert_eq!(state(&world, "data"), "a? b* | b | Degraded");
     assert_eq!(world.events("StaleCopyPromoted").len(), 1);
+}
+
+#[test]
+fn a_copy_that_a_restore_has_missed_is_kept_and_can_be_promoted() {
+    let mut world = running(13, &json!({}));
+    let reports = json!({"b": {"fault": dhow_replication::DIVERGED}});
+    annotate(&mut world, "data", REPORTS_ANNOTATION, &reports.to_string());
+    run(&mut world, 1);
+    assert_eq!(state(&world, "data"), "a* b? c | a | Diverged");
+    annotate(&mut world, "data", PROMOTE_ANNOTATION, "b");
+    world.drain();
+    assert_eq!(record_of(&volume(&world, "data")).unwrap().primary.as_str(), "b");
 }
 
 #[test]

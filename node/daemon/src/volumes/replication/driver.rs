@@ -320,7 +320,7 @@ impl<'a> Driver<'a> {
 
     async fn tick(&mut self) -> Result<(), CopyError> {
         if self.member.is_diverged() {
-            self.reporter.set_fault(Some("it has newer data than the restored cluster knows of".to_owned()));
+            self.reporter.set_fault(Some(dhow_replication::DIVERGED.to_owned()));
         }
         let (content, node) = (self.member.content(), &self.context.shared.node);
         let Some(record) = self.member.record().filter(|record| record.members.contains(node)) else { return Ok(()) };

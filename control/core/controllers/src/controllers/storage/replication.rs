@@ -110,12 +110,9 @@ fn change_volume(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) -> bool {
 /// Lets a stale copy lead, unless a current one has become available since the administrator looked.
 fn promote(survey: &Survey<'_>, node: &NodeName, plan: &mut Plan) {
     let Survey { volume, record, .. } = survey;
-    let current = record.in_sync.iter().find(|node| record.restore.is_none() && survey.health(node) == Health::Ready);
-    let forced = match current {
-        _ if !record.members.contains(node) => Err("the node has no copy".to_owned()),
-        Some(current) => Err(format!("node {current} has a current copy")),
-        None => record.force(node).map_err(|refusal| refusal.to_string()),
-    };
+    let checked = volume.reports.check_promotion(record, node, |node| survey.health(node) == Health::Ready);
+    let forced =
+        checked.map_err(|why| why.to_string()).and_then(|()| record.force(node).map_err(|why| why.to_string()));
     let (mut tree, reason, message) = match forced {
         Ok(next) => {
             let message =

@@ -62,6 +62,8 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
     let (reason, advice) = if let Some(restore) = &record.restore {
         let nodes = list(&restore.awaited);
         ("Restoring", format!("The cluster was restored, and waits for these nodes: {nodes}. Start them, {promote}."))
+    } else if !situation.diverged.is_empty() {
+        ("Diverged", "The copies differ since a restore. Choose one with `dhow volume promote`.".to_owned())
     } else if record.in_sync.is_empty() {
         ("NoCurrentCopy", "No copy is known to have all data. Choose one with `dhow volume promote`.".to_owned())
     } else if current == 0 {

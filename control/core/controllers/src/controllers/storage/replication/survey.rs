@@ -49,6 +49,7 @@ impl<'a> Survey<'a> {
             copies: parameters.copies,
             is_pinned: users.iter().any(|user| *user.node == record.primary && pin(ctx, user).is_some()),
             is_starting: users.iter().any(|user| user.pod.phase != Phase::Running),
+            diverged: volume.reports.diverged().cloned().collect(),
             used_on: users.iter().map(|user| user.node.clone()).collect(),
             ..Situation::default()
         };

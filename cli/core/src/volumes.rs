@@ -1,0 +1,149 @@
+//! The table of `dhow volume list`, and the consequences of `dhow volume promote`.
+
+use dhow_api::table::since;
+use dhow_api::{Tree, meta};
+use dhow_replication::{PromotionError, RECORD_ANNOTATION, REPORTS_ANNOTATION, Record, Reports};
+use dhow_types::{NodeName, Time};
+
+/// The reason why a copy cannot be promoted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PromoteError {
+    #[error("the volume is not replicated")]
+    NotReplicated,
+    #[error("{0}; see `dhow volume list`")]
+    Refused(PromotionError),
+}
+
+/// Returns a heading, and a row for each copy of each volume that has a claim in `namespace`, or in any if that is `None`.
+pub fn rows(volumes: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Vec<String>> {
+    let mut rows = Vec::new();
+    for volume in volumes {
+        let text = |path| meta::text(volume, path).to_owned();
+        let of = text("spec.claimRef.namespace");
+        if of.is_empty() || namespace.is_some_and(|namespace| namespace != of) {
+            continue;
+        }
+        for (node, state) in copies(volume, nodes) {
+            let claim = [text("spec.claimRef.name"), text("metadata.name"), text("spec.storageClassName")];
+            rows.push(
+                [of.clone()].into_iter().chain(claim).chain([text("spec.capacity.storage"), node, state]).collect(),
+            );
+        }
+    }
+    rows.sort_by(|a: &Vec<String>, b| a[..2].cmp(&b[..2]));
+    rows.insert(0, ["NAMESPACE", "CLAIM", "VOLUME", "CLASS", "SIZE", "NODE", "STATE"].map(str::to_owned).to_vec());
+    rows.into_iter().map(|row| row[usize::from(namespace.is_some())..].to_vec()).collect()
+}
+
+/// Explains what is lost if the copy on `node` becomes the volume.
+pub fn promotion_loss(volume: &Tree, nodes: &[Tree], node: &NodeName, now: Time) -> Result<String, PromoteError> {
+    let (record, reports) = replication(volume).ok_or(PromoteError::NotReplicated)?;
+    reports.check_promotion(&record, node, |name| is_ready(nodes, name.as_str())).map_err(PromoteError::Refused)?;
+    let mut lines = vec![match reports.of(node).and_then(|report| report.synced_at).map(Time::from_secs) {
+        _ if record.restore.is_some() || reports.diverged().next().is_some() => {
+            "The cluster was restored from a backup, and other nodes may have newer data. Writes that this copy lacks \
+             are lost."
+                .to_owned()
+        }
+        _ if record.in_sync.contains(node) => {
+            format!("The copy on {node} is current, but its node is not ready. The volume then waits for that node.")
+        }
+        Some(at) => format!(
+            "The copy on {node} was last current at {} ({} ago). All writes since then are lost.",
+            at.to_rfc3339(),
+            since(Some(at), now)
+        ),
+        None => {
+            format!("It is not known when the copy on {node} was last current. Any or all of the data may be lost.")
+        }
+    }];
+    lines.extend(reports.fault(node).map(|fault| format!("Its node reports: {fault}.")));
+    let others = list(record.members.iter().filter(|member| *member != node));
+    if !others.is_empty() {
+        lines.push(format!("The copies on {others} are overwritten with it as soon as they can be reached."));
+    }
+    Ok(lines.join("\n"))
+}
+
+/// Returns the record of a PersistentVolume, and the reports of its nodes.
+pub fn replication(volume: &Tree) -> Option<(Record, Reports)> {
+    let record = Record::parse(meta::annotation(volume, RECORD_ANNOTATION)?).ok()?;
+    Some((record, Reports::parse(meta::annotation(volume, REPORTS_ANNOTATION))))
+}
+
+/// Returns the node and the state of each copy.
+fn copies(volume: &Tree, nodes: &[Tree]) -> Vec<(String, String)> {
+    let copy = |node: &str, state: String| {
+        (node.to_owned(), if is_ready(nodes, node) { state } else { format!("{state}, node not ready") })
+    };
+    if let Some((record, reports)) = replication(volume) {
+        return record.members.iter().map(|node| copy(node.as_str(), reports.describe(&record, node))).collect();
+    }
+    let node =
+        volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0]["matchExpressions"][0]["values"][0].as_str();
+    match node.filter(|_| meta::text(volume, "spec.csi.driver") == "dhow.dev/local") {
+        Some(node) => vec![copy(node, "primary".to_owned())],
+        None => vec![("<none>".to_owned(), "external".to_owned())],
+    }
+}
+
+fn is_ready(nodes: &[Tree], name: &str) -> bool {
+    let node = nodes.iter().filter(|node| meta::name(node) == name);
+    let mut conditions = node.flat_map(|node| meta::list(node, "status.conditions"));
+    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+}
+
+fn list<'a>(nodes: impl Iterator<Item = &'a NodeName>) -> String {
+    nodes.map(NodeName::as_str).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn volume(reports: &Tree) -> Tree {
+        let record = Record::new(NodeName::new("a"), ["b", "c"].map(NodeName::new), 1, 0).to_json();
+        json!({"metadata": {"name": "pv", "annotations": {RECORD_ANNOTATION: record, REPORTS_ANNOTATION: reports.to_string()}},
+            "spec": {"claimRef": {"namespace": "shop", "name": "db"}, "storageClassName": "replicated",
+                "capacity": {"storage": "1Gi"}}})
+    }
+
+    fn ready(names: &[&str]) -> Vec<Tree> {
+        let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        names.iter().map(|name| json!({"metadata": {"name": name}, "status": status})).collect()
+    }
+
+    #[test]
+    fn each_copy_has_a_row() {
+        let volumes = [volume(&json!({"a": {"copies": {"b": {"rebuildPercent": 40}}}, "c": {"fault": "disk full"}}))];
+        let lines = |namespace| -> Vec<String> {
+            rows(&volumes, &ready(&["a", "b"]), namespace).iter().map(|row| row.join(" ")).collect()
+        };
+        let want = [
+            "CLAIM VOLUME CLASS SIZE NODE STATE",
+            "db pv replicated 1Gi a primary",
+            "db pv replicated 1Gi b rebuilding (40%)",
+            "db pv replicated 1Gi c failed (disk full), node not ready",
+        ];
+        assert_eq!(lines(Some("shop")), want);
+        assert_eq!(lines(Some("other")), want[..1]);
+        assert_eq!(lines(None)[1], "shop db pv replicated 1Gi a primary");
+    }
+
+    #[test]
+    fn a_promotion_names_its_loss_or_is_refused() {
+        let volume = volume(&json!({"b": {"syncedAt": 60}}));
+        for (up, node, want) in [
+            (&["b"][..], "b", "last current at 1970-01-01T00:01:00Z (9m ago). All writes since then are lost"),
+            (&["b"], "b", "The copies on a, c are overwritten"),
+            (&["c"], "c", "Any or all of the data may be lost"),
+            (&["b"], "d", "node `d` has no copy of the volume"),
+            (&["a", "b"], "b", "node `a` is ready and has a current copy"),
+        ] {
+            let loss = promotion_loss(&volume, &ready(up), &NodeName::new(node), Time::from_secs(600));
+            let said = loss.unwrap_or_else(|error| error.to_string());
+            assert!(said.contains(want), "{said}");
+        }
+    }
+}
