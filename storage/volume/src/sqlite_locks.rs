@@ -11,7 +11,11 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
-const HEADER: &[u8; 16] = b"SQLite format 3\0";
+const MAGIC: &[u8; 16] = b"SQLite format 3\0";
+/// The header ends with the version of the library that wrote the database last.
+const HEADER_BYTES: u64 = 100;
+/// With these locks, earlier versions do not roll an unfinished transaction back. Unlocking would corrupt the database.
+const ROLLBACK_VERSION_MIN: u32 = 3_047_000;
 
 /// Removes each empty directory `NAME.lock` below `dir` that lies beside an SQLite database `NAME`, and returns their
 /// number. No program may be using `dir`. Symbolic links are not followed.
@@ -45,10 +49,22 @@ fn is_lock(dir: &Path) -> bool {
     if !fs::symlink_metadata(database).is_ok_and(|meta| meta.is_file()) {
         return false;
     }
-    let mut start = Vec::new();
-    // A database is empty until its first commit.
-    File::open(database).and_then(|file| file.take(HEADER.len() as u64).read_to_end(&mut start)).is_ok()
-        && (start.is_empty() || start == HEADER)
+    let (mut header, mut journal) = (Vec::new(), database.to_owned());
+    journal.push("-journal");
+    let has_journal = fs::symlink_metadata(journal).is_ok_and(|meta| meta.len() > 0);
+    if File::open(database).and_then(|file| file.take(HEADER_BYTES).read_to_end(&mut header)).is_err() {
+        return false;
+    }
+    if !header.starts_with(MAGIC) {
+        // Until its first commit, a database has no header.
+        return header.is_empty() || has_journal;
+    }
+    let version = header.last_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes));
+    let is_safe = !has_journal || version >= ROLLBACK_VERSION_MIN;
+    if !is_safe {
+        tracing::warn!(path = %dir.display(), version, "kept an SQLite lock: versions before 3.47.0 skip the rollback");
+    }
+    is_safe
 }
 
 #[cfg(test)]
@@ -58,11 +74,15 @@ mod tests {
     #[test]
     fn only_empty_lock_directories_of_databases_are_removed() {
         let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let database = [&HEADER[..], b"pages"].concat();
-        let cases: [(&str, Option<&[u8]>, bool); 6] = [
+        let written_by = |version: u32| [&MAGIC[..], &[0; 80], &version.to_be_bytes(), b"pages"].concat();
+        let (database, old) = (written_by(3_047_000), written_by(3_046_001));
+        let cases: [(&str, Option<&[u8]>, bool); 9] = [
             ("app.db", Some(&database), true),
             ("deep/er/app", Some(&database), true),
             ("new.db", Some(b""), true),
+            ("spilled.db", Some(&[0; 4096]), true),
+            ("old.db", Some(&old), true),
+            ("old-unfinished.db", Some(&old), false),
             ("notes.txt", Some(b"some other program's file"), false),
             ("alone", None, false),
             ("full.db", Some(&database), false),
@@ -71,12 +91,15 @@ mod tests {
             fs::create_dir_all(root.path().join(format!("{name}.lock"))).unwrap();
             content.inspect(|content| fs::write(root.path().join(name), content).unwrap());
         }
+        for name in ["app.db", "spilled.db", "old-unfinished.db"] {
+            fs::write(root.path().join(format!("{name}-journal")), "pages").unwrap();
+        }
         fs::write(root.path().join("full.db.lock/owner"), "").unwrap();
         fs::write(outside.path().join("other.db"), &database).unwrap();
         fs::create_dir(outside.path().join("other.db.lock")).unwrap();
         std::os::unix::fs::symlink(outside.path(), root.path().join("link")).unwrap();
 
-        assert_eq!(remove_sqlite_locks(root.path()).unwrap(), 3);
+        assert_eq!(remove_sqlite_locks(root.path()).unwrap(), 5);
         for (name, _, is_removed) in cases {
             assert_eq!(root.path().join(format!("{name}.lock")).exists(), !is_removed, "{name}");
         }

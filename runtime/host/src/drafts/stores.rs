@@ -74,6 +74,8 @@ pub(crate) struct StoreLocation {
     account: Arc<FileAccount>,
     /// The volume, if the store is in a claim.
     claim: Option<Arc<Volume>>,
+    /// `root` is the container's own directory, which is created on first use.
+    is_own: bool,
 }
 
 impl Stores {
@@ -85,7 +87,14 @@ impl Stores {
                 let (root, below) = (mount.host.clone(), mount.below.clone());
                 let (read_only, account) = (mount.read_only, account.clone());
                 let claim = account.volume(&root);
-                volumes.entry(volume.clone()).or_insert(StoreLocation { root, below, read_only, account, claim });
+                volumes.entry(volume.clone()).or_insert(StoreLocation {
+                    root,
+                    below,
+                    read_only,
+                    account,
+                    claim,
+                    is_own: false,
+                });
             }
         }
         Self { volumes, own, account, open: Mutex::default() }
@@ -100,7 +109,14 @@ impl Stores {
     pub(crate) fn default(&self) -> Option<StoreLocation> {
         let own = || {
             let (root, below) = (self.own.clone()?, PathBuf::new());
-            Some(StoreLocation { root, below, read_only: false, account: self.account.clone(), claim: None })
+            Some(StoreLocation {
+                root,
+                below,
+                read_only: false,
+                account: self.account.clone(),
+                claim: None,
+                is_own: true,
+            })
         };
         self.volume(DEFAULT).or_else(own)
     }
@@ -152,8 +168,8 @@ impl StoreLocation {
     /// The directory below the hidden one that these names lead to. `None` if it is not there and may not be made.
     pub(crate) fn dir(&self, path: &[&str]) -> io::Result<Option<Dir>> {
         let volume = self.checked_volume()?;
-        // An empty directory must not take the place of a claim that has moved to another node.
-        if !self.read_only && self.claim.is_none() {
+        // An empty directory must not take the place of a volume that has moved away or was unmounted.
+        if self.is_own {
             std::fs::create_dir_all(&self.root)?;
         }
         let found = Found::open(&self.root, &self.below)?;
@@ -496,114 +512,4 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::accounts::quota::Quotas;
-    use std::os::unix::fs::symlink;
-    use std::path::Path;
-
-    fn place(root: &Path, read_only: bool) -> StoreLocation {
-        StoreLocation { root: root.to_owned(), below: PathBuf::new(), read_only, account: Arc::default(), claim: None }
-    }
-
-    #[test]
-    fn names_come_back_as_they_were() {
-        for name in ["", "a", "a.b", ".", "..", "../../etc/passwd", "a/b", "%", "ü", "A_b-9", "\0\n", "..a"] {
-            let file = encode(name).unwrap();
-            assert!(!file.contains('/') && !file.starts_with('.') && !file.contains('\0'), "{file}");
-            assert_eq!(decode(&file).as_deref(), Some(name), "{file}");
-        }
-        assert!(encode(&"x".repeat(241)).is_err());
-        assert_eq!([decode(".lock"), decode("%zz"), decode("%a"), decode("%ff")], [None, None, None, None]);
-    }
-
-    #[test]
-    fn what_is_written_is_there_and_what_was_begun_is_not() {
-        let root = tempfile::tempdir().unwrap();
-        assert!(place(&root.path().join("no"), true).dir(&["kv"]).is_err());
-        assert!(place(root.path(), true).dir(&["kv"]).unwrap().is_none(), "what may only be read is not made");
-        let dir = place(root.path(), false).dir(&["kv"]).unwrap().unwrap();
-        let locked = dir.try_lock().unwrap().unwrap();
-        dir.write("a/b", &b"one"[..], &locked).unwrap();
-        dir.write("a/b", &b"two"[..], &locked).unwrap();
-        dir.write("c", &b""[..], &locked).unwrap();
-        drop(locked);
-        std::fs::write(root.path().join(".dhow/kv/.new.9"), "half").unwrap();
-        let dir = place(root.path(), false).dir(&["kv"]).unwrap().unwrap();
-        assert_eq!(dir.names().unwrap(), ["a/b", "c"]);
-        assert!(!root.path().join(".dhow/kv/.new.9").exists());
-        assert_eq!(dir.read("a/b", 3).unwrap().unwrap(), b"two");
-        assert!(dir.read("a/b", 2).is_err());
-        let locked = dir.try_lock().unwrap().unwrap();
-        dir.remove("a/b", &locked).unwrap();
-        dir.remove("a/b", &locked).unwrap();
-        assert_eq!(dir.read("a/b", 3).unwrap(), None);
-    }
-
-    #[test]
-    fn a_store_on_a_volume_in_memory_can_be_full() {
-        let root = tempfile::tempdir().unwrap();
-        let account = Arc::new(FileAccount::new(&Quotas::default(), &[(root.path().to_owned(), 64 << 10)]));
-        let dir = StoreLocation { account, ..place(root.path(), false) }.dir(&["kv"]).unwrap().unwrap();
-        let locked = dir.try_lock().unwrap().unwrap();
-        let error = dir.write("a", &[1; 100_000][..], &locked).unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-        assert!(dir.names().unwrap().is_empty());
-        dir.write("a", &[1; 20_000][..], &locked).unwrap();
-    }
-
-    #[test]
-    #[cfg(feature = "keyvalue")]
-    fn handles_of_a_store_share_its_directory_and_open_stores_are_limited() {
-        let root = tempfile::tempdir().unwrap();
-        let stores = Stores::new(&[], Some(root.path().to_owned()), Arc::default());
-        let first = stores.open("kv", "").unwrap().unwrap();
-        stores.open.lock().extend((1..OPEN_STORES_MAX).map(|n| (("kv", n.to_string()), Arc::downgrade(&first))));
-        assert!(Arc::ptr_eq(&first, &stores.open("kv", "").unwrap().unwrap()));
-        assert!(stores.open("kv", "another").unwrap_err().to_string().contains("at most 256"));
-        drop(first);
-        assert!(stores.open("kv", "another").is_ok());
-    }
-
-    #[test]
-    fn links_are_not_followed() {
-        let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        std::fs::write(outside.path().join("secret"), "secret").unwrap();
-        symlink(outside.path(), root.path().join(".dhow")).unwrap();
-        assert!(place(root.path(), false).dir(&["kv"]).is_err());
-        std::fs::remove_file(root.path().join(".dhow")).unwrap();
-        let dir = place(root.path(), false).dir(&["kv"]).unwrap().unwrap();
-        symlink(outside.path().join("secret"), root.path().join(".dhow/kv/key")).unwrap();
-        assert!(dir.read("key", 100).is_err());
-        let locked = dir.try_lock().unwrap().unwrap();
-        dir.write("key", &b"mine"[..], &locked).unwrap();
-        assert_eq!(std::fs::read_to_string(outside.path().join("secret")).unwrap(), "secret");
-        assert_eq!(dir.read("key", 100).unwrap().unwrap(), b"mine");
-    }
-
-    #[test]
-    fn who_waits_for_others_takes_no_thread_and_has_an_end() {
-        let root = tempfile::tempdir().unwrap();
-        let dir = Arc::new(place(root.path(), false).dir(&["kv"]).unwrap().unwrap());
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .max_blocking_threads(1)
-            .build()
-            .unwrap();
-        runtime.block_on(async {
-            let locked = dir.try_lock().unwrap().unwrap();
-            let write = |dir: &Dir, locked: &Locked| dir.write("a", &b"1"[..], locked).unwrap();
-            let late = change(&dir, write).await.unwrap_err();
-            assert_eq!(late.to_string(), "timed out after 30 s waiting for other writers");
-            let of = dir.clone();
-            let waits = tokio::spawn(async move { change(&of, write).await });
-            sleep(Duration::from_millis(WRITE_RETRY.delay_ms(0))).await;
-            let of = dir.clone();
-            assert_eq!(blocking(move || of.read("a", 1)).await.unwrap(), None);
-            drop(locked);
-            waits.await.unwrap().unwrap();
-        });
-        assert_eq!(dir.read("a", 1).unwrap().unwrap(), b"1");
-    }
-}
+mod tests;

@@ -1,1 +1,190 @@
+//! Tests the order of records, the bound on queues, confirmations, fences and failures.
 
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
+use std::pin::pin;
+use std::task::{Context, Waker};
+use std::thread;
+
+use rustix::fs::OFlags;
+use tempfile::TempDir;
+
+use super::*;
+use crate::{FileId, Offset, Volumes, WRITE_BYTES_MAX};
+
+fn open(replicated: Option<Replicated>) -> (TempDir, Arc<Volume>, File) {
+    let dir = tempfile::tempdir().unwrap();
+    let volume = Volume::new(dir.path().to_owned(), replicated);
+    let file = create(&volume, "file");
+    (dir, volume, file)
+}
+
+fn create(volume: &Volume, name: &str) -> File {
+    volume.open(File::open(volume.dir()).unwrap(), name, OFlags::CREATE | OFlags::RDWR).unwrap()
+}
+
+fn is_pending(future: std::pin::Pin<&mut impl Future>) -> bool {
+    future.poll(&mut Context::from_waker(Waker::noop())).is_pending()
+}
+
+#[test]
+fn a_subscriber_that_attaches_during_writes_misses_none() {
+    let (dir, volume, file) = open(None);
+    let (path, done) = (dir.path().join("file"), AtomicBool::new(false));
+    let (mut content, records) = thread::scope(|threads| {
+        for writer in 1..=4 {
+            let (volume, file, done) = (&volume, &file, &done);
+            threads.spawn(move || {
+                while !done.load(Ordering::Relaxed) {
+                    let at = if writer == 1 { Offset::At(3) } else { Offset::End };
+                    volume.write(file, at, &vec![writer; writer.into()]).ok();
+                }
+            });
+        }
+        while file.metadata().unwrap().len() < 1000 {
+            thread::yield_now();
+        }
+        let paused = volume.pause();
+        let (content, subscription) = (fs::read(&path).unwrap(), paused.subscribe().unwrap());
+        drop(paused);
+        while volume.last() < 2000 {
+            thread::yield_now();
+        }
+        let last = volume.close();
+        done.store(true, Ordering::Relaxed);
+        let records = subscription.take_all().unwrap();
+        assert!(records.iter().map(|record| record.seq).eq(1..=last));
+        assert_eq!(subscription.try_next(), Err(Ended::Closed));
+        (content, records)
+    });
+    for record in records {
+        let Change::Write { offset, bytes, .. } = record.change else { panic!("{record:?}") };
+        let range = offset as usize..offset as usize + bytes.len();
+        content.resize(content.len().max(range.end), 0);
+        content[range].copy_from_slice(&bytes);
+    }
+    assert!(content == fs::read(path).unwrap());
+}
+
+#[test]
+fn a_descriptor_is_followed_through_a_rename_and_until_its_last_name_is_gone() {
+    let (dir, volume, file) = open(None);
+    let (root, subscription) = (File::open(dir.path()).unwrap(), volume.subscribe().unwrap());
+    let written = || {
+        subscription.take_all().unwrap();
+        volume.write(&file, Offset::End, b"x").unwrap();
+        subscription.take_all().unwrap().pop().map(|record| match record.change {
+            Change::Write { file, .. } => file,
+            other => panic!("{other:?}"),
+        })
+    };
+    let id = Some(FileId(file.metadata().unwrap().ino()));
+    volume.rename(&root, "file", &root, "moved").unwrap();
+    assert_eq!(written(), id);
+    volume.link(&root, "moved", &root, "second").unwrap();
+    let before = volume.last();
+    volume.rename(&root, "moved", &root, "second").unwrap();
+    assert_eq!(volume.last(), before, "both names stay");
+    volume.remove_file(&root, "moved").unwrap();
+    assert_eq!(written(), id);
+    volume.remove_file(&root, "second").unwrap();
+    assert_eq!(written(), None);
+}
+
+#[test]
+fn a_full_queue_stops_writers_until_it_is_drained_dropped_or_fenced() {
+    for release in ["drain", "drop", "fence"] {
+        let (_dir, volume, file) = open(None);
+        let (subscription, piece) = (volume.subscribe().unwrap(), vec![1; WRITE_BYTES_MAX]);
+        thread::scope(|threads| {
+            let pieces = 2 * QUEUE_BYTES_MAX / WRITE_BYTES_MAX + 8;
+            let (volume, file, piece) = (&volume, &file, &piece);
+            let writer = threads.spawn(move || (0..pieces).try_for_each(|_| volume.write(file, Offset::At(0), piece)));
+            // `notify_one` is true once the writer waits.
+            while !volume.writers.threads.notify_one() {
+                assert!(!writer.is_finished());
+                thread::yield_now();
+            }
+            assert!(!volume.has_room() && subscription.queued_bytes() <= 2 * QUEUE_BYTES_MAX + WRITE_BYTES_MAX);
+            match release {
+                "drain" => (0..pieces).for_each(|_| assert!(subscription.next_blocking(WAIT_MAX).unwrap().is_some())),
+                "drop" => drop(subscription),
+                _ => volume.fence(),
+            }
+            let error = writer.join().unwrap().err().map(|error| Errno::from_io_error(&error));
+            assert_eq!(error, (release == "fence").then_some(Some(Errno::IO)), "{release}");
+        });
+    }
+}
+
+#[tokio::test]
+async fn a_confirmation_covers_only_changes_that_exist() {
+    let (_dir, volume, file) = open(Some(Replicated::default()));
+    let subscription = volume.subscribe().unwrap();
+    volume.confirm(Seq::MAX);
+    volume.write(&file, Offset::End, b"x").unwrap();
+    let seq = volume.request_sync();
+    assert!(matches!(subscription.next().await, Ok(Event::Change(record)) if record.seq == seq));
+    assert_eq!((subscription.next().await, *volume.wanted().borrow()), (Ok(Event::Sync(seq)), Some(seq)));
+    let mut confirmed = pin!(volume.confirmed(seq));
+    assert!(is_pending(confirmed.as_mut()));
+    volume.confirm(seq);
+    confirmed.await.unwrap();
+
+    let mut fenced = pin!(volume.confirmed(seq + 1));
+    assert!(is_pending(fenced.as_mut()));
+    volume.fence();
+    assert_eq!(Errno::from_io_error(&fenced.await.unwrap_err()), Some(Errno::IO));
+}
+
+#[tokio::test]
+async fn the_state_at_open_needs_a_confirmation_too() {
+    let volume = Volume::new(PathBuf::new(), Some(Replicated::default()));
+    assert!(is_pending(pin!(volume.confirmed(volume.request_sync()))));
+}
+
+#[tokio::test]
+async fn a_failed_sync_is_final() {
+    let (_dir, volume, file) = open(Some(Replicated::default()));
+    let subscription = volume.subscribe().unwrap();
+    volume.confirm(volume.request_sync());
+    assert!(volume.synced(Err(Errno::NOSPC)).is_err());
+    volume.unfence();
+    assert!(volume.sync_local(&file, Flush::All).is_err() && volume.confirmed(0).await.is_err());
+    assert!(volume.write(&file, Offset::End, b"x").is_err() && volume.subscribe().is_err());
+    assert_eq!(subscription.try_next(), Err(Ended::Failed));
+    assert!(volume.failure().borrow().as_ref().unwrap().contains("No space"));
+}
+
+#[tokio::test]
+async fn settling_needs_the_local_disk_and_the_copies() {
+    let (_dir, volume, _) = open(Some(Replicated { hold_responses: true }));
+    // The second round has more files than stay open.
+    for count in [1, 100] {
+        (0..count).for_each(|name| volume.write(create(&volume, &name.to_string()), Offset::End, b"x").unwrap());
+        volume.confirm(volume.last());
+        assert!(!volume.is_settled());
+        volume.clone().settle().await.unwrap();
+        assert!(volume.is_settled());
+    }
+    create(&volume, "unconfirmed");
+    let (settling, last) = (tokio::spawn(volume.clone().settle()), volume.last());
+    volume.wanted().wait_for(|wanted| *wanted == Some(last)).await.unwrap();
+    volume.fence();
+    assert!(settling.await.unwrap().is_err());
+}
+
+#[test]
+fn a_closed_replicated_volume_is_not_reopened_as_a_local_one() {
+    let (dir, volumes) = (tempfile::tempdir().unwrap(), Volumes::default());
+    let local = volumes.open(dir.path());
+    assert!(Arc::ptr_eq(&local, &volumes.open(dir.path())));
+    fs::write(dir.path().join("app.db"), "").unwrap();
+    fs::create_dir(dir.path().join("app.db.lock")).unwrap();
+    let replicated = volumes.open_replicated(dir.path(), Replicated::default()).unwrap();
+    assert!(local.check().is_err() && replicated.check().is_ok() && !dir.path().join("app.db.lock").exists());
+    replicated.close();
+    assert!(volumes.open(dir.path()).check().is_err());
+    drop(replicated);
+    assert!(volumes.find(dir.path()).is_none());
+}
