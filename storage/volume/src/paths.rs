@@ -30,7 +30,7 @@ impl<'a> Place<'a> {
         let mut components = path.components();
         let (parent, name) = match components.next_back() {
             None => return Err(Errno::NOENT.into()),
-            Some(Component::Normal(name)) if !bytes.ends_with(b"/") && !bytes.ends_with(b"/.") => {
+            Some(Component::Normal(name)) if !has_trailing_slash(path) && !bytes.ends_with(b"/.") => {
                 (components.as_path(), name)
             }
             Some(_) => (path, OsStr::new(".")),
@@ -74,6 +74,10 @@ impl AsFd for Place<'_> {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.below.as_ref().map_or(self.base, AsFd::as_fd)
     }
+}
+
+pub(crate) fn has_trailing_slash(path: &Path) -> bool {
+    path.as_os_str().as_bytes().ends_with(b"/")
 }
 
 /// Removes trailing slashes.

@@ -3,6 +3,7 @@
 //! `dir` is any open directory of the volume, and `path` cannot leave it. Each operation is one system call on a single
 //! name or file, so its record describes exactly what the kernel did.
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -14,7 +15,7 @@ use rustix::fs::{self as sys, AtFlags, FileType, Mode, OFlags, Stat, Timespec, T
 use rustix::io::{Errno, ReadWriteFlags};
 
 use crate::change::{Change, Entry, FileId, Kind, WRITE_BYTES_MAX};
-use crate::paths::{LINKS_MAX, Place, path_of, trimmed};
+use crate::paths::{LINKS_MAX, Place, has_trailing_slash, path_of, trimmed};
 use crate::volume::{Recorder, Volume};
 
 /// The place of a write in its file.
@@ -35,20 +36,23 @@ impl Volume {
     /// Opens a file with flags that may create or truncate it.
     pub fn open(&self, dir: impl AsFd, path: impl AsRef<Path>, flags: OFlags) -> io::Result<File> {
         let (dir, path) = (dir.as_fd(), path.as_ref());
-        let trailing_slash = trimmed(path).as_os_str() != path.as_os_str();
         self.change(|recorder| {
-            if trailing_slash && flags.contains(OFlags::CREATE) {
-                return Place::find(dir, trimmed(path)).and(Err(Errno::ISDIR.into()));
+            let mut path = Cow::Borrowed(path);
+            for _ in 0..=LINKS_MAX {
+                if flags.contains(OFlags::CREATE) && has_trailing_slash(&path) {
+                    return Place::find(dir, trimmed(&path)).and(Err(Errno::ISDIR.into()));
+                }
+                let place = Place::find(dir, &path)?;
+                match open_name(&place, flags, recorder) {
+                    Err(error)
+                        if !flags.contains(OFlags::NOFOLLOW) && Errno::from_io_error(&error) == Some(Errno::LOOP) =>
+                    {
+                        path = place.link_target()?.map_or(path, Cow::Owned);
+                    }
+                    opened => return opened,
+                }
             }
-            let mut place = Place::find(dir, path)?;
-            let mut opened = open_name(&place, flags, recorder);
-            if !flags.contains(OFlags::NOFOLLOW)
-                && opened.as_ref().is_err_and(|error| Errno::from_io_error(error) == Some(Errno::LOOP))
-            {
-                place = Place::follow(dir, path)?;
-                opened = open_name(&place, flags, recorder);
-            }
-            opened
+            Err(Errno::LOOP.into())
         })
     }
 
@@ -128,7 +132,7 @@ impl Volume {
         self.change(|recorder| {
             let (from, to) = (Place::find(dir.as_fd(), trimmed(path))?, Place::find(to_dir.as_fd(), trimmed(to_path))?);
             let mut name = from.name.clone();
-            if [path, to_path].iter().any(|path| trimmed(path).as_os_str() != path.as_os_str()) {
+            if has_trailing_slash(path) || has_trailing_slash(to_path) {
                 // The kernel then requires a directory.
                 name.push("/");
             }
@@ -215,11 +219,7 @@ impl Volume {
     pub fn set_times(&self, file: impl AsFd, times: Times) -> io::Result<()> {
         let file = file.as_fd();
         self.change(|recorder| {
-            match sys::futimens(file, &times.timestamps()) {
-                // A directory that was opened with `O_PATH`.
-                Err(Errno::BADF) => sys::utimensat(sys::CWD, path_of(file), &times.timestamps(), AtFlags::empty())?,
-                set => set?,
-            }
+            sys::futimens(file, &times.timestamps())?;
             let recorder = recorder.filter(|_| times.modified.is_some());
             recorder.map_or(Ok(()), |recorder| recorder.changed(file, |file, _| Change::Touch { file }))
         })

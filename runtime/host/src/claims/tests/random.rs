@@ -145,16 +145,17 @@ fn describe(dir: &Path) -> Vec<String> {
     lines
 }
 
-fn assert_same(expected: &Path, found: &Path, seed: u64) {
-    assert_eq!(describe(expected), describe(found), "seed {seed}: {}", found.display());
+fn difference(expected: &Path, found: &Path) -> Option<String> {
+    let (left, right) = (describe(expected), describe(found));
     let diff = Command::new("diff").args(["-rq", "--no-dereference"]).args([expected, found]).output().unwrap();
-    assert!(diff.status.success(), "seed {seed}: {diff:?}");
+    (left != right || !diff.status.success()).then(|| format!("{}: {left:?} != {right:?}: {diff:?}", found.display()))
 }
 
 #[tokio::test]
 async fn a_claim_and_its_promoted_copy_equal_a_plain_directory() {
     let (mut succeeded, mut names, limits) = (0, 0, Limits::new(1 << 30));
-    for seed in 0..SEEDS {
+    let mut faults = Vec::new();
+    'seeds: for seed in 0..SEEDS {
         let (root, volumes, rng) = (tempfile::tempdir().unwrap(), Volumes::default(), &mut Rng::new(seed));
         let [plain, primary, copy, promoted] =
             ["plain", "primary", "copy", "promoted"].map(|name| root.path().join(name));
@@ -176,7 +177,11 @@ async fn a_claim_and_its_promoted_copy_equal_a_plain_directory() {
             }
             let operation = rng.next_u64();
             let result = step(&mut expected, operation).await;
-            assert_eq!(step(&mut found, operation).await, result, "seed {seed}, operation {number}");
+            let in_claim = step(&mut found, operation).await;
+            if in_claim != result {
+                faults.push(format!("seed {seed}, operation {number}: expected {result}, got {in_claim}"));
+                continue 'seeds;
+            }
             succeeded += usize::from(result.contains(": Ok("));
             for record in subscription.iter().flat_map(|changes| changes.take_all().unwrap()) {
                 replica.append(&Frame::Change(record.into())).unwrap();
@@ -185,9 +190,10 @@ async fn a_claim_and_its_promoted_copy_equal_a_plain_directory() {
         confirming.abort();
         replica.sync().unwrap();
         replica.promote(&promoted).unwrap();
-        assert_same(&plain, &primary, seed);
-        assert_same(&plain, &promoted, seed);
+        let differences = [primary, promoted].into_iter().filter_map(|found| difference(&plain, &found));
+        faults.extend(differences.map(|difference| format!("seed {seed}: {difference}")));
         names += describe(&plain).len();
     }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
     assert!(succeeded > SEEDS as usize * OPERATIONS / 5 && names > SEEDS as usize * 5, "{succeeded} {names}");
 }
