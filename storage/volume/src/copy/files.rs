@@ -66,7 +66,6 @@ pub(super) struct Files {
 impl Files {
     /// Opens the directory and removes the files that `contents` does not list.
     pub(super) fn open(path: &Path, contents: Contents) -> io::Result<Self> {
-        std::fs::create_dir_all(path)?;
         for entry in std::fs::read_dir(path)? {
             let entry = entry?;
             let number = entry.file_name().to_str().and_then(|name| name.parse().ok());

@@ -97,7 +97,9 @@ impl Replica {
                 _ => Damaged("the copy's checkpoint"),
             })?,
         };
-        // A killed process may have renamed the checkpoint without syncing the directory.
+        let log = Log::open(&dir.join("log"), head.salt)?;
+        std::fs::create_dir_all(dir.join("files"))?;
+        // Both must be durable before the first checkpoint. Also, a killed process may have left a checkpoint unsynced.
         disk::sync_dir(&File::open(dir)?)?;
         dhow_files::remove_unfinished(dir)?;
         disk::removed(dhow_files::remove_dir_all(&dir.join(SCRATCH)))?;
@@ -109,7 +111,7 @@ impl Replica {
             appended: head.position,
             durable: head.position,
             files: Files::open(&dir.join("files"), contents)?,
-            log: Log::open(&dir.join("log"), head.salt)?,
+            log,
             applied: 0,
             modified: BTreeSet::new(),
             checkpoint_bytes: 0,

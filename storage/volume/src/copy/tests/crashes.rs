@@ -75,7 +75,8 @@ impl History {
 
 #[test]
 fn confirmed_changes_survive_a_fault_at_any_call() {
-    for seed in seeds(1) {
+    // With this seed, a cut keeps the first checkpoint but loses an unsynced name beside it.
+    for seed in seeds(0).chain([8]) {
         let (history, mut rng, whole) = (History::new(seed), Rng::new(seed), in_memory());
         power::watch(whole.path(), None);
         assert_eq!(history.play(whole.path()).as_ref(), history.states.keys().last());
