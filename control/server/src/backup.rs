@@ -4,7 +4,7 @@
 mod download;
 mod file;
 pub(crate) mod restore;
-pub(crate) mod s3;
+mod s3;
 pub(crate) mod schedule;
 pub(crate) mod stopped;
 
@@ -54,13 +54,13 @@ pub(crate) struct Backups {
     config: BackupConfig,
     /// `{time, bytes}`, or null.
     fetched: Mutex<Tree>,
-    bucket: Option<s3::Bucket>,
+    bucket: Option<dhow_s3::Bucket>,
     /// `{time, file, bytes}`, or null.
     uploaded: Mutex<Tree>,
 }
 
 impl Backups {
-    pub(crate) fn new(dir: PathBuf, config: BackupConfig, bucket: Option<s3::Bucket>) -> Backups {
+    pub(crate) fn new(dir: PathBuf, config: BackupConfig, bucket: Option<dhow_s3::Bucket>) -> Backups {
         // They only inform: one that cannot be read is none.
         let [fetched, uploaded] = [FETCHED, UPLOADED].map(|name| {
             Mutex::new(

@@ -1,11 +1,11 @@
 //! Makes the automatic backups: on this member's disk, and in its bucket.
 
-use crate::backup::s3::Bucket;
-use crate::backup::{Backups, download, file_name};
+use crate::backup::{Backups, download, file_name, s3};
 use crate::clock::now;
 use crate::images::{self, Images};
 use crate::membership::Membership;
 use dhow_api::{Tree, meta};
+use dhow_s3::Bucket;
 use dhow_state::Key;
 use dhow_types::Chain;
 use std::sync::Arc;
@@ -74,12 +74,14 @@ async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), St
 async fn upload(backups: &Backups, bucket: &Bucket, images: &Images) -> Result<(), String> {
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
     let (archive, _missing) = images::archive(images).await.map_err(|error| error.message)?;
-    let (folder, name) = (folder(&images.membership)?, file_name(at));
-    let bytes = bucket.upload(&folder, &name, download::stream(snapshot, Some(archive))).await?;
-    let url = format!("{}/{folder}/{name}", bucket.url());
+    let folder = bucket.folder(&folder(&images.membership)?).map_err(|error| error.to_string())?;
+    let (name, mut pieces) = (file_name(at), download::stream(snapshot, Some(archive)));
+    let content = futures_util::stream::poll_fn(move |cx| pieces.poll_recv(cx));
+    let bytes = folder.upload(&name, content).await.map_err(|error| error.to_string())?;
+    let url = format!("{}/{name}", folder.url());
     info!(url, bytes, "uploaded a backup");
     backups.note_uploaded(at, &url, bytes);
-    bucket.prune(&folder, &name, backups.config.kept.max(1)).await
+    s3::prune(&folder, &name, backups.config.kept.max(1)).await.map_err(|error| error.to_string())
 }
 
 /// Includes the cluster's ID, so that an empty cluster on a rebuilt machine never prunes the backups of the lost one.

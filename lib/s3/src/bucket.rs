@@ -1,0 +1,198 @@
+//! The settings of a bucket, its keys, and single requests.
+
+use crate::Sender;
+use bytes::Bytes;
+use dhow_http::Transport;
+use dhow_types::Backoff;
+use http::header::{CONTENT_LENGTH, HeaderName, LAST_MODIFIED};
+use http::{Request, Response, StatusCode, Uri};
+use rusty_s3::{Credentials, S3Action, UrlStyle};
+use std::fmt::{self, Display};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The size of a part, which is held in memory. S3 takes 10,000 parts, so an object can have 80 GiB. It is also the
+/// largest response.
+pub(crate) const PART_BYTES: usize = 8 << 20;
+/// The longest key that S3 allows, including the prefix.
+pub(crate) const KEY_BYTES_MAX: usize = 1024;
+/// Timeout of a request and lifetime of its signature, enough for one part at 15 kB/s.
+const REQUEST_MAX: Duration = Duration::from_secs(600);
+/// Maximum attempts of a request that gets a server error, with which S3 also asks clients to slow down.
+const ATTEMPTS_MAX: usize = 3;
+const RETRY: Backoff = Backoff::from_ms(100, 1_000);
+
+/// A failed operation, or invalid settings.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(String);
+
+/// The metadata of an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Object {
+    pub size: u64,
+    /// Seconds since 1970.
+    pub modified_s: u64,
+}
+
+/// A bucket, and the prefix that all keys are relative to.
+#[derive(Clone)]
+pub struct Bucket {
+    url: String,
+    pub(crate) api: rusty_s3::Bucket,
+    /// Empty, or with a slash at its end.
+    pub(crate) prefix: String,
+    pub(crate) credentials: Credentials,
+    sender: Arc<dyn Sender>,
+}
+
+impl fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Bucket").field(&self.url).finish()
+    }
+}
+
+impl Bucket {
+    /// From `https://HOST/BUCKET[/PREFIX]`, and the credentials and region in the `AWS_*` variables that `env` returns.
+    /// It uses the host's network, proxy settings and CAs, and blocks to read them.
+    pub fn new(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Bucket, Error> {
+        let mut bucket = Bucket::with_sender(url, env, Arc::new(Transport::Plain))?;
+        if bucket.api.base_url().scheme() == "https" {
+            bucket.sender = Arc::new(Transport::with_system_roots());
+        }
+        Ok(bucket)
+    }
+
+    /// Like [`Bucket::new`], on another network.
+    pub fn with_sender(
+        url: &str,
+        env: impl Fn(&str) -> Option<String>,
+        sender: Arc<dyn Sender>,
+    ) -> Result<Bucket, Error> {
+        let url = url.trim_end_matches('/');
+        let invalid = || Error("expected a URL of the form https://HOST/BUCKET[/PREFIX]".to_owned());
+        let uri: Uri = url.parse().map_err(|_| invalid())?;
+        let (Some(scheme), Some(authority), None) = (uri.scheme_str(), uri.authority(), uri.query()) else {
+            return Err(invalid());
+        };
+        let path = uri.path().trim_start_matches('/');
+        let (name, prefix) =
+            path.split_once('/').map_or((path, String::new()), |(name, rest)| (name, format!("{rest}/")));
+        let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+        if !is_name || !is_plain(path) || authority.as_str().contains('@') || url.contains(['%', '#']) {
+            return Err(invalid());
+        }
+        let region = env("AWS_REGION").unwrap_or_else(|| "us-east-1".to_owned());
+        let endpoint = format!("{scheme}://{authority}").parse().map_err(|_| invalid())?;
+        let api = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name.to_owned(), region).map_err(|_| invalid())?;
+        let required = |name: &str| env(name).ok_or_else(|| Error(format!("set the environment variable {name}")));
+        let (key, secret) = (required("AWS_ACCESS_KEY_ID")?, required("AWS_SECRET_ACCESS_KEY")?);
+        let credentials = match env("AWS_SESSION_TOKEN") {
+            Some(token) => Credentials::new_with_token(key, secret, token),
+            None => Credentials::new(key, secret),
+        };
+        Ok(Bucket { url: url.to_owned(), api, prefix, credentials, sender })
+    }
+
+    /// The URL without a trailing slash.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// The part of the bucket below `folder/`.
+    pub fn folder(&self, folder: &str) -> Result<Bucket, Error> {
+        let prefix = self.full_key(&format!("{folder}/"))?;
+        Ok(Bucket { url: format!("{}/{folder}", self.url), prefix, ..self.clone() })
+    }
+
+    /// Returns an object's metadata, or `None` if the object or the bucket does not exist.
+    pub async fn head(&self, key: &str) -> Result<Option<Object>, Error> {
+        let key = self.full_key(key)?;
+        let response =
+            self.exchange(signed(&self.api.head_object(Some(&self.credentials), &key)), Bytes::new()).await?;
+        if response.status() == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        let response = self.successful(response)?;
+        let size = header(&response, CONTENT_LENGTH).and_then(|size| size.parse().ok());
+        let modified = header(&response, LAST_MODIFIED).and_then(|date| httpdate::parse_http_date(date).ok());
+        let modified_s = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default().as_secs();
+        Ok(Some(Object { size: size.ok_or_else(|| self.failed("an object has no Content-Length"))?, modified_s }))
+    }
+
+    /// Deletes an object. It is not an error if there is none.
+    pub async fn delete(&self, key: &str) -> Result<(), Error> {
+        let key = self.full_key(key)?;
+        let request = signed(&self.api.delete_object(Some(&self.credentials), &key));
+        let response = self.exchange(request, Bytes::new()).await?;
+        if is_no_such_key(&response) { Ok(()) } else { self.successful(response).map(drop) }
+    }
+
+    /// Prepends the prefix. Clients and servers normalize a URL's path, so a key that they would change is refused.
+    pub(crate) fn full_key(&self, key: &str) -> Result<String, Error> {
+        if self.prefix.len() + key.len() > KEY_BYTES_MAX {
+            return Err(self.failed(format_args!("a key and its prefix may have at most {KEY_BYTES_MAX} bytes")));
+        }
+        if !is_plain(key.strip_suffix('/').unwrap_or(key)) {
+            return Err(self.failed(format_args!("the key {key:?} has a segment that is empty, `.` or `..`")));
+        }
+        Ok(format!("{}{key}", self.prefix))
+    }
+
+    /// Sends a request that must succeed.
+    pub(crate) async fn send(&self, request: Signed, body: Bytes) -> Result<Response<Bytes>, Error> {
+        self.successful(self.exchange(request, body).await?)
+    }
+
+    pub(crate) async fn exchange(&self, request: Signed, body: Bytes) -> Result<Response<Bytes>, Error> {
+        let request = request.header(CONTENT_LENGTH, body.len()).body(body).map_err(|error| self.failed(error))?;
+        let (mut attempts, mut backoff) = (1, RETRY);
+        loop {
+            let sent = tokio::time::timeout(REQUEST_MAX, self.sender.send(request.clone(), PART_BYTES)).await;
+            let response = sent.map_err(|_| self.failed("the request timed out"))?.map_err(|why| self.failed(why))?;
+            if !response.status().is_server_error() || attempts == ATTEMPTS_MAX {
+                return Ok(response);
+            }
+            attempts += 1;
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
+    }
+
+    pub(crate) fn successful(&self, response: Response<Bytes>) -> Result<Response<Bytes>, Error> {
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        let code = error_code(response.body()).unwrap_or_default();
+        Err(self.failed(format!("{} {code}", response.status()).trim_end()))
+    }
+
+    pub(crate) fn failed(&self, why: impl Display) -> Error {
+        Error(format!("{}: {why}", self.url))
+    }
+}
+
+/// A request with a signed URL, without its body.
+pub(crate) type Signed = http::request::Builder;
+
+pub(crate) fn signed<'a, A: S3Action<'a>>(action: &A) -> Signed {
+    Request::builder().method(A::METHOD.to_str()).uri(action.sign(REQUEST_MAX).as_str())
+}
+
+pub(crate) fn header(response: &Response<Bytes>, name: HeaderName) -> Option<&str> {
+    response.headers().get(name)?.to_str().ok()
+}
+
+pub(crate) fn is_no_such_key(response: &Response<Bytes>) -> bool {
+    response.status() == StatusCode::NOT_FOUND && error_code(response.body()).is_some_and(|code| code == "NoSuchKey")
+}
+
+/// The code of an error response, such as `NoSuchBucket`.
+pub(crate) fn error_code(body: &[u8]) -> Option<String> {
+    let (_, rest) = std::str::from_utf8(body).ok()?.split_once("<Code>")?;
+    Some(rest.split_once('<')?.0.chars().take(100).collect())
+}
+
+/// Some servers also take a backslash as a separator.
+fn is_plain(path: &str) -> bool {
+    !path.split('/').any(str::is_empty) && !path.split(['/', '\\']).any(|segment| matches!(segment, "." | ".."))
+}

@@ -1,0 +1,19 @@
+//! A client for S3-compatible object stores.
+//!
+//! A [`Bucket`] is a bucket and a prefix in it. It signs requests and passes them to a [`Sender`]: the host's network
+//! by default, or a Pod's.
+//!
+//! Invariants: no key reaches an object outside the prefix. A transfer holds one part in memory at a time. Responses
+//! are bounded, and errors contain no secret. Credentials come only from the caller, never from a metadata service.
+
+mod bucket;
+mod download;
+mod list;
+mod sender;
+#[cfg(test)]
+mod tests;
+mod upload;
+
+pub use bucket::{Bucket, Error, Object};
+pub use download::Download;
+pub use sender::{Sender, Sent};

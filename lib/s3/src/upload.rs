@@ -1,0 +1,79 @@
+//! Uploads: one request for a small object, else a multipart upload.
+
+use crate::bucket::{PART_BYTES, error_code, header, signed};
+use crate::{Bucket, Error};
+use bytes::Bytes;
+use futures_util::stream::FusedStream;
+use futures_util::{Stream, StreamExt};
+use http::header::ETAG;
+use rusty_s3::actions::CreateMultipartUpload;
+use std::io;
+use std::pin::{Pin, pin};
+
+/// The most parts that S3 accepts.
+const PARTS_MAX: u16 = 10_000;
+
+type Content<'a> = Pin<&'a mut (dyn FusedStream<Item = io::Result<Bytes>> + Send + 'a)>;
+
+/// A stream, cut into parts of equal size, as some stores require.
+struct Parts<'a> {
+    content: Content<'a>,
+    unused: Bytes,
+}
+
+impl Bucket {
+    /// Uploads an object, which appears only when it is complete. Returns its size.
+    pub async fn upload(&self, key: &str, content: impl Stream<Item = io::Result<Bytes>> + Send) -> Result<u64, Error> {
+        let (key, credentials) = (self.full_key(key)?, Some(&self.credentials));
+        let content = pin!(content.fuse());
+        let mut parts = Parts { content, unused: Bytes::new() };
+        let first = parts.next(self).await?;
+        if first.len() < PART_BYTES {
+            let size = first.len() as u64;
+            return self.send(signed(&self.api.put_object(credentials, &key)), first).await.map(|_| size);
+        }
+        let created = self.send(signed(&self.api.create_multipart_upload(credentials, &key)), Bytes::new()).await?;
+        let created = CreateMultipartUpload::parse_response(created.body()).map_err(|error| self.failed(error))?;
+        let uploaded = self.upload_parts(&key, created.upload_id(), first, parts).await;
+        if uploaded.is_err() {
+            let abort = signed(&self.api.abort_multipart_upload(credentials, &key, created.upload_id()));
+            // The first error is the one to report.
+            let _aborted = self.send(abort, Bytes::new()).await;
+        }
+        uploaded
+    }
+
+    async fn upload_parts(&self, key: &str, id: &str, mut part: Bytes, mut rest: Parts<'_>) -> Result<u64, Error> {
+        let (mut etags, mut size, credentials) = (Vec::new(), 0, Some(&self.credentials));
+        while !part.is_empty() {
+            size += part.len() as u64;
+            let number = u16::try_from(etags.len() + 1).ok().filter(|number| *number <= PARTS_MAX);
+            let number = number.ok_or_else(|| self.failed("the object is too large"))?;
+            let response = self.send(signed(&self.api.upload_part(credentials, key, number, id)), part).await?;
+            // An ETag is a short hash; the bound keeps a server from filling the list.
+            let etag = header(&response, ETAG).filter(|etag| etag.len() <= 1024);
+            etags.push(etag.ok_or_else(|| self.failed("a part got no ETag"))?.to_owned());
+            part = rest.next(self).await?;
+        }
+        let complete = self.api.complete_multipart_upload(credentials, key, id, etags.iter().map(String::as_str));
+        let (request, body) = (signed(&complete), complete.body());
+        let response = self.send(request, body.into()).await?;
+        // S3 reports some failures of this request with the status 200.
+        error_code(response.body()).map_or(Ok(size), |code| Err(self.failed(code)))
+    }
+}
+
+impl Parts<'_> {
+    /// Returns the next part. Only the last one is short, and those after it are empty.
+    async fn next(&mut self, bucket: &Bucket) -> Result<Bytes, Error> {
+        let mut part = Vec::new();
+        loop {
+            part.extend_from_slice(&self.unused.split_to(self.unused.len().min(PART_BYTES - part.len())));
+            if part.len() == PART_BYTES {
+                return Ok(part.into());
+            }
+            let Some(piece) = self.content.next().await else { return Ok(part.into()) };
+            self.unused = piece.map_err(|error| bucket.failed(format_args!("reading the content: {error}")))?;
+        }
+    }
+}
