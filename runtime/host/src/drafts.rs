@@ -7,6 +7,8 @@ pub(crate) mod calls;
 #[cfg(feature = "config")]
 pub(crate) mod config;
 #[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+pub(crate) mod external;
+#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
 pub(crate) mod items;
 #[cfg(feature = "keyvalue")]
 pub(crate) mod keyvalue;

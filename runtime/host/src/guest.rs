@@ -159,7 +159,7 @@ pub(crate) struct Services {
     _settings: Charge,
     #[cfg(feature = "otel")]
     pub(crate) spans: dhow_spans::Tracer,
-    #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
+    #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis", feature = "s3"))]
     pub(crate) memory: Arc<MemoryAccount>,
     /// Connection pools and the like.
     #[cfg_attr(not(feature = "services"), allow(dead_code))]
@@ -215,7 +215,7 @@ impl Template {
                 _settings: settings,
                 #[cfg(feature = "otel")]
                 spans,
-                #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis"))]
+                #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis", feature = "s3"))]
                 memory: accounts.memory.clone(),
                 state: State::default(),
             }),

@@ -6,7 +6,7 @@ mod connections;
 mod failures;
 mod governed;
 pub(crate) mod local;
-#[cfg(any(feature = "llm", feature = "otel"))]
+#[cfg(any(feature = "llm", feature = "otel", feature = "s3"))]
 mod services;
 
 use std::net::SocketAddr;

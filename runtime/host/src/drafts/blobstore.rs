@@ -1,11 +1,14 @@
-//! `wasi:blobstore`, the draft `0.2.0-draft`: containers of objects on volumes.
+//! `wasi:blobstore`, the draft `0.2.0-draft`: containers of objects on volumes or in S3.
 //!
-//! A blob container is the volume that the Pod mounts under that name. Any other name refers to a container in the
-//! `default` volume or, without one, in the scratch directory of the current run. An object's content is on disk before
-//! `finish` returns; unfinished objects are discarded.
+//! A blob container is the volume that the Pod mounts under that name. Any other name refers to a container in S3 if the
+//! environment names a store, else in the `default` volume or the scratch directory of the current run. An object's
+//! content is stored before `finish` returns; unfinished objects are discarded.
 
+mod backend;
 mod body;
 mod container;
+#[cfg(feature = "s3")]
+mod s3;
 mod wasmcloud;
 
 use std::io::{self, Read, Seek};
@@ -16,13 +19,16 @@ use wasmtime::component::{Linker, LinkerInstance, Resource, ResourceType};
 use wasmtime_wasi::p2::pipe::AsyncReadStream;
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
 
+use crate::accounts::memory::Charge;
+use crate::drafts::calls::bytes_of;
 use crate::drafts::dropped;
-use crate::drafts::stores::{Stores, blocking};
+use crate::drafts::stores::blocking;
 use crate::guest::Guest;
 use crate::link::Wasi;
 use crate::optional::Row;
+use backend::{Backends, Container};
 use body::Body;
-use container::{Container, Error, ObjectId, Part, copy, rename};
+use container::{ObjectId, Part};
 
 /// Every interface that is offered.
 const INTERFACES: &[&str] = &[
@@ -54,7 +60,17 @@ struct OutgoingValue {
 }
 
 /// Names of objects that have not been told yet.
-struct Names(std::vec::IntoIter<String>);
+struct Names(std::vec::IntoIter<String>, #[expect(dead_code, reason = "dropping it frees the memory")] Charge);
+
+impl Names {
+    /// The names from a server count toward the container's memory, because no disk of the node bounds them.
+    fn new(names: Vec<String>, container: &Container, mut charge: Charge) -> Result<Self> {
+        if !matches!(container, Container::Volume(_)) && !charge.resize(bytes_of(&names)) {
+            return Err(format!("a list of {} names exceeds the container's memory limit", names.len()));
+        }
+        Ok(Self(names.into_iter(), charge))
+    }
+}
 
 fn read_whole(mut part: Part) -> Result<Vec<u8>> {
     if part.len > PIECE_BYTES_MAX {
@@ -79,28 +95,8 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     link_blobstore(&mut linker.instance("wasi:blobstore/blobstore@0.2.0-draft")?)
 }
 
-/// Does something with the stores where that may touch the disk.
-fn stored<T, W>(store: &Store<'_>, work: W) -> impl Future<Output = Result<T>> + Send + use<T, W>
-where
-    T: Send + 'static,
-    W: FnOnce(&Stores) -> std::result::Result<T, Error> + Send + 'static,
-{
-    let stores = store.data().stores.clone();
-    blocking(move || work(&stores).map_err(prose))
-}
-
 fn opened(store: &mut Store<'_>, this: &Of) -> wasmtime::Result<Container> {
     Ok(store.data_mut().table().get(this)?.clone())
-}
-
-/// The same with an open container.
-async fn contained<T: Send + 'static>(
-    store: &mut Store<'_>,
-    this: &Of,
-    work: impl FnOnce(&Container) -> std::result::Result<T, Error> + Send + 'static,
-) -> wasmtime::Result<Result<T>> {
-    let container = opened(store, this)?;
-    Ok(blocking(move || work(&container).map_err(prose)).await)
 }
 
 /// Gives the guest a handle, if there is something to be had.
@@ -113,41 +109,44 @@ fn handed<T: Send + 'static>(store: &mut Store<'_>, found: Result<T>) -> wasmtim
 
 fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_async("create-container", |mut store: Store<'_>, (name,): (String,)| {
-        let made = stored(&store, move |stores| Container::create(stores, &name));
-        Box::new(async move { handed(&mut store, made.await) })
+        Box::new(async move {
+            let made = Backends::of(store.data()).create(name).await;
+            handed(&mut store, made.map_err(prose))
+        })
     })?;
     l.func_wrap_async("get-container", |mut store: Store<'_>, (name,): (String,)| {
-        let found = stored(&store, move |stores| Container::existing(stores, &name));
-        Box::new(async move { handed(&mut store, found.await) })
+        Box::new(async move {
+            let found = Backends::of(store.data()).existing(name).await;
+            handed(&mut store, found.map_err(prose))
+        })
     })?;
     l.func_wrap_async("delete-container", |store: Store<'_>, (name,): (String,)| {
-        let deleted = stored(&store, move |stores| Container::delete(stores, &name));
-        Box::new(async move { Ok((deleted.await,)) })
+        Box::new(async move { Ok((Backends::of(store.data()).delete(name).await.map_err(prose),)) })
     })?;
     l.func_wrap_async("container-exists", |store: Store<'_>, (name,): (String,)| {
-        let there = stored(&store, move |stores| Container::exists(stores, &name));
-        Box::new(async move { Ok((there.await,)) })
+        Box::new(async move { Ok((Backends::of(store.data()).exists(name).await.map_err(prose),)) })
     })?;
     l.func_wrap_async("copy-object", |store: Store<'_>, (from, to): (ObjectId, ObjectId)| {
-        Box::new(async move { Ok((copy(store.data().stores.clone(), from, to).await.map(drop).map_err(prose),)) })
+        Box::new(async move { Ok((Backends::of(store.data()).copy(from, to).await.map(drop).map_err(prose),)) })
     })?;
     l.func_wrap_async("move-object", |store: Store<'_>, (from, to): (ObjectId, ObjectId)| {
-        Box::new(async move { Ok((rename(store.data().stores.clone(), from, to).await.map_err(prose),)) })
+        Box::new(async move { Ok((Backends::of(store.data()).rename(from, to).await.map_err(prose),)) })
     })
 }
 
 fn link_container(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.resource("container", ResourceType::host::<Container>(), dropped::<Container>)?;
     l.func_wrap("[method]container.name", |mut store: Store<'_>, (this,): (Of,)| {
-        Ok((Ok::<_, String>(store.data_mut().table().get(&this)?.name.clone()),))
+        Ok((Ok::<_, String>(store.data_mut().table().get(&this)?.name().to_owned()),))
     })?;
     l.func_wrap_async("[method]container.info", |mut store: Store<'_>, (this,): (Of,)| {
-        Box::new(async move { Ok((contained(&mut store, &this, Container::metadata).await?,)) })
+        Box::new(async move { Ok((opened(&mut store, &this)?.metadata().await.map_err(prose),)) })
     })?;
     l.func_wrap_async("[method]container.list-objects", |mut store: Store<'_>, (this,): (Of,)| {
         Box::new(async move {
-            let names = contained(&mut store, &this, Container::names).await?;
-            handed(&mut store, names.map(|names| Names(names.into_iter())))
+            let (container, charge) = (opened(&mut store, &this)?, store.data().memory.charge());
+            let names = container.names().await.map_err(prose);
+            handed(&mut store, names.and_then(|names| Names::new(names, &container, charge)))
         })
     })?;
     l.func_wrap_async("[method]container.clear", |mut store: Store<'_>, (this,): (Of,)| {
@@ -160,7 +159,7 @@ fn link_objects(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         "[method]container.get-data",
         |mut store: Store<'_>, (this, name, begin, end): (Of, String, u64, u64)| {
             Box::new(async move {
-                let part = contained(&mut store, &this, move |container| container.part(&name, begin, end)).await?;
+                let part = opened(&mut store, &this)?.part(name, begin, end).await.map_err(prose);
                 handed(&mut store, part)
             })
         },
@@ -170,7 +169,7 @@ fn link_objects(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         |mut store: Store<'_>, (this, name, value): (Of, String, Resource<OutgoingValue>)| {
             let table = store.data_mut().table();
             let container = table.get(&this)?.clone();
-            Ok((match container.writable().map(|_| ()) {
+            Ok((match container.check_writable() {
                 Ok(()) => {
                     table.get_mut(&value)?.to.push((container, name));
                     Ok(())
@@ -186,10 +185,10 @@ fn link_objects(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         Box::new(async move { Ok((opened(&mut store, &this)?.remove(names).await.map_err(prose),)) })
     })?;
     l.func_wrap_async("[method]container.has-object", |mut store: Store<'_>, (this, name): (Of, String)| {
-        Box::new(async move { Ok((contained(&mut store, &this, move |c| c.has(&name)).await?,)) })
+        Box::new(async move { Ok((opened(&mut store, &this)?.has(name).await.map_err(prose),)) })
     })?;
     l.func_wrap_async("[method]container.object-info", |mut store: Store<'_>, (this, name): (Of, String)| {
-        Box::new(async move { Ok((contained(&mut store, &this, move |c| c.info(&name)).await?,)) })
+        Box::new(async move { Ok((opened(&mut store, &this)?.info(name).await.map_err(prose),)) })
     })
 }
 

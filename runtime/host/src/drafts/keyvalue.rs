@@ -1,11 +1,13 @@
-//! `wasi:keyvalue` and the key-value interfaces of Spin and wasmCloud: buckets on volumes or in the cluster.
+//! `wasi:keyvalue` and the key-value interfaces of Spin and wasmCloud: buckets on volumes, in the cluster or in Redis.
 //!
-//! A bucket is the volume that the container mounts under that name. Other buckets are stored by the cluster if the Pod
-//! opts in, and otherwise in the `default` volume or the container's own directory. Two WASI drafts are supported,
+//! A bucket is the volume that the container mounts under that name. Other buckets are stored by Redis or the cluster if
+//! the Pod opts in, and otherwise in the `default` volume or the container's own directory. Two WASI drafts are supported,
 //! `0.2.0-draft2` (Spin) and `0.2.0-draft` (wasmCloud), which differ in number types, cursors and one list. Writes to a
 //! key are serialized across all containers that share the bucket.
 
 mod bucket;
+#[cfg(feature = "redis")]
+mod redis;
 mod shared;
 mod spin;
 mod wasmcloud;
@@ -17,6 +19,7 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{Accessor, ComponentType, Linker, LinkerInstance, Lower, Resource, ResourceType};
 
 use crate::drafts::dropped;
+use crate::drafts::external::Setting;
 use crate::guest::Guest;
 use crate::link::Wasi;
 use crate::optional::Row;
@@ -41,6 +44,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row { names: &[spin::V3], wasi: Wasi::P3, add_to_linker: spin::link_v3 },
     Row { names: wasmcloud::INTERFACES, wasi: Wasi::P3, add_to_linker: wasmcloud::add_to_linker },
 ];
+
+const URL_VARIABLE: &str = "DHOW_KEYVALUE_URL";
 
 /// Keys that one answer lists; a guest asks again for more.
 const KEYS_MAX: usize = 1000;
@@ -115,7 +120,19 @@ fn bucket_of(access: &Accessor<Guest>, this: &Of) -> wasmtime::Result<Bucket> {
 fn open(guest: &Guest, name: String) -> impl Future<Output = Result<Bucket, Error>> + Send + use<> {
     let granted = guest.services.dialer.grants.allows(Grant::Store, &name);
     let (stores, shared) = (guest.stores.clone(), guest.shared.clone());
-    async move { if granted { Bucket::open(stores, shared, name).await } else { Err(Error::AccessDenied) } }
+    let external = Setting::find(&guest.environment.variables, URL_VARIABLE, &stores, &name).map(|setting| {
+        #[cfg(feature = "redis")]
+        return redis::RedisBucket::new(guest.services.clone(), &setting, &name).map(Bucket::Redis);
+        #[cfg(not(feature = "redis"))]
+        Err(Error::Other(setting.unsupported()))
+    });
+    async move {
+        match external {
+            _ if !granted => Err(Error::AccessDenied),
+            Some(bucket) => bucket,
+            None => Bucket::open(stores, shared, name).await,
+        }
+    }
 }
 
 /// One page of sorted keys; `None` if the cursor is malformed. A cursor is `>` and the last key of the previous page.

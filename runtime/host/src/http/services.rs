@@ -2,8 +2,14 @@
 
 use super::{Outgoing, TRACE};
 
-#[cfg(feature = "llm")]
+#[cfg(any(feature = "llm", feature = "s3"))]
 impl Outgoing {
+    /// The container's client, for requests that belong to no single instance.
+    #[cfg(feature = "s3")]
+    pub(crate) fn without_trace(&self) -> Self {
+        Self::new(self.client.clone())
+    }
+
     /// Sends a request to an address from the Pod's configuration, which `allowed_outbound_hosts` need not cover.
     pub(crate) fn send_configured(
         &self,

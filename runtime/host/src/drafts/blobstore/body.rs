@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::future::poll_fn;
-use std::io::{self, Seek, Write};
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
@@ -11,11 +11,12 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
-use super::container::{Container, Error};
+use super::backend::Container;
+use super::container::Error;
 use crate::drafts::stores::Stores;
 
 /// The largest object that can be written. It is on the node's disk twice until it is finished.
-const OBJECT_BYTES_MAX: u64 = 4 << 30;
+pub(super) const OBJECT_BYTES_MAX: u64 = 4 << 30;
 /// Maximum bytes that a guest may write before it waits for the disk.
 pub(super) const WRITE_BYTES_MAX: usize = 64 * 1024;
 
@@ -69,13 +70,7 @@ impl Body {
             Spool::Writing(_) | Spool::Finished => return Err(io::Error::other("it is still being written").into()),
         };
         for (container, name) in to {
-            match file.clone() {
-                Some(mut file) => {
-                    file.rewind()?;
-                    container.write(name, file).await?;
-                }
-                None => container.write(name, io::empty()).await?,
-            }
+            container.write(name, file.clone()).await?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Operations on blob containers, which the WASI and wasmCloud interfaces share.
+//! Blob containers on volumes, and the types that the WASI and wasmCloud interfaces share.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use wasmtime::component::{ComponentType, Lift, Lower};
 
-use crate::drafts::stores::{Dir, Locked, StoreLocation, Stores, blocking, change, encode, modified_s};
+use crate::drafts::stores::{Dir, Locked, StoreLocation, Stores, change, encode, modified_s};
 
 /// The directory of the containers that are not volumes.
 const CONTAINERS: &str = "containers";
@@ -27,31 +27,31 @@ pub(super) enum Error {
     Io(#[from] io::Error),
 }
 
-type Result<T> = std::result::Result<T, Error>;
+pub(super) type Result<T> = std::result::Result<T, Error>;
 
 #[derive(ComponentType, Lower)]
 #[component(record)]
 pub(super) struct ContainerMetadata {
-    name: String,
+    pub(super) name: String,
     #[component(name = "created-at")]
-    created_at: u64,
+    pub(super) created_at: u64,
 }
 
 #[derive(ComponentType, Lower)]
 #[component(record)]
 pub(super) struct ObjectMetadata {
-    name: String,
-    container: String,
+    pub(super) name: String,
+    pub(super) container: String,
     #[component(name = "created-at")]
-    created_at: u64,
-    size: u64,
+    pub(super) created_at: u64,
+    pub(super) size: u64,
 }
 
 #[derive(Clone, ComponentType, Lift, PartialEq)]
 #[component(record)]
 pub(super) struct ObjectId {
-    container: String,
-    object: String,
+    pub(super) container: String,
+    pub(super) object: String,
 }
 
 impl ObjectId {
@@ -62,7 +62,7 @@ impl ObjectId {
 
 /// An open container. It has no directory if it is read-only and has never been written.
 #[derive(Clone)]
-pub(super) struct Container {
+pub(super) struct VolumeContainer {
     pub(super) name: String,
     dir: Option<Arc<Dir>>,
     read_only: bool,
@@ -75,7 +75,7 @@ pub(super) struct Part {
     pub(super) len: u64,
 }
 
-impl Container {
+impl VolumeContainer {
     /// With `make`, a missing container is created.
     fn open(stores: &Stores, name: &str, make: bool) -> Result<Option<Self>> {
         let of = |place: StoreLocation, dir: Option<Dir>| Self {
@@ -93,7 +93,7 @@ impl Container {
         Ok(dir.map(|dir| of(place, Some(dir))))
     }
 
-    pub(super) fn exists(stores: &Stores, name: &str) -> Result<bool> {
+    fn exists(stores: &Stores, name: &str) -> Result<bool> {
         Ok(Self::open(stores, name, false)?.is_some())
     }
 
@@ -126,10 +126,6 @@ impl Container {
 
     fn object(&self, name: &str) -> Result<Option<File>> {
         Ok(self.dir.as_ref().map_or(Ok(None), |dir| dir.open(name))?)
-    }
-
-    pub(super) fn has(&self, name: &str) -> Result<bool> {
-        Ok(self.object(name)?.is_some())
     }
 
     fn existing_object(&self, name: &str) -> Result<File> {
@@ -171,21 +167,4 @@ impl Container {
         let (created_at, size) = (modified_s(&file)?, file.metadata()?.len());
         Ok(ObjectMetadata { name: name.to_owned(), container: self.name.clone(), created_at, size })
     }
-}
-
-/// Copies an object, and returns the container that it came from.
-pub(super) async fn copy(stores: Arc<Stores>, from: ObjectId, to: ObjectId) -> Result<Container> {
-    let find = move || -> Result<_> {
-        let source = Container::existing(&stores, &from.container)?;
-        Ok((source.existing_object(&from.object)?, source, Container::existing(&stores, &to.container)?))
-    };
-    let (object, source, target) = blocking(find).await?;
-    target.write(to.object, object).await?;
-    Ok(source)
-}
-
-pub(super) async fn rename(stores: Arc<Stores>, from: ObjectId, to: ObjectId) -> Result<()> {
-    let stays = from == to;
-    let source = copy(stores, from.clone(), to).await?;
-    if stays { Ok(()) } else { source.remove(vec![from.object]).await }
 }

@@ -15,13 +15,14 @@ use wasmtime::component::{
 };
 
 use super::Of;
+use super::backend::{Backends, Container};
 use super::body::{Body, WRITE_BYTES_MAX};
-use super::container::{self, Container, ObjectId, Part, copy, rename};
+use super::container::{self, ObjectId, Part};
 use crate::accounts::file_account::FilePermit;
 use crate::drafts::calls::{bytes_of, charge_arguments, turn};
 use crate::drafts::dropped;
 use crate::drafts::items::Items;
-use crate::drafts::stores::{Stores, blocking};
+use crate::drafts::stores::blocking;
 use crate::guest::Guest;
 
 pub(super) const INTERFACES: &[&str] =
@@ -73,24 +74,23 @@ fn reply<T>(result: Result<T, container::Error>) -> Reply<T> {
     Ok((result.map_err(Error::from),))
 }
 
-fn stores(access: &Accessor<Guest>) -> Arc<Stores> {
-    access.with(|mut store| store.data_mut().stores.clone())
+fn backends(access: &Accessor<Guest>) -> Backends {
+    access.with(|mut store| Backends::of(store.data_mut()))
 }
 
 fn opened(access: &Accessor<Guest>, this: &Of) -> wasmtime::Result<Container> {
     access.with(|mut store| Ok(store.data_mut().table().get(this)?.clone()))
 }
 
-/// Runs `work`, which may touch the disk, on an open container.
-async fn contained<T: Send + 'static>(
+/// Runs `work` on an open container.
+async fn contained<T, F: Future<Output = Result<T, container::Error>>>(
     access: &Accessor<Guest>,
     this: Of,
     argument_bytes: usize,
-    work: impl FnOnce(&Container) -> Result<T, container::Error> + Send + 'static,
+    work: impl FnOnce(Container) -> F,
 ) -> Reply<T> {
     let _turn = turn(access, argument_bytes).await?;
-    let container = opened(access, &this)?;
-    reply(blocking(move || work(&container)).await)
+    reply(work(opened(access, &this)?).await)
 }
 
 /// A stream has a file open, which counts toward the container's limit.
@@ -106,13 +106,11 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
 }
 
 fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
-    type Open = fn(&Stores, &str) -> Result<Container, container::Error>;
-    for (function, open) in [("create-container", Container::create as Open), ("get-container", Container::existing)] {
+    for (function, is_new) in [("create-container", true), ("get-container", false)] {
         l.func_wrap_concurrent(function, move |access, (name,): (String,)| {
-            let stores = stores(access);
             Box::pin(async move {
-                let _turn = turn(access, name.len()).await?;
-                match blocking(move || open(&stores, &name)).await {
+                let (_turn, backends) = (turn(access, name.len()).await?, backends(access));
+                match if is_new { backends.create(name).await } else { backends.existing(name).await } {
                     Ok(found) => reply(Ok(access.with(|mut store| store.data_mut().table().push(found))?)),
                     Err(error) => reply::<Resource<Container>>(Err(error)),
                 }
@@ -120,29 +118,27 @@ fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         })?;
     }
     l.func_wrap_concurrent("delete-container", |access, (name,): (String,)| {
-        let stores = stores(access);
         Box::pin(async move {
             let _turn = turn(access, name.len()).await?;
-            reply(blocking(move || Container::delete(&stores, &name)).await)
+            reply(backends(access).delete(name).await)
         })
     })?;
     l.func_wrap_concurrent("container-exists", |access, (name,): (String,)| {
-        let stores = stores(access);
         Box::pin(async move {
             let _turn = turn(access, name.len()).await?;
-            reply(blocking(move || Container::exists(&stores, &name)).await)
+            reply(backends(access).exists(name).await)
         })
     })?;
     l.func_wrap_concurrent("copy-object", |access, (from, to): (ObjectId, ObjectId)| {
         Box::pin(async move {
             let _turn = turn(access, from.bytes() + to.bytes()).await?;
-            reply(copy(stores(access), from, to).await.map(drop))
+            reply(backends(access).copy(from, to).await.map(drop))
         })
     })?;
     l.func_wrap_concurrent("move-object", |access, (from, to): (ObjectId, ObjectId)| {
         Box::pin(async move {
             let _turn = turn(access, from.bytes() + to.bytes()).await?;
-            reply(rename(stores(access), from, to).await)
+            reply(backends(access).rename(from, to).await)
         })
     })
 }
@@ -150,17 +146,17 @@ fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
 fn link_container(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.resource("container", ResourceType::host::<Container>(), dropped::<Container>)?;
     l.func_wrap_concurrent("[method]container.name", |access, (this,): (Of,)| {
-        Box::pin(async move { reply(Ok(opened(access, &this)?.name)) })
+        Box::pin(async move { reply(Ok(opened(access, &this)?.name().to_owned())) })
     })?;
     l.func_wrap_concurrent("[method]container.info", |access, (this,): (Of,)| {
-        Box::pin(contained(access, this, 0, Container::metadata))
+        Box::pin(contained(access, this, 0, |it| async move { it.metadata().await }))
     })?;
     l.func_wrap_concurrent(
         "[method]container.get-data",
         |access, (this, name, begin, end): (Of, String, u64, u64)| {
             Box::pin(async move {
                 let (part,) =
-                    contained(access, this, name.len(), move |container| container.part(&name, begin, end)).await?;
+                    contained(access, this, name.len(), |it| async move { it.part(name, begin, end).await }).await?;
                 Ok((match part.and_then(|part| Ok(Download::new(part, file_permit(access)?))) {
                     Ok(download) => Ok(access.with(|store| StreamReader::new(store, download))?),
                     Err(error) => Err(error),
@@ -174,7 +170,7 @@ fn link_container(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     )?;
     l.func_wrap_concurrent("[method]container.list-objects", |access, (this,): (Of,)| {
         Box::pin(async move {
-            let (names,) = contained(access, this, 0, Container::names).await?;
+            let (names,) = contained(access, this, 0, |it| async move { it.names().await }).await?;
             access.with(|mut store| {
                 let charge = store.data_mut().memory.charge();
                 Ok((match names.and_then(|names| Items::names(names, charge).map_err(Error::Other)) {
@@ -197,10 +193,10 @@ fn link_container(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         })
     })?;
     l.func_wrap_concurrent("[method]container.has-object", |access, (this, name): (Of, String)| {
-        Box::pin(contained(access, this, name.len(), move |container| container.has(&name)))
+        Box::pin(contained(access, this, name.len(), |it| async move { it.has(name).await }))
     })?;
     l.func_wrap_concurrent("[method]container.object-info", |access, (this, name): (Of, String)| {
-        Box::pin(contained(access, this, name.len(), move |container| container.info(&name)))
+        Box::pin(contained(access, this, name.len(), |it| async move { it.info(name).await }))
     })?;
     l.func_wrap_concurrent("[method]container.clear", |access, (this,): (Of,)| {
         Box::pin(async move {
@@ -215,11 +211,12 @@ async fn upload(access: &Accessor<Guest>, this: Of, name: String, mut data: Stre
     // It takes no turn, because it lasts as long as the guest writes.
     let _name = charge_arguments(access, name.len())?;
     let container = opened(access, &this)?;
-    let permit = match container.writable().map_err(Error::from).and_then(|_| file_permit(access)) {
+    let permit = match container.check_writable().map_err(Error::from).and_then(|()| file_permit(access)) {
         Ok(permit) => permit,
         Err(error) => return data.close_with(access).map(|()| (Err(error),)),
     };
-    let (body, (ended, end)) = (Body::new(stores(access)), oneshot::channel());
+    let stores = access.with(|mut store| store.data_mut().stores.clone());
+    let (body, (ended, end)) = (Body::new(stores), oneshot::channel());
     let upload = Upload { body: body.clone(), _ended: ended, _permit: permit };
     access.with(|store| data.pipe(store, upload))?;
     // The only signal is the sender being dropped.

@@ -1,4 +1,4 @@
-//! Operations on an open bucket, on a volume or in the cluster.
+//! Operations on an open bucket, on a volume, in the cluster or in Redis.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -8,6 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
+#[cfg(feature = "redis")]
+use super::redis::RedisBucket;
 use super::shared::{Shared, SharedBucket};
 use super::{Error, Next};
 use crate::cluster::Entry;
@@ -22,6 +24,8 @@ const VALUE_BYTES_MAX: usize = 32 << 20;
 pub(super) enum Bucket {
     Local(LocalBucket),
     Shared(SharedBucket),
+    #[cfg(feature = "redis")]
+    Redis(RedisBucket),
 }
 
 /// One on a volume, or among the container's own files. Without a directory it is one that may only be read and has never
@@ -61,6 +65,8 @@ impl Bucket {
         match self {
             Self::Local(bucket) => bucket.read(move |dir| dir.map_or(Ok(None), |dir| entry(dir, &key))).await,
             Self::Shared(bucket) => bucket.entry(&key).await,
+            #[cfg(feature = "redis")]
+            Self::Redis(bucket) => bucket.entry(&key).await,
         }
     }
 
@@ -90,6 +96,12 @@ impl Bucket {
                 }
                 Ok(found.pairs)
             }
+            #[cfg(feature = "redis")]
+            Self::Redis(bucket) => {
+                let (values, mut found) = (bucket.values(&keys).await?, Found::default());
+                keys.into_iter().zip(values).try_for_each(|(key, value)| found.add(key, value))?;
+                Ok(found.pairs)
+            }
         }
     }
 
@@ -99,6 +111,8 @@ impl Bucket {
                 bucket.read(move |dir| dir.map_or(Ok(false), |dir| Ok(dir.open(&key)?.is_some()))).await
             }
             Self::Shared(bucket) => Ok(bucket.entry(&key).await?.is_some()),
+            #[cfg(feature = "redis")]
+            Self::Redis(bucket) => bucket.exists(&key).await,
         }
     }
 
@@ -107,6 +121,8 @@ impl Bucket {
         match self {
             Self::Local(bucket) => bucket.read(|dir| dir.map_or(Ok(Vec::new()), Dir::names)).await,
             Self::Shared(bucket) => bucket.keys().await,
+            #[cfg(feature = "redis")]
+            Self::Redis(bucket) => bucket.keys().await,
         }
     }
 
@@ -122,6 +138,11 @@ impl Bucket {
                 let changes: Vec<_> = pairs.into_iter().map(|(key, value)| (key, Some(value.into()))).collect();
                 bucket.change(&changes).await
             }
+            #[cfg(feature = "redis")]
+            Self::Redis(bucket) => {
+                pairs.iter().try_for_each(|(_, value)| check_size(value))?;
+                bucket.set_many(pairs).await
+            }
         }
     }
 
@@ -136,6 +157,8 @@ impl Bucket {
                 let changes: Vec<_> = keys.into_iter().map(|key| (key, None)).collect();
                 bucket.change(&changes).await
             }
+            #[cfg(feature = "redis")]
+            Self::Redis(bucket) => bucket.delete_many(&keys).await,
         }
     }
 
@@ -158,6 +181,15 @@ impl Bucket {
                 bucket.change(update).await
             }
             Self::Shared(bucket) => bucket.update(&key, bytes, next).await,
+            #[cfg(feature = "redis")]
+            Self::Redis(bucket) => {
+                let checked = |current| {
+                    let (value, result) = next(current)?;
+                    value.as_deref().map(check_size).transpose()?;
+                    Ok((value, result))
+                };
+                bucket.update(&key, checked).await
+            }
         }
     }
 
@@ -170,6 +202,13 @@ impl Bucket {
     where
         T: FromStr + ToString + Send + 'static,
     {
+        // Redis adds by itself, so writers of one counter do not conflict.
+        #[cfg(feature = "redis")]
+        if let Self::Redis(bucket) = self {
+            let out_of_range = || Error::Other(format!("`{key}` is out of range"));
+            let delta = "0".parse().ok().and_then(add).ok_or_else(out_of_range)?.to_string();
+            return bucket.increment(&key, &delta).await?.to_string().parse().map_err(|_| out_of_range());
+        }
         let name = key.clone();
         let increment = move |old: Option<Entry>| {
             let old = old.map_or_else(|| b"0".to_vec(), |old| old.value);
@@ -255,10 +294,15 @@ impl LocalBucket {
 }
 
 fn set(dir: &Dir, key: &str, value: &[u8], locked: &Locked) -> Result<(), Error> {
+    check_size(value)?;
+    Ok(dir.write(key, value, locked)?)
+}
+
+pub(super) fn check_size(value: &[u8]) -> Result<(), Error> {
     if value.len() > VALUE_BYTES_MAX {
         return Err(Error::Other(format!("a value may be at most {VALUE_BYTES_MAX} bytes, got {}", value.len())));
     }
-    Ok(dir.write(key, value, locked)?)
+    Ok(())
 }
 
 #[cfg(test)]

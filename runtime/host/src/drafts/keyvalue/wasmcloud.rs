@@ -168,6 +168,12 @@ fn link_types(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
 }
 
 async fn set(bucket: Bucket, key: String, value: Vec<u8>, options: Option<SetOptions>) -> Result<(), Error> {
+    #[cfg(feature = "redis")]
+    if let (Bucket::Redis(redis), Some(SetOptions { ttl_ms: Some(ttl_ms), if_not_exists })) = (&bucket, &options) {
+        super::bucket::check_size(&value)?;
+        let is_written = redis.set_expiring(&key, &value, *ttl_ms, *if_not_exists).await?;
+        return if is_written { Ok(()) } else { Err(Error::PreconditionFailed) };
+    }
     match options {
         Some(SetOptions { ttl_ms: Some(_), .. }) => Err(Error::Other("`ttl-ms` is not supported".to_owned())),
         Some(SetOptions { if_not_exists: true, .. }) => {

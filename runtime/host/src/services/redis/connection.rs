@@ -27,7 +27,7 @@ const SCHEMES: &[Scheme] = &[
 ];
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     #[error("{0}")]
     Address(String),
     #[error(transparent)]
@@ -51,14 +51,14 @@ pub(super) enum Failure {
 
 /// `redis[s]://[user][:password@]host[:port][/database]`
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Address {
+pub(crate) struct Address {
     pub(super) endpoint: Endpoint,
     database: u32,
     is_resp3: bool,
 }
 
 impl Address {
-    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+    pub(crate) fn parse(text: &str) -> Result<Self, Failure> {
         let invalid = |why: &str| Failure::Address(why.to_owned());
         let (endpoint, url) = Endpoint::parse(text, SCHEMES).map_err(Failure::Address)?;
         if url.fragment().is_some() {
@@ -77,7 +77,7 @@ impl Address {
     }
 }
 
-pub(super) struct Connection(Wire);
+pub(crate) struct Connection(Wire);
 
 impl pool::Connection for Connection {
     type Key = Address;
@@ -89,7 +89,7 @@ impl pool::Connection for Connection {
 
 impl Connection {
     /// Connects, logs in and selects the database.
-    pub(super) async fn open(dialer: &Dialer, address: &Address, budget: &Budget) -> Result<Self, Failure> {
+    pub(crate) async fn open(dialer: &Dialer, address: &Address, budget: &Budget) -> Result<Self, Failure> {
         let Address { endpoint, database, is_resp3 } = address;
         let (mut connection, mut charge) = (Self(endpoint.connect(dialer).await?), budget.charge(0)?);
         if let Some(password) = &endpoint.password {
@@ -106,7 +106,7 @@ impl Connection {
     }
 
     /// Runs a command. After any failure but [`Failure::Server`], the connection must be dropped.
-    pub(super) async fn call(&mut self, command: &Cmd, charge: &mut Charge) -> Result<Value, Failure> {
+    pub(crate) async fn call(&mut self, command: &Cmd, charge: &mut Charge) -> Result<Value, Failure> {
         let exchange = async {
             self.0.write_all(&command.get_packed_command()).await?;
             self.0.flush().await?;

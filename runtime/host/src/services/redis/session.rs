@@ -38,7 +38,7 @@ impl Session {
 
     /// Runs a command. The charge covers the reply.
     pub(super) async fn call(&self, command: Cmd) -> Result<(Value, Charge), Failure> {
-        let mut charge = self.budget.charge(words(&command).map(|word| word.len() + size_of::<Arg<usize>>()).sum())?;
+        let mut charge = self.budget.charge(argument_bytes(&command))?;
         let mut state = self.state.lock().await;
         let mut lease = state.lease.take().ok_or(Failure::Closed)?;
         let name = words(&command).next().unwrap_or_default();
@@ -58,6 +58,11 @@ impl Drop for Session {
             lease.release();
         }
     }
+}
+
+/// The memory that a command holds.
+pub(crate) fn argument_bytes(command: &Cmd) -> usize {
+    words(command).map(|word| word.len() + size_of::<Arg<usize>>()).sum()
 }
 
 fn words(command: &Cmd) -> impl Iterator<Item = &[u8]> {
