@@ -33,6 +33,7 @@ mod printer;
 mod released;
 mod rotation;
 mod run;
+mod shares;
 mod sites;
 mod teams;
 mod traces;

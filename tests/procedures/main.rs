@@ -3,6 +3,7 @@
 
 mod addresses;
 mod backups;
+mod blobs;
 mod clocks;
 #[allow(dead_code, reason = "the end-to-end tests use the rest")]
 #[path = "../e2e/harness.rs"]

@@ -67,6 +67,9 @@ pub(crate) struct Args {
     /// Allow Pods to mount paths under this directory (hostPath); can be repeated
     #[arg(long = "allow-host-path", value_name = "DIR")]
     allow_host_paths: Vec<PathBuf>,
+    /// Serve volumes of dhow.dev/shared from this mounted network file system; can be repeated
+    #[arg(long = "share", value_name = "NAME=DIR")]
+    shares: Vec<String>,
     /// Memory and disk thresholds that trigger Pod eviction, e.g. memory.available<100Mi,nodefs.available<5%
     #[arg(long, value_name = "THRESHOLDS", value_parser = Thresholds::parse)]
     eviction_hard: Option<Thresholds>,
@@ -121,9 +124,15 @@ pub(crate) fn ingress_ports(http: Option<u16>, https: Option<u16>) -> BTreeMap<u
     ports.into_iter().filter_map(|(port, chosen)| Some((port, chosen?))).collect()
 }
 
+/// Reads the values of `--share`.
+pub(crate) fn shares(settings: &[String], host_paths: &[PathBuf]) -> anyhow::Result<dhow_node::Shares> {
+    dhow_node::Shares::new(settings, host_paths).map_err(|why| anyhow::anyhow!("--share: {why}"))
+}
+
 pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let (compile, grace) = (args.compile(), Duration::from_secs(args.shutdown_grace_seconds.into()));
     let (spans, logs) = (args.spans.start()?, args.logs.config()?);
+    let shares = shares(&args.shares, &args.allow_host_paths)?;
     let name = args.name.map_or_else(host_name, Ok)?;
     let data_dir = args.data_dir.map_or_else(|| Ok::<_, anyhow::Error>(paths::data_dir()?.join("agent")), Ok)?;
     let joined = dhow_node::join(&args.server, args.token.as_deref(), &name, &data_dir)
@@ -151,7 +160,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     if let Some(path) = &args.registry_config {
         config.registries = Registries::load(path)?;
     }
-    let node = Node::start_with_logs(config, logs).await.with_context(|| format!("starting node `{name}`"))?;
+    let node =
+        Node::start_with_shares(config, logs, shares).await.with_context(|| format!("starting node `{name}`"))?;
     let stop = signals::stop_requested();
     tokio::pin!(stop);
     let stopped = tokio::select! {

@@ -78,6 +78,9 @@ pub(crate) struct Args {
     /// Allow Pods to mount paths under this directory (hostPath); can be repeated
     #[arg(long = "allow-host-path", value_name = "DIR")]
     allow_host_paths: Vec<PathBuf>,
+    /// Serve volumes of dhow.dev/shared from this mounted network file system; can be repeated
+    #[arg(long = "share", value_name = "NAME=DIR")]
+    shares: Vec<String>,
     /// Allow Pods to reach this TCP port of this machine's loopback as host.dhow.internal; can be repeated
     #[arg(long = "allow-loopback-port", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     allow_loopback_ports: Vec<u16>,
@@ -190,7 +193,10 @@ async fn start_node(
     if let Some(path) = &args.registry_config {
         config.registries = Registries::load(path)?;
     }
-    let node = Node::start_with_logs(config, logs.clone()).await.with_context(|| format!("starting node `{name}`"))?;
+    let shares = agent::shares(&args.shares, &args.allow_host_paths)?;
+    let node = Node::start_with_shares(config, logs.clone(), shares)
+        .await
+        .with_context(|| format!("starting node `{name}`"))?;
     node.allow_loopback_ports(&args.allow_loopback_ports);
     Ok(node)
 }

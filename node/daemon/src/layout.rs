@@ -380,7 +380,7 @@ pub(crate) fn remove_orphans(orphans: &[PathBuf]) {
 }
 
 /// The text, if it is one ordinary component of a path.
-fn component(text: &str) -> Option<&str> {
+pub(crate) fn component(text: &str) -> Option<&str> {
     let plain = !text.is_empty() && text != "." && text != ".." && !text.contains(['/', '\\', '\0']);
     plain.then_some(text)
 }

@@ -68,3 +68,4 @@ pub use dhow_spans::Settings as OtlpSettings;
 pub use logs::{LogConfig, LogExport, parse_size};
 pub use node::join::{JoinError, JoinedIdentity, join};
 pub use node::{Node, NodeError, SHUTDOWN_GRACE};
+pub use volumes::shares::Shares;

@@ -65,6 +65,7 @@ use crate::volumes::api_access::AccessFiles;
 use crate::volumes::host_path::HostPaths;
 use crate::volumes::reclaim::reclaim_volumes;
 use crate::volumes::refresh::{Refresh, refresh_volumes};
+use crate::volumes::shares::Shares;
 use crate::volumes::tokens::Tokens;
 
 /// The longest time that [`Node::stop`] gives a container to exit: the default grace period of a Pod.
@@ -173,14 +174,23 @@ impl Node {
     }
 
     /// Starts the agent as [`start`](Self::start) does, and lets it retain or export container logs.
+    pub fn start_with_logs(config: Config, logs: LogConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Self::start_with_shares(config, logs, Shares::default())
+    }
+
+    /// Starts the agent as [`start_with_logs`](Self::start_with_logs) does, and lets it mount volumes from shares.
     // In a box, because the code of a future is made where it is polled: that would be the binary's crate, which is built for
     // size, and all that runs pods with it.
     #[inline(never)]
-    pub fn start_with_logs(config: Config, logs: LogConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
-        Box::pin(Self::begin(config, logs))
+    pub fn start_with_shares(
+        config: Config,
+        logs: LogConfig,
+        shares: Shares,
+    ) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Box::pin(Self::begin(config, logs, shares))
     }
 
-    async fn begin(config: Config, logs: LogConfig) -> Result<Node, NodeError> {
+    async fn begin(config: Config, logs: LogConfig, shares: Shares) -> Result<Node, NodeError> {
         let (name, data_dir, node_ip) = (config.name.clone(), config.data_dir.clone(), own_address(config.node_ip));
         let layout = Layout::new(&data_dir);
         layout.create().map_err(|source| NodeError::DataDir { path: data_dir.clone(), source })?;
@@ -250,6 +260,7 @@ impl Node {
             events: Recorder::start(&background, client.clone(), name.clone()),
             disk: Semaphore::new(DISK_WORK_MAX),
             host_paths: HostPaths::new(config.allow_host_paths),
+            shares,
             volume_sizes: RwLock::default(),
             refresh,
             allocatable_cpu_m: i64::try_from(capacity.cpus.saturating_mul(1000)).unwrap_or(i64::MAX),
@@ -291,6 +302,7 @@ impl Node {
             images: shared.images.store().clone(),
             counters: shared.counters.clone(),
             labels: config.labels,
+            volume_features: crate::volumes::features::announced(&shared.shares),
             standing: stands,
             pressure: presses,
             ready: says_ready,

@@ -81,6 +81,7 @@ pub(crate) struct Shared {
     /// Held while volumes are written.
     pub(crate) disk: Semaphore,
     pub(crate) host_paths: HostPaths,
+    pub(crate) shares: crate::Shares,
     /// How many bytes the volumes on this node's disk are for, by where they lie.
     pub(crate) volume_sizes: RwLock<BTreeMap<PathBuf, u64>>,
     pub(crate) refresh: Refresh,

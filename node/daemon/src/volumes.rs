@@ -18,12 +18,14 @@ use crate::layout::AttemptDir;
 use crate::pods::container_files::encode;
 
 pub(crate) mod api_access;
+pub(crate) mod features;
 pub(crate) mod host_path;
 pub(crate) mod in_memory;
 mod local;
 pub(crate) mod reclaim;
 pub(crate) mod refresh;
 pub(crate) mod set_up;
+pub(crate) mod shares;
 pub(crate) mod tokens;
 
 const DATA: &str = "..data";

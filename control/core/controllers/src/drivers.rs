@@ -1,6 +1,7 @@
 //! The built-in storage drivers. A StorageClass selects one by its `provisioner`; each is a row of [`DRIVERS`].
 
 pub(crate) mod local;
+pub(crate) mod shared;
 
 use crate::cache::Cache;
 use crate::views::{Claim, Class, Node, Volume};
@@ -12,7 +13,7 @@ pub(crate) const DATA_FINALIZER: &str = "dhow.dev/local-volume";
 /// The access modes of a volume that one node mounts at a time.
 const ONE_NODE: &[&str] = &["ReadWriteOnce", "ReadWriteOncePod"];
 
-static DRIVERS: &[&Driver] = &[&local::DRIVER];
+static DRIVERS: &[&Driver] = &[&local::DRIVER, &shared::DRIVER];
 
 /// A built-in storage driver.
 #[derive(Debug)]

@@ -11,6 +11,7 @@ mod account;
 mod bind;
 mod choose;
 mod explain;
+pub(crate) mod external_stores;
 mod filter;
 mod groups;
 mod needs;

@@ -11,5 +11,6 @@ pub mod oidc;
 pub mod rbac;
 pub(crate) mod registry;
 pub mod review;
+pub mod shares;
 pub mod token;
 pub mod user;

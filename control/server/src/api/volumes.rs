@@ -1,4 +1,4 @@
-//! Records that a node has created the directory of a local volume, so that a missing one is known to be lost.
+//! Records that a node has created the directory of a local or shared volume, so that a missing one is known to be lost.
 
 use crate::admission::Admission;
 use crate::protocol::body::{RequestBody, read_body};
@@ -7,6 +7,7 @@ use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
+use dhow_gate::access::shares::is_in_share_of;
 use dhow_gate::authorize::VOLUMES_PATH;
 use dhow_gate::write::{self as plan, Name};
 use serde::Deserialize;
@@ -33,7 +34,8 @@ pub(crate) async fn mark_created(
     let name = Name { namespace: "", name: &report.name };
     let written = admission.write(kind, false, |ctx| {
         let volume = ctx.view.get(&plan::key_of(kind, name)).map(|volume| volume.tree());
-        let Some(mut volume) = volume.filter(|volume| is_only_on(node, volume)) else {
+        let is_on_node = |volume: &Tree| is_only_on(node, volume) || is_in_share_of(node, volume, ctx.view);
+        let Some(mut volume) = volume.filter(is_on_node) else {
             return Err(ApiError::refused("persistentvolumes", name.name, "the volume is not on the reporting node"));
         };
         if meta::annotation(&volume, CREATED).is_none() {

@@ -527,7 +527,7 @@ objects! {
     /// A volume of a CSI driver.
     struct CSIPersistentVolumeSource {
         required { driver: String, volume_handle: String }
-        optional { volume_attributes: BTreeMap<String, String> }
+        optional { read_only: bool, volume_attributes: BTreeMap<String, String> }
     }
 
     /// A directory on one node.

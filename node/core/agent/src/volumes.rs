@@ -11,6 +11,7 @@ use crate::k8s::{Container, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolu
 
 pub mod api_access;
 mod claims;
+mod shared;
 mod tokens;
 
 use claims::claimed;
@@ -18,6 +19,7 @@ pub use claims::{
     CREATED_ANNOTATION, DATA_FINALIZER, LOCAL_DRIVER, PersistentVolume, PersistentVolumeSpec, claim_name, size,
     to_release,
 };
+pub use shared::SharedVolume;
 pub use tokens::TokenRequest;
 
 /// One volume of a pod.
@@ -48,6 +50,8 @@ pub enum VolumeContent {
         /// The size beyond which writes fail, if it is enforced.
         size_limit: Option<u64>,
     },
+    /// A directory in a network file system.
+    Shared(SharedVolume),
     /// These files; replaced together when one of them changes. Read-only.
     Files {
         /// By relative path.

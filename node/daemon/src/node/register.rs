@@ -144,6 +144,7 @@ pub(crate) struct Registration {
     pub(crate) key: KeyId,
     /// Labels beside those that every node has.
     pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) volume_features: String,
     /// Where its QUIC endpoint answers, on the node's own address.
     pub(crate) quic: watch::Receiver<SocketAddr>,
     pub(crate) capacity: Capacity,
@@ -209,6 +210,7 @@ impl Registration {
         labels.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
         let mut annotations =
             json!({"dhow.dev/quic-address": self.quic.borrow().to_string(), KEY_ANNOTATION: self.key});
+        annotations[crate::volumes::features::ANNOTATION] = json!(self.volume_features);
         for (name, ports) in &*self.host_ports.borrow() {
             annotations[*name] = json!(ports);
         }

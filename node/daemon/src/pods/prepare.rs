@@ -152,6 +152,7 @@ pub(crate) async fn container_spec(
     let view = if plans.is_empty() && files.is_none() {
         ContainerFiles::make(&private, Vec::new(), own, None).map_err(|err| Chain(&err).to_string())
     } else {
+        volumes.check_shares(&shared.shares).await.map_err(StartFault::Config)?;
         let volumes = volumes.clone();
         disk::set_up::on_disk(shared, move || look(&private, &volumes, &plans, own, files.as_deref())).await
     };

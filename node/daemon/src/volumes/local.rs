@@ -21,10 +21,11 @@ pub(super) fn create(dir: &Path) -> Result<(), DiskError> {
     dir.ancestors().skip(1).take(2).try_for_each(dhow_files::sync_directory).map_err(DiskError::Io)
 }
 
-/// The names of the local PersistentVolumes, by their names in the Pod.
+/// The names of the local and shared PersistentVolumes, by their names in the Pod.
 pub(super) fn volumes(plans: &[VolumePlan]) -> BTreeMap<String, String> {
     let names = |plan: &VolumePlan| match &plan.content {
         VolumeContent::Local { volume, .. } => Some((plan.name.clone(), volume.clone())),
+        VolumeContent::Shared(volume) => Some((plan.name.clone(), volume.name.clone())),
         _ => None,
     };
     plans.iter().filter_map(names).collect()
@@ -39,10 +40,11 @@ pub(super) fn size_limits(plans: &[VolumePlan]) -> BTreeMap<String, u64> {
     plans.iter().filter_map(limit).collect()
 }
 
-/// The names of the local PersistentVolumes whose creation has not been reported.
+/// The names of the local and shared PersistentVolumes whose creation has not been reported.
 pub(super) fn unreported(plans: &[VolumePlan]) -> Vec<String> {
     let name = |plan: &VolumePlan| match &plan.content {
         VolumeContent::Local { volume, was_created: false, .. } => Some(volume.clone()),
+        VolumeContent::Shared(volume) if !volume.was_created => Some(volume.name.clone()),
         _ => None,
     };
     plans.iter().filter_map(name).collect()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::EventKind;
-use dhow_agent::volumes::{DATA_FINALIZER, PersistentVolume, size, to_release};
+use dhow_agent::volumes::{DATA_FINALIZER, PersistentVolume, SharedVolume, size, to_release};
 use dhow_client::{Client, Event, PatchType, resource_path};
 use dhow_tasks::Stop;
 use dhow_types::Chain;
@@ -57,6 +57,18 @@ pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
             None => {}
         }
         for (name, volume) in std::mem::take(&mut due) {
+            if let Some(in_share) = SharedVolume::to_remove(&volume).filter(|it| shared.shares.contains(&it.share)) {
+                let removed = async {
+                    shared.shares.remove(&in_share).await?;
+                    release(&shared.client, &name, &volume).await
+                };
+                let Some(result) = stop.or(removed).await else { return };
+                if let Err(why) = result {
+                    tracing::debug!(volume = name, why, "cannot release a deleted shared volume yet");
+                    due.insert(name, volume);
+                }
+                continue;
+            }
             // The handle of a volume that is to be let go, and whether its content is to be removed.
             let Some((handle, remove)) = to_release(&volume, shared.node.as_str()) else { continue };
             match stop.or(reclaim(&shared, &name, &volume, &handle, remove)).await {
@@ -127,12 +139,17 @@ async fn reclaim(
 }
 
 /// Whatever links are in it are removed, not followed. It goes by another name first, so that no half of it is found.
-fn remove_dir(dir: &Path) -> std::io::Result<()> {
-    let going = PathBuf::from(format!("{}.deleted", dir.display()));
+pub(super) fn remove_dir(dir: &Path) -> std::io::Result<()> {
+    let going = while_removed(dir);
     // What an interrupted removal left.
     if_there(dhow_files::remove_dir_all(&going))?;
     if_there(std::fs::rename(dir, &going))?;
     if_there(dhow_files::remove_dir_all(&going))
+}
+
+/// The path of a directory during its removal.
+pub(super) fn while_removed(dir: &Path) -> PathBuf {
+    PathBuf::from(format!("{}.deleted", dir.display()))
 }
 
 fn if_there(result: std::io::Result<()>) -> std::io::Result<()> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::volumes::{self, MountPlan, VolumeContent, VolumePlan};
+use dhow_agent::volumes::{self, MountPlan, SharedVolume, VolumeContent, VolumePlan};
 use dhow_image::Image;
 use dhow_runtime_contract::Mount;
 use dhow_types::{Chain, IpPair, Uid};
@@ -30,6 +30,8 @@ pub(crate) struct PodVolumes {
     pub(crate) images: Vec<Image>,
     /// The PersistentVolume of each local volume, by its name in the pod.
     local: BTreeMap<String, String>,
+    /// Its volumes that are in shares.
+    shared: Vec<SharedVolume>,
     /// The enforced sizes of local volumes, by their names in the Pod.
     pub(crate) size_limits: BTreeMap<String, u64>,
     /// Whether it has files that were made when a program looked for them.
@@ -45,6 +47,7 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             places,
             images: Vec::new(),
             local: BTreeMap::new(),
+            shared: Vec::new(),
             size_limits: BTreeMap::new(),
             late_files: AtomicBool::new(false),
             removal: Mutex::default(),
@@ -81,6 +84,14 @@ impl PodVolumes {
     /// Whether there is nothing that could have been written to.
     pub(crate) fn are_empty(&self) -> bool {
         self.places.is_empty() && !self.has_late_files()
+    }
+
+    /// Checks that its shares are mounted and respond, before a container's mounts take one of the node's disk threads.
+    pub(crate) async fn check_shares(&self, shares: &crate::Shares) -> Result<(), String> {
+        for volume in &self.shared {
+            Box::pin(shares.open(volume)).await?;
+        }
+        Ok(())
     }
 
     /// A mount of a container, for which `private` is.
@@ -123,11 +134,15 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         return Ok(BTreeMap::new().into());
     }
     let plans = Box::pin(plan(shared, uid, pod, ips)).await?.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let mut images = BTreeMap::new();
+    let (mut images, mut share_dirs, mut in_shares) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for VolumePlan { name, content } in &plans {
+        let failed = |why| format!("MountVolume.SetUp failed for volume \"{name}\" : {why}");
+        if let VolumeContent::Shared(volume) = content {
+            share_dirs.insert(name.clone(), Box::pin(shared.shares.open(volume)).await.map_err(failed)?);
+            in_shares.push(SharedVolume { was_created: true, ..volume.clone() });
+        }
         if let VolumeContent::Image { reference, policy } = content {
             let pulled = Box::pin(shared.images.pull_files(&shared.objects, pod, reference, *policy)).await;
-            let failed = |why| format!("MountVolume.SetUp failed for volume \"{name}\" : {why}");
             images.insert(name.clone(), pulled.map_err(failed)?);
         }
     }
@@ -136,8 +151,8 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
     let size_limits = local::size_limits(&plans);
     let volumes = on_disk(shared, move || {
         let prepare = |VolumePlan { name, content }: VolumePlan| {
-            let place = match images.get(&name) {
-                Some((_, files)) => files.clone().into(),
+            let place = match images.get(&name).map(|(_, files)| files).or(share_dirs.get(&name)) {
+                Some(dir) => dir.clone().into(),
                 None => node.prepare(&uid, &name, &content).map_err(|err| failed(&name, &err))?,
             };
             Ok((name, place))
@@ -146,6 +161,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         Ok(PodVolumes {
             images: images.into_values().map(|(image, _)| image).collect(),
             local,
+            shared: in_shares,
             size_limits,
             ..places.into()
         })
@@ -256,6 +272,8 @@ impl Disk {
                 Ok(dir.into())
             }
             VolumeContent::HostPath { path, kind } => self.host_paths.open(path, kind),
+            // It was opened before.
+            VolumeContent::Shared(volume) => Err(DiskError::BadName(volume.handle.clone())),
             // Its files were fetched before.
             VolumeContent::Image { reference, .. } => Err(DiskError::BadName(reference.clone())),
         }

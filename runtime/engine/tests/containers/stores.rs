@@ -1,6 +1,7 @@
 //! Tests imports other than core WASI: configuration, logging, stores and Pod information.
 
 mod key_value;
+mod redis;
 mod sqlite;
 
 use std::path::Path;

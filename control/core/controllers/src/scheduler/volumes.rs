@@ -5,8 +5,10 @@
 //! node meanwhile, and is bound once all its claims are.
 
 use super::account::Account;
+use super::external_stores;
 use super::pod_topology::Assumed;
 use crate::cache::Cache;
+use crate::drivers::{Driver, shared};
 use crate::io::Write;
 use crate::views::{Claim, Class, Node, Pod, SELECTED_NODE, Term, Volume, bound_volume};
 use dhow_api::meta;
@@ -30,10 +32,16 @@ pub(super) struct VolumeNeeds {
     /// Whether another pod has a claim that is for one pod at a time.
     pub(super) taken: bool,
     /// The volume features that the node must have.
-    pub(super) features: BTreeSet<&'static str>,
+    pub(super) features: BTreeSet<String>,
 }
 
 impl VolumeNeeds {
+    /// Adds the features for a driver, with a class's parameters or a volume's attributes.
+    fn require(&mut self, driver: Option<&Driver>, settings: &BTreeMap<String, String>) {
+        self.features.extend(driver.and_then(|driver| driver.feature).map(str::to_owned));
+        self.features.extend(shared::feature(driver, settings));
+    }
+
     /// Whether every node will do.
     pub(super) fn is_empty(&self) -> bool {
         self.bound.is_empty() && self.wanting.is_empty() && !self.taken && self.features.is_empty()
@@ -74,6 +82,7 @@ pub(super) enum Choice {
 /// Returns the requirements of the pod's claims, or the reason why no node fits.
 pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &Pod) -> Result<VolumeNeeds, String> {
     let mut needs = VolumeNeeds::default();
+    needs.features.extend(external_stores::are_used(pod).then(|| external_stores::FEATURE.to_owned()));
     for name in &pod.claims {
         let key = Key::new(crate::views::resource::CLAIMS, Arc::clone(&pod.object.key.namespace), name.as_str());
         let Some(claim) = cache.get::<Claim>(&key) else {
@@ -102,13 +111,13 @@ pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &
                     ));
                 };
                 needs.bound.extend(volume.affinity.clone());
-                needs.features.extend(volume.driver.and_then(|driver| driver.feature));
+                needs.require(volume.driver, &volume.attributes);
             }
             None => {
                 needs.wanting.push(wanting(cache, binding, claim)?);
-                needs
-                    .features
-                    .extend(cache.named::<Class>(&claim.wanted.class).and_then(|class| class.driver?.feature));
+                if let Some(class) = cache.named::<Class>(&claim.wanted.class) {
+                    needs.require(class.driver, &class.parameters);
+                }
             }
         }
     }

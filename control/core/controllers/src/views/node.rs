@@ -105,7 +105,7 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// The label of a node that the world is not to be sent to.
 const NO_ENTRY: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// The annotation in which an agent lists its optional volume features, separated by commas.
-const VOLUME_FEATURES: &str = "dhow.dev/volume-features";
+pub(crate) const VOLUME_FEATURES: &str = "dhow.dev/volume-features";
 
 impl Node {
     /// Returns whether its agent has a volume feature. Small agents and those of earlier releases have none.

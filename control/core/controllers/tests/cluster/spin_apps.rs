@@ -97,6 +97,15 @@ fn replicas_are_left_to_an_autoscaler_if_the_app_says_so() {
 }
 
 #[test]
+fn a_redis_store_becomes_a_variable() {
+    let secret = json!({"secretKeyRef": {"name": "redis", "key": "url"}});
+    let store = json!({"name": "my-cache", "type": "redis", "options": [{"name": "url", "valueFrom": secret}]});
+    let world = with_app(Vec::new(), json!({"runtimeConfig": {"keyValueStores": [store]}}));
+    let env = &get(&world, DEPLOYMENTS)["spec"]["template"]["spec"]["containers"][0]["env"];
+    assert_eq!(*env, json!([{"name": "DHOW_KEYVALUE_URL_MY_CACHE", "valueFrom": secret}]));
+}
+
+#[test]
 fn what_cannot_be_honored_is_reported_and_nothing_runs() {
     let runtime = |config: Tree| json!({"runtimeConfig": config});
     for (spec, why, part) in [

@@ -8,12 +8,12 @@ use dhow_state::State;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-fn class(name: &str, mode: &str, provisioner: &str) -> Tree {
+pub(crate) fn class(name: &str, mode: &str, provisioner: &str) -> Tree {
     json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
         "provisioner": provisioner, "volumeBindingMode": mode})
 }
 
-fn claim(name: &str, spec: Tree) -> Tree {
+pub(crate) fn claim(name: &str, spec: Tree) -> Tree {
     let mut claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"name": name, "namespace": "default"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
@@ -38,7 +38,7 @@ fn on(node: &str) -> Tree {
         {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}]}})
 }
 
-fn mounting(name: &str, claim: &str) -> Tree {
+pub(crate) fn mounting(name: &str, claim: &str) -> Tree {
     pod(name, name, json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]}))
 }
 
@@ -52,12 +52,12 @@ fn world(seed: u64) -> World {
     world
 }
 
-fn node_of(world: &World, name: &str) -> String {
+pub(crate) fn node_of(world: &World, name: &str) -> String {
     meta::text(&world.get("pods", "default", name).unwrap(), "spec.nodeName").to_owned()
 }
 
 /// Phase and volume of a claim.
-fn state_of(world: &World, name: &str) -> (String, String) {
+pub(crate) fn state_of(world: &World, name: &str) -> (String, String) {
     let claim = world.get("persistentvolumeclaims", "default", name).unwrap();
     (meta::text(&claim, "status.phase").to_owned(), meta::text(&claim, "spec.volumeName").to_owned())
 }

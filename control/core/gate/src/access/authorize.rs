@@ -223,7 +223,7 @@ fn is_of_volume(verb: Verb, request: &ResourceRequest) -> bool {
     resource == ("", "persistentvolumes", "") && matches!(verb, Verb::Update | Verb::Patch)
 }
 
-/// Whether the volume can be used on that node alone, and is on its way out.
+/// Whether the volume is on that node alone or in one of its shares, and is on its way out.
 fn holds_volume(node: &str, request: &ResourceRequest, view: &dyn View) -> bool {
     let Some(volume) = view.get(&Key::new("persistentvolumes", "", request.name.as_str())) else { return false };
     let tree = volume.tree();
@@ -234,7 +234,7 @@ fn holds_volume(node: &str, request: &ResourceRequest, view: &dyn View) -> bool 
         }),
         _ => false,
     };
-    here && volume.index.deleting
+    volume.index.deleting && (here || super::shares::may_release(node, &tree, view))
 }
 
 /// A node or a witness that was off until its certificate was over gets a fresh one, unless it was taken out of the

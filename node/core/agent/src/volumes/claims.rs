@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dhow_api::quantity::Quantity;
 use serde::Deserialize;
 
-use super::VolumeContent;
+use super::{SharedVolume, VolumeContent};
 use crate::env::{ClaimedVolume, Objects, PodLocation};
 use crate::k8s::{
     CSIPersistentVolumeSource, HostPathVolumeSource, LocalVolumeSource, ObjectMeta, ObjectReference, Pod,
@@ -42,11 +42,11 @@ pub struct PersistentVolume {
 pub struct PersistentVolumeSpec {
     capacity: Option<BTreeMap<String, Amount>>,
     claim_ref: Option<ObjectReference>,
-    csi: Option<CSIPersistentVolumeSource>,
+    pub(super) csi: Option<CSIPersistentVolumeSource>,
     host_path: Option<HostPathVolumeSource>,
     local: Option<LocalVolumeSource>,
     node_affinity: Option<VolumeNodeAffinity>,
-    persistent_volume_reclaim_policy: Option<String>,
+    pub(super) persistent_volume_reclaim_policy: Option<String>,
     volume_mode: Option<String>,
 }
 
@@ -103,6 +103,11 @@ pub(super) fn claimed(
                 source.volume_attributes.iter().flatten().any(|(key, value)| key == "enforceSize" && value != "false")
             }),
         })
+    } else if let Some(shared) = volume.as_ref().and_then(SharedVolume::of) {
+        if spec.csi.as_ref().is_some_and(|source| source.read_only == Some(true)) {
+            return Err("spec.csi.readOnly of a PersistentVolume is not supported; set readOnly in the Pod".to_owned());
+        }
+        Some(VolumeContent::Shared(shared))
     } else if let Some(source) = &spec.local {
         Some(VolumeContent::HostPath { path: source.path.clone(), kind: "Directory".to_owned() })
     } else {
@@ -139,10 +144,13 @@ fn capacity(spec: &PersistentVolumeSpec) -> Option<u64> {
 /// released only after its claim is gone, and its content is removed only if its reclaim policy requires it.
 pub fn to_release(volume: &PersistentVolume, node: &str) -> Option<(String, bool)> {
     let (meta, spec) = (&volume.metadata, &volume.spec);
-    let finalizers = meta.finalizers.as_deref().unwrap_or_default();
-    let has = |name: &str| finalizers.iter().any(|one| one == name);
     let source = spec.csi.as_ref().filter(|source| source.driver == LOCAL_DRIVER)?;
-    let due = meta.deletion_timestamp.is_some() && has(DATA_FINALIZER) && !has(PROTECTION);
     let removed = spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete");
-    (due && lies_on(spec, node)).then(|| (source.volume_handle.clone(), removed))
+    (is_due_for_release(meta) && lies_on(spec, node)).then(|| (source.volume_handle.clone(), removed))
+}
+
+/// Returns whether a volume has been deleted, has no claim, and waits for a node.
+pub(super) fn is_due_for_release(meta: &ObjectMeta) -> bool {
+    let has = |name: &str| meta.finalizers.iter().flatten().any(|one| one == name);
+    meta.deletion_timestamp.is_some() && has(DATA_FINALIZER) && !has(PROTECTION)
 }

@@ -3,8 +3,9 @@
 use super::group::{Group, MEMBER, MemberState};
 use crate::cache::Cache;
 use crate::controllers::workloads::pods;
+use crate::scheduler::external_stores;
 use crate::scheduler::{Fit, Placement};
-use crate::views::{DaemonSet, Node, Pod, Resources, Viewed, is_condition_taint, resource, view};
+use crate::views::{DaemonSet, Node, Pod, Resources, VOLUME_FEATURES, Viewed, is_condition_taint, resource, view};
 use dhow_api::kinds::pod_requests::Amounts as _;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
@@ -86,9 +87,10 @@ fn parse<T: Viewed>(resource: &str, name: &str, tree: &Tree) -> Option<Arc<T>> {
     T::of(&view(&Arc::new(object))).cloned()
 }
 
-fn ready(labels: Tree, taints: Vec<Tree>, allocatable: Tree) -> Tree {
+fn ready(labels: Tree, taints: Vec<Tree>, allocatable: Tree, volume_features: &str) -> Tree {
+    let metadata = json!({"name": "", "labels": labels, "annotations": {VOLUME_FEATURES: volume_features}});
     json!({
-        "apiVersion": "v1", "kind": "Node", "metadata": {"name": "", "labels": labels}, "spec": {"taints": taints},
+        "apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": {"taints": taints},
         "status": {"allocatable": allocatable, "conditions": [{"type": "Ready", "status": "True"}]},
     })
 }
@@ -100,7 +102,8 @@ fn like(node: &Tree) -> Tree {
     taints.retain(|taint| !is_condition_taint(meta::text(taint, "key")));
     let allocatable =
         if meta::at(node, "status.allocatable").is_some() { "status.allocatable" } else { "status.capacity" };
-    ready(part("metadata.labels"), taints, part(allocatable))
+    let features = meta::annotation(node, VOLUME_FEATURES).unwrap_or_default();
+    ready(part("metadata.labels"), taints, part(allocatable), features)
 }
 
 /// A new node by the annotations of its group, which have to give processor and memory at least.
@@ -128,5 +131,5 @@ fn described(group: &Group<'_>) -> Option<Tree> {
         Some(json!({"key": key, "value": value, "effect": effect}))
     };
     let taints = says("taints").unwrap_or_default().split(',').filter_map(taint).collect();
-    Some(ready(labels, taints, allocatable))
+    Some(ready(labels, taints, allocatable, external_stores::FEATURE))
 }

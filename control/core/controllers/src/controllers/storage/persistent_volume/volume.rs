@@ -1,7 +1,7 @@
 //! Reconciles a volume: updates its phase, and reclaims it when its claim is deleted.
 
 use super::{IN_TREE, PROVISIONED_BY};
-use crate::drivers::DATA_FINALIZER;
+use crate::drivers::{DATA_FINALIZER, shared};
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Ctx, Plan, delete};
@@ -93,10 +93,13 @@ fn say(ctx: &Ctx<'_>, volume: &Arc<Volume>, phase: &str, why: Option<(&'static s
 
 /// A volume goes when its node has removed the content. A node that is no more has taken it along.
 fn let_go(ctx: &Ctx<'_>, volume: &Volume, plan: &mut Plan) {
-    let Some(node) = &volume.local_node else { return };
+    let has_lost_node = volume.local_node.as_ref().is_some_and(|node| ctx.cache.named::<Node>(node).is_none());
+    if !has_lost_node && !shared::is_retained(volume) {
+        return;
+    }
     let mut tree = volume.object.tree();
     let finalizers = meta::finalizers(&tree);
-    if ctx.cache.named::<Node>(node).is_some() || !finalizers.contains(&DATA_FINALIZER) {
+    if !finalizers.contains(&DATA_FINALIZER) {
         return;
     }
     let kept: Vec<Tree> = finalizers.into_iter().filter(|one| *one != DATA_FINALIZER).map(Tree::from).collect();

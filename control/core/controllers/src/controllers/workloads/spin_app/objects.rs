@@ -11,6 +11,7 @@ const PORT: u16 = 80;
 const INITIAL_DELAY_S: u32 = 10;
 /// The options of `llmCompute`, and the environment variables that they become.
 const LLM_OPTIONS: [(&str, &str); 2] = [("url", "DHOW_LLM_URL"), ("auth_token", "DHOW_LLM_API_KEY")];
+const STORES: &str = "spec.runtimeConfig.keyValueStores";
 
 /// A sentence for each field that Dhow cannot honor.
 pub(super) fn unsupported(app: &Tree, executor: Option<&Tree>) -> Vec<String> {
@@ -31,12 +32,14 @@ pub(super) fn unsupported(app: &Tree, executor: Option<&Tree>) -> Vec<String> {
             found.push(format!("`{path}` is not supported: {hint}"));
         }
     }
-    for path in ["spec.runtimeConfig.keyValueStores", "spec.runtimeConfig.sqliteDatabases"] {
-        let is_local = |store: &&Tree| meta::text(store, "type") == "spin" && meta::list(store, "options").is_empty();
-        for store in meta::list(app, path).iter().filter(|store| !is_local(store)) {
+    let is_local = |store: &Tree| meta::text(store, "type") == "spin" && meta::list(store, "options").is_empty();
+    for (path, also) in [(STORES, " and `redis` with `url`"), ("spec.runtimeConfig.sqliteDatabases", "")] {
+        let is_supported = |store: &Tree| is_local(store) || (path == STORES && redis_url(store).is_some());
+        for store in meta::list(app, path).iter().filter(|store| !is_supported(store)) {
             let name = meta::text(store, "name");
-            found
-                .push(format!("`{path}` supports only the type `spin` without options: mount a volume named `{name}`"));
+            found.push(format!(
+                "`{path}` supports only the type `spin` without options{also}: mount a volume named `{name}`"
+            ));
         }
     }
     if meta::at(app, "spec.runtimeConfig.llmCompute").is_some_and(|llm| !is_open_ai(llm)) {
@@ -59,6 +62,12 @@ pub(super) fn unsupported(app: &Tree, executor: Option<&Tree>) -> Vec<String> {
 
 fn is_set(value: &Tree) -> bool {
     ![Tree::Null, json!(""), json!([]), json!({})].contains(value)
+}
+
+/// Returns the only option of a store of the type `redis`.
+fn redis_url(store: &Tree) -> Option<&Tree> {
+    let [url] = meta::list(store, "options") else { return None };
+    (store["type"] == "redis" && url["name"] == "url").then_some(url)
 }
 
 fn is_open_ai(llm: &Tree) -> bool {
@@ -139,5 +148,9 @@ fn env(app: &Tree) -> Vec<Tree> {
     let llm = meta::list(app, "spec.runtimeConfig.llmCompute.options").iter().filter_map(|option| {
         LLM_OPTIONS.iter().find(|(name, _)| option["name"] == *name).map(|(_, variable)| renamed(option, variable))
     });
-    variables.chain(llm).collect()
+    let stores = meta::list(app, STORES).iter().filter_map(|store| {
+        let name = meta::text(store, "name").replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_uppercase();
+        Some(renamed(redis_url(store)?, &format!("DHOW_KEYVALUE_URL_{name}")))
+    });
+    variables.chain(llm).chain(stores).collect()
 }
