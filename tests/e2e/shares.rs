@@ -75,8 +75,7 @@ fn pods_on_two_nodes_share_a_claim_and_an_unmounted_share_is_never_used() {
     assert!(share.join(&theirs).join("link/word").exists(), "the link leads to the other claim");
     for (name, path) in [("by-link", "/data/link/word".to_owned()), ("by-dots", format!("/data/../{ours}/word"))] {
         start(&cluster, ["other", name, "dhow-2"], &["read", &path]);
-        shows(&cluster, &format!("get pod {name} -n other"), "Error");
-        assert!(!cluster.dhow(&["logs", name, "-n", "other"]).contains("second"), "{name}");
+        shows(&cluster, &format!("logs {name} -n other"), "error: PermissionDenied");
     }
 
     // An unmount leaves an empty directory.
