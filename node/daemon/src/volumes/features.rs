@@ -1,11 +1,15 @@
-//! The volume features that this agent announces on its Node. The scheduler keeps Pods that need others away.
+//! The kinds of volumes that this build of the agent supports, as its Node announces them to the scheduler.
 
 use super::shares::Shares;
 
-pub(crate) const ANNOTATION: &str = "dhow.dev/volume-features";
+/// The annotation of a Node that lists the features.
+pub(crate) const FEATURES_ANNOTATION: &str = "dhow.dev/volume-features";
 
-/// Returns the value of the annotation.
+const FEATURES: &[(&str, bool)] =
+    &[("replication", cfg!(feature = "replication")), ("external-stores", cfg!(feature = "services"))];
+
+/// Returns the value of [`FEATURES_ANNOTATION`]. Without any feature it is empty, which replaces an earlier agent's.
 pub(crate) fn announced(shares: &Shares) -> String {
-    let built_in = cfg!(feature = "services").then(|| "external-stores".to_owned());
-    built_in.into_iter().chain(shares.features()).collect::<Vec<_>>().join(",")
+    let built = FEATURES.iter().filter(|(_, is_built)| *is_built);
+    built.map(|(name, _)| (*name).to_owned()).chain(shares.features()).collect::<Vec<_>>().join(",")
 }

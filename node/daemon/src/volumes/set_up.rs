@@ -13,6 +13,8 @@ use dhow_runtime_contract::Mount;
 use dhow_types::{Chain, IpPair, Uid};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::claim::MountedClaim;
+use super::gates::Use;
 use super::{DiskError, VolumeDir, in_memory, local, mount, open_to_all, remove_if_there, write_files};
 use crate::layout::{AttemptDir, Layout, Removal};
 use crate::shared::Shared;
@@ -32,6 +34,10 @@ pub(crate) struct PodVolumes {
     local: BTreeMap<String, String>,
     /// Its volumes that are in shares.
     shared: Vec<SharedVolume>,
+    /// The claims whose directories are on this node, by their names in the Pod.
+    claims: BTreeMap<String, MountedClaim>,
+    /// Keep the claims on this node.
+    _uses: Vec<Use>,
     /// The enforced sizes of local volumes, by their names in the Pod.
     pub(crate) size_limits: BTreeMap<String, u64>,
     /// Whether it has files that were made when a program looked for them.
@@ -48,6 +54,8 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             images: Vec::new(),
             local: BTreeMap::new(),
             shared: Vec::new(),
+            claims: BTreeMap::new(),
+            _uses: Vec::new(),
             size_limits: BTreeMap::new(),
             late_files: AtomicBool::new(false),
             removal: Mutex::default(),
@@ -103,7 +111,7 @@ impl PodVolumes {
         let mounted = match self.local.get(name) {
             // `mount` would create it, empty.
             Some(volume) if !place.root.exists() => Err(DiskError::Vanished(volume.clone())),
-            _ => mount(place, plan, private),
+            _ => self.claims.get(name).map_or_else(|| mount(place, plan, private), |claim| claim.mount(plan)),
         };
         mounted.map_err(|err| format!("mounting volume \"{name}\": {}", Chain(&err)))
     }
@@ -148,7 +156,8 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
     }
     let node = Disk { layout: shared.layout.clone(), host_paths: shared.host_paths.clone() };
     let (uid, unreported, local) = (uid.clone(), local::unreported(&plans), local::volumes(&plans));
-    let size_limits = local::size_limits(&plans);
+    let (size_limits, registry) = (local::size_limits(&plans), shared.engine.volumes().clone());
+    let _uses = Box::pin(shared.gates.enter(&plans)).await?;
     let volumes = on_disk(shared, move || {
         let prepare = |VolumePlan { name, content }: VolumePlan| {
             let place = match images.get(&name).map(|(_, files)| files).or(share_dirs.get(&name)) {
@@ -160,8 +169,13 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         let places = plans.into_iter().map(prepare).collect::<Result<BTreeMap<_, _>, String>>()?;
         Ok(PodVolumes {
             images: images.into_values().map(|(image, _)| image).collect(),
+            claims: local
+                .keys()
+                .map(|name| (name.clone(), MountedClaim::open(&registry, &places[name].root)))
+                .collect(),
             local,
             shared: in_shares,
+            _uses,
             size_limits,
             ..places.into()
         })
@@ -352,6 +366,7 @@ mod tests {
             handle: "pvc-1".to_owned(),
             volume: "pv".to_owned(),
             was_created: false,
+            is_replicated: false,
             size_limit: None,
         };
         let place = disk.prepare(&uid, "v", &content).unwrap();

@@ -1,6 +1,6 @@
 //! Volumes of the driver `dhow.dev/shared`: directories in a network file system that several nodes have mounted.
 
-use super::claims::{CREATED_ANNOTATION, PersistentVolume, is_due_for_release};
+use super::claims::{CREATED_ANNOTATION, PersistentVolume};
 
 const DRIVER: &str = "dhow.dev/shared";
 
@@ -32,7 +32,6 @@ impl SharedVolume {
 
     /// Returns the volume if it has been deleted, its claim is gone, and its reclaim policy removes the data.
     pub fn to_remove(volume: &PersistentVolume) -> Option<Self> {
-        let is_removed = volume.spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete");
-        Self::of(volume).filter(|_| is_removed && is_due_for_release(&volume.metadata))
+        Self::of(volume).filter(|_| volume.removal() == Some(true))
     }
 }
