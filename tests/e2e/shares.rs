@@ -27,8 +27,11 @@ spec: {storageClassName: nfs, accessModes: [ReadWriteMany], resources: {requests
 ";
 
 /// Starts a Pod that runs `tool` with the claim at `/data`.
-fn start(cluster: &Cluster, [namespace, name, node]: [&str; 3], args: &[&str]) {
-    let mounts = json!([{"name": "data", "mountPath": "/data"}]);
+fn start(cluster: &Cluster, place: [&str; 3], args: &[&str]) {
+    start_with(cluster, place, args, json!([{"name": "data", "mountPath": "/data"}]));
+}
+
+fn start_with(cluster: &Cluster, [namespace, name, node]: [&str; 3], args: &[&str], mounts: serde_json::Value) {
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": {
         "restartPolicy": "Never", "terminationGracePeriodSeconds": 0, "nodeSelector": {"kubernetes.io/hostname": node},
         "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
@@ -69,6 +72,10 @@ fn pods_on_two_nodes_share_a_claim_and_an_unmounted_share_is_never_used() {
     shows(&cluster, "logs reader", "second");
     assert_eq!(fs::read_to_string(share.join(&ours).join("word")).unwrap(), "second");
     shows(&cluster, &format!("get pv {ours} -o yaml"), "dhow.dev/volume-created");
+
+    let file = json!([{"name": "data", "mountPath": "/etc/word", "subPath": "word"}]);
+    start_with(&cluster, ["default", "file", "dhow-2"], &["write", "/etc/word", "lost"], file);
+    shows(&cluster, "get events", "is a file in a shared volume");
 
     start(&cluster, ["other", "link", "dhow-2"], &["link", &format!("../{ours}"), "/data/link"]);
     shows(&cluster, "get pod link -n other", "Completed");

@@ -80,6 +80,9 @@ pub(crate) enum DiskError {
     /// Nothing is there to be mounted.
     #[error("the subPath `{0}` does not exist in the volume, and is not created for a read-only mount")]
     NoSubPath(String),
+    /// A container would write to a single file of a shared volume.
+    #[error("the subPath `{0}` is a file in a shared volume; mount its directory, or set readOnly")]
+    SharedFile(String),
     /// A link leads out of the volume.
     #[error("the subPath `{0}` escapes its volume")]
     Escapes(String),

@@ -32,8 +32,8 @@ pub(crate) struct PodVolumes {
     pub(crate) images: Vec<Image>,
     /// The PersistentVolume of each local volume, by its name in the pod.
     local: BTreeMap<String, String>,
-    /// Its volumes that are in shares.
-    shared: Vec<SharedVolume>,
+    /// The volumes that are in shares, by their names in the Pod.
+    shared: BTreeMap<String, SharedVolume>,
     /// The claims whose directories are on this node, by their names in the Pod.
     claims: BTreeMap<String, MountedClaim>,
     /// Keep the claims on this node.
@@ -53,7 +53,7 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             places,
             images: Vec::new(),
             local: BTreeMap::new(),
-            shared: Vec::new(),
+            shared: BTreeMap::new(),
             claims: BTreeMap::new(),
             _uses: Vec::new(),
             size_limits: BTreeMap::new(),
@@ -96,7 +96,7 @@ impl PodVolumes {
 
     /// Checks that its shares are mounted and respond, before a container's mounts take one of the node's disk threads.
     pub(crate) async fn check_shares(&self, shares: &crate::Shares) -> Result<(), String> {
-        for volume in &self.shared {
+        for volume in self.shared.values() {
             Box::pin(shares.open(volume)).await?;
         }
         Ok(())
@@ -111,6 +111,10 @@ impl PodVolumes {
         let mounted = match self.local.get(name) {
             // `mount` would create it, empty.
             Some(volume) if !place.root.exists() => Err(DiskError::Vanished(volume.clone())),
+            // A single file is mounted by a hard link, and across file systems writes would go to a copy.
+            _ if self.shared.contains_key(name) && !plan.read_only && place.root.join(&plan.sub_path).is_file() => {
+                Err(DiskError::SharedFile(plan.sub_path.clone()))
+            }
             _ => self.claims.get(name).map_or_else(|| mount(place, plan, private), |claim| claim.mount(plan)),
         };
         mounted.map_err(|err| format!("mounting volume \"{name}\": {}", Chain(&err)))
@@ -142,12 +146,12 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         return Ok(BTreeMap::new().into());
     }
     let plans = Box::pin(plan(shared, uid, pod, ips)).await?.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let (mut images, mut share_dirs, mut in_shares) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let (mut images, mut share_dirs, mut in_shares) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for VolumePlan { name, content } in &plans {
         let failed = |why| format!("MountVolume.SetUp failed for volume \"{name}\" : {why}");
         if let VolumeContent::Shared(volume) = content {
             share_dirs.insert(name.clone(), Box::pin(shared.shares.open(volume)).await.map_err(failed)?);
-            in_shares.push(SharedVolume { was_created: true, ..volume.clone() });
+            in_shares.insert(name.clone(), SharedVolume { was_created: true, ..volume.clone() });
         }
         if let VolumeContent::Image { reference, policy } = content {
             let pulled = Box::pin(shared.images.pull_files(&shared.objects, pod, reference, *policy)).await;
