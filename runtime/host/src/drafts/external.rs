@@ -4,6 +4,7 @@ use crate::drafts::stores::Stores;
 
 /// The server of a store.
 #[derive(Debug, PartialEq)]
+#[cfg_attr(not(any(feature = "redis", feature = "s3")), allow(dead_code))]
 pub(crate) struct Setting<'a> {
     /// The variable that names it.
     pub(crate) variable: &'a str,
