@@ -154,7 +154,7 @@ pub(super) fn claimed(
                 || metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
             size_limit: capacity(spec).filter(|_| is_set(source, "enforceSize")),
         })
-    } else if let Some(shared) = volume.as_ref().and_then(SharedVolume::of) {
+    } else if let Some(shared) = SharedVolume::of(volume) {
         if spec.csi.as_ref().is_some_and(|source| source.read_only == Some(true)) {
             return Err("spec.csi.readOnly of a PersistentVolume is not supported; set readOnly in the Pod".to_owned());
         }
