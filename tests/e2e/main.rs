@@ -34,6 +34,7 @@ mod released;
 mod replicated;
 mod rotation;
 mod run;
+mod shares;
 mod sites;
 mod teams;
 mod traces;

@@ -2,6 +2,7 @@
 
 pub(crate) mod local;
 pub(crate) mod replicated;
+pub(crate) mod shared;
 
 use crate::cache::Cache;
 use crate::views::{Claim, Class, Node, Volume};
@@ -13,7 +14,7 @@ pub(crate) const DATA_FINALIZER: &str = "dhow.dev/local-volume";
 /// The access modes of a volume that one node mounts at a time.
 const ONE_NODE: &[&str] = &["ReadWriteOnce", "ReadWriteOncePod"];
 
-static DRIVERS: &[&Driver] = &[&local::DRIVER, &replicated::DRIVER];
+static DRIVERS: &[&Driver] = &[&local::DRIVER, &replicated::DRIVER, &shared::DRIVER];
 
 /// A built-in storage driver.
 #[derive(Debug)]

@@ -12,6 +12,7 @@ mod bind;
 mod choose;
 mod copies;
 mod explain;
+pub(crate) mod external_stores;
 mod filter;
 mod groups;
 mod needs;

@@ -1,12 +1,15 @@
 //! The kinds of volumes that this build of the agent supports, as its Node announces them to the scheduler.
 
+use super::shares::Shares;
+
 /// The annotation of a Node that lists the features.
 pub(crate) const FEATURES_ANNOTATION: &str = "dhow.dev/volume-features";
 
-const FEATURES: &[(&str, bool)] = &[("replication", cfg!(feature = "replication"))];
+const FEATURES: &[(&str, bool)] =
+    &[("replication", cfg!(feature = "replication")), ("external-stores", cfg!(feature = "services"))];
 
 /// Returns the value of [`FEATURES_ANNOTATION`]. Without any feature it is empty, which replaces an earlier agent's.
-pub(crate) fn announced() -> String {
+pub(crate) fn announced(shares: &Shares) -> String {
     let built = FEATURES.iter().filter(|(_, is_built)| *is_built);
-    built.map(|(name, _)| *name).collect::<Vec<_>>().join(",")
+    built.map(|(name, _)| (*name).to_owned()).chain(shares.features()).collect::<Vec<_>>().join(",")
 }

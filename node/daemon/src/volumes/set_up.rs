@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::volumes::{self, MountPlan, VolumeContent, VolumePlan};
+use dhow_agent::volumes::{self, MountPlan, SharedVolume, VolumeContent, VolumePlan};
 use dhow_image::Image;
 use dhow_runtime_contract::Mount;
 use dhow_types::{Chain, IpPair, Uid};
@@ -32,6 +32,8 @@ pub(crate) struct PodVolumes {
     pub(crate) images: Vec<Image>,
     /// The PersistentVolume of each local volume, by its name in the pod.
     local: BTreeMap<String, String>,
+    /// The volumes that are in shares, by their names in the Pod.
+    shared: BTreeMap<String, SharedVolume>,
     /// The claims whose directories are on this node, by their names in the Pod.
     claims: BTreeMap<String, MountedClaim>,
     /// Keep the claims on this node.
@@ -51,6 +53,7 @@ impl From<BTreeMap<String, VolumeDir>> for PodVolumes {
             places,
             images: Vec::new(),
             local: BTreeMap::new(),
+            shared: BTreeMap::new(),
             claims: BTreeMap::new(),
             _uses: Vec::new(),
             size_limits: BTreeMap::new(),
@@ -91,6 +94,14 @@ impl PodVolumes {
         self.places.is_empty() && !self.has_late_files()
     }
 
+    /// Checks that its shares are mounted and respond, before a container's mounts take one of the node's disk threads.
+    pub(crate) async fn check_shares(&self, shares: &crate::Shares) -> Result<(), String> {
+        for volume in self.shared.values() {
+            Box::pin(shares.open(volume)).await?;
+        }
+        Ok(())
+    }
+
     /// A mount of a container, for which `private` is.
     pub(crate) fn mount(&self, plan: &MountPlan, private: &AttemptDir) -> Result<Mount, String> {
         let name = &plan.volume;
@@ -100,6 +111,10 @@ impl PodVolumes {
         let mounted = match self.local.get(name) {
             // `mount` would create it, empty.
             Some(volume) if !place.root.exists() => Err(DiskError::Vanished(volume.clone())),
+            // A single file is mounted by a hard link, and across file systems writes would go to a copy.
+            _ if self.shared.contains_key(name) && !plan.read_only && place.root.join(&plan.sub_path).is_file() => {
+                Err(DiskError::SharedFile(plan.sub_path.clone()))
+            }
             _ => self.claims.get(name).map_or_else(|| mount(place, plan, private), |claim| claim.mount(plan)),
         };
         mounted.map_err(|err| format!("mounting volume \"{name}\": {}", Chain(&err)))
@@ -131,11 +146,15 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
         return Ok(BTreeMap::new().into());
     }
     let plans = Box::pin(plan(shared, uid, pod, ips)).await?.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let mut images = BTreeMap::new();
+    let (mut images, mut share_dirs, mut in_shares) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for VolumePlan { name, content } in &plans {
+        let failed = |why| format!("MountVolume.SetUp failed for volume \"{name}\" : {why}");
+        if let VolumeContent::Shared(volume) = content {
+            share_dirs.insert(name.clone(), Box::pin(shared.shares.open(volume)).await.map_err(failed)?);
+            in_shares.insert(name.clone(), SharedVolume { was_created: true, ..volume.clone() });
+        }
         if let VolumeContent::Image { reference, policy } = content {
             let pulled = Box::pin(shared.images.pull_files(&shared.objects, pod, reference, *policy)).await;
-            let failed = |why| format!("MountVolume.SetUp failed for volume \"{name}\" : {why}");
             images.insert(name.clone(), pulled.map_err(failed)?);
         }
     }
@@ -145,8 +164,8 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
     let _uses = Box::pin(shared.gates.enter(&plans)).await?;
     let volumes = on_disk(shared, move || {
         let prepare = |VolumePlan { name, content }: VolumePlan| {
-            let place = match images.get(&name) {
-                Some((_, files)) => files.clone().into(),
+            let place = match images.get(&name).map(|(_, files)| files).or(share_dirs.get(&name)) {
+                Some(dir) => dir.clone().into(),
                 None => node.prepare(&uid, &name, &content).map_err(|err| failed(&name, &err))?,
             };
             Ok((name, place))
@@ -159,6 +178,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: &Pod, ips: IpPair) -
                 .map(|name| (name.clone(), MountedClaim::open(&registry, &places[name].root)))
                 .collect(),
             local,
+            shared: in_shares,
             _uses,
             size_limits,
             ..places.into()
@@ -270,6 +290,8 @@ impl Disk {
                 Ok(dir.into())
             }
             VolumeContent::HostPath { path, kind } => self.host_paths.open(path, kind),
+            // It was opened before.
+            VolumeContent::Shared(volume) => Err(DiskError::BadName(volume.handle.clone())),
             // Its files were fetched before.
             VolumeContent::Image { reference, .. } => Err(DiskError::BadName(reference.clone())),
         }

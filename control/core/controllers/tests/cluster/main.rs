@@ -23,6 +23,7 @@ mod rollouts;
 mod scheduling;
 mod services;
 mod sets;
+mod shares;
 mod spin_apps;
 mod stateful;
 mod steps;

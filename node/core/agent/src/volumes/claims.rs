@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dhow_api::quantity::Quantity;
 use serde::Deserialize;
 
-use super::VolumeContent;
+use super::{SharedVolume, VolumeContent};
 use crate::env::{ClaimedVolume, Objects, PodLocation};
 use crate::k8s::{
     CSIPersistentVolumeSource, HostPathVolumeSource, LocalVolumeSource, ObjectMeta, ObjectReference, Pod,
@@ -46,7 +46,7 @@ pub struct PersistentVolume {
 pub struct PersistentVolumeSpec {
     capacity: Option<BTreeMap<String, Amount>>,
     claim_ref: Option<ObjectReference>,
-    csi: Option<CSIPersistentVolumeSource>,
+    pub(super) csi: Option<CSIPersistentVolumeSource>,
     host_path: Option<HostPathVolumeSource>,
     local: Option<LocalVolumeSource>,
     node_affinity: Option<VolumeNodeAffinity>,
@@ -82,7 +82,7 @@ impl PersistentVolume {
         })
     }
 
-    fn removal(&self) -> Option<bool> {
+    pub(super) fn removal(&self) -> Option<bool> {
         let has = |name: &str| self.metadata.finalizers.iter().flatten().any(|one| one == name);
         let due = self.metadata.deletion_timestamp.is_some() && has(DATA_FINALIZER) && !has(PROTECTION);
         due.then(|| self.spec.persistent_volume_reclaim_policy.as_deref() == Some("Delete"))
@@ -154,6 +154,11 @@ pub(super) fn claimed(
                 || metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
             size_limit: capacity(spec).filter(|_| is_set(source, "enforceSize")),
         })
+    } else if let Some(shared) = SharedVolume::of(volume) {
+        if spec.csi.as_ref().is_some_and(|source| source.read_only == Some(true)) {
+            return Err("spec.csi.readOnly of a PersistentVolume is not supported; set readOnly in the Pod".to_owned());
+        }
+        Some(VolumeContent::Shared(shared))
     } else if let Some(source) = &spec.local {
         Some(VolumeContent::HostPath { path: source.path.clone(), kind: "Directory".to_owned() })
     } else {

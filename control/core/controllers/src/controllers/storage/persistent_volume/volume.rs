@@ -1,7 +1,7 @@
 //! Reconciles a volume: updates its phase, and reclaims it when its claim is deleted.
 
 use super::{IN_TREE, PROVISIONED_BY};
-use crate::drivers::DATA_FINALIZER;
+use crate::drivers::{DATA_FINALIZER, shared};
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Ctx, Plan, delete};
@@ -100,7 +100,8 @@ fn let_go(ctx: &Ctx<'_>, volume: &Volume, plan: &mut Plan) {
     };
     let mut tree = volume.object.tree();
     let finalizers = meta::finalizers(&tree);
-    if volume.primary().is_none() || !volume.holders().all(is_done) || !finalizers.contains(&DATA_FINALIZER) {
+    let is_released = shared::is_retained(volume) || (volume.primary().is_some() && volume.holders().all(is_done));
+    if !is_released || !finalizers.contains(&DATA_FINALIZER) {
         return;
     }
     let kept: Vec<Tree> = finalizers.into_iter().filter(|one| *one != DATA_FINALIZER).map(Tree::from).collect();
