@@ -12,6 +12,7 @@
 //! | `GET /portForward/<ns>/<pod>/<port>` with `Upgrade: dhow-portforward` | 101, then the bytes of one connection |
 //! | `GET /exec/<ns>/<pod>/<container>?command=…` with `Upgrade: dhow-channels` | 101, then the channels of a command |
 //! | `GET /attach/<ns>/<pod>/<container>?…` with `Upgrade: dhow-channels` | 101, then the channels of the running program |
+//! | `GET /volumeData` with `Upgrade: dhow-channels` | 101, then a session that copies a volume or a snapshot |
 //!
 //! Only control nodes are authorized; otherwise any node of the cluster could read every Pod's logs. The first three
 //! rows are also served without authentication on the metrics address, if one is configured.
@@ -86,6 +87,8 @@ struct Refusal(StatusCode, String);
 struct Pools {
     reads: Shares,
     upgrades: Shares,
+    #[cfg(feature = "snapshots")]
+    transfers: Arc<crate::volumes::transfer::Transfers>,
 }
 
 /// What may be asked for.
@@ -103,7 +106,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Serves the streams that come in, until told to stop.
 pub(crate) async fn serve(shared: Arc<Shared>, tasks: Tasks, mut streams: mpsc::Receiver<KubeletStream>, stop: Stop) {
-    let scope = Scope::All(Pools { reads: Shares::new(READS_MAX), upgrades: Shares::new(UPGRADES_MAX) });
+    let scope = Scope::All(Pools { reads: Shares::new(READS_MAX), upgrades: Shares::new(UPGRADES_MAX),
+        #[cfg(feature = "snapshots")]
+        transfers: crate::volumes::transfer::Transfers::start(shared.clone()),
+    });
     while let Some(Some(incoming)) = stop.or(streams.recv()).await {
         if incoming.peer.starts_with(NODE_PREFIX) {
             tracing::warn!(peer = incoming.peer, "denied a kubelet API request from another node");
@@ -176,6 +182,10 @@ async fn answer(
             }
             (Scope::All(_), &Method::POST, _) if path == NODE_SEARCH_PATH => {
                 search_logs(shared, request.into_body()).await
+            }
+            #[cfg(feature = "snapshots")]
+            (Scope::All(pools), &Method::GET, _) if path == dhow_replication::transfer::PATH => {
+                switching(&request, CHANNELS).inspect(|_| pools.transfers.serve(&tasks, request))
             }
             (Scope::All(pools), &Method::GET, [what, namespace, pod, part]) => {
                 answer_for_pod((&shared, &tasks, pools), what, (namespace, pod, part), request).await

@@ -11,6 +11,8 @@
 //! generation                                      the cluster's generation, once it has been restored
 //! pods/<uid>/volumes/<volume>/                    volumes that are removed with their Pod
 //! volumes/<handle>/                               volumes that outlive Pods
+//! snapshots/<name>/                               snapshots of those volumes
+//! transfers/<n>/                                  unfinished copies of volumes and snapshots
 //! pods/<uid>/containers/<container>/<n>/          private files of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.log  output of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.exit how attempt n ended
@@ -241,6 +243,18 @@ impl Layout {
     /// A volume that outlives pods; `None` if a name could leave the directory.
     pub(crate) fn local_volume(&self, handle: &str) -> Option<PathBuf> {
         Some(self.local_volumes().join(component(handle)?))
+    }
+
+    /// Returns the directory of a snapshot; `None` if the name could leave the directory of snapshots.
+    #[cfg(feature = "snapshots")]
+    pub(crate) fn snapshot(&self, name: &str) -> Option<PathBuf> {
+        Some(self.root.join("snapshots").join(component(name)?))
+    }
+
+    /// Returns the directory of unfinished copies of volumes.
+    #[cfg(feature = "snapshots")]
+    pub(crate) fn transfers(&self) -> PathBuf {
+        self.root.join("transfers")
     }
 
     /// A volume of a pod that is kept in memory, behind the directory of all that this agent keeps there; `None` if the

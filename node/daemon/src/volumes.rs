@@ -25,6 +25,8 @@ pub(crate) mod reclaim;
 pub(crate) mod refresh;
 pub(crate) mod set_up;
 pub(crate) mod tokens;
+#[cfg(feature = "snapshots")]
+pub(crate) mod transfer;
 
 const DATA: &str = "..data";
 const DATA_NEXT: &str = "..data_tmp";

@@ -16,6 +16,7 @@ pub use network::acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Pr
 pub use network::address_pool::{is_pool, pools_overlap};
 pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
 pub(crate) use scaling::node_groups::NodeGroupMemory;
+pub use storage::snapshots::data::VolumeData;
 pub use workloads::spin_app::spin_app_definition;
 
 use crate::plan::Controller;
@@ -62,5 +63,8 @@ pub(crate) static CONTROLLERS: &[Controller] = &[
     storage::volume_protection::CLAIMS,
     storage::volume_protection::VOLUMES,
     storage::ephemeral_volume::CONTROLLER,
+    storage::snapshots::snapshot::CONTROLLER,
+    storage::snapshots::content::CONTROLLER,
+    storage::snapshots::protection::CONTROLLER,
     workloads::spin_app::CONTROLLER,
 ];

@@ -3,6 +3,7 @@
 use crate::controllers::CertificateOrder;
 use crate::metrics::{Answer, Question};
 use dhow_api::Tree;
+use dhow_replication::transfer::Transfer;
 use dhow_state::{Change, Object};
 use dhow_types::{NodeName, Revision, Time, Uid};
 use std::fmt;
@@ -117,6 +118,13 @@ pub enum Write {
     Create {
         /// The new object.
         tree: Tree,
+    },
+    /// Copy or remove data on the nodes, which may take long, and make another write if that succeeds.
+    AfterTransfer {
+        /// The work on the nodes. It is repeated if the write fails.
+        transfer: Box<Transfer>,
+        /// The write that records the result.
+        then: Box<Write>,
     },
     /// Create one of several objects that differ in nothing but their names.
     CreateLike {

@@ -31,10 +31,11 @@ mod views;
 
 pub use config::Config;
 pub use controllers::{
-    CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address, is_pool, pools_overlap,
+    CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, VolumeData, challenge_address, is_pool, pools_overlap,
     spin_app_definition,
 };
 pub use io::{Disruption, In, Out, Propagation, Series, Write, WriteFault, WriteId};
 pub use machine::Controllers;
 pub use metrics::{Answer, Measurement, Question};
 pub use scheduler::{EXPLAINED_BY, Explanation, NodeVerdict, explain};
+pub use views::SNAPSHOT_GROUP;

@@ -194,6 +194,7 @@ pub(crate) fn target(kinds: &Kinds, write: &Write) -> Option<Key> {
         | Write::Finalize { tree }
         | Write::Event { tree } => of_tree(tree),
         Write::CreateLike { series, name } => named(&series.tree, Arc::clone(name)),
+        Write::AfterTransfer { then, .. } => target(kinds, then),
         Write::OrderCertificate { order } => Some(order.key()),
         Write::Delete { resource, namespace, name, .. }
         | Write::Remove { resource, namespace, name, .. }

@@ -21,6 +21,7 @@ mod revision;
 mod scale;
 mod secret;
 mod service;
+mod snapshot;
 mod statefulset;
 mod storage;
 mod taints;
@@ -41,6 +42,8 @@ pub(crate) use revision::{Revision, revision_data};
 pub(crate) use scale::custom_scale;
 pub(crate) use secret::Secret;
 pub(crate) use service::{FAMILIES, Service, Target, Traffic};
+pub use snapshot::SNAPSHOT_GROUP;
+pub(crate) use snapshot::{DataSource, Snapshot, SnapshotContent};
 pub(crate) use statefulset::{DaemonSet, StatefulSet};
 pub(crate) use storage::{
     BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, Class, HOSTNAME, SELECTED_NODE, Volume, bound_volume, claim_ref,
@@ -86,6 +89,9 @@ pub(crate) mod resource {
     pub(crate) const CLUSTER_ROLES: &str = "clusterroles.rbac.authorization.k8s.io";
     pub(crate) const CERTIFICATE_REQUESTS: &str = "certificatesigningrequests.certificates.k8s.io";
     pub(crate) const CLASSES: &str = "storageclasses.storage.k8s.io";
+    pub(crate) const SNAPSHOTS: &str = "volumesnapshots.snapshot.storage.k8s.io";
+    pub(crate) const SNAPSHOT_CONTENTS: &str = "volumesnapshotcontents.snapshot.storage.k8s.io";
+    pub(crate) const SNAPSHOT_CLASSES: &str = "volumesnapshotclasses.snapshot.storage.k8s.io";
     pub(crate) const INGRESSES: &str = "ingresses.networking.k8s.io";
     pub(crate) const INGRESS_CLASSES: &str = "ingressclasses.networking.k8s.io";
     pub(crate) const GATEWAYS: &str = "gateways.gateway.networking.k8s.io";
@@ -146,6 +152,8 @@ views! {
     Claim: CLAIMS,
     Volume: VOLUMES,
     Class: CLASSES,
+    Snapshot: SNAPSHOTS,
+    SnapshotContent: SNAPSHOT_CONTENTS,
     Ingress: INGRESSES,
     Secret: SECRETS,
 }

@@ -1,10 +1,7 @@
 //! The Gateway API's CustomResourceDefinitions that every cluster starts with.
 //!
-//! This file has the table of kinds, and [`install`] stores them. [`gateways`], [`routes`], [`filters`] and [`policies`]
-//! describe the specs and [`status`] the statuses, with the shared parts in [`common`] and the builder in [`schema`].
-//!
-//! Users may apply the upstream definitions over them with `kubectl`. These use the same field manager, so that causes
-//! no conflict.
+//! This file has the table of kinds. [`gateways`], [`routes`], [`filters`] and [`policies`] describe the specs and
+//! [`status`] the statuses, with the shared parts in [`common`] and the builder in [`schema`].
 //!
 //! Invariant: a version or a field that a release honoured stays, because older agents watch those versions and reading
 //! an object prunes its unknown fields.
@@ -12,36 +9,27 @@
 mod common;
 mod filters;
 mod gateways;
-mod install;
 mod policies;
 mod routes;
-mod schema;
 mod status;
 
-use dhow_api::Tree;
+use super::definitions::{BuiltIn, schema};
+use dhow_api::{Tree, meta};
 use dhow_routes::gateway::GROUP;
-use schema::{Schema, object, string};
+use schema::{Schema, object};
 use serde_json::json;
 
-pub(crate) use install::install;
-
-/// The field manager that applies the definitions.
-pub(crate) const MANAGER: &str = "kubectl";
 /// The release of the Gateway API that the definitions describe.
 const BUNDLE: &str = "v1.6.3";
 /// `retry`, `sessionPersistence`, the `ExternalAuth` filter and the alpha versions are not in the standard channel.
 const CHANNEL: &str = "experimental";
 /// The review that allowed the project to use a group of Kubernetes.
 const APPROVAL: &str = "https://github.com/kubernetes-sigs/gateway-api/pull/4530";
-/// Increase this with every change of a definition: a leader replaces the stored ones of lower revisions.
-const REVISION: u32 = 2;
-/// The title of each schema, before the revision. Unlike an annotation, it is lost when a user replaces the schema.
-const TITLE: &str = "Built into Dhow, revision ";
 
 type MakeSchema = fn() -> Schema;
 
 /// One kind.
-struct Definition {
+pub(super) struct Definition {
     kind: &'static str,
     plural: &'static str,
     short: &'static [&'static str],
@@ -69,7 +57,7 @@ const ROUTE: Definition = Definition {
     columns: &[],
 };
 
-const DEFINITIONS: [Definition; 10] = [
+pub(super) const DEFINITIONS: [Definition; 10] = [
     Definition {
         kind: "GatewayClass",
         plural: "gatewayclasses",
@@ -159,12 +147,13 @@ const DEFINITIONS: [Definition; 10] = [
     },
 ];
 
-impl Definition {
+impl BuiltIn for Definition {
+    const REVISION: u32 = 2;
+
     fn name(&self) -> String {
         format!("{}.{GROUP}", self.plural)
     }
 
-    /// Builds the CustomResourceDefinition with empty schemas.
     fn outline(&self) -> Tree {
         let mut tree = json!({
             "apiVersion": "apiextensions.k8s.io/v1",
@@ -197,6 +186,26 @@ impl Definition {
         tree
     }
 
+    fn schemas(&self) -> impl Iterator<Item = Tree> {
+        self.versions.iter().map(|(_, spec)| {
+            Self::root(self.description, |root| {
+                let root = root.required("spec", spec(), "The desired state.");
+                match self.status {
+                    Some(status) => root.field("status", status(), "The state that controllers report."),
+                    None => root,
+                }
+            })
+        })
+    }
+
+    /// Recognizes revision 1. It kept unknown fields at the root, which upstream's definitions never do.
+    fn is_untitled_built_in(definition: &Tree, version: &Tree) -> bool {
+        meta::annotation(definition, &format!("{GROUP}/bundle-version")) == Some("v1.4.0")
+            && meta::truth(version, "schema.openAPIV3Schema.x-kubernetes-preserve-unknown-fields")
+    }
+}
+
+impl Definition {
     fn version(&self, name: &str) -> Tree {
         let columns = self.columns.iter().map(|(name, path)| json!({"name": name, "type": "string", "jsonPath": path}));
         let age = json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"});
@@ -211,24 +220,6 @@ impl Definition {
         }
         version
     }
-
-    /// Builds the schema of each version.
-    fn schemas(&self) -> impl Iterator<Item = Tree> {
-        self.versions.iter().map(|(_, spec)| {
-            let mut root = object()
-                .with("title", format!("{TITLE}{REVISION}"))
-                .with("description", self.description)
-                .field("apiVersion", string(), "API group and version.")
-                .field("kind", string(), "Kind of the object.")
-                .required("spec", spec(), "The desired state.");
-            if let Some(status) = self.status {
-                root = root.field("status", status(), "The state that controllers report.");
-            }
-            // Kubernetes allows no description here.
-            root.0["properties"]["metadata"] = object().0;
-            root.0
-        })
-    }
 }
 
 #[cfg(test)]
@@ -237,12 +228,7 @@ mod tests {
 
     #[test]
     fn a_changed_definition_has_a_new_revision() {
-        let parts = DEFINITIONS.iter().flat_map(|definition| definition.schemas().chain([definition.outline()]));
-        let checksum = crc32c::crc32c(parts.collect::<Tree>().to_string().as_bytes());
-        assert_eq!(
-            (REVISION, checksum),
-            (2, 0x1402_392b),
-            "increase REVISION, so that existing clusters get the change"
-        );
+        let found = crate::leader::definitions::fingerprint(&DEFINITIONS);
+        assert_eq!(found, (2, 0x1402_392b), "increase REVISION, so that existing clusters get the change");
     }
 }

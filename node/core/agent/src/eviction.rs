@@ -121,6 +121,11 @@ impl Thresholds {
         };
         parts.map(|part| parse(part).ok_or_else(|| ThresholdFault(part.to_owned()))).collect::<Result<_, _>>().map(Self)
     }
+
+    /// Returns how much more of a resource can be used before the node is short of it.
+    pub fn room(&self, signal: Signal, now: Availability) -> u64 {
+        now.available.saturating_sub(self.0.get(&signal).map_or(0, |least| least.amount(now.capacity)))
+    }
 }
 
 fn least(text: &str) -> Option<Least> {

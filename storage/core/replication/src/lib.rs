@@ -20,6 +20,7 @@ mod record;
 mod report;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 
 pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
 pub use member::{Member, RETRY_MS};

@@ -2,4 +2,5 @@
 
 pub(super) mod ephemeral_volume;
 pub(super) mod persistent_volume;
+pub(super) mod snapshots;
 pub(super) mod volume_protection;

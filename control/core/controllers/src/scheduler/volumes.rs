@@ -106,6 +106,7 @@ pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &
             }
             None => {
                 needs.wanting.push(wanting(cache, binding, claim)?);
+                needs.features.extend(source_feature(cache, claim));
                 needs
                     .features
                     .extend(cache.named::<Class>(&claim.wanted.class).and_then(|class| class.driver?.feature));
@@ -113,6 +114,12 @@ pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &
         }
     }
     Ok(needs)
+}
+
+/// Returns the feature that a node needs to receive the data of an unbound claim's source.
+fn source_feature(cache: &Cache, claim: &Claim) -> Option<&'static str> {
+    cache.named::<Class>(&claim.wanted.class)?.driver?;
+    claim.source.as_ref()?.key().map(|_| dhow_replication::transfer::FEATURE)
 }
 
 /// Whether another pod uses a claim, or is about to.

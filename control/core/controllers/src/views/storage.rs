@@ -1,7 +1,7 @@
 //! The views of claims, volumes and their classes.
 
 use super::affinity::Term;
-use super::read;
+use super::{DataSource, read};
 use crate::drivers::{Driver, local};
 use dhow_api::quantity::Quantity;
 use dhow_api::selector::LabelSelector;
@@ -44,8 +44,8 @@ pub(crate) struct Claim {
     /// Whether its class is unset: neither a name nor the empty string.
     pub(crate) classless: bool,
     pub(crate) selector: Option<LabelSelector>,
-    /// Whether its volume is to begin with the content of something else.
-    pub(crate) has_source: bool,
+    /// The data that its volume starts with.
+    pub(crate) source: Option<DataSource>,
     pub(crate) volume: Option<String>,
     pub(crate) phase: String,
     pub(crate) bind_completed: bool,
@@ -155,6 +155,8 @@ impl Volume {
             && self.misfit(claim).is_none()
             && (self.is_kept_for(claim)
                 || (self.claim.is_none()
+                    // A free volume would lack the data.
+                    && claim.source.is_none()
                     && self.phase == "Available"
                     && claim.selector.as_ref().is_none_or(|wanted| wanted.matches(|key| index.label(key)))))
     }
@@ -193,7 +195,7 @@ impl Claim {
             classless: old.is_none() && meta::at(&tree, "spec.storageClassName").is_none(),
             // One that cannot be read, which the API refuses, selects nothing.
             selector: selector.map(|tree| LabelSelector::from_tree(tree).unwrap_or_else(|_| LabelSelector::nothing())),
-            has_source: ["spec.dataSource", "spec.dataSourceRef"].iter().any(|path| meta::at(&tree, path).is_some()),
+            source: DataSource::read(&tree),
             volume: text("spec.volumeName"),
             phase: meta::text(&tree, "status.phase").to_owned(),
             bind_completed: meta::annotation(&tree, BIND_COMPLETED).is_some(),

@@ -9,6 +9,7 @@ pub(crate) mod claim;
 mod provision;
 mod volume;
 
+use super::snapshots::restore;
 use crate::cache::{Cache, Seen, Side};
 use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Claim, Volume, resource};
@@ -26,6 +27,7 @@ const IN_TREE: &str = "kubernetes.io/";
 
 /// Keys are claims and volumes.
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
+    restore::wakes(cache, seen, wake);
     if seen.is(resource::CLAIMS) {
         wake(seen.key.clone());
         cache.volumes_of(&seen.key).for_each(|volume| wake(volume.object.key.clone()));

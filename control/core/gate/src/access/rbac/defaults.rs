@@ -67,6 +67,7 @@ const VIEW: &[Grant] = &[
     (READ, "networking.k8s.io", &["ingresses", "ingresses/status", "networkpolicies"]),
     (READ, "policy", &["poddisruptionbudgets", "poddisruptionbudgets/status"]),
     (READ, "resource.k8s.io", &["resourceclaims", "resourceclaims/status", "resourceclaimtemplates"]),
+    (READ, "snapshot.storage.k8s.io", &["volumesnapshots", "volumesnapshots/status"]),
 ];
 
 /// What whoever works in a namespace may do besides: all but to set its limits and to give leave to others.
@@ -117,6 +118,7 @@ const EDIT: &[Grant] = &[
     (WRITE, "networking.k8s.io", &["ingresses", "networkpolicies"]),
     (WRITE, "policy", &["poddisruptionbudgets"]),
     (WRITE, "resource.k8s.io", &["resourceclaims", "resourceclaimtemplates"]),
+    (WRITE, "snapshot.storage.k8s.io", &["volumesnapshots"]),
 ];
 
 /// What whoever runs a namespace may do besides.

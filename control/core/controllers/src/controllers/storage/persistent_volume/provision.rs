@@ -2,6 +2,7 @@
 
 use super::{IN_TREE, PROVISIONED_BY, PROVISIONER};
 use crate::cache::Cache;
+use crate::controllers::storage::snapshots::restore::{self, Origin};
 use crate::drivers::{Disks, Driver, Provisioned, Request};
 use crate::events::Note;
 use crate::io::Write;
@@ -9,6 +10,7 @@ use crate::plan::{Ctx, Plan};
 use crate::views::{Claim, Class, ConditionStatus, Node, SELECTED_NODE, Volume, claim_ref};
 use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta};
+use dhow_replication::transfer;
 use serde_json::json;
 use std::sync::Arc;
 
@@ -21,11 +23,22 @@ const BETA_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
 /// Makes a volume for a claim, or says why there is none.
 pub(super) fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: &Class, plan: &mut Plan) {
     let Some(driver) = class.driver else { return delegate(claim, &class.provisioner, plan) };
-    match provision(ctx.cache, claim, class, driver) {
-        Ok(provisioned) => {
+    let origin = match restore::origin(ctx.cache, claim, driver) {
+        Ok(origin) => origin,
+        Err(note) => {
+            plan.notes.push(note);
+            return plan.again_in(AGAIN_MS);
+        }
+    };
+    match provision(ctx.cache, claim, class, driver, origin.as_ref()) {
+        Ok((node, provisioned)) => {
             let words = format!("Successfully provisioned volume {}", claim.volume_to_make());
             let done = Note::normal(&claim.object, "ProvisioningSucceeded", words);
-            plan.write_noted(Write::Create { tree: volume(claim, class, provisioned) }, done);
+            let tree = volume(claim, class, provisioned);
+            match origin {
+                Some(origin) => restore::fill(ctx, origin, node, (tree, done), plan),
+                None => plan.write_noted(Write::Create { tree }, done),
+            }
         }
         Err(why) => {
             let words = format!("failed to provision volume with StorageClass \"{}\": {why}", class.name());
@@ -93,10 +106,10 @@ fn waits_for_others(claim: &Arc<Claim>, provisioner: &str) -> Note {
     Note::normal(&claim.object, "ExternalProvisioning", words)
 }
 
-fn provision(cache: &Cache, claim: &Claim, class: &Class, driver: &Driver) -> Result<Provisioned, String> {
+fn provision<'a>(cache: &'a Cache, claim: &Claim, class: &Class, driver: &Driver, origin: Option<&Origin>) -> Result<(Option<&'a Node>, Provisioned), String> {
     check(claim, driver)?;
-    let node = place(cache, claim, driver)?;
-    (driver.provision)(cache, &Request { claim, class, node })
+    let node = place(cache, claim, driver, origin)?;
+    Ok((node, (driver.provision)(cache, &Request { claim, class, node })?))
 }
 
 /// Refuses a claim that the driver cannot serve.
@@ -107,9 +120,6 @@ fn check(claim: &Claim, driver: &Driver) -> Result<(), String> {
     if claim.selector.is_some() {
         return Err("claim.spec.selector is not supported".into());
     }
-    if claim.has_source {
-        return Err("cloning a volume is not supported; remove dataSource and dataSourceRef".into());
-    }
     match claim.wanted.modes.iter().find(|mode| !driver.modes.contains(&mode.as_str())) {
         Some(mode) => Err(format!("a volume of {} cannot be {mode}; use {}", driver.name, driver.modes.join(" or "))),
         None => Ok(()),
@@ -117,7 +127,7 @@ fn check(claim: &Claim, driver: &Driver) -> Result<(), String> {
 }
 
 /// Returns the node to provision the volume for, if there is or must be one.
-fn place<'a>(cache: &'a Cache, claim: &Claim, driver: &Driver) -> Result<Option<&'a Node>, String> {
+fn place<'a>(cache: &'a Cache, claim: &Claim, driver: &Driver, origin: Option<&Origin>) -> Result<Option<&'a Node>, String> {
     let disks = Disks::of(cache);
     let room = |node: &Node| !driver.on_node_disk || disks.free_bytes(node) >= claim.wanted.bytes;
     match &claim.selected_node {
@@ -130,18 +140,20 @@ fn place<'a>(cache: &'a Cache, claim: &Claim, driver: &Driver) -> Result<Option<
             Some(node) => Ok(Some(node)),
         },
         None if !driver.on_node_disk => Ok(None),
-        // Of the nodes that could run a pod, the one with the most room.
+        // Of the nodes that could run a pod, the one that has the source's data, else the one with the most room.
         None => {
             let usable = |node: &&Arc<Node>| {
                 !node.unschedulable
                     && !node.object.index.deleting
                     && node.ready == Some(ConditionStatus::True)
                     && driver.runs_on(node)
+                    && (origin.is_none() || node.supports(transfer::FEATURE))
                     && room(node)
             };
             let nodes = cache.all::<Node>("").filter(usable);
-            let best = nodes.max_by_key(|node| (disks.free_bytes(node), std::cmp::Reverse(&node.object.key.name)));
-            let feature = driver.feature.map(|name| format!(" and the volume feature \"{name}\"")).unwrap_or_default();
+            let has_data = |node: &Node| origin.is_some_and(|origin| origin.node == *node.object.key.name);
+            let best = nodes.max_by_key(|node| (has_data(node), disks.free_bytes(node), std::cmp::Reverse(&node.object.key.name)));
+            let feature = driver.feature.or(origin.map(|_| transfer::FEATURE)).map(|name| format!(" and the volume feature \"{name}\"")).unwrap_or_default();
             best.map(|node| Some(&**node)).ok_or_else(|| format!("no ready node has enough free storage{feature}"))
         }
     }

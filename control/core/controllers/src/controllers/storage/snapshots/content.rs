@@ -1,0 +1,118 @@
+//! Reconciles a VolumeSnapshotContent: has a node create, find or remove its data.
+
+use super::{AGAIN_MS, data_of, has_finalizer, sides, snapshot, start, with_error, with_finalizers};
+use crate::cache::{Cache, Seen};
+use crate::events::Note;
+use crate::io::Write;
+use crate::plan::{Controller, Ctx, Plan, Planned, without_finalizer};
+use crate::views::{Node, Snapshot, SnapshotContent, Volume, resource};
+use dhow_api::{Tree, meta};
+use dhow_replication::transfer::{Place, SnapshotHandle, Transfer};
+use dhow_state::Key;
+use serde_json::json;
+
+pub(crate) const CONTROLLER: Controller = Controller { name: "snapshot-content-controller", wakes, reconcile };
+
+/// Keeps a content until its data is removed.
+pub(super) const FINALIZER: &str = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection";
+/// The annotation with the handle that the data gets. It precedes the data, so that a deletion finds an unfinished one.
+const TARGET: &str = "dhow.dev/snapshot-target";
+/// The least time between two errors in the status. Each one ends the back-off of the retries.
+const ERROR_INTERVAL_MS: u64 = 30_000;
+
+fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
+    if seen.is(resource::SNAPSHOT_CONTENTS) {
+        wake(seen.key.clone());
+    } else if seen.is(resource::NODES) && seen.new.is_none() {
+        cache.all::<SnapshotContent>("").for_each(|content| wake(content.object.key.clone()));
+    }
+    sides::<Snapshot>(seen).for_each(|snapshot| wake(snapshot.content.clone()));
+}
+
+fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
+    let mut plan = Plan::default();
+    let Some(content) = ctx.cache.get::<SnapshotContent>(key).filter(|content| content.is_ours) else { return plan };
+    if content.object.index.deleting {
+        remove(ctx, content, &mut plan);
+    } else if let Some(tree) = with_finalizers(&content.object, &[(FINALIZER, true)]) {
+        plan.write(Write::Update { tree });
+    } else if !content.is_ready {
+        provide(ctx, content, &mut plan);
+    }
+    plan
+}
+
+/// Takes the next step towards a ready content, or records why the last one failed.
+fn provide(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
+    let step = match (&content.volume, &content.handle) {
+        (Some(volume), _) => take(ctx.cache, content, volume),
+        (None, Some(handle)) => {
+            let then = ready(content.object.tree(), handle);
+            Ok(Write::AfterTransfer { transfer: Box::new(Transfer::FindSnapshot(handle.clone())), then })
+        }
+        (None, None) => Err("spec.source.snapshotHandle must have the form NODE/NAME".to_owned()),
+    };
+    let tree = content.object.tree();
+    let is_due = meta::time(&tree, "status.error.time").is_none_or(|at| ctx.now.ms_since(at) >= ERROR_INTERVAL_MS);
+    let fault = step.as_ref().err().or(ctx.history.last_fault.as_ref().filter(|_| is_due));
+    if let Some(why) = fault.filter(|why| meta::text(&tree, "status.error.message") != *why) {
+        plan.write(with_error(ctx, tree, why));
+    } else if let Ok(write) = step {
+        start(ctx, write.into(), plan);
+    } else {
+        plan.again_in(AGAIN_MS);
+    }
+}
+
+/// Plans the copy of a volume on the node that has its directory.
+fn take(cache: &Cache, content: &SnapshotContent, volume: &str) -> Result<Write, String> {
+    let has_handle = |other: &Volume| meta::text(&other.object.part("spec"), "csi.volumeHandle") == volume;
+    let mut volumes = cache.named::<Volume>(volume).into_iter().chain(cache.all::<Volume>(""));
+    let found = volumes.find(|other| other.driver.is_some() && has_handle(other));
+    let found = found.ok_or_else(|| format!("no PersistentVolume has the handle \"{volume}\""))?;
+    let (node, from) = data_of(found)?;
+    let handle = SnapshotHandle { node, name: format!("snapshot-{}", content.object.index.uid) };
+    let mut tree = content.object.tree();
+    if meta::annotation(&tree, TARGET) != Some(&handle.to_string()) {
+        meta::set_annotation(&mut tree, TARGET, &handle.to_string());
+        return Ok(Write::Update { tree });
+    }
+    meta::set(&mut tree, "status.restoreSize", found.offered.bytes);
+    let then = ready(tree, &handle);
+    let SnapshotHandle { node, name } = handle;
+    let transfer = Transfer::Copy { from_node: node.clone(), from, to_node: node, to: Place::Snapshot(name) };
+    Ok(Write::AfterTransfer { transfer: Box::new(transfer), then })
+}
+
+/// Builds the write that marks a content as ready. Its time is that of the request: all earlier writes are included.
+fn ready(mut tree: Tree, handle: &SnapshotHandle) -> Box<Write> {
+    let ns = meta::creation_timestamp(&tree).unwrap_or_default().as_ms().saturating_mul(1_000_000);
+    let mut status = json!({"snapshotHandle": handle.to_string(), "creationTime": ns, "readyToUse": true});
+    if let Some(bytes) = meta::int(&tree, "status.restoreSize") {
+        status["restoreSize"] = bytes.into();
+    }
+    tree["status"] = status;
+    Box::new(Write::UpdateStatus { tree })
+}
+
+/// Removes the data of a deleted content, once its snapshot no longer needs it.
+fn remove(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
+    let object = &content.object;
+    let bound = ctx.cache.get::<Snapshot>(&content.snapshot).filter(|snapshot| content.is_of(snapshot));
+    if !has_finalizer(object, FINALIZER) || bound.is_some_and(|it| has_finalizer(&it.object, snapshot::AS_SOURCE)) {
+        return;
+    }
+    let tree = without_finalizer(object, FINALIZER);
+    let handle = content.handle.clone().or_else(|| SnapshotHandle::parse(meta::annotation(&tree, TARGET)?));
+    let release = Write::Update { tree };
+    // A node that was removed from the cluster has taken the data with it.
+    match handle.filter(|handle| content.deletes_data && ctx.cache.named::<Node>(&handle.node).is_some()) {
+        None => plan.write(release),
+        Some(handle) => {
+            let transfer = Box::new(Transfer::RemoveSnapshot(handle));
+            let refused = Some(Note::warning(object, "SnapshotDeleteError", ""));
+            let write = Write::AfterTransfer { transfer, then: Box::new(release) };
+            start(ctx, Planned { write, done: None, refused }, plan);
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Finds the volumes that a backup includes, and reads them from their nodes.
+
+use crate::admission::Admission;
+use crate::backup::file::{VolumeName, Volumes};
+use crate::streams::{Streams, transfer};
+use dhow_api::kinds::{Kind, Kinds};
+use dhow_api::status::ApiError;
+use dhow_api::{Tree, meta};
+use dhow_controllers::VolumeData;
+use dhow_gate::write::{self as plan, Name};
+use dhow_replication::transfer::Source;
+use dhow_state::Object;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use std::io;
+use std::sync::Arc;
+
+/// Volumes whose nodes are asked at a time.
+const CHECKS_MAX: usize = 16;
+
+/// The parts of the server that reach the volumes.
+#[derive(Clone)]
+pub(crate) struct VolumeAccess {
+    pub(crate) streams: Arc<Streams>,
+    pub(crate) admission: Arc<Admission>,
+}
+
+/// The volumes of one backup.
+#[derive(Default)]
+pub(super) struct Found {
+    available: Vec<Available>,
+    /// For each volume whose data cannot be read now, its name and the reason.
+    pub(super) unavailable: Vec<String>,
+    /// The volumes of claims whose data is not on the nodes' disks.
+    pub(super) external: Vec<String>,
+}
+
+struct Available {
+    name: VolumeName,
+    node: String,
+    source: Source,
+}
+
+impl VolumeAccess {
+    /// Finds the volumes that have data. Call it before the state is read: it may annotate them.
+    pub(super) async fn find(&self) -> Found {
+        let all: Vec<_> = self.streams.store.replica.state().list(&volume_kind().resource(), None).cloned().collect();
+        let (mut found, mut checks) = (Found::default(), Vec::new());
+        // A claim keeps a deleted volume in use.
+        for volume in all.iter().filter(|volume| !volume.index.deleting || volume.part("status.phase") == "Bound") {
+            let name = name_of(volume);
+            match VolumeData::of(volume) {
+                Some(data) => checks.push(self.check(name, data)),
+                None if !name.claim.is_empty() => found.external.push(name.to_string()),
+                None => {}
+            }
+        }
+        for checked in futures_util::stream::iter(checks).buffered(CHECKS_MAX).collect::<Vec<_>>().await {
+            match checked {
+                Ok(available) => found.available.extend(available),
+                Err(why) => found.unavailable.push(why),
+            }
+        }
+        found
+    }
+
+    /// Returns `None` for a volume that has never been used.
+    async fn check(&self, name: VolumeName, data: VolumeData) -> Result<Option<Available>, String> {
+        let failed = |why: String| format!("{name}: {why}");
+        let (node, Source { place, is_unused }) = (data.node().map_err(failed)?.to_owned(), data.source);
+        match (transfer::has(&self.streams, &node, place.clone()).await.map_err(failed)?, is_unused) {
+            (false, true) => return Ok(None),
+            (false, false) => return Err(failed(format!("its data is missing on node {node}"))),
+            (true, false) => {}
+            // Without the mark, a restored cluster would start its Pod on an empty directory.
+            (true, true) => {
+                let marked = self.update(&name.volume, |volume, now| {
+                    VolumeData::mark_created(volume, now);
+                    Ok(())
+                });
+                marked.await.map_err(|error| failed(error.message))?;
+            }
+        }
+        Ok(Some(Available { name, node, source: Source { place, is_unused: false } }))
+    }
+
+    /// Returns the archives of the volumes, to be read on a blocking thread. Each is taken when its turn comes.
+    pub(super) fn archives(&self, found: Found) -> Volumes {
+        let (streams, runtime) = (self.streams.clone(), tokio::runtime::Handle::current());
+        let archive = |Available { name, node, source }| {
+            let (streams, runtime, stop) = (streams.clone(), runtime.clone(), streams.store.stop.clone());
+            let export = async move { transfer::export(&streams, &node, source).await };
+            let (mut pieces, shown) = (Box::pin(futures_util::stream::once(export).try_flatten()), name.to_string());
+            let pieces = std::iter::from_fn(move || {
+                let next = runtime.block_on(stop.or(pieces.next()));
+                let next = next.unwrap_or_else(|| Some(Err("the control node is stopping".to_owned())))?;
+                Some(next.map_err(|why| io::Error::other(format!("{shown}: {why}"))))
+            });
+            (name, Box::new(pieces) as Box<_>)
+        };
+        found.available.into_iter().map(archive).collect()
+    }
+
+    /// Changes a PersistentVolume as the cluster itself.
+    pub(super) async fn update(
+        &self,
+        volume: &str,
+        change: impl Fn(&mut Tree, dhow_types::Time) -> Result<(), String> + Sync,
+    ) -> Result<(), ApiError> {
+        let (kind, name) = (volume_kind(), Name { namespace: "", name: volume });
+        let written = self.admission.write(kind, false, |ctx| {
+            let stored = ctx.view.get(&plan::key_of(kind, name));
+            let mut tree = stored.ok_or_else(|| ApiError::not_found(&kind.resource(), volume))?.tree();
+            change(&mut tree, ctx.now).map_err(ApiError::bad_request)?;
+            plan::update(&ctx.unasked(), kind, name, tree)
+        });
+        written.await.map(drop)
+    }
+}
+
+pub(super) fn volume_kind() -> &'static Kind {
+    Kinds::built_in().by_kind("v1", "PersistentVolume").expect("the kind is built in")
+}
+
+fn name_of(volume: &Object) -> VolumeName {
+    let claim = volume.part("spec.claimRef");
+    let text = |field| meta::text(&claim, field).to_owned();
+    VolumeName { volume: volume.key.name.to_string(), namespace: text("namespace"), claim: text("name") }
+}

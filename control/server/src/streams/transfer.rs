@@ -1,0 +1,130 @@
+//! Has nodes copy volumes and snapshots. Between two nodes the data passes through this control node, unstored.
+
+use crate::streams::Streams;
+use crate::streams::kubelet::{error_from, get};
+use bytes::Bytes;
+use dhow_quic::channels::{Channel, read_frame, write_frame};
+use dhow_replication::transfer::{Outcome, PATH, Place, Request, Source, Transfer};
+use futures_util::{Stream, StreamExt as _};
+use http::StatusCode;
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use std::pin::pin;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// Carries out a controller's transfer.
+pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), String> {
+    match transfer {
+        Transfer::Copy { from_node, from, to_node, to } if from_node == to_node => {
+            ask(streams, &to_node, &Request::Copy { from, to }).await.map(drop)
+        }
+        Transfer::Copy { from_node, from, to_node, to } => {
+            if has(streams, &to_node, to.clone()).await? {
+                return Ok(());
+            }
+            import(streams, &to_node, to, export(streams, &from_node, from).await?).await.map(drop)
+        }
+        Transfer::FindSnapshot(handle) => {
+            let is_there = has(streams, &handle.node, Place::Snapshot(handle.name.clone())).await?;
+            is_there.then_some(()).ok_or_else(|| format!("node {} has no snapshot \"{}\"", handle.node, handle.name))
+        }
+        Transfer::RemoveSnapshot(handle) => {
+            ask(streams, &handle.node, &Request::RemoveSnapshot(handle.name)).await.map(drop)
+        }
+    }
+}
+
+/// Returns whether a node has a directory, or a replica of it.
+pub(crate) async fn has(streams: &Streams, node: &str, place: Place) -> Result<bool, String> {
+    Ok(ask(streams, node, &Request::Check(place)).await? == Outcome::Present)
+}
+
+/// Returns the pieces of a directory's archive. The stream ends without an error only if the archive is complete.
+pub(crate) async fn export(
+    streams: &Streams,
+    node: &str,
+    from: Source,
+) -> Result<impl Stream<Item = Result<Bytes, String>> + Send + use<>, String> {
+    let session = open(streams, node, &Request::Export(from)).await?;
+    Ok(futures_util::stream::try_unfold((session, node.to_owned()), async |(mut session, node)| {
+        Ok(match receive(&mut session, &node).await? {
+            Received::Piece(piece) => Some((piece, (session, node))),
+            Received::End(_) => None,
+        })
+    }))
+}
+
+/// Creates a directory on a node from an archive. After an error in `pieces`, the node discards what it has received.
+pub(crate) async fn import(
+    streams: &Streams,
+    node: &str,
+    to: Place,
+    pieces: impl Stream<Item = Result<Bytes, String>>,
+) -> Result<Outcome, String> {
+    let (mut incoming, mut outgoing) = tokio::io::split(open(streams, node, &Request::Import(to)).await?);
+    tokio::select! {
+        // The node's reason explains a failed write.
+        biased;
+        outcome = outcome(&mut incoming, node) => outcome,
+        Err(why) = send(&mut outgoing, node, pieces) => Err(why),
+    }
+}
+
+async fn send(
+    session: &mut (impl AsyncWrite + Unpin),
+    node: &str,
+    pieces: impl Stream<Item = Result<Bytes, String>>,
+) -> Result<(), String> {
+    let mut pieces = pin!(pieces);
+    while let Some(piece) = pieces.next().await {
+        write_frame(session, Channel::Stdin, &piece?).await.map_err(|error| lost(node, &error))?;
+    }
+    write_frame(session, Channel::Close, &[Channel::Stdin as u8]).await.map_err(|error| lost(node, &error))
+}
+
+async fn ask(streams: &Streams, node: &str, request: &Request) -> Result<Outcome, String> {
+    outcome(&mut open(streams, node, request).await?, node).await
+}
+
+async fn open(streams: &Streams, node: &str, request: &Request) -> Result<TokioIo<Upgraded>, String> {
+    let answer = get(streams, node, PATH, Some("dhow-channels")).await.map_err(|error| error.message)?;
+    match answer.status() {
+        StatusCode::SWITCHING_PROTOCOLS => {}
+        StatusCode::NOT_FOUND => {
+            return Err(format!("the agent of node {node} cannot copy volumes: it is a small agent, or needs an upgrade"));
+        }
+        _ => return Err(lost(node, &error_from(answer).await.message)),
+    }
+    let mut session = TokioIo::new(hyper::upgrade::on(answer).await.map_err(|error| lost(node, &error))?);
+    let request = serde_json::to_vec(request).expect("a request has only string keys");
+    write_frame(&mut session, Channel::Stdin, &request).await.map_err(|error| lost(node, &error))?;
+    Ok(session)
+}
+
+enum Received {
+    Piece(Bytes),
+    /// Never a failure: that is an error.
+    End(Outcome),
+}
+
+async fn receive(session: &mut (impl AsyncRead + Unpin), node: &str) -> Result<Received, String> {
+    match read_frame(session).await.map_err(|error| lost(node, &error))? {
+        Some((Channel::Stdout, piece)) => Ok(Received::Piece(piece)),
+        Some((_, outcome)) => match serde_json::from_slice(&outcome).map_err(|error| lost(node, &error))? {
+            Outcome::Failed(why) => Err(format!("node {node}: {why}")),
+            outcome => Ok(Received::End(outcome)),
+        },
+        None => Err(lost(node, &"it ended early")),
+    }
+}
+
+async fn outcome(session: &mut (impl AsyncRead + Unpin), node: &str) -> Result<Outcome, String> {
+    match receive(session, node).await? {
+        Received::End(outcome) => Ok(outcome),
+        Received::Piece(_) => Err(lost(node, &"the node sent unexpected data")),
+    }
+}
+
+fn lost(node: &str, why: &dyn std::fmt::Display) -> String {
+    format!("the stream to node {node} failed: {why}")
+}
