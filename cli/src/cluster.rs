@@ -22,9 +22,9 @@ pub(crate) enum Verb {
     Member(verbs::member::Args),
     /// Show the state of the control nodes, and what is wrong with the cluster
     Status(verbs::status::Args),
-    /// Back up the cluster's state to a file
+    /// Back up the cluster's state, and optionally its volumes, to a file or to S3
     Backup(verbs::backup::Args),
-    /// Restore a control node's data directory from a backup
+    /// Restore a control node's data directory, or the data of volumes, from a backup
     Restore(verbs::restore::Args),
     /// Make a surviving control node a cluster of its own, after the quorum is lost
     Recover(verbs::recover::Args),
@@ -104,7 +104,7 @@ pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> 
         Verb::Status(args) => verbs::status::run(args, global).await,
         Verb::Backup(args) => verbs::backup::run(args, global).await,
         Verb::Recover(args) => verbs::recover::run(args).await,
-        Verb::Restore(args) => verbs::restore::run(args).await,
+        Verb::Restore(args) => verbs::restore::run(args, global).await,
         Verb::Certificate(args) => verbs::certificate::run(args, global).await,
         Verb::Encryption(args) => verbs::encryption::run(args, global).await,
         Verb::New(args) => verbs::new::run(&args),

@@ -12,6 +12,8 @@ pub(crate) mod background;
 #[cfg(feature = "control")]
 pub(crate) mod backup;
 #[cfg(feature = "control")]
+mod backup_place;
+#[cfg(feature = "control")]
 pub(crate) mod build;
 #[cfg(feature = "control")]
 pub(crate) mod certificate;
@@ -73,6 +75,8 @@ pub(crate) mod recover;
 pub(crate) mod reference;
 #[cfg(feature = "control")]
 pub(crate) mod restore;
+#[cfg(feature = "control")]
+mod restore_volumes;
 #[cfg(feature = "control")]
 pub(crate) mod rollout;
 #[cfg(feature = "control")]

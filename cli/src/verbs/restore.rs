@@ -1,5 +1,7 @@
-//! `dhow restore`: restores a control node's data directory from a backup.
+//! `dhow restore`: restores a control node's data directory from a backup, or its volumes to a running cluster.
 
+use super::{backup_place, restore_volumes};
+use crate::kube::Global;
 use crate::output;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::members;
@@ -11,22 +13,31 @@ pub(super) const OLD_MEMBERS: &str = "delete the data directories of the old con
 /// From what, and into what.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A backup written by `dhow backup` or by a control node
+    /// A backup written by `dhow backup` or by a control node: a file, or an S3 object as
+    /// `https://HOST/BUCKET[/PREFIX]/NAME`
     file: PathBuf,
     /// The data directory to create; if it exists, it must be empty
-    #[arg(long, value_name = "DIR")]
-    data_dir: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "volumes")]
+    data_dir: Option<PathBuf>,
     /// The encryption key file, if the key is stored separately; the key stays in that file
     #[arg(long, value_name = "FILE")]
     encryption_key_file: Option<PathBuf>,
+    /// Restore the data of volumes to the running cluster. Data that a node still has is never replaced
+    #[arg(long, conflicts_with_all = ["data_dir", "encryption_key_file"])]
+    volumes: bool,
+    #[command(flatten)]
+    options: restore_volumes::Args,
 }
 
-pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
-    let Args { file, data_dir, encryption_key_file } = args;
+pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+    let Args { file, data_dir, encryption_key_file, options, .. } = args;
+    let Some(data_dir) = data_dir else {
+        return restore_volumes::run(&options, backup_place::open(&file).await?.0, &global.session()?.client).await;
+    };
     check_empty(&data_dir)?;
-    let size = std::fs::metadata(&file).with_context(|| format!("reading `{}`", file.display()))?.len();
+    let (input, size) = backup_place::open(&file).await?;
     let (state_dir, key_file) = (super::server::state_dir(&data_dir), encryption_key_file.as_deref());
-    let restored = tokio::task::block_in_place(|| dhow_server::restore(&file, &state_dir, key_file))?;
+    let restored = tokio::task::block_in_place(|| dhow_server::restore_from(input, &file, &state_dir, key_file))?;
     let what =
         format!("{} objects of revision {} and {} images", restored.objects, restored.snapshot.0, restored.images);
     output::line(format!("restored: {what} from {}, {}", file.display(), members::bytes(size)));
@@ -43,6 +54,13 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
         "start it with `dhow up --data-dir {dir}{key}`, or as a control node of a multi-machine cluster with \
          `dhow server --data-dir {dir}{key}`; if it replaces the cluster, {OLD_MEMBERS}"
     ));
+    if restored.volumes > 0 {
+        output::note(format!(
+            "the backup has {} volumes: when the nodes have joined, run `dhow restore {} --volumes`",
+            restored.volumes,
+            file.display()
+        ));
+    }
     Ok(())
 }
 

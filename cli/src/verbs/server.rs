@@ -58,6 +58,9 @@ pub(crate) struct Args {
     /// AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION
     #[arg(long, value_name = "https://HOST/BUCKET[/PREFIX]")]
     backup_s3_url: Option<String>,
+    /// Include the data of local and replicated volumes in those uploads
+    #[arg(long, requires = "backup_s3_url")]
+    backup_volumes: bool,
     /// How to place Pods that do not specify a scheduler: `spread` them across nodes, or `pack` them onto as few as
     /// possible
     #[arg(long, value_enum, default_value = "spread", value_name = "PROFILE")]
@@ -112,7 +115,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     if let Some(seconds) = certificate_seconds {
         config.certificate_life = Duration::from_secs(seconds.into());
     }
-    config.backups = BackupConfig { every: (!every.is_zero()).then_some(every), kept: backups_kept };
+    config.backups =
+        BackupConfig { every: (!every.is_zero()).then_some(every), kept: backups_kept, volumes: args.backup_volumes };
     let server = start(config, &kubeconfig).await.map_err(|err| with_hint(err, &data_dir, bind))?;
     let served = serve(&server, &kubeconfig).await;
     server.stop().await;

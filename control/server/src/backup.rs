@@ -2,13 +2,18 @@
 //! an S3 bucket.
 
 mod download;
-mod file;
+pub(crate) mod file;
 pub(crate) mod restore;
 mod s3;
 pub(crate) mod schedule;
 pub(crate) mod stopped;
+mod upload;
+mod volumes;
 
+pub use download::VOLUMES_HEADER;
 pub(crate) use download::download;
+pub(crate) use upload::upload;
+pub(crate) use volumes::VolumeAccess;
 
 use crate::clock::now;
 use crate::membership::status::BackupStatus;
@@ -31,12 +36,14 @@ pub struct BackupConfig {
     pub every: Option<Duration>,
     /// How many are kept; the oldest go.
     pub kept: usize,
+    /// Whether the uploads to a bucket include the volumes.
+    pub volumes: bool,
 }
 
 impl Default for BackupConfig {
     /// One a day, for a week.
     fn default() -> Self {
-        Self { every: Some(Duration::from_secs(24 * 3600)), kept: 7 }
+        Self { every: Some(Duration::from_secs(24 * 3600)), kept: 7, volumes: false }
     }
 }
 
@@ -138,7 +145,7 @@ impl Backups {
         dhow_files::remove_unfinished(&self.dir)?;
         let mut file = NewFile::create(&path, Access::Private)?;
         // Images lie on the same disk anyway.
-        file::write(&mut file, snapshot, None)?;
+        file::write(&mut file, snapshot, None, Vec::new())?;
         file.commit()?;
         // Later names are from a clock that was ahead, and must not push out this backup.
         let all: Vec<PathBuf> = self.all().into_iter().filter(|other| *other <= path).collect();
@@ -176,7 +183,7 @@ mod tests {
         let config = Config::new(dir.path().join("store"));
         let opened = tokio::task::spawn_blocking(|| Replica::open(config, Arc::new(Alone))).await;
         let replica = opened.unwrap().unwrap();
-        let config = BackupConfig { every: Some(Duration::from_secs(60)), kept: 2 };
+        let config = BackupConfig { every: Some(Duration::from_secs(60)), kept: 2, volumes: false };
         let backups = Backups::new(dir.path().join("backups"), config, None);
         assert_eq!(backups.last(), Tree::Null);
         let mut made = Vec::new();

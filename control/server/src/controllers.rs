@@ -9,8 +9,8 @@ use crate::clock::now;
 use crate::metrics::{Metrics, autoscaling};
 use crate::pki::certs::{self, Certs};
 use crate::store::{CompletedWrite, Store};
-use crate::streams::Streams;
 use crate::streams::liveness::{Liveness, PING_EVERY_MS};
+use crate::streams::{Streams, transfer};
 use dhow_api::kinds::{Kind, POD};
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
@@ -289,6 +289,11 @@ fn name_of(tree: &Tree) -> Name<'_> {
 async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, ApiError> {
     match write {
         Write::Create { tree } => create(executor, &tree).await,
+        Write::AfterTransfer { transfer, then } => {
+            let transferred = Box::pin(transfer::run(&executor.streams, *transfer)).await;
+            transferred.map_err(ApiError::unavailable)?;
+            Box::pin(carry_out(executor, *then)).await
+        }
         Write::CreateLike { series, name } => {
             let kind = &kind_of(executor, &series.tree)?;
             let Series { tree, first } = &*series;

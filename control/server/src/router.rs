@@ -12,7 +12,7 @@ use crate::aggregation::{self, Aggregation};
 use crate::api::watch_socket::Socket;
 use crate::api::{components, read, watch, write};
 use crate::audit::{self, Audit};
-use crate::backup::Backups;
+use crate::backup::{Backups, VolumeAccess};
 use crate::images::compiled::Compiled;
 use crate::images::{self, Images};
 use crate::membership::Membership;
@@ -62,6 +62,12 @@ pub(crate) struct App {
     pub(crate) spans: Tracer,
     /// Until start-up is done, webhooks and policies are not in force, and only the status is served.
     pub(crate) is_starting: AtomicBool,
+}
+
+impl App {
+    pub(crate) fn volumes(&self) -> VolumeAccess {
+        VolumeAccess { streams: self.streams.clone(), admission: self.admission.clone() }
+    }
 }
 
 /// The metric labels that routing determines for a request.

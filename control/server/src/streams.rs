@@ -12,6 +12,7 @@ pub(crate) mod port_forward;
 pub(crate) mod service;
 pub(crate) mod sessions;
 pub(crate) mod spdy;
+pub(crate) mod transfer;
 pub(crate) mod upgrade;
 pub(crate) mod websocket;
 

@@ -106,7 +106,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Serves the streams that come in, until told to stop.
 pub(crate) async fn serve(shared: Arc<Shared>, tasks: Tasks, mut streams: mpsc::Receiver<KubeletStream>, stop: Stop) {
-    let scope = Scope::All(Pools { reads: Shares::new(READS_MAX), upgrades: Shares::new(UPGRADES_MAX),
+    let scope = Scope::All(Pools {
+        reads: Shares::new(READS_MAX),
+        upgrades: Shares::new(UPGRADES_MAX),
         #[cfg(feature = "snapshots")]
         transfers: crate::volumes::transfer::Transfers::start(shared.clone()),
     });

@@ -251,6 +251,12 @@ impl Layout {
         Some(self.root.join("snapshots").join(component(name)?))
     }
 
+    /// Returns the directory of this node's replica of a volume; `None` if the handle could leave the directory.
+    #[cfg(feature = "snapshots")]
+    pub(crate) fn replica(&self, handle: &str) -> Option<PathBuf> {
+        Some(self.local_volumes().join(".replication").join(component(handle)?).join("copy"))
+    }
+
     /// Returns the directory of unfinished copies of volumes.
     #[cfg(feature = "snapshots")]
     pub(crate) fn transfers(&self) -> PathBuf {

@@ -31,8 +31,8 @@ mod views;
 
 pub use config::Config;
 pub use controllers::{
-    CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, VolumeData, challenge_address, is_pool, pools_overlap,
-    spin_app_definition,
+    CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, VolumeData, challenge_address, is_pool,
+    pools_overlap, spin_app_definition,
 };
 pub use io::{Disruption, In, Out, Propagation, Series, Write, WriteFault, WriteId};
 pub use machine::Controllers;

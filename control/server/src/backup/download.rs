@@ -1,21 +1,25 @@
 //! Streams a backup to a client.
 
-use crate::backup::{Backups, file};
+use crate::backup::{Backups, VolumeAccess, file, volumes::Found};
 use crate::clock::now;
 use crate::images::{self, Images};
 use crate::protocol::response::{self, ApiResponse, BodyError};
 use bytes::Bytes;
-use dhow_api::status::ApiError;
+use dhow_api::status::{ApiError, Reason};
 use dhow_gate::Query;
 use dhow_registry::Archive;
 use dhow_store::Snapshot;
 use futures_util::Stream;
+use http::HeaderValue;
 use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::mpsc;
 use tracing::warn;
+
+/// The response header which confirms that a backup includes volumes.
+pub const VOLUMES_HEADER: &str = "dhow-backup-volumes";
 
 /// Pieces that wait for a client which fetches a backup.
 const PIECES_QUEUE_MAX: usize = 4;
@@ -24,9 +28,25 @@ const PIECES_QUEUE_MAX: usize = 4;
 const PIECE_BYTES: usize = 256 << 10;
 
 /// GET `/dhow/v1/backup`: the state as it is now, with the cluster's images unless the query has `images=false`.
-pub(crate) async fn download(backups: &Arc<Backups>, images: &Images, query: &str) -> Result<ApiResponse, ApiError> {
+/// `volumes=all` adds the volumes, or fails if one cannot be read; `volumes=available` leaves that one out.
+pub(crate) async fn download(
+    backups: &Arc<Backups>,
+    images: &Images,
+    access: &VolumeAccess,
+    query: &str,
+) -> Result<ApiResponse, ApiError> {
     let query = Query::parse(query);
     images.store.barrier().await?;
+    let found = match query.non_empty("volumes") {
+        None => Found::default(),
+        Some("all" | "available") => access.find().await,
+        Some(_) => return Err(ApiError::bad_request("volumes must be `all` or `available`")),
+    };
+    if query.non_empty("volumes") == Some("all") && !found.unavailable.is_empty() {
+        let message = format!("{}; fix that, or use --skip-unavailable", found.describe_unavailable());
+        return Err(ApiError::new(409, Reason::Conflict, message));
+    }
+    let mut warnings = found.warnings();
     let snapshot = images.store.replica.snapshot().await;
     let (images, missing) = if query.get("images").is_none() || query.is_true("images") {
         let (images, missing) = images::archive(images).await?;
@@ -34,21 +54,29 @@ pub(crate) async fn download(backups: &Arc<Backups>, images: &Images, query: &st
     } else {
         (None, Vec::new())
     };
-    let pieces = stream(snapshot, images);
+    let pieces = stream(snapshot, images, access.archives(found));
     let download = Download { pieces, bytes: 0, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
-    let warnings = missing.iter().map(|name| format!("image {name} is missing: no control node has it"));
-    response::warn(&mut answer, &warnings.collect::<Vec<_>>());
+    warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has it")));
+    response::warn(&mut answer, &warnings);
+    if query.non_empty("volumes").is_some() {
+        // An earlier release ignores the parameter.
+        answer.headers_mut().insert(VOLUMES_HEADER, HeaderValue::from_static("true"));
+    }
     Ok(answer)
 }
 
 /// Encodes a backup on another thread, as its pieces are taken.
-pub(super) fn stream(snapshot: Snapshot, images: Option<Archive>) -> mpsc::Receiver<io::Result<Bytes>> {
+pub(super) fn stream(
+    snapshot: Snapshot,
+    images: Option<Archive>,
+    volumes: file::Volumes,
+) -> mpsc::Receiver<io::Result<Bytes>> {
     let (send, pieces) = mpsc::channel(PIECES_QUEUE_MAX);
     // It ends when the client does: then nobody takes its pieces.
     drop(tokio::task::spawn_blocking(move || {
         let mut out = io::BufWriter::with_capacity(PIECE_BYTES, Pieces(send));
-        if let Err(error) = file::write(&mut out, snapshot, images.as_ref()) {
+        if let Err(error) = file::write(&mut out, snapshot, images.as_ref(), volumes) {
             let (Pieces(send), _unsent) = out.into_parts();
             if send.blocking_send(Err(error)).is_err() {
                 tracing::debug!("the client canceled a backup download");

@@ -8,11 +8,14 @@
 //! piece  = length u32 | bytes                               all little endian
 //! ```
 //!
-//! The part `state` is a snapshot; each part `registry/…` is a file of the registry. Older versions detect from the
-//! format number that they cannot read it.
+//! The part `state` is a snapshot; each part `registry/…` is a file of the registry. A backup with volumes has format 5
+//! and ends with a part `volumes/VOLUME/NAMESPACE/CLAIM` for each, which is an archive of `dhow_volume`. Older versions
+//! detect from the format number that they cannot read it.
 
+use bytes::Bytes;
 use dhow_registry::Archive;
 use dhow_store::Snapshot;
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Cursor, Read, Write};
 
@@ -21,25 +24,68 @@ const MAGIC: &[u8; 8] = b"DHOWIMG\n";
 /// The format with parts; smaller numbers are snapshots.
 const PARTS: u32 = 3;
 
+/// The same with volumes.
+const WITH_VOLUMES: u32 = 5;
+
 /// The part that holds the state.
 pub(crate) const STATE: &str = "state";
 
 /// What the names of the registry's files begin with.
 pub(crate) const REGISTRY: &str = "registry/";
 
+/// The prefix of the names of volumes.
+const VOLUMES: &str = "volumes/";
+
 const PIECE_BYTES: usize = 256 << 10;
 
 /// A longer name is damage: names of repositories and tags are bounded far below.
 const NAME_BYTES_MAX: u32 = 4096;
 
+/// The volumes of a backup, each with the pieces of its archive.
+pub(crate) type Volumes = Vec<(VolumeName, Box<dyn Iterator<Item = io::Result<Bytes>> + Send>)>;
+
+/// Identifies a volume in a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeName {
+    /// The PersistentVolume.
+    pub volume: String,
+    /// The namespace of its claim; empty if it had none.
+    pub namespace: String,
+    /// The name of its claim; empty if it had none.
+    pub claim: String,
+}
+
+impl VolumeName {
+    /// Returns `None` for a part that is not a volume.
+    pub(super) fn of_part(name: &str) -> Option<Self> {
+        let mut names = name.strip_prefix(VOLUMES)?.splitn(3, '/').map(str::to_owned);
+        Some(Self { volume: names.next()?, namespace: names.next()?, claim: names.next()? })
+    }
+}
+
+impl fmt::Display for VolumeName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.claim.as_str() {
+            "" => write!(f, "volume {}", self.volume),
+            claim => write!(f, "claim {}/{claim}", self.namespace),
+        }
+    }
+}
+
 /// Writes a backup. Blocks.
-pub(crate) fn write(out: &mut impl Write, snapshot: Snapshot, images: Option<&Archive>) -> io::Result<()> {
-    let Some(images) = images.filter(|images| images.files().next().is_some()) else {
+pub(crate) fn write(
+    out: &mut impl Write,
+    snapshot: Snapshot,
+    images: Option<&Archive>,
+    volumes: Volumes,
+) -> io::Result<()> {
+    let mut images = images.into_iter().flat_map(Archive::files).peekable();
+    if images.peek().is_none() && volumes.is_empty() {
         snapshot.into_iter().try_for_each(|piece| out.write_all(&piece))?;
         return out.flush();
-    };
+    }
     out.write_all(MAGIC)?;
-    out.write_all(&PARTS.to_le_bytes())?;
+    out.write_all(&if volumes.is_empty() { PARTS } else { WITH_VOLUMES }.to_le_bytes())?;
     out.write_all(&0u32.to_le_bytes())?;
     let mut part = PartWriter::begin(out, STATE)?;
     for piece in snapshot {
@@ -47,7 +93,7 @@ pub(crate) fn write(out: &mut impl Write, snapshot: Snapshot, images: Option<&Ar
     }
     part.end()?;
     let mut piece = vec![0; PIECE_BYTES];
-    for (name, path) in images.files() {
+    for (name, path) in images {
         let (mut file, mut part) = (File::open(path)?, PartWriter::begin(out, &format!("{REGISTRY}{name}"))?);
         loop {
             match file.read(&mut piece)? {
@@ -55,6 +101,11 @@ pub(crate) fn write(out: &mut impl Write, snapshot: Snapshot, images: Option<&Ar
                 read => part.write(&piece[..read])?,
             }
         }
+    }
+    for (VolumeName { volume, namespace, claim }, mut pieces) in volumes {
+        let mut part = PartWriter::begin(out, &format!("{VOLUMES}{volume}/{namespace}/{claim}"))?;
+        pieces.try_for_each(|piece| part.write(&piece?))?;
+        part.end()?;
     }
     out.write_all(&0u32.to_le_bytes())?;
     out.flush()
@@ -92,7 +143,7 @@ impl<'a, W: Write> PartWriter<'a, W> {
 pub(crate) enum Backup<R> {
     /// A snapshot alone, whole.
     Snapshot(io::Chain<Cursor<Vec<u8>>, R>),
-    /// Parts, each to be read to its end.
+    /// Named parts.
     Parts(Parts<R>),
 }
 
@@ -101,19 +152,50 @@ impl<R: Read> Backup<R> {
     pub(crate) fn open(mut input: R) -> io::Result<Self> {
         let mut head = Vec::with_capacity(16);
         input.by_ref().take(16).read_to_end(&mut head)?;
-        let is_parts = head.starts_with(MAGIC) && head.get(8..12) == Some(&PARTS.to_le_bytes());
-        Ok(if is_parts { Backup::Parts(Parts { input }) } else { Backup::Snapshot(Cursor::new(head).chain(input)) })
+        let has_format = |format: u32| head.starts_with(MAGIC) && head.get(8..12) == Some(&format.to_le_bytes());
+        let has_volumes = has_format(WITH_VOLUMES);
+        Ok(if has_volumes || has_format(PARTS) {
+            Backup::Parts(Parts { part: Part { input, left: 0, crc: 0, ended: true }, has_volumes })
+        } else {
+            Backup::Snapshot(Cursor::new(head).chain(input))
+        })
+    }
+}
+
+/// Reads the volumes of a backup. Blocks.
+pub struct VolumeReader<R>(Parts<R>);
+
+impl<R: Read> VolumeReader<R> {
+    /// Fails if the backup has no volumes.
+    pub fn open(input: R) -> io::Result<Self> {
+        match Backup::open(input)? {
+            Backup::Parts(parts) if parts.has_volumes => Ok(Self(parts)),
+            _ => Err(io::Error::other("this is not a backup with volumes: those come from `dhow backup --volumes`")),
+        }
+    }
+
+    /// Returns the next volume and its archive, whose last read fails if it is damaged.
+    pub fn next_volume(&mut self) -> io::Result<Option<(VolumeName, impl Read)>> {
+        while let Some((name, _)) = self.0.next()? {
+            if let Some(name) = VolumeName::of_part(&name) {
+                return Ok(Some((name, &mut self.0.part)));
+            }
+        }
+        Ok(None)
     }
 }
 
 pub(crate) struct Parts<R> {
-    input: R,
+    part: Part<R>,
+    has_volumes: bool,
 }
 
 impl<R: Read> Parts<R> {
-    /// The next part's name and content; `None` at the end of the backup.
-    pub(crate) fn next(&mut self) -> io::Result<Option<(String, Part<'_, R>)>> {
-        let length = read_u32(&mut self.input)?;
+    /// The next part's name and content; `None` at the end of the backup. Verifies the rest of the previous part.
+    pub(crate) fn next(&mut self) -> io::Result<Option<(String, &mut Part<R>)>> {
+        let part = &mut self.part;
+        io::copy(part, &mut io::sink())?;
+        let length = read_u32(&mut part.input)?;
         if length == 0 {
             return Ok(None);
         }
@@ -121,31 +203,32 @@ impl<R: Read> Parts<R> {
             return Err(damaged("a part name has an invalid length"));
         }
         let mut name = vec![0; length as usize];
-        self.input.read_exact(&mut name).map_err(cut)?;
+        part.input.read_exact(&mut name).map_err(cut)?;
         let name = String::from_utf8(name).map_err(|_| damaged("a part name is not valid UTF-8"))?;
-        Ok(Some((name, Part { input: &mut self.input, left: 0, crc: 0, ended: false })))
+        (part.crc, part.ended) = (0, false);
+        Ok(Some((name, part)))
     }
 }
 
 /// The content of one part.
-pub(crate) struct Part<'a, R> {
-    input: &'a mut R,
+pub(crate) struct Part<R> {
+    input: R,
     /// What is left of the present piece.
     left: usize,
     crc: u32,
     ended: bool,
 }
 
-impl<R: Read> Read for Part<'_, R> {
+impl<R: Read> Read for Part<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.ended || buffer.is_empty() {
             return Ok(0);
         }
         if self.left == 0 {
-            self.left = read_u32(self.input)? as usize;
+            self.left = read_u32(&mut self.input)? as usize;
         }
         if self.left == 0 {
-            if read_u32(self.input)? != self.crc {
+            if read_u32(&mut self.input)? != self.crc {
                 return Err(damaged("a part does not match its checksum"));
             }
             self.ended = true;

@@ -1,6 +1,6 @@
 //! Creates a data directory from a backup (`dhow restore`).
 
-use crate::backup::file::{Backup, REGISTRY, STATE};
+use crate::backup::file::{Backup, REGISTRY, STATE, VolumeName};
 use crate::error::ServerError;
 use crate::images::{self, IMAGES};
 use crate::membership::member::FOUNDER;
@@ -23,6 +23,8 @@ pub struct Restored {
     pub images: usize,
     /// The images, as `NAME:TAG`, that the cluster had and the backup does not: push them again.
     pub missing_images: Vec<String>,
+    /// The number of volumes in the backup. They are verified, but only a running cluster can take them.
+    pub volumes: usize,
 }
 
 /// Writes the data directory of a control node that begins with what the backup holds, as a cluster of its own: its
@@ -31,7 +33,16 @@ pub struct Restored {
 /// backup and from now on. Blocks.
 pub fn restore(backup: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<Restored, ServerError> {
     let failed = |source| ServerError::Io { path: backup.to_owned(), source };
-    let file = BufReader::new(File::open(backup).map_err(failed)?);
+    restore_from(BufReader::new(File::open(backup).map_err(failed)?), backup, data_dir, key_file)
+}
+
+/// Restores as [`restore`] does, from a stream that errors call `backup`.
+pub fn restore_from(
+    file: impl Read,
+    backup: &Path,
+    data_dir: &Path,
+    key_file: Option<&Path>,
+) -> Result<Restored, ServerError> {
     let occupied = fs::read_dir(data_dir).is_ok_and(|mut entries| entries.next().is_some());
     if occupied {
         let why = "is not empty: specify a new directory, or move its contents away".to_owned();
@@ -100,6 +111,7 @@ fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) ->
         )
     };
     let registry = data_dir.join("registry");
+    let mut volumes = 0;
     let (state, images) = match backup {
         Backup::Snapshot(mut snapshot) => (Some(restore_state(&mut snapshot)?), 0),
         Backup::Parts(mut parts) => {
@@ -111,6 +123,7 @@ fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) ->
                         images += usize::from(file.contains("/_tags/"));
                     }
                     None if name == STATE && state.is_none() => state = Some(restore_state(&mut part)?),
+                    None if VolumeName::of_part(&name).is_some() => volumes += 1,
                     None => return Err(SnapshotError::Read(unknown(&name))),
                 }
             }
@@ -123,6 +136,7 @@ fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) ->
         snapshot: state.snapshot,
         revision: state.revision,
         images,
+        volumes,
         missing_images: images::missing_in(&registry, &records),
     })
 }

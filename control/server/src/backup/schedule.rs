@@ -1,6 +1,6 @@
 //! Makes the automatic backups: on this member's disk, and in its bucket.
 
-use crate::backup::{Backups, download, file_name, s3};
+use crate::backup::{Backups, VolumeAccess, download, file_name, s3, volumes::Found};
 use crate::clock::now;
 use crate::images::{self, Images};
 use crate::membership::Membership;
@@ -19,7 +19,7 @@ const FIRST_AFTER: Duration = Duration::from_secs(600);
 const RETRY_AFTER: Duration = Duration::from_secs(600);
 
 /// Makes backups for as long as this member runs.
-pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>) {
+pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>, access: VolumeAccess) {
     let Some(every) = backups.config.every else { return };
     let membership = &*images.membership;
     let first = until_due(&backups.last_made(), every).unwrap_or(FIRST_AFTER.min(every));
@@ -28,7 +28,7 @@ pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>) {
         let Some(bucket) = &backups.bucket else { return };
         // The first upload is at once, so that a mistake in the settings shows.
         let first = until_due(&backups.last_uploaded(), every).unwrap_or_default();
-        repeat(membership, "uploading a backup", (first, every), || upload(&backups, bucket, &images)).await;
+        repeat(membership, "uploading a backup", (first, every), || upload(&backups, bucket, &images, &access)).await;
     };
     membership.store.background_stop.or(async { tokio::join!(on_disk, in_bucket) }).await;
 }
@@ -71,16 +71,25 @@ async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), St
     Ok(())
 }
 
-async fn upload(backups: &Backups, bucket: &Bucket, images: &Images) -> Result<(), String> {
+async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &VolumeAccess) -> Result<(), String> {
+    // A node that is down must not prevent the backup of everything else.
+    let found = if backups.config.volumes { access.find().await } else { Found::default() };
+    let lacking = (!found.unavailable.is_empty()).then(|| found.describe_unavailable());
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
     let (archive, _missing) = images::archive(images).await.map_err(|error| error.message)?;
     let folder = bucket.folder(&folder(&images.membership)?).map_err(|error| error.to_string())?;
-    let (name, mut pieces) = (file_name(at), download::stream(snapshot, Some(archive)));
+    let (name, mut pieces) = (file_name(at), download::stream(snapshot, Some(archive), access.archives(found)));
     let content = futures_util::stream::poll_fn(move |cx| pieces.poll_recv(cx));
     let bytes = folder.upload(&name, content).await.map_err(|error| error.to_string())?;
     let url = format!("{}/{name}", folder.url());
     info!(url, bytes, "uploaded a backup");
     backups.note_uploaded(at, &url, bytes);
+    let warning = lacking.map(|why| format!("the last uploaded backup is incomplete, so older ones are kept: {why}"));
+    images.store.health.report("uploading volumes", warning.clone());
+    if let Some(warning) = warning {
+        warn!("{warning}");
+        return Ok(());
+    }
     s3::prune(&folder, &name, backups.config.kept.max(1)).await.map_err(|error| error.to_string())
 }
 

@@ -86,13 +86,14 @@ impl StoppedNode {
     /// Writes a backup. Blocks.
     pub fn back_up(&self, out: &mut impl Write, with_images: bool) -> std::io::Result<()> {
         let archive = || Registry::open(self.dir.join("registry"))?.archive(&images::digests_of(self.store.state()));
-        file::write(out, self.store.snapshot(), with_images.then(archive).transpose()?.as_ref())
+        file::write(out, self.store.snapshot(), with_images.then(archive).transpose()?.as_ref(), Vec::new())
     }
 
     /// Makes this control node the only member of its cluster, from its next start on. Deletes nothing. Blocks.
     pub fn recover(self) -> Result<Recovered, ServerError> {
         let StoppedNode { dir, key_file, store, .. } = self;
-        let backups = Backups::new(dir.join("backups"), BackupConfig { every: None, kept: usize::MAX }, None);
+        let backups =
+            Backups::new(dir.join("backups"), BackupConfig { every: None, kept: usize::MAX, volumes: false }, None);
         let backup = backups.write(store.snapshot(), now()).map_err(failed(&backups.dir))?;
         let making = unfinished(&dir);
         if making.exists() {

@@ -113,7 +113,8 @@ async fn restore(
     let outcome = transfer::import(&access.streams, &node, place.clone(), archive).await?;
     if let Some(volume) = volume {
         let reassigned = access.update(&volume, |volume, now| VolumeData::reassign(volume, &node, now)).await;
-        reassigned.map_err(|error| format!("node {node} has the data, but updating the volume failed: {}", error.message))?;
+        reassigned
+            .map_err(|error| format!("node {node} has the data, but updating the volume failed: {}", error.message))?;
     }
     let mut status = json!({"status": "Success", "node": node, "kept": outcome == Outcome::Present});
     if let Place::Snapshot(name) = place {

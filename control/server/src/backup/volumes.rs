@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// Volumes whose nodes are asked at a time.
 const CHECKS_MAX: usize = 16;
+/// Volumes that one message names.
+const LISTED_MAX: usize = 10;
 
 /// The parts of the server that reach the volumes.
 #[derive(Clone)]
@@ -31,13 +33,33 @@ pub(super) struct Found {
     /// For each volume whose data cannot be read now, its name and the reason.
     pub(super) unavailable: Vec<String>,
     /// The volumes of claims whose data is not on the nodes' disks.
-    pub(super) external: Vec<String>,
+    external: Vec<String>,
 }
 
 struct Available {
     name: VolumeName,
     node: String,
     source: Source,
+}
+
+impl Found {
+    /// Lists the volumes that cannot be read.
+    pub(super) fn describe_unavailable(&self) -> String {
+        format!("{} of the volumes cannot be read: {}", self.unavailable.len(), listed(&self.unavailable))
+    }
+
+    /// Describes the volumes that the backup lacks.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let unavailable = (!self.unavailable.is_empty()).then(|| self.describe_unavailable());
+        let external = (!self.external.is_empty())
+            .then(|| format!("only local and replicated volumes are included, not {}", listed(&self.external)));
+        unavailable.into_iter().chain(external).collect()
+    }
+}
+
+fn listed(volumes: &[String]) -> String {
+    let more = if volumes.len() > LISTED_MAX { "; and more" } else { "" };
+    format!("{}{more}", volumes[..volumes.len().min(LISTED_MAX)].join("; "))
 }
 
 impl VolumeAccess {

@@ -81,7 +81,8 @@ impl BuiltIn for Definition {
 
     fn outline(&self) -> Tree {
         let columns = self.columns.iter().chain(&[("Age", "date", ".metadata.creationTimestamp")]);
-        let columns: Tree = columns.map(|(name, of, path)| json!({"name": name, "type": of, "jsonPath": path})).collect();
+        let columns: Tree =
+            columns.map(|(name, of, path)| json!({"name": name, "type": of, "jsonPath": path})).collect();
         let mut version = json!({
             "name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": object().0},
             "additionalPrinterColumns": columns,

@@ -98,6 +98,9 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
     if let Some(digest) = rest.strip_prefix("compiled/") {
         return compiled::handle(&app.compiled, user, digest, request).await;
     }
+    if rest == "restore" {
+        return backup::upload(app.volumes(), request).await;
+    }
     let (head, body) = request.into_parts();
     if let (&Method::POST, Some(namespace)) = (&head.method, rest.strip_prefix("buckets/")) {
         return write::change_keys(&app.admission, namespace, body).await;
@@ -113,7 +116,9 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
             app.store.barrier().await?;
             certs::list(&app.store, &app.certs)
         }
-        (&Method::GET, "backup") => backup::download(&app.backups, &app.images, head.uri.query().unwrap_or("")).await,
+        (&Method::GET, "backup") => {
+            backup::download(&app.backups, &app.images, &app.volumes(), head.uri.query().unwrap_or("")).await
+        }
         (&Method::GET, "encryption") => encryption::status(&app.membership).await,
         (&Method::POST, "encryption") => encryption::rotate(&app.membership).await,
         (&Method::POST, "workloads") => workloads::verify(&app.store, body).await,

@@ -367,7 +367,7 @@ fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u6
     background.spawn("expiry sweep", expiry::sweep(app.store.clone()));
     background.spawn("images", images::follow(app.images.clone()));
     background.spawn("image sweep", images::sweep(app.images.clone()));
-    background.spawn("backups", backup::schedule::run(app.backups.clone(), app.images.clone()));
+    background.spawn("backups", backup::schedule::run(app.backups.clone(), app.images.clone(), app.volumes()));
 }
 
 /// Before anything is served: the first objects of a cluster of one, or, among several, what the others know. Gives the

@@ -91,7 +91,9 @@ async fn open(streams: &Streams, node: &str, request: &Request) -> Result<TokioI
     match answer.status() {
         StatusCode::SWITCHING_PROTOCOLS => {}
         StatusCode::NOT_FOUND => {
-            return Err(format!("the agent of node {node} cannot copy volumes: it is a small agent, or needs an upgrade"));
+            return Err(format!(
+                "the agent of node {node} cannot copy volumes: it is a small agent, or needs an upgrade"
+            ));
         }
         _ => return Err(lost(node, &error_from(answer).await.message)),
     }

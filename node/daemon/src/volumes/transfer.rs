@@ -57,7 +57,8 @@ impl Transfers {
     async fn session(self: Arc<Self>, stream: impl AsyncRead + AsyncWrite) -> io::Result<()> {
         let (mut incoming, mut outgoing) = tokio::io::split(stream);
         let (_, request) = read_frame(&mut incoming).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let ((input, received), (output, mut to_send)) = (mpsc::channel(PIECES_QUEUE_MAX), mpsc::channel(PIECES_QUEUE_MAX));
+        let ((input, received), (output, mut to_send)) =
+            (mpsc::channel(PIECES_QUEUE_MAX), mpsc::channel(PIECES_QUEUE_MAX));
         let (finish, finished) = oneshot::channel();
         // Not one of the runtime's threads, for which a stopping agent would wait. An interrupted copy leaves no trace.
         std::thread::Builder::new().name("volume transfer".to_owned()).spawn(move || {

@@ -46,7 +46,10 @@ pub struct Source {
 pub enum Request {
     /// Asks whether the node has the directory, or a replica of it.
     Check(Place),
-    Copy { from: Source, to: Place },
+    Copy {
+        from: Source,
+        to: Place,
+    },
     Export(Source),
     Import(Place),
     RemoveSnapshot(String),
@@ -68,7 +71,12 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Transfer {
     /// Creates `to` with the content that `from` has at one instant, unless it exists.
-    Copy { from_node: String, from: Source, to_node: String, to: Place },
+    Copy {
+        from_node: String,
+        from: Source,
+        to_node: String,
+        to: Place,
+    },
     /// Fails unless the snapshot exists.
     FindSnapshot(SnapshotHandle),
     RemoveSnapshot(SnapshotHandle),

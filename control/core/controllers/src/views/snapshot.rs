@@ -116,7 +116,9 @@ impl DataSource {
             }
         };
         match ["spec.dataSource", "spec.dataSourceRef"].map(|path| meta::at(claim, path).map(one)) {
-            [Some(first), Some(second)] if first != second => Some(Self::Refused("dataSource must match dataSourceRef")),
+            [Some(first), Some(second)] if first != second => {
+                Some(Self::Refused("dataSource must match dataSourceRef"))
+            }
             [first, second] => first.or(second),
         }
     }

@@ -22,6 +22,7 @@ mod rollouts;
 mod scheduling;
 mod services;
 mod sets;
+mod snapshots;
 mod spin_apps;
 mod stateful;
 mod steps;

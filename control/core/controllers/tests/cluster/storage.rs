@@ -8,12 +8,12 @@ use dhow_state::State;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-fn class(name: &str, mode: &str, provisioner: &str) -> Tree {
+pub(crate) fn class(name: &str, mode: &str, provisioner: &str) -> Tree {
     json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
         "provisioner": provisioner, "volumeBindingMode": mode})
 }
 
-fn claim(name: &str, spec: Tree) -> Tree {
+pub(crate) fn claim(name: &str, spec: Tree) -> Tree {
     let mut claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"name": name, "namespace": "default"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
@@ -24,7 +24,7 @@ fn claim(name: &str, spec: Tree) -> Tree {
 }
 
 /// A volume of the host that was made by hand.
-fn by_hand(name: &str, size: &str, spec: Tree) -> Tree {
+pub(crate) fn by_hand(name: &str, size: &str, spec: Tree) -> Tree {
     let mut volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
         "spec": {"capacity": {"storage": size}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/mnt"}}});
     for (field, value) in spec.as_object().unwrap() {
@@ -38,12 +38,12 @@ fn on(node: &str) -> Tree {
         {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}]}})
 }
 
-fn mounting(name: &str, claim: &str) -> Tree {
+pub(crate) fn mounting(name: &str, claim: &str) -> Tree {
     pod(name, name, json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]}))
 }
 
 /// Three nodes, and the classes that tests use.
-fn world(seed: u64) -> World {
+pub(crate) fn world(seed: u64) -> World {
     let mut world = World::new(seed, &["a", "b", "c"]);
     world.create(class("local", "WaitForFirstConsumer", "dhow.dev/local"));
     world.create(class("now", "Immediate", "dhow.dev/local"));
@@ -52,12 +52,12 @@ fn world(seed: u64) -> World {
     world
 }
 
-fn node_of(world: &World, name: &str) -> String {
+pub(crate) fn node_of(world: &World, name: &str) -> String {
     meta::text(&world.get("pods", "default", name).unwrap(), "spec.nodeName").to_owned()
 }
 
 /// Phase and volume of a claim.
-fn state_of(world: &World, name: &str) -> (String, String) {
+pub(crate) fn state_of(world: &World, name: &str) -> (String, String) {
     let claim = world.get("persistentvolumeclaims", "default", name).unwrap();
     (meta::text(&claim, "status.phase").to_owned(), meta::text(&claim, "spec.volumeName").to_owned())
 }
@@ -67,7 +67,7 @@ fn phase(world: &World, volume: &str) -> String {
     volume.map_or_else(String::new, |volume| meta::text(&volume, "status.phase").to_owned())
 }
 
-fn node_of_volume(volume: &Tree) -> String {
+pub(crate) fn node_of_volume(volume: &Tree) -> String {
     let terms = meta::list(volume, "spec.nodeAffinity.required.nodeSelectorTerms");
     terms[0]["matchExpressions"][0]["values"][0].as_str().unwrap().to_owned()
 }
@@ -373,11 +373,6 @@ fn a_claim_for_what_a_nodes_disk_cannot_be_says_why() {
         (
             json!({"accessModes": ["ReadWriteMany"]}),
             "a volume of dhow.dev/local cannot be ReadWriteMany; use ReadWriteOnce or ReadWriteOncePod",
-        ),
-        // An empty volume in the place of a copy would cost the data if somebody relied on it.
-        (
-            json!({"dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}}),
-            "cloning a volume is not supported; remove dataSource and dataSourceRef",
         ),
     ] {
         let mut world = world(12);

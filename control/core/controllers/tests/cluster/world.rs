@@ -39,6 +39,10 @@ pub(crate) struct World {
     pub(crate) measure: Option<Measure>,
     /// Who issues certificates.
     pub(crate) authority: Option<Authority>,
+    /// The transfers that nodes were asked for.
+    pub(crate) transfers: Vec<dhow_replication::transfer::Transfer>,
+    /// The fault with which transfers fail.
+    pub(crate) refuse_transfers: Option<String>,
     /// Results that have not been handed back, in any order.
     results: Vec<(WriteId, Result<Option<Revision>, WriteFault>)>,
     /// Nodes whose agents are gone.
@@ -95,6 +99,8 @@ impl World {
             questions: Vec::new(),
             measure: None,
             authority: None,
+            transfers: Vec::new(),
+            refuse_transfers: None,
             results: Vec::new(),
             dead: BTreeSet::new(),
             broken_images: BTreeSet::new(),
@@ -376,6 +382,10 @@ impl World {
             Write::SignToken { mut tree } => {
                 tree["stringData"]["token"] = format!("token of {}", meta::name(&tree)).into();
                 self.update(tree)
+            }
+            Write::AfterTransfer { transfer, then } => {
+                self.transfers.push(*transfer);
+                self.refuse_transfers.clone().map_or_else(|| self.carry_out(*then), |why| Err(WriteFault::Other(why)))
             }
             Write::OrderCertificate { order } => self.order_certificate(&order),
             Write::UpdateStatus { tree } => self.update_status(tree),
@@ -739,6 +749,7 @@ fn label(write: &Write) -> &'static str {
         Write::Create { .. } | Write::CreateLike { .. } => "Create",
         Write::Update { .. } | Write::SignToken { .. } => "Update",
         Write::UpdateStatus { .. } | Write::SignCertificate { .. } => "UpdateStatus",
+        Write::AfterTransfer { then, .. } => label(then),
         Write::OrderCertificate { .. } => "Order",
         Write::ApproveCertificate { .. } => "Approve",
         Write::Delete { .. } => "Delete",

@@ -52,7 +52,8 @@ fn volume_of<'a>(cache: &'a Cache, claim: &Key) -> Result<(&'a Arc<Claim>, &'a A
 
 /// Returns the node that has a volume's directory, and the directory.
 fn data_of(volume: &Volume) -> Result<(String, Source), String> {
-    let unsupported = || format!("volume \"{}\" cannot be copied: only local and replicated volumes can", volume.name());
+    let unsupported =
+        || format!("volume \"{}\" cannot be copied: only local and replicated volumes can", volume.name());
     let data = VolumeData::of_view(volume).ok_or_else(unsupported)?;
     Ok((data.node()?.to_owned(), data.source))
 }

@@ -106,7 +106,13 @@ fn waits_for_others(claim: &Arc<Claim>, provisioner: &str) -> Note {
     Note::normal(&claim.object, "ExternalProvisioning", words)
 }
 
-fn provision<'a>(cache: &'a Cache, claim: &Claim, class: &Class, driver: &Driver, origin: Option<&Origin>) -> Result<(Option<&'a Node>, Provisioned), String> {
+fn provision<'a>(
+    cache: &'a Cache,
+    claim: &Claim,
+    class: &Class,
+    driver: &Driver,
+    origin: Option<&Origin>,
+) -> Result<(Option<&'a Node>, Provisioned), String> {
     check(claim, driver)?;
     let node = place(cache, claim, driver, origin)?;
     Ok((node, (driver.provision)(cache, &Request { claim, class, node })?))
@@ -127,7 +133,12 @@ fn check(claim: &Claim, driver: &Driver) -> Result<(), String> {
 }
 
 /// Returns the node to provision the volume for, if there is or must be one.
-fn place<'a>(cache: &'a Cache, claim: &Claim, driver: &Driver, origin: Option<&Origin>) -> Result<Option<&'a Node>, String> {
+fn place<'a>(
+    cache: &'a Cache,
+    claim: &Claim,
+    driver: &Driver,
+    origin: Option<&Origin>,
+) -> Result<Option<&'a Node>, String> {
     let disks = Disks::of(cache);
     let room = |node: &Node| !driver.on_node_disk || disks.free_bytes(node) >= claim.wanted.bytes;
     match &claim.selected_node {
@@ -152,8 +163,13 @@ fn place<'a>(cache: &'a Cache, claim: &Claim, driver: &Driver, origin: Option<&O
             };
             let nodes = cache.all::<Node>("").filter(usable);
             let has_data = |node: &Node| origin.is_some_and(|origin| origin.node == *node.object.key.name);
-            let best = nodes.max_by_key(|node| (has_data(node), disks.free_bytes(node), std::cmp::Reverse(&node.object.key.name)));
-            let feature = driver.feature.or(origin.map(|_| transfer::FEATURE)).map(|name| format!(" and the volume feature \"{name}\"")).unwrap_or_default();
+            let best = nodes
+                .max_by_key(|node| (has_data(node), disks.free_bytes(node), std::cmp::Reverse(&node.object.key.name)));
+            let feature = driver
+                .feature
+                .or(origin.map(|_| transfer::FEATURE))
+                .map(|name| format!(" and the volume feature \"{name}\""))
+                .unwrap_or_default();
             best.map(|node| Some(&**node)).ok_or_else(|| format!("no ready node has enough free storage{feature}"))
         }
     }

@@ -21,7 +21,8 @@ pub(crate) struct Origin {
 /// Wakes the pending claims whose data source has changed.
 pub(crate) fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     if sides::<Claim>(seen).next().is_some() || sides::<Snapshot>(seen).next().is_some() {
-        let waiting = cache.unbound_claims().filter(|it| it.source.as_ref().and_then(DataSource::key) == Some(&seen.key));
+        let waiting =
+            cache.unbound_claims().filter(|it| it.source.as_ref().and_then(DataSource::key) == Some(&seen.key));
         waiting.for_each(|claim| wake(claim.object.key.clone()));
     }
 }
@@ -48,7 +49,8 @@ pub(crate) fn origin(cache: &Cache, claim: &Claim, driver: &Driver) -> Result<Op
         }
         Ok(Some(Origin { node, source }))
     });
-    fitting.map_err(|why| Note::warning(&claim.object, "ProvisioningFailed", format!("cannot use the data source: {why}")))
+    fitting
+        .map_err(|why| Note::warning(&claim.object, "ProvisioningFailed", format!("cannot use the data source: {why}")))
 }
 
 /// Returns the data of a snapshot, and the least size of a volume for it.
@@ -64,7 +66,13 @@ fn of_snapshot(cache: &Cache, key: &Key) -> Result<((String, Source), i64), Stri
 }
 
 /// Plans to copy the data to `node`, and only then to create the volume.
-pub(crate) fn fill(ctx: &Ctx<'_>, origin: Origin, node: Option<&Node>, (mut volume, done): (Tree, Note), plan: &mut Plan) {
+pub(crate) fn fill(
+    ctx: &Ctx<'_>,
+    origin: Origin,
+    node: Option<&Node>,
+    (mut volume, done): (Tree, Note),
+    plan: &mut Plan,
+) {
     let to_node = node.expect("a driver that takes a data source always gets a node").object.key.name.to_string();
     VolumeData::mark_filled(&mut volume, ctx.now);
     let to = Place::Volume(meta::text(&volume, "spec.csi.volumeHandle").to_owned());

@@ -102,7 +102,8 @@ fn check(cache: &Cache, claim: &Claim, volume: &Volume, volume_tree: &Tree) -> R
         return Err(format!("persistentvolumeclaim \"{}\" is being deleted", claim.object.key.name));
     }
     let handle = Some(meta::text(volume_tree, "spec.csi.volumeHandle"));
-    if cache.all::<SnapshotContent>("").filter(|it| it.volume.as_deref() == handle).count() >= SNAPSHOTS_PER_VOLUME_MAX {
+    if cache.all::<SnapshotContent>("").filter(|it| it.volume.as_deref() == handle).count() >= SNAPSHOTS_PER_VOLUME_MAX
+    {
         return Err(format!("the volume has {SNAPSHOTS_PER_VOLUME_MAX} snapshots, which is the limit; delete some"));
     }
     Ok(())
@@ -117,14 +118,19 @@ fn class(cache: &Cache, snapshot: &Snapshot, driver: &str) -> Result<Option<Tree
     };
     let mut found: Vec<Tree> = classes.filter(is_wanted).collect();
     let Some(class) = found.pop() else {
-        return snapshot.class.as_ref().map_or(Ok(None), |name| Err(format!("VolumeSnapshotClass \"{name}\" not found")));
+        return snapshot
+            .class
+            .as_ref()
+            .map_or(Ok(None), |name| Err(format!("VolumeSnapshotClass \"{name}\" not found")));
     };
     let (name, its_driver) = (meta::name(&class), meta::text(&class, "driver"));
     if !found.is_empty() {
         return Err(format!("{driver} has several default VolumeSnapshotClasses; set volumeSnapshotClassName"));
     }
     if !Driver::named(its_driver).is_some_and(|driver| driver.on_node_disk) {
-        return Err(format!("VolumeSnapshotClass \"{name}\" is for \"{its_driver}\", but the volume's driver is {driver}"));
+        return Err(format!(
+            "VolumeSnapshotClass \"{name}\" is for \"{its_driver}\", but the volume's driver is {driver}"
+        ));
     }
     if let Some((parameter, _)) = meta::texts(&class, "parameters").next() {
         return Err(format!("VolumeSnapshotClass \"{name}\" has the unsupported parameter \"{parameter}\"; remove it"));

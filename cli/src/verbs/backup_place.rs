@@ -1,0 +1,63 @@
+//! The location of a backup: a file, or an object in S3.
+
+use anyhow::Context as _;
+use bytes::{Buf as _, Bytes};
+use dhow_s3::{Bucket, Download};
+use std::io::{self, BufReader, Read};
+use std::path::Path;
+
+/// A backup that is being read. Reads block.
+pub(super) type Input = Box<dyn Read + Send>;
+
+/// An object in a bucket.
+pub(super) struct Object {
+    pub(super) bucket: Bucket,
+    pub(super) key: String,
+}
+
+impl Object {
+    /// Returns `None` if `place` is the path of a file.
+    pub(super) fn at(place: &Path) -> anyhow::Result<Option<Self>> {
+        let Some(url) =
+            place.to_str().filter(|url| ["http://", "https://", "s3://"].iter().any(|it| url.starts_with(it)))
+        else {
+            return Ok(None);
+        };
+        // The URL is not repeated: it may hold a password.
+        let invalid = "expected a URL of the form https://HOST/BUCKET[/PREFIX]/NAME";
+        let (folder, key) = url.rsplit_once('/').filter(|(_, key)| !key.is_empty()).context(invalid)?;
+        let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let bucket = Bucket::new(folder, env).context("using the S3 object https://HOST/BUCKET[/PREFIX]/NAME")?;
+        Ok(Some(Self { bucket, key: key.to_owned() }))
+    }
+}
+
+/// Opens a backup, and returns it with its size.
+pub(super) async fn open(place: &Path) -> anyhow::Result<(Input, u64)> {
+    let reading = || format!("reading `{}`", place.display());
+    let Some(Object { bucket, key }) = Object::at(place)? else {
+        let file = std::fs::File::open(place).with_context(reading)?;
+        let size = file.metadata().with_context(reading)?.len();
+        return Ok((Box::new(BufReader::new(file)), size));
+    };
+    let download = bucket.download(&key, 0..u64::MAX).await?.context("no such object").with_context(reading)?;
+    let size = download.remaining();
+    Ok((Box::new(Downloading { download, piece: Bytes::new() }), size))
+}
+
+struct Downloading {
+    download: Download,
+    piece: Bytes,
+}
+
+impl Read for Downloading {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() {
+            match tokio::runtime::Handle::current().block_on(self.download.next()).map_err(io::Error::other)? {
+                Some(piece) => self.piece = piece,
+                None => return Ok(0),
+            }
+        }
+        (&mut self.piece).reader().read(buffer)
+    }
+}

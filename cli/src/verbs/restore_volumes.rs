@@ -1,0 +1,134 @@
+//! `dhow restore --volumes`: sends the volumes of a backup to a running cluster.
+
+use super::backup_place::Input;
+use crate::output;
+use anyhow::{Context as _, anyhow, bail};
+use dhow_api::status::Reason;
+use dhow_api::{Tree, meta};
+use dhow_client::{Client, SessionEvent, SessionInput, SessionOutput, escape, resource_path};
+use dhow_controllers::SNAPSHOT_GROUP;
+use dhow_server::{VolumeName, VolumeReader};
+use serde_json::json;
+use std::io::Read;
+use tokio::task::block_in_place;
+
+const PIECE_BYTES: usize = 256 << 10;
+
+/// The volumes to restore, and their destination.
+#[derive(clap::Args)]
+#[group(id = "volume-options", multiple = true, conflicts_with = "data_dir")]
+pub(super) struct Args {
+    /// Restore only this claim; can be repeated
+    #[arg(long = "claim", value_name = "NAMESPACE/NAME")]
+    claims: Vec<String>,
+    /// The node for snapshots, and for volumes whose nodes were removed from the cluster
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    /// Leave the claims alone, and create a VolumeSnapshot CLAIM-SUFFIX for each in its namespace
+    #[arg(long, value_name = "SUFFIX")]
+    as_snapshots: Option<String>,
+}
+
+pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::Result<()> {
+    let mut backup = block_in_place(|| VolumeReader::open(input))?;
+    let (mut unseen, mut failures) = (args.claims.clone(), 0);
+    while let Some((name, mut archive)) = block_in_place(|| backup.next_volume())? {
+        let claim = format!("{}/{}", name.namespace, name.claim);
+        unseen.retain(|wanted| *wanted != claim);
+        if args.claims.is_empty() || args.claims.contains(&claim) {
+            let restored = match &args.as_snapshots {
+                Some(suffix) => as_snapshot(args, client, &name, suffix, &mut archive).await,
+                None => in_place(args, client, &name, &mut archive).await,
+            };
+            match restored {
+                Ok(result) => output::line(format!("{name}: {result}")),
+                Err(error) => {
+                    failures += 1;
+                    output::note(format!("{name}: not restored: {error:#}"));
+                }
+            }
+        }
+    }
+    if !unseen.is_empty() {
+        bail!("the backup has no volume of {}; name claims as NAMESPACE/NAME", unseen.join(", "));
+    }
+    anyhow::ensure!(failures == 0, "{failures} of the volumes could not be restored; fix that and repeat the command");
+    Ok(())
+}
+
+async fn in_place(args: &Args, client: &Client, name: &VolumeName, archive: &mut impl Read) -> anyhow::Result<String> {
+    let session = match client.session(&path(args, "volume", &name.volume)).await {
+        Err(error) if error.status().is_some_and(|status| status.reason == Reason::AlreadyExists.as_str()) => {
+            return Ok("kept, because a node still has its data".to_owned());
+        }
+        Err(error) if error.is(404) => bail!("{error}; use --as-snapshots to get its data"),
+        session => session?,
+    };
+    let status = upload(session, archive).await?;
+    let result = if meta::truth(&status, "kept") { "kept the data that was found" } else { "restored" };
+    Ok(format!("{result} on node {}", meta::text(&status, "node")))
+}
+
+async fn as_snapshot(
+    args: &Args,
+    client: &Client,
+    name: &VolumeName,
+    suffix: &str,
+    archive: &mut impl Read,
+) -> anyhow::Result<String> {
+    anyhow::ensure!(!name.claim.is_empty(), "it had no claim, so it belongs to no namespace");
+    let (api_version, snapshot_name) = (format!("{SNAPSHOT_GROUP}/v1"), format!("{}-{suffix}", name.claim));
+    let mut snapshot = json!({
+        "apiVersion": api_version, "kind": "VolumeSnapshot", "metadata": {"name": snapshot_name},
+        "spec": {"source": {"volumeSnapshotContentName": "none"}},
+    });
+    let snapshots = resource_path(SNAPSHOT_GROUP, "v1", "volumesnapshots", Some(&name.namespace), None);
+    // A name that is taken or invalid must show before the data is on a node.
+    let tried = client.create(&format!("{snapshots}?dryRun=All"), &snapshot).await?;
+    let content_name = format!("backup-{}", meta::uid(&tried));
+    meta::set(&mut snapshot, "spec.source.volumeSnapshotContentName", content_name.as_str());
+    let status = upload(client.session(&path(args, "snapshot", &content_name)).await?, archive).await?;
+    let content = json!({
+        "apiVersion": api_version, "kind": "VolumeSnapshotContent", "metadata": {"name": content_name},
+        "spec": {
+            "driver": "dhow.dev/local", "deletionPolicy": "Delete", "sourceVolumeMode": "Filesystem",
+            "source": {"snapshotHandle": status["snapshotHandle"]},
+            "volumeSnapshotRef": {"namespace": name.namespace, "name": snapshot_name},
+        },
+    });
+    client.create(&resource_path(SNAPSHOT_GROUP, "v1", "volumesnapshotcontents", None, None), &content).await?;
+    client.create(&snapshots, &snapshot).await?;
+    Ok(format!("created VolumeSnapshot {snapshot_name} on node {}", meta::text(&status, "node")))
+}
+
+fn path(args: &Args, kind: &str, name: &str) -> String {
+    format!("/dhow/v1/restore?{kind}={}&node={}", escape(name), escape(args.node.as_deref().unwrap_or_default()))
+}
+
+/// Sends an archive, and returns the server's status.
+async fn upload(
+    (mut input, mut output): (SessionInput, SessionOutput),
+    archive: &mut impl Read,
+) -> anyhow::Result<Tree> {
+    let send = async {
+        let mut piece = vec![0; PIECE_BYTES];
+        loop {
+            // The node keeps nothing unless the input is ended, which follows the checksum's verification.
+            match block_in_place(|| archive.read(&mut piece))? {
+                0 => return anyhow::Ok(input.end().await?),
+                read => input.write(&piece[..read]).await?,
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        ended = output.next() => ended?,
+        Err(error) = send => return Err(error),
+    };
+    match ended.context("the control node closed the connection")? {
+        SessionEvent::Ended(status) if status["status"] == "Success" => Ok(status),
+        SessionEvent::Ended(status) => Err(anyhow!("{}", meta::text(&status, "message"))),
+        SessionEvent::Stdout(_) | SessionEvent::Stderr(_) => bail!("the control node sent unexpected data"),
+    }
+}

@@ -1,0 +1,225 @@
+//! Creates, reads and removes the directories of volumes and snapshots for a transfer. All calls block.
+//!
+//! A directory is built below `transfers/` and then renamed, so it appears complete or not at all.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use dhow_replication::transfer::{Outcome, Place, Request, Source};
+use dhow_volume::{CopyError, Limits, Volumes};
+use parking_lot::Mutex;
+use rustix::fs::{CWD, RenameFlags};
+
+use crate::layout::{Layout, remove};
+use crate::volumes::open_to_all;
+
+/// The directories of one node.
+pub(super) struct Directories {
+    layout: Layout,
+    volumes: Volumes,
+    /// The destinations that are being written or removed.
+    busy: Mutex<BTreeSet<Place>>,
+    next_scratch: AtomicU64,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Fault {
+    #[error("{0} has an invalid name")]
+    BadName(Place),
+    #[error("the data of {0} is missing")]
+    Missing(Place),
+    #[error("{0} was moved or removed during the copy")]
+    Moved(Place),
+    #[error("an earlier copy to {0} is still running")]
+    Busy(Place),
+    #[error("the disk has no room for a copy")]
+    NoRoom,
+    #[error(transparent)]
+    Copy(CopyError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl From<CopyError> for Fault {
+    fn from(error: CopyError) -> Self {
+        match error {
+            CopyError::TooLarge { unit: "bytes", .. } => Self::NoRoom,
+            error => Self::Copy(error),
+        }
+    }
+}
+
+impl Directories {
+    /// Starts to remove what an earlier run has left unfinished.
+    pub(super) fn new(layout: Layout, volumes: Volumes) -> Self {
+        let left: Vec<PathBuf> =
+            fs::read_dir(layout.transfers()).into_iter().flatten().flatten().map(|it| it.path()).collect();
+        let last = left.iter().filter_map(|dir| dir.file_name()?.to_str()?.parse::<u64>().ok()).max();
+        if !left.is_empty() {
+            std::thread::spawn(move || left.into_iter().for_each(|dir| drop(Scratch(dir))));
+        }
+        let next_scratch = AtomicU64::new(last.map_or(0, |last| last.wrapping_add(1)));
+        Self { layout, volumes, busy: Mutex::default(), next_scratch }
+    }
+
+    /// Carries out a request that may use `room` bytes of the disk.
+    pub(super) fn run(
+        &self,
+        request: &Request,
+        room: u64,
+        input: impl Read,
+        output: impl Write,
+    ) -> Result<Outcome, String> {
+        let limits = Limits::new(room);
+        let outcome = match request {
+            Request::Check(place) => self.check(place),
+            Request::Copy { from, to } => self.create(to, |new| self.copy(from, new, limits)),
+            Request::Import(to) => self.create(to, |new| import(input, new, limits)),
+            Request::Export(from) => self.export(from, output, limits),
+            Request::RemoveSnapshot(name) => self.remove(&Place::Snapshot(name.clone())),
+        };
+        outcome.map_err(|fault| fault.to_string())
+    }
+
+    fn check(&self, place: &Place) -> Result<Outcome, Fault> {
+        let replica = match place {
+            Place::Volume(handle) => self.layout.replica(handle),
+            Place::Snapshot(_) => None,
+        };
+        // A promotion or a demotion creates one directory before it removes the other, so the first is checked twice.
+        let plain = self.path(place)?;
+        for dir in [&plain].into_iter().chain(&replica).chain([&plain]) {
+            if dir.try_exists()? {
+                return Ok(Outcome::Present);
+            }
+        }
+        Ok(Outcome::Missing)
+    }
+
+    /// Has `fill` create a directory, and moves that to its place unless there is one.
+    fn create(&self, place: &Place, fill: impl FnOnce(&Path) -> Result<(), Fault>) -> Result<Outcome, Fault> {
+        let (to, _reserved) = (self.path(place)?, self.reserve(place)?);
+        if self.check(place)? == Outcome::Present {
+            return Ok(Outcome::Present);
+        }
+        let scratch = self.scratch()?;
+        fill(&scratch.data())?;
+        if matches!(place, Place::Volume(_)) && dhow_volume::remove_sqlite_locks(&scratch.data())? > 0 {
+            dhow_files::sync_file_system(&scratch.0)?;
+        }
+        to.parent().map(fs::create_dir_all).transpose()?;
+        rustix::fs::renameat_with(CWD, scratch.data(), CWD, &to, RenameFlags::NOREPLACE).map_err(io::Error::from)?;
+        to.ancestors().skip(1).take(2).try_for_each(dhow_files::sync_directory)?;
+        Ok(Outcome::Done)
+    }
+
+    /// Creates `to` with the content that the source has at one instant.
+    fn copy(&self, source: &Source, to: &Path, limits: Limits) -> Result<(), Fault> {
+        if source.is_unused && self.check(&source.place)? == Outcome::Missing {
+            fs::create_dir(to)?;
+            return Ok(open_to_all(to).map_err(io::Error::other)?);
+        }
+        self.read(&source.place, |from| match source.place {
+            Place::Volume(_) => dhow_volume::snapshot(&self.volumes.open(from), to, limits).map(drop),
+            Place::Snapshot(_) => dhow_volume::clone_dir(from, to, limits).map(drop),
+        })
+    }
+
+    fn export(&self, source: &Source, output: impl Write, limits: Limits) -> Result<Outcome, Fault> {
+        let unlimited = Limits::new(u64::MAX);
+        if matches!(source.place, Place::Snapshot(_)) {
+            self.read(&source.place, |from| dhow_volume::write_archive(from, output, unlimited))?;
+        } else {
+            // Sent straight from the volume, a slow receiver would hold up the guests' writes.
+            let scratch = self.scratch()?;
+            self.copy(source, &scratch.data(), limits)?;
+            dhow_volume::write_archive(&scratch.data(), output, unlimited)?;
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Reads a directory, and fails if it has left its place meanwhile. Every removal and demotion starts with that
+    /// rename, and what was read after it may be incomplete.
+    fn read(&self, place: &Place, read: impl FnOnce(&Path) -> Result<(), CopyError>) -> Result<(), Fault> {
+        let dir = self.path(place)?;
+        // While it is open, no other directory can get its number.
+        let opened = fs::File::open(&dir).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => Fault::Missing(place.clone()),
+            _ => error.into(),
+        })?;
+        let (number, result) = (opened.metadata()?.ino(), read(&dir));
+        if !fs::metadata(&dir).is_ok_and(|now| now.ino() == number) {
+            return Err(Fault::Moved(place.clone()));
+        }
+        Ok(result?)
+    }
+
+    fn remove(&self, place: &Place) -> Result<Outcome, Fault> {
+        let (dir, _reserved) = (self.path(place)?, self.reserve(place)?);
+        if dir.try_exists()? {
+            let scratch = self.scratch()?;
+            fs::rename(&dir, scratch.data())?;
+            dir.parent().map(dhow_files::sync_directory).transpose()?;
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn path(&self, place: &Place) -> Result<PathBuf, Fault> {
+        let path = match place {
+            // The agent's own directories begin with a dot.
+            Place::Volume(handle) => self.layout.local_volume(handle).filter(|_| !handle.starts_with('.')),
+            Place::Snapshot(name) => self.layout.snapshot(name),
+        };
+        path.ok_or_else(|| Fault::BadName(place.clone()))
+    }
+
+    fn reserve<'a>(&'a self, place: &'a Place) -> Result<Reserved<'a>, Fault> {
+        let is_free = self.busy.lock().insert(place.clone());
+        is_free.then(|| Reserved(self, place)).ok_or_else(|| Fault::Busy(place.clone()))
+    }
+
+    fn scratch(&self) -> io::Result<Scratch> {
+        let dir = self.layout.transfers().join(self.next_scratch.fetch_add(1, Ordering::Relaxed).to_string());
+        fs::create_dir_all(&dir).map(|()| Scratch(dir))
+    }
+}
+
+/// Unpacks an archive, and waits for the end of the input: its sender may yet find a fault in it.
+fn import(mut input: impl Read, to: &Path, limits: Limits) -> Result<(), Fault> {
+    dhow_volume::read_archive(&mut input, to, limits)?;
+    match input.read(&mut [0])? {
+        0 => Ok(()),
+        _ => Err(CopyError::Refused("data follows the archive").into()),
+    }
+}
+
+/// A directory that is removed when this is dropped.
+struct Scratch(PathBuf);
+
+impl Scratch {
+    fn data(&self) -> PathBuf {
+        self.0.join("data")
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        remove(dhow_files::remove_dir_all(&self.0), &self.0);
+    }
+}
+
+/// Keeps a destination in [`Directories::busy`].
+struct Reserved<'a>(&'a Directories, &'a Place);
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        self.0.busy.lock().remove(self.1);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,130 @@
+use super::*;
+
+struct Node {
+    root: tempfile::TempDir,
+    directories: Directories,
+}
+
+fn volume(handle: &str) -> Place {
+    Place::Volume(handle.to_owned())
+}
+
+fn used(place: Place) -> Source {
+    Source { place, is_unused: false }
+}
+
+impl Node {
+    /// A node with the volume `a`.
+    fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("volumes/a/app.db.lock")).unwrap();
+        fs::write(root.path().join("volumes/a/app.db"), b"SQLite format 3\0pages").unwrap();
+        Self { directories: Directories::new(Layout::new(root.path()), Volumes::default()), root }
+    }
+
+    fn run(&self, request: &Request, room: u64, input: impl Read) -> Result<Outcome, String> {
+        let outcome = self.directories.run(request, room, input, io::sink());
+        assert_eq!(self.names("transfers"), [""; 0], "{request:?} leaves no scratch data");
+        outcome
+    }
+
+    fn copy(&self, from: Source, to: Place) -> Result<Outcome, String> {
+        self.run(&Request::Copy { from, to }, u64::MAX, io::empty())
+    }
+
+    fn archive(&self) -> Vec<u8> {
+        let mut archive = Vec::new();
+        self.directories.run(&Request::Export(used(volume("a"))), u64::MAX, io::empty(), &mut archive).unwrap();
+        archive
+    }
+
+    fn names(&self, dir: &str) -> Vec<String> {
+        let entries = fs::read_dir(self.root.path().join(dir)).into_iter().flatten();
+        let names: BTreeSet<String> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        names.into_iter().collect()
+    }
+}
+
+#[test]
+fn a_snapshot_is_taken_once_and_restored_without_stale_locks() {
+    let (node, snapshot) = (Node::new(), || Place::Snapshot("s".to_owned()));
+    assert_eq!(node.copy(used(volume("a")), snapshot()), Ok(Outcome::Done));
+    fs::write(node.root.path().join("volumes/a/later"), "").unwrap();
+    assert_eq!(node.copy(used(volume("a")), snapshot()), Ok(Outcome::Present));
+    assert_eq!(node.copy(used(snapshot()), volume("b")), Ok(Outcome::Done));
+    assert_eq!(node.names("volumes/b"), ["app.db"]);
+    for _ in 0..2 {
+        assert_eq!(node.run(&Request::RemoveSnapshot("s".to_owned()), 0, io::empty()), Ok(Outcome::Done));
+    }
+    assert_eq!(node.copy(used(snapshot()), volume("c")).unwrap_err(), "the data of snapshot \"s\" is missing");
+    assert_eq!(node.names("volumes"), ["a", "b"]);
+}
+
+#[test]
+fn only_an_unused_volume_is_copied_as_an_empty_one() {
+    let node = Node::new();
+    assert!(node.copy(used(volume("lost")), volume("b")).unwrap_err().contains("is missing"));
+    assert_eq!(node.copy(Source { place: volume("new"), is_unused: true }, volume("c")), Ok(Outcome::Done));
+    assert_eq!(node.copy(Source { place: volume("a"), is_unused: true }, volume("d")), Ok(Outcome::Done));
+    assert_eq!(node.names("volumes"), ["a", "c", "d"]);
+    assert_eq!([node.names("volumes/c").len(), node.names("volumes/d").len()], [0, 1]);
+}
+
+#[test]
+fn a_faulty_import_creates_nothing() {
+    struct Interrupted;
+    impl Read for Interrupted {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            Err(io::Error::other("interrupted"))
+        }
+    }
+    let node = Node::new();
+    let (archive, import) = (node.archive(), Request::Import(volume("b")));
+    let mut flipped = archive.clone();
+    flipped[archive.len() / 2] ^= 1;
+    let cases: [(Box<dyn Read>, u64, &str); 5] = [
+        (Box::new(&archive[..archive.len() - 1]), u64::MAX, "is damaged"),
+        (Box::new(&flipped[..]), u64::MAX, "is damaged"),
+        (Box::new(archive.chain(Interrupted)), u64::MAX, "interrupted"),
+        (Box::new(archive.chain(&b"x"[..])), u64::MAX, "data follows"),
+        (Box::new(&archive[..]), 10, "the disk has no room"),
+    ];
+    for (input, room, want) in cases {
+        let error = node.run(&import, room, input).unwrap_err();
+        assert!(error.contains(want), "{want}: {error}");
+        assert_eq!(node.names("volumes"), ["a"]);
+    }
+    assert_eq!(node.run(&import, u64::MAX, &archive[..]), Ok(Outcome::Done));
+    assert_eq!(node.names("volumes/b"), ["app.db"]);
+}
+
+#[test]
+fn a_replica_is_never_hidden_by_an_import() {
+    let node = Node::new();
+    fs::create_dir_all(node.directories.layout.replica("b").unwrap()).unwrap();
+    assert_eq!(node.run(&Request::Import(volume("b")), u64::MAX, &node.archive()[..]), Ok(Outcome::Present));
+    assert!(!node.root.path().join("volumes/b").exists());
+}
+
+#[test]
+fn a_source_that_moves_during_the_copy_fails_it() {
+    let node = Node::new();
+    let moved = node.directories.read(&volume("a"), |dir| {
+        fs::rename(dir, dir.with_extension("deleted"))?;
+        Ok(fs::create_dir(dir)?)
+    });
+    assert!(matches!(moved, Err(Fault::Moved(_))), "{moved:?}");
+}
+
+#[test]
+fn a_name_cannot_leave_its_directory() {
+    let node = Node::new();
+    for place in ["..", "../identity", ".replication", ""]
+        .map(volume)
+        .into_iter()
+        .chain([Place::Snapshot("../volumes/a".into())])
+    {
+        assert!(node.copy(used(place.clone()), volume("b")).unwrap_err().contains("invalid name"), "{place}");
+        assert!(node.copy(used(volume("a")), place.clone()).unwrap_err().contains("invalid name"), "{place}");
+    }
+}
