@@ -89,7 +89,7 @@ fn a_snapshot_is_taken_restored_and_removed_across_changes_of_the_leader() {
     for seed in 0..6 {
         let mut world = world(seed);
         world.create(of_claim("s", "data"));
-        world.pass(seed);
+        world.stumble(seed as usize * 8);
         world.change_leader();
         world.settle();
         let ready = status(&world, "s");
@@ -233,7 +233,7 @@ fn the_objects_of_another_driver_are_left_alone() {
     add(&mut world, claim("foreign", json!({"storageClassName": ""})));
     world.create(class("csi", "Immediate", "csi.example.com"));
     add(&mut world, claim("new", json!({"storageClassName": "csi", "dataSource": from_snapshot("s")})));
-    world.reset_counts();
+    world.forget_counts();
     add(&mut world, of_claim("s", "foreign"));
     let uid = meta::uid(&world.list(SNAPSHOTS)[0]).to_owned();
     let spec = json!({"driver": "csi.example.com", "deletionPolicy": "Delete", "source": {"volumeHandle": "v"},
