@@ -174,6 +174,7 @@ impl Machine {
     /// Runs a command with this control node's kubeconfig. Returns its standard output, or its error.
     pub fn try_dhow(&self, args: &[&str]) -> Result<String, String> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
+        command.envs(self.env.iter().filter(|(name, _)| name.starts_with("AWS_")).cloned());
         let output = command.env("KUBECONFIG", self.kubeconfig()).args(args).output_in_time().unwrap();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }

@@ -11,3 +11,4 @@ mod machine;
 mod members;
 mod recovery;
 mod seaweed;
+mod volumes;

@@ -254,7 +254,7 @@ impl Layout {
     /// Returns the directory of this node's replica of a volume; `None` if the handle could leave the directory.
     #[cfg(feature = "snapshots")]
     pub(crate) fn replica(&self, handle: &str) -> Option<PathBuf> {
-        Some(self.local_volumes().join(".replication").join(component(handle)?).join("copy"))
+        Some(self.local_volumes().join(".replication").join("copies").join(component(handle)?))
     }
 
     /// Returns the directory of unfinished copies of volumes.

@@ -30,15 +30,16 @@ async fn patch(client: &Client, path: &str, patch: Value) -> Value {
     answer
 }
 
-/// The leader stores them without validating their schemas.
+/// The leader stores them, and those of snapshots, without validating their schemas.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_definitions_are_valid_and_normalized() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(dir.path()).await;
     let client = admin(&server);
     let all = get(&client, DEFINITIONS).await;
-    let ours: Vec<&Value> = meta::list(&all, "items").iter().filter(|one| one["spec"]["group"] == GROUP).collect();
-    assert_eq!(ours.len(), 10);
+    let is_ours = |one: &&Value| [GROUP, "snapshot.storage.k8s.io"].contains(&meta::text(one, "spec.group"));
+    let ours: Vec<&Value> = meta::list(&all, "items").iter().filter(is_ours).collect();
+    assert_eq!(ours.len(), 13);
     for definition in ours {
         let mut spec = definition["spec"].clone();
         spec["group"] = "example.com".into();

@@ -23,6 +23,7 @@ mod registry;
 mod replication;
 mod rig;
 mod rotation;
+mod snapshot_api;
 mod streams;
 mod trio;
 mod versions;

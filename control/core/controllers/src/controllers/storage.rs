@@ -2,6 +2,6 @@
 
 pub(super) mod ephemeral_volume;
 pub(super) mod persistent_volume;
-pub(super) mod snapshots;
 pub(super) mod replication;
+pub(super) mod snapshots;
 pub(super) mod volume_protection;

@@ -34,7 +34,7 @@ fn provision(cache: &Cache, request: &Request<'_>) -> Result<Provisioned, String
     }
     // A restore raises the generation of every record, so a new one can start at zero.
     let record =
-        Record { created: request.claim.has_source, ..Record::new(primary, members, parameters.min_copies, 0) };
+        Record { created: request.claim.source.is_some(), ..Record::new(primary, members, parameters.min_copies, 0) };
     Ok(Provisioned {
         attributes: request.class.parameters.clone(),
         annotations: BTreeMap::from([(RECORD_ANNOTATION.to_owned(), record.to_json())]),

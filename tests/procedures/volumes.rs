@@ -1,0 +1,176 @@
+//! Tests snapshots, clones, and backups with volumes.
+
+use crate::harness::eventually;
+use crate::machine::Machine;
+use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
+use serde_json::{Value, json};
+use std::fs;
+use std::path::Path;
+
+/// Appends to `a` and then to `z` for ever. A copy that is not of one instant reads `big` between the two.
+const WRITER: &str =
+    "head -c 4000000 /dev/urandom > /v/big; sha256sum /v/big > /v/sum; mkdir /v/d; ln -s ../sum /v/d/link
+    echo x >> /v/a; echo x >> /v/z; echo started; while true; do echo x >> /v/a; echo x >> /v/z; done";
+const READER: &str = "sha256sum /v/big; cat /v/d/link; wc -c < /v/a; wc -c < /v/z";
+
+fn claim(name: &str, class: &str, source: Value) -> Value {
+    let spec = json!({"storageClassName": class, "accessModes": ["ReadWriteOnce"], "dataSource": source,
+        "resources": {"requests": {"storage": "16Mi"}}});
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec})
+}
+
+fn from_snapshot(name: &str) -> Value {
+    json!({"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": name})
+}
+
+/// Starts a script on a node, with a claim at `/v`.
+fn start(server: &Machine, name: &str, (claim, node): (&str, &str), script: &str) {
+    let container = json!({"name": "c", "image": "dhow.dev/toolbox", "command": ["sh", "-c", script],
+        "volumeMounts": [{"name": "v", "mountPath": "/v"}]});
+    let spec = json!({"nodeSelector": {"kubernetes.io/hostname": node}, "restartPolicy": "Never",
+        "terminationGracePeriodSeconds": 0, "containers": [container],
+        "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]});
+    server.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}));
+}
+
+/// Waits for a script's end, deletes its Pod and returns its output.
+#[track_caller]
+fn finish(server: &Machine, name: &str) -> String {
+    server.shows(&["get", "pod", name, "-o", "jsonpath={.status}"], "Succeeded");
+    let log = server.dhow(&["logs", name]);
+    server.dhow(&["delete", "pod", name]);
+    log
+}
+
+#[track_caller]
+fn run(server: &Machine, at: (&str, &str), script: &str) -> String {
+    start(server, at.0, at, script);
+    finish(server, at.0)
+}
+
+/// Checks the output of [`READER`].
+#[track_caller]
+fn is_of_one_instant(log: &str) {
+    let [sum, stored_sum, first, last] = log.lines().collect::<Vec<_>>()[..] else { panic!("{log}") };
+    let [first, last] = [first, last].map(|bytes| bytes.trim().parse::<u64>().unwrap());
+    assert!(sum == stored_sum && last > 0 && [last, last + 2].contains(&first), "{log}");
+}
+
+fn count(dir: &Path) -> usize {
+    fs::read_dir(dir).map_or(0, Iterator::count)
+}
+
+#[test]
+fn snapshots_and_clones_of_volumes_in_use_are_of_one_instant() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Machine::server(dir.path(), "a", &[]).started();
+    let agents = ["n1", "n2"].map(|name| server.agent(name).started());
+    for (class, other) in [("local", "replicated"), ("replicated", "local")] {
+        let [writer, restored, clone] = ["writer", "restored", "clone"].map(|name| format!("{name}-{class}"));
+        server.apply(&claim(class, class, Value::Null));
+        start(&server, &writer, (class, "n1"), WRITER);
+        server.shows(&["logs", &writer], "started");
+        server.apply(&json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
+            "metadata": {"name": class}, "spec": {"source": {"persistentVolumeClaimName": class}}}));
+        server.apply(&claim(&restored, other, from_snapshot(class)));
+        server.apply(&claim(&clone, class, json!({"kind": "PersistentVolumeClaim", "name": class})));
+        start(&server, &restored, (&restored, "n2"), READER);
+        start(&server, &clone, (&clone, "n1"), READER);
+        is_of_one_instant(&finish(&server, &clone));
+        server.dhow(&["delete", "pod", &writer]);
+        is_of_one_instant(&finish(&server, &restored));
+        server.shows(&["get", "vs", class, "-o", "jsonpath={.status.readyToUse} {.status.restoreSize}"], "true 16Mi");
+    }
+
+    let snapshots = agents[0].data.join("snapshots");
+    server.dhow(&["delete", "vs", "replicated"]);
+    eventually(|| (count(&snapshots) == 1).then_some(()).ok_or("the snapshot is not removed".to_owned()));
+    fs::remove_dir_all(&snapshots).unwrap();
+    server.apply(&claim("lost", "local", from_snapshot("local")));
+    start(&server, "lost", ("lost", "n2"), READER);
+    server.shows(&["describe", "pvc", "lost"], "node n1: the data of snapshot");
+    assert_eq!(server.dhow(&["get", "pvc", "lost", "-o", "jsonpath={.status.phase}"]).trim(), "Pending");
+}
+
+#[test]
+fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(s3) = Seaweed::start(&dir.path().join("s3")) else { return };
+    let credentials = vec![("AWS_ACCESS_KEY_ID", ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.into())];
+    let mut old = Machine::server(dir.path(), "old", &[]).started();
+    old.env.clone_from(&credentials);
+    let [mut n1, mut n2] = ["n1", "n2"].map(|name| old.agent(name).started());
+    let volumes = [("one", "local", "n1"), ("two", "local", "n2"), ("both", "replicated", "n1")];
+    let sums = volumes.map(|(name, class, node)| {
+        old.apply(&claim(name, class, Value::Null));
+        run(&old, (name, node), "head -c 3000000 /dev/urandom > /v/data; sha256sum /v/data")
+    });
+    let url = format!("{}/prod/all.dhow-backup", s3.url());
+    old.dhow(&["backup", &url, "--volumes"]);
+    assert_eq!(old.dhow(&["restore", &url, "--volumes"]).matches(": kept").count(), 3);
+
+    // Without a node, a manual backup fails, and an automatic one says what it lacks.
+    n2.destroy();
+    old.set_options(&["--backup-s3-url", &format!("{}/auto", s3.url()), "--backup-volumes"]);
+    old.start();
+    old.shows(&["status"], "backup is incomplete");
+    let file = dir.path().join("partial").display().to_string();
+    eventually(|| {
+        let error = old.try_dhow(&["backup", &file, "--volumes"]).unwrap_err();
+        if error.contains("1 of the volumes cannot be read: claim default/two") { Ok(()) } else { Err(error) }
+    });
+    old.dhow(&["backup", &file, "--volumes", "--skip-unavailable"]);
+    n1.destroy();
+    old.destroy();
+
+    let mut new = Machine::server(dir.path(), "new", &[]);
+    new.env = credentials;
+    new.dhow(&["restore", &url, "--data-dir", new.dir()]);
+    new.start();
+    let error = new.try_dhow(&["restore", &url, "--volumes"]).unwrap_err();
+    assert!(error.contains("run `dhow node remove n2`") && error.contains("3 of the volumes"), "{error}");
+    for name in ["n1", "n2"] {
+        new.dhow(&["node", "remove", name]);
+    }
+    let _agents = ["n1", "n3"].map(|name| new.agent(name).started());
+    start(&new, "early", ("one", "n1"), "sha256sum /v/data");
+    new.shows(&["describe", "pod", "early"], "is missing on this node");
+
+    // A damaged part leaves nothing on the node.
+    let mut bytes = fs::read(&file).unwrap();
+    let at = bytes.len() - 6;
+    bytes[at] ^= 1;
+    fs::write(&file, bytes).unwrap();
+    let error = new.try_dhow(&["restore", &file, "--volumes", "--as-snapshots", "x", "--node", "n3"]).unwrap_err();
+    assert!(error.contains("the backup is damaged"), "{error}");
+    assert_eq!(count(&dir.path().join("n3/snapshots")), 1);
+
+    let restored = new.dhow(&["restore", &url, "--volumes", "--node", "n3"]);
+    assert!(
+        restored.contains("one: restored on node n1") && restored.contains("two: restored on node n3"),
+        "{restored}"
+    );
+    assert_eq!(run(&new, ("two", "n3"), "sha256sum /v/data"), sums[1]);
+    assert_eq!(run(&new, ("both", "n3"), "sha256sum /v/data"), sums[2]);
+    assert_eq!(finish(&new, "early"), sums[0]);
+}
+
+/// The fixture is a backup in format 5. Its claim `notes` has a file, a hard link to it and a symbolic link.
+#[test]
+fn a_volume_of_a_stored_backup_becomes_a_snapshot_in_another_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("backup");
+    let fixture = fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/volumes.dhow-backup.zst")).unwrap();
+    fs::write(&file, zstd::decode_all(&fixture[..]).unwrap()).unwrap();
+    assert_eq!(dhow_server::restore(&file, &dir.path().join("restored"), None).unwrap().volumes, 1);
+
+    let server = Machine::server(dir.path(), "a", &[]).started();
+    let _agent = server.agent("n1").started();
+    let restore = |more: &[&str]| server.try_dhow(&[&["restore", file.to_str().unwrap(), "--volumes"], more].concat());
+    assert!(restore(&[]).unwrap_err().contains("use --as-snapshots"));
+    assert!(restore(&["--claim", "notes"]).unwrap_err().contains("the backup has no volume of notes"));
+    eventually(|| restore(&["--claim", "default/notes", "--as-snapshots", "old"]));
+    assert!(restore(&["--as-snapshots", "old"]).unwrap_err().contains("already exists"));
+    server.apply(&claim("notes", "local", from_snapshot("notes-old")));
+    assert_eq!(run(&server, ("notes", "n1"), "echo more >> /v/d/hard; cat /v/soft"), "kept\nmore\n");
+}
