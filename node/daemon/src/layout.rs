@@ -13,6 +13,8 @@
 //! volumes/<handle>/                               volumes that outlive Pods
 //! snapshots/<name>/                               snapshots of those volumes
 //! transfers/<n>/                                  unfinished copies of volumes and snapshots
+//! volumes/.replication/copies/<handle>/           copies of volumes whose primary is another node
+//! volumes/.replication/states/<handle>            the last known record of each replicated volume
 //! pods/<uid>/containers/<container>/<n>/          private files of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.log  output of attempt n
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.exit how attempt n ended
@@ -240,6 +242,17 @@ impl Layout {
         self.root.join("volumes")
     }
 
+    /// The directory of this node's copies of replicated volumes. It is on the file system of the other volumes.
+    pub(crate) fn volume_copies(&self) -> PathBuf {
+        self.local_volumes().join(".replication/copies")
+    }
+
+    /// The directory of the state files of replicated volumes. It is lost together with their data.
+    #[cfg(feature = "replication")]
+    pub(crate) fn replication_states(&self) -> PathBuf {
+        self.local_volumes().join(".replication/states")
+    }
+
     /// A volume that outlives pods; `None` if a name could leave the directory.
     pub(crate) fn local_volume(&self, handle: &str) -> Option<PathBuf> {
         Some(self.local_volumes().join(component(handle)?))
@@ -254,7 +267,7 @@ impl Layout {
     /// Returns the directory of this node's replica of a volume; `None` if the handle could leave the directory.
     #[cfg(feature = "snapshots")]
     pub(crate) fn replica(&self, handle: &str) -> Option<PathBuf> {
-        Some(self.local_volumes().join(".replication").join("copies").join(component(handle)?))
+        Some(self.volume_copies().join(component(handle)?))
     }
 
     /// Returns the directory of unfinished copies of volumes.

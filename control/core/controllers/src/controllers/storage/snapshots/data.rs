@@ -55,14 +55,6 @@ impl VolumeData {
         }
     }
 
-    /// Marks a PersistentVolume that does not exist yet as having data on its primary.
-    pub(super) fn mark_filled(volume: &mut Tree, now: Time) {
-        Self::mark_created(volume, now);
-        if let Some(record) = record(volume) {
-            meta::set_annotation(volume, RECORD_ANNOTATION, &Record { created: true, ..record }.to_json());
-        }
-    }
-
     /// Declares the directory on `node` to be the data of a PersistentVolume whose other nodes have none.
     pub fn reassign(volume: &mut Tree, node: &str, now: Time) -> Result<(), String> {
         Self::mark_created(volume, now);

@@ -74,7 +74,7 @@ pub(crate) fn fill(
     plan: &mut Plan,
 ) {
     let to_node = node.expect("a driver that takes a data source always gets a node").object.key.name.to_string();
-    VolumeData::mark_filled(&mut volume, ctx.now);
+    VolumeData::mark_created(&mut volume, ctx.now);
     let to = Place::Volume(meta::text(&volume, "spec.csi.volumeHandle").to_owned());
     let transfer = Transfer::Copy { from_node: origin.node, from: origin.source, to_node, to };
     let write = Write::AfterTransfer { transfer: Box::new(transfer), then: Box::new(Write::Create { tree: volume }) };
