@@ -3,7 +3,8 @@
 /// The annotation of a Node that lists the features.
 pub(crate) const FEATURES_ANNOTATION: &str = "dhow.dev/volume-features";
 
-const FEATURES: &[(&str, bool)] = &[("replication", cfg!(feature = "replication")), ("snapshots", cfg!(feature = "snapshots"))];
+const FEATURES: &[(&str, bool)] =
+    &[("replication", cfg!(feature = "replication")), ("snapshots", cfg!(feature = "snapshots"))];
 
 /// Returns the value of [`FEATURES_ANNOTATION`]. Without any feature it is empty, which replaces an earlier agent's.
 pub(crate) fn announced() -> String {
