@@ -27,4 +27,5 @@ mod snapshot_api;
 mod streams;
 mod trio;
 mod versions;
+mod volumes;
 mod webhooks;
