@@ -1,6 +1,9 @@
 //! Streams a backup to a client.
 
-use crate::backup::{Backups, VolumeAccess, file, volumes::Found};
+use crate::backup::{
+    Backups, VolumeAccess, file,
+    volumes::{Found, describe_unavailable},
+};
 use crate::clock::now;
 use crate::images::{self, Images};
 use crate::protocol::response::{self, ApiResponse, BodyError};
@@ -43,7 +46,7 @@ pub(crate) async fn download(
         Some(_) => return Err(ApiError::bad_request("volumes must be `all` or `available`")),
     };
     if query.non_empty("volumes") == Some("all") && !found.unavailable.is_empty() {
-        let message = format!("{}; fix that, or use --skip-unavailable", found.describe_unavailable());
+        let message = format!("{}; fix that, or use --skip-unavailable", describe_unavailable(&found.unavailable));
         return Err(ApiError::new(409, Reason::Conflict, message));
     }
     let mut warnings = found.warnings();
@@ -54,7 +57,7 @@ pub(crate) async fn download(
     } else {
         (None, Vec::new())
     };
-    let pieces = stream(snapshot, images, access.archives(found));
+    let pieces = stream(snapshot, images, access.archives(found, None));
     let download = Download { pieces, bytes: 0, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has it")));

@@ -41,7 +41,7 @@ const PIECE_BYTES: usize = 256 << 10;
 /// A longer name is damage: names of repositories and tags are bounded far below.
 const NAME_BYTES_MAX: u32 = 4096;
 
-/// The volumes of a backup, each with the pieces of its archive.
+/// The volumes of a backup, each with the pieces of its archive. One without pieces is left out.
 pub(crate) type Volumes = Vec<(VolumeName, Box<dyn Iterator<Item = io::Result<Bytes>> + Send>)>;
 
 /// Identifies a volume in a backup.
@@ -102,7 +102,11 @@ pub(crate) fn write(
             }
         }
     }
-    for (VolumeName { volume, namespace, claim }, mut pieces) in volumes {
+    for (VolumeName { volume, namespace, claim }, pieces) in volumes {
+        let mut pieces = pieces.peekable();
+        if pieces.peek().is_none() {
+            continue;
+        }
         let mut part = PartWriter::begin(out, &format!("{VOLUMES}{volume}/{namespace}/{claim}"))?;
         pieces.try_for_each(|piece| part.write(&piece?))?;
         part.end()?;

@@ -12,7 +12,7 @@ use dhow_replication::transfer::Source;
 use dhow_state::Object;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 /// Volumes whose nodes are asked at a time.
 const CHECKS_MAX: usize = 16;
@@ -43,18 +43,18 @@ struct Available {
 }
 
 impl Found {
-    /// Lists the volumes that cannot be read.
-    pub(super) fn describe_unavailable(&self) -> String {
-        format!("{} of the volumes cannot be read: {}", self.unavailable.len(), listed(&self.unavailable))
-    }
-
     /// Describes the volumes that the backup lacks.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let unavailable = (!self.unavailable.is_empty()).then(|| self.describe_unavailable());
+        let unavailable = (!self.unavailable.is_empty()).then(|| describe_unavailable(&self.unavailable));
         let external = (!self.external.is_empty())
             .then(|| format!("only local and replicated volumes are included, not {}", listed(&self.external)));
         unavailable.into_iter().chain(external).collect()
     }
+}
+
+/// Describes the volumes that cannot be read.
+pub(super) fn describe_unavailable(volumes: &[String]) -> String {
+    format!("{} of the volumes cannot be read: {}", volumes.len(), listed(volumes))
 }
 
 fn listed(volumes: &[String]) -> String {
@@ -105,17 +105,22 @@ impl VolumeAccess {
         Ok(Some(Available { name, node, source: Source { place, is_unused: false } }))
     }
 
-    /// Returns the archives of the volumes, to be read on a blocking thread. Each is taken when its turn comes.
-    pub(super) fn archives(&self, found: Found) -> Volumes {
+    /// Returns the archives of the volumes, to be read on a blocking thread. Each is taken when its turn comes. With
+    /// `skipped`, a volume that fails before its first piece is reported there, and does not fail the backup.
+    pub(super) fn archives(&self, found: Found, skipped: Option<&mpsc::Sender<String>>) -> Volumes {
         let (streams, runtime) = (self.streams.clone(), tokio::runtime::Handle::current());
         let archive = |Available { name, node, source }| {
             let (streams, runtime, stop) = (streams.clone(), runtime.clone(), streams.store.stop.clone());
             let export = async move { transfer::export(&streams, &node, source).await };
             let (mut pieces, shown) = (Box::pin(futures_util::stream::once(export).try_flatten()), name.to_string());
+            let mut skipped = skipped.cloned();
             let pieces = std::iter::from_fn(move || {
                 let next = runtime.block_on(stop.or(pieces.next()));
                 let next = next.unwrap_or_else(|| Some(Err("the control node is stopping".to_owned())))?;
-                Some(next.map_err(|why| io::Error::other(format!("{shown}: {why}"))))
+                match (next.map_err(|why| format!("{shown}: {why}")), skipped.take()) {
+                    (Err(why), Some(skipped)) => skipped.send(why).err().map(|unsent| Err(io::Error::other(unsent.0))),
+                    (next, _) => Some(next.map_err(io::Error::other)),
+                }
             });
             (name, Box::new(pieces) as Box<_>)
         };
