@@ -109,11 +109,20 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     old.dhow(&["backup", &url, "--volumes"]);
     assert_eq!(old.dhow(&["restore", &url, "--volumes"]).matches(": kept").count(), 3);
 
-    // Without a node, a manual backup fails, and an automatic one says what it lacks.
-    n2.destroy();
+    // An automatic backup says what it lacks. No disk has room for a copy of this file.
+    let volume = old.dhow(&["get", "pvc", "one", "-o", "jsonpath={.spec.volumeName}"]);
+    let huge = n1.data.join("volumes").join(volume.trim()).join("huge");
+    fs::File::create(&huge).unwrap().set_len(15 << 40).unwrap();
     old.set_options(&["--backup-s3-url", &format!("{}/auto", s3.url()), "--backup-volumes"]);
     old.start();
-    old.shows(&["status"], "backup is incomplete");
+    old.shows(&["status"], "1 of the volumes cannot be read: claim default/one: node n1: the disk has no room");
+    assert_eq!(s3.keys().len(), 2);
+    assert!(old.try_dhow(&["backup", &url, "--volumes"]).unwrap_err().contains("has been discarded"));
+    fs::remove_file(huge).unwrap();
+
+    // A manual backup fails without a node.
+    n2.destroy();
+    old.start();
     let file = dir.path().join("partial").display().to_string();
     eventually(|| {
         let error = old.try_dhow(&["backup", &file, "--volumes"]).unwrap_err();

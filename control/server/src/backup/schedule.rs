@@ -21,6 +21,9 @@ const FIRST_AFTER: Duration = Duration::from_secs(600);
 /// After one that failed, for want of room above all.
 const RETRY_AFTER: Duration = Duration::from_secs(600);
 
+/// The time that an upload waits for volumes that cannot be read. After a start, the nodes need some to connect.
+const NODES_WAIT_MAX: Duration = Duration::from_secs(60);
+
 /// Makes backups for as long as this member runs.
 pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>, access: VolumeAccess) {
     let Some(every) = backups.config.every else { return };
@@ -76,7 +79,7 @@ async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), St
 
 async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &VolumeAccess) -> Result<(), String> {
     // A node that is down must not prevent the backup of everything else.
-    let found = if backups.config.volumes { access.find().await } else { Found::default() };
+    let found = if backups.config.volumes { find_patiently(access).await } else { Found::default() };
     let (mut lacking, (skip, skipped)) = (found.unavailable.clone(), std::sync::mpsc::channel());
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
     let (archive, _missing) = images::archive(images).await.map_err(|error| error.message)?;
@@ -97,6 +100,17 @@ async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &Vo
         return Ok(());
     }
     s3::prune(&folder, &name, backups.config.kept.max(1)).await.map_err(|error| error.to_string())
+}
+
+async fn find_patiently(access: &VolumeAccess) -> Found {
+    let deadline = tokio::time::Instant::now() + NODES_WAIT_MAX;
+    loop {
+        let found = access.find().await;
+        if found.unavailable.is_empty() || tokio::time::Instant::now() >= deadline {
+            return found;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Includes the cluster's ID, so that an empty cluster on a rebuilt machine never prunes the backups of the lost one.
