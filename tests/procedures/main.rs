@@ -12,3 +12,4 @@ mod machine;
 mod members;
 mod recovery;
 mod seaweed;
+mod volumes;

@@ -31,6 +31,8 @@ pub(crate) mod replication;
 pub(crate) mod set_up;
 pub(crate) mod shares;
 pub(crate) mod tokens;
+#[cfg(feature = "snapshots")]
+pub(crate) mod transfer;
 
 const DATA: &str = "..data";
 const DATA_NEXT: &str = "..data_tmp";

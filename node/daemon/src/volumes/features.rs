@@ -5,8 +5,11 @@ use super::shares::Shares;
 /// The annotation of a Node that lists the features.
 pub(crate) const FEATURES_ANNOTATION: &str = "dhow.dev/volume-features";
 
-const FEATURES: &[(&str, bool)] =
-    &[("replication", cfg!(feature = "replication")), ("external-stores", cfg!(feature = "services"))];
+const FEATURES: &[(&str, bool)] = &[
+    ("replication", cfg!(feature = "replication")),
+    ("snapshots", cfg!(feature = "snapshots")),
+    ("external-stores", cfg!(feature = "services")),
+];
 
 /// Returns the value of [`FEATURES_ANNOTATION`]. Without any feature it is empty, which replaces an earlier agent's.
 pub(crate) fn announced(shares: &Shares) -> String {

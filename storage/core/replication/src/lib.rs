@@ -22,6 +22,7 @@ mod record;
 mod report;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 
 pub use annotations::{DIVERGED, MOVE_ANNOTATION, PROMOTE_ANNOTATION, PromotionError, REPORTS_ANNOTATION, Reports};
 pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
