@@ -10,7 +10,7 @@ use std::path::Path;
 /// Appends to `a` and then to `z` for ever. A copy that is not of one instant reads `big` between the two.
 const WRITER: &str =
     "head -c 4000000 /dev/urandom > /v/big; sha256sum /v/big > /v/sum; mkdir /v/d; ln -s ../sum /v/d/link
-    echo x >> /v/a; echo x >> /v/z; echo started; sleep 0.01; while true; do echo x >> /v/a; echo x >> /v/z; done";
+    echo x >> /v/a; echo x >> /v/z; echo started >&2; while true; do echo x >> /v/a; echo x >> /v/z; done";
 const READER: &str = "sha256sum /v/big; cat /v/d/link; wc -c < /v/a; wc -c < /v/z";
 
 fn claim(name: &str, class: &str, source: Value) -> Value {

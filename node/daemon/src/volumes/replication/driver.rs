@@ -269,6 +269,11 @@ impl<'a> Driver<'a> {
                 None
             }
         };
+        // A restored directory precedes the record that promotes it. Unnoticed, the node would leave those in sync.
+        let is_forced = matches!(&input, Some(In::Record(record) | In::Answer { record, .. }) if record.forced);
+        if is_forced && self.member.content() == Content::Missing && self.context.paths.plain.exists() {
+            self.step(Some(In::Created)).await?;
+        }
         self.step(input).await
     }
 
