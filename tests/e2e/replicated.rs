@@ -79,6 +79,21 @@ impl Fleet {
         assert!(agent.0.wait_in_time().unwrap().success());
     }
 
+    fn back_up(&self) -> String {
+        let backup = self.dir.path().join("backup").display().to_string();
+        self.server.dhow(&["backup", &backup]);
+        backup
+    }
+
+    /// Kills all nodes, and starts only the control node again, from a backup.
+    fn restore(&mut self, backup: &str) {
+        self.server.kill();
+        self.agents.clear();
+        fs::remove_dir_all(&self.server.data).unwrap();
+        self.server.dhow(&["restore", backup, "--data-dir", self.server.data.to_str().unwrap()]);
+        self.server.restart();
+    }
+
     fn get(&self, object: &[&str], path: &str) -> String {
         let output = format!("jsonpath={path}");
         self.server.try_dhow(&[&["get"], object, &["-o", &output]].concat()).unwrap_or_default().trim().to_owned()
@@ -273,16 +288,11 @@ fn a_restored_record_does_not_bring_back_an_old_primary() {
     let _processors = reserve_processors();
     let mut fleet = Fleet::start(2, "replicated");
     let [old, new] = fleet.in_sync(2).try_into().unwrap();
-    let backup = fleet.dir.path().join("backup").display().to_string();
-    fleet.server.dhow(&["backup", &backup]);
+    let backup = fleet.back_up();
     fleet.agents.remove(&old);
     (0..3).for_each(|_| assert_eq!(fleet.visit(), new));
 
-    fleet.server.kill();
-    fleet.agents.clear();
-    fs::remove_dir_all(&fleet.server.data).unwrap();
-    fleet.server.dhow(&["restore", &backup, "--data-dir", fleet.server.data.to_str().unwrap()]);
-    fleet.server.restart();
+    fleet.restore(&backup);
     fleet.start_agent(&old);
     let awaited = serde_json::json!([new]);
     eventually(|| holds("only the newer node is awaited", fleet.record()["restore"]["awaited"] == awaited));
@@ -291,12 +301,13 @@ fn a_restored_record_does_not_bring_back_an_old_primary() {
 }
 
 #[test]
-fn a_local_volume_moves_to_another_node() {
+fn a_local_volume_moves_to_another_node_and_is_found_there_after_a_restore() {
     let Some((kubectl, _)) = find_kubectl() else { return };
     let _processors = reserve_processors();
     let mut fleet = Fleet::start(2, "local");
     let from = fleet.visit();
     let to = fleet.agents.keys().find(|node| **node != from).unwrap().clone();
+    let backup = fleet.back_up();
     fleet.kubectl(&kubectl, &["annotate", "pv", &fleet.volume, &format!("dhow.dev/move-to={to}")]);
     eventually(|| holds("the volume has moved", fleet.record()["primary"] == to));
     assert_eq!(fleet.visit(), to);
@@ -304,4 +315,8 @@ fn a_local_volume_moves_to_another_node() {
     fleet.agents.remove(&to);
     fleet.start_agent(&to);
     assert_eq!(fleet.visit(), to);
+
+    fleet.restore(&backup);
+    [&from, &to].into_iter().for_each(|node| fleet.start_agent(node));
+    fleet.visit();
 }

@@ -378,6 +378,7 @@ impl Registration {
         let addresses = [json!({"$patch": "replace"})].into_iter().chain(addresses);
         let addresses: Vec<Tree> =
             addresses.chain([json!({"type": "Hostname", "address": self.node.as_str()})]).collect();
+        let runtime = format!("wasmtime://{}{}", dhow_engine::RUNTIME_VERSION, features::RUNTIME_SUFFIX);
         let read = |path: &str| std::fs::read_to_string(path).map(|t| t.trim().to_owned()).unwrap_or_default();
         json!({
             "capacity": resources(c.memory),
@@ -402,7 +403,7 @@ impl Registration {
                 "bootID": read("/proc/sys/kernel/random/boot_id"),
                 "kernelVersion": read("/proc/sys/kernel/osrelease"),
                 "osImage": "Dhow",
-                "containerRuntimeVersion": format!("wasmtime://{}", dhow_engine::RUNTIME_VERSION),
+                "containerRuntimeVersion": runtime,
                 "kubeletVersion": dhow_metrics::process::VERSION,
                 "kubeProxyVersion": "",
                 "operatingSystem": OS,

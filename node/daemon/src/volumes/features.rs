@@ -5,6 +5,10 @@ use super::shares::Shares;
 /// The annotation of a Node that lists the features.
 pub(crate) const FEATURES_ANNOTATION: &str = "dhow.dev/volume-features";
 
+/// The suffix of the runtime version in a Node's status, without which the control plane ignores the annotation. An
+/// agent of an earlier release leaves the annotation in place after a rollback, but overwrites the status.
+pub(crate) const RUNTIME_SUFFIX: &str = "+volumes";
+
 const FEATURES: &[(&str, bool)] = &[
     ("replication", cfg!(feature = "replication")),
     ("snapshots", cfg!(feature = "snapshots")),

@@ -13,6 +13,9 @@ pub const REPORTS_ANNOTATION: &str = "dhow.dev/replication-reports";
 pub const MOVE_ANNOTATION: &str = "dhow.dev/move-to";
 /// The annotation that names the node whose stale copy is to lead. It is removed when it has been handled.
 pub const PROMOTE_ANNOTATION: &str = "dhow.dev/promote-copy";
+/// The annotation with the cluster's generation, which a restore sets on each local volume without a record. The
+/// volume may have got a record after the backup, which its nodes still know.
+pub const RESTORED_ANNOTATION: &str = "dhow.dev/restored-generation";
 /// The fault of a node that a restored record has missed. Its copy is kept until an administrator promotes one.
 pub const DIVERGED: &str = "it has newer data than the restored cluster knows of";
 /// Maximum characters of an error message in a report. The rest is dropped.
@@ -81,19 +84,27 @@ impl Reports {
         self.0.insert(node.clone(), report);
     }
 
-    /// Drops all that does not apply to `record`: other nodes, and progress that a former primary reported.
+    /// Drops all that does not apply to `record`: other nodes, and what a former primary reported about its copies.
     pub fn prune(&mut self, record: &Record) {
         self.0.retain(|node, report| {
             report.copies.retain(|copy, _| *node == record.primary && record.members.contains(copy));
+            report.silent.retain(|copy| *node == record.primary && record.in_sync.contains(copy));
+            report.blocked.take_if(|_| *node != record.primary);
             record.members.contains(node) && *report != Report::default()
         });
     }
 
     /// Describes a member's copy, such as `in sync` or `rebuilding (40%)`.
     pub fn describe(&self, record: &Record, node: &NodeName) -> String {
-        let progress = self.of(&record.primary).and_then(|report| report.copies.get(node)).copied().unwrap_or_default();
+        let of_primary = self.of(&record.primary);
+        let progress = of_primary.and_then(|report| report.copies.get(node)).copied().unwrap_or_default();
         if record.leader() == Some(node) {
             "primary".to_owned()
+        } else if record.in_sync.contains(node) && of_primary.is_some_and(|report| report.silent.contains(node)) {
+            match progress.rebuild_percent {
+                Some(percent) => format!("in sync, but still being compared ({percent}%)"),
+                None => "in sync, but not responding".to_owned(),
+            }
         } else if record.in_sync.contains(node) {
             match progress.lag_bytes {
                 0 => "in sync".to_owned(),

@@ -24,7 +24,9 @@ mod report;
 mod tests;
 pub mod transfer;
 
-pub use annotations::{DIVERGED, MOVE_ANNOTATION, PROMOTE_ANNOTATION, PromotionError, REPORTS_ANNOTATION, Reports};
+pub use annotations::{
+    DIVERGED, MOVE_ANNOTATION, PROMOTE_ANNOTATION, PromotionError, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Reports,
+};
 pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
 pub use member::{Member, RETRY_MS};
 pub use parameters::{ParameterError, Parameters, REPLICATED_DRIVER};

@@ -71,6 +71,14 @@ impl Member {
         }
     }
 
+    /// Returns the nodes in sync that this node, as the primary, no longer hears. Syncs wait for them.
+    pub fn silent(&self) -> BTreeSet<NodeName> {
+        match (&self.role, self.record()) {
+            (Role::Primary(primary), Some(record)) => primary.silent(record),
+            _ => BTreeSet::new(),
+        }
+    }
+
     /// Takes in a record. `is_fresh` if it was the cluster's at some time after this process started.
     fn observe(&mut self, record: Record, is_fresh: bool) {
         if let Some(restore) = &record.restore {

@@ -108,6 +108,11 @@ impl Primary {
         !self.is_fenced && !self.is_new && record.successor.is_none()
     }
 
+    pub(crate) fn silent(&self, record: &Record) -> BTreeSet<NodeName> {
+        let is_silent = |peer: &Peer| !is_recent(peer.heard.or(Some(self.since)), SILENCE_MS, self.now);
+        record.in_sync.iter().filter(|node| self.peers.get(*node).is_some_and(is_silent)).cloned().collect()
+    }
+
     pub(crate) fn control_answered(&mut self, now: Time) {
         self.control_heard = Some(now);
     }

@@ -1,6 +1,6 @@
 //! The messages between a node and the control plane about a volume.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dhow_types::NodeName;
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,9 @@ pub struct Report {
     /// The copies that are behind, as the primary sees them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<NodeName, Progress>,
+    /// The nodes in sync from which the primary has had no acknowledgement for [`SILENCE_MS`](crate::SILENCE_MS).
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub silent: BTreeSet<NodeName>,
     /// The reason why the primary cannot send the volume to a copy, such as its size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked: Option<String>,

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use dhow_types::{Machine as _, NodeName, Time};
 
-use crate::{Content, FENCE_MS, In, LinkId, Member, Out, Record, Refusal, Request, SILENCE_MS, Stored, StreamId};
+use crate::{
+    Content, FENCE_MS, In, LinkId, Member, Out, Record, Refusal, Report, Reports, Request, SILENCE_MS, Stored, StreamId,
+};
 
 fn node(name: char) -> NodeName {
     NodeName::new(name.to_string())
@@ -127,6 +129,23 @@ fn a_cut_off_primary_confirms_nothing_and_fences_until_it_is_heard() {
     assert!(feed(&mut primary, FENCE_MS, []).contains(&Out::Fence) && !primary.may_mount());
     let out = feed(&mut primary, FENCE_MS, [applied(&record, 'a', &set_in_sync(&record, "a"))]);
     assert!(confirms(&out) && out.contains(&Out::Unfence));
+}
+
+#[test]
+fn a_silent_copy_that_cannot_be_dropped_is_reported() {
+    let record = Record { min_copies: 2, ..record("ab", "ab") };
+    let mut primary = member('a', &record, Content::Whole);
+    let mut described = |ms, inputs: &[In], record: &Record| {
+        feed(&mut primary, ms, inputs.to_vec());
+        let mut reports = Reports::default();
+        reports.set(&node('a'), Report { silent: primary.silent(), ..Report::default() });
+        reports.prune(record);
+        (reports.describe(record, &node('b')), reports.to_json().is_some())
+    };
+    assert_eq!(described(0, &[], &record), ("in sync".to_owned(), false));
+    assert_eq!(described(SILENCE_MS, &[], &record), ("in sync, but not responding".to_owned(), true));
+    assert_eq!(described(SILENCE_MS, &[], &self::record("ab", "a")), ("stale".to_owned(), false));
+    assert_eq!(described(SILENCE_MS, &[acked(0)], &record), ("in sync".to_owned(), false));
 }
 
 #[test]

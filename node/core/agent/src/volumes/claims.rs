@@ -77,7 +77,7 @@ impl PersistentVolume {
             handle: &source.volume_handle,
             record: self.metadata.annotations.as_ref()?.get(RECORD_ANNOTATION)?,
             is_local: source.driver == LOCAL_DRIVER,
-            hold_responses: is_set(source, "holdResponses"),
+            hold_responses: flag(source, "holdResponses").unwrap_or(false),
             removal: self.removal(),
         })
     }
@@ -96,8 +96,8 @@ impl PersistentVolumeSpec {
     }
 }
 
-fn is_set(source: &CSIPersistentVolumeSource, attribute: &str) -> bool {
-    source.volume_attributes.iter().flatten().any(|(key, value)| key == attribute && value != "false")
+fn flag(source: &CSIPersistentVolumeSource, attribute: &str) -> Option<bool> {
+    Some(source.volume_attributes.as_ref()?.get(attribute)? != "false")
 }
 
 /// The claim that a volume is of; one that the pod brings along has a name that follows from the pod's.
@@ -146,13 +146,15 @@ pub(super) fn claimed(
         if !is_replicated && !lies_on(spec, &place.node_name) {
             return Err("the volume is on another node".to_owned());
         }
+        // The writes to a replicated volume also take the disks of nodes on which its Pod may not run.
+        let is_enforced = flag(source, "enforceSize").unwrap_or(source.driver == REPLICATED_DRIVER);
         Some(VolumeContent::Local {
             handle: source.volume_handle.clone(),
             volume: metadata.name.clone().unwrap_or_default(),
             is_replicated,
             was_created: is_replicated
                 || metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
-            size_limit: capacity(spec).filter(|_| is_set(source, "enforceSize")),
+            size_limit: capacity(spec).filter(|_| is_enforced),
         })
     } else if let Some(shared) = SharedVolume::of(volume) {
         if spec.csi.as_ref().is_some_and(|source| source.read_only == Some(true)) {

@@ -186,13 +186,21 @@ fn a_claimed_volume_is_a_directory_of_the_node_that_it_names() {
             {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}]}})
     };
     let local = json!({"csi": {"driver": LOCAL_DRIVER, "volumeHandle": "pvc-1"}, "nodeAffinity": on("n1")});
+    let sized = |driver: &str, attributes| {
+        json!({"csi": {"driver": driver, "volumeHandle": "pvc-1", "volumeAttributes": attributes},
+            "nodeAffinity": on("n1"), "capacity": {"storage": "1Ki"}})
+    };
     let plain = json!({"spec": {}});
     let cases = [
         (
             json!({}),
             local.clone(),
-            Ok("Local { handle: \"pvc-1\", volume: \"\", was_created: false, size_limit: None }"),
+            Ok("Local { handle: \"pvc-1\", volume: \"\", was_created: false, is_replicated: false, size_limit: None }"),
         ),
+        (json!({}), sized(LOCAL_DRIVER, json!({})), Ok("size_limit: None")),
+        (json!({}), sized(LOCAL_DRIVER, json!({"enforceSize": "true"})), Ok("size_limit: Some(1024)")),
+        (json!({}), sized("dhow.dev/replicated", json!({})), Ok("size_limit: Some(1024)")),
+        (json!({}), sized("dhow.dev/replicated", json!({"enforceSize": "false"})), Ok("size_limit: None")),
         (json!({}), json!({"hostPath": {"path": "/mnt"}}), Ok("HostPath { path: \"/mnt\", kind: \"\" }")),
         (json!({}), json!({"local": {"path": "/mnt"}}), Ok("HostPath { path: \"/mnt\", kind: \"Directory\" }")),
         (json!({}), json!({"nfs": {"server": "s", "path": "/"}}), Err("this node does not support this volume type")),
@@ -225,7 +233,7 @@ fn a_claimed_volume_is_a_directory_of_the_node_that_it_names() {
         let pod = pod(json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]), json!([]));
         let found = plan(&pod, &place(), &objects).remove(0).map(|plan| format!("{:?}", plan.content));
         match (found.map_err(|fault| fault.to_string()), wanted) {
-            (Ok(found), Ok(wanted)) => assert_eq!(found, wanted),
+            (Ok(found), Ok(wanted)) => assert!(found.contains(wanted), "{found}"),
             (Err(found), Err(wanted)) => assert!(found.contains(wanted), "{found}"),
             (found, wanted) => panic!("{source}: {found:?} instead of {wanted:?}"),
         }

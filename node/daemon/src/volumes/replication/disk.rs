@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use dhow_replication::{Content, Seq, StreamId};
@@ -15,6 +16,8 @@ use crate::volumes::reclaim::{if_there, remove_dir};
 
 /// The part of a copy that one step of a scrub checks. Confirmations wait meanwhile.
 const SCRUB_BYTES: u64 = 4 << 20;
+/// The limits of an open copy, until [`Disk::append`] sets them.
+const NO_GROWTH: Limits = Limits::new(0);
 
 #[derive(Clone, Debug)]
 pub(super) struct Paths {
@@ -30,11 +33,24 @@ impl Paths {
     }
 }
 
-#[derive(Debug)]
+/// The space for a copy at one moment, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Space {
+    /// The size of the claim, which the scheduler has reserved on this node. A copy may always grow to it.
+    pub(super) claimed: u64,
+    /// The free space that a copy may take beyond that.
+    pub(super) spare: u64,
+}
+
 pub(super) struct Disk {
     paths: Paths,
-    limits: Limits,
+    space: Box<dyn Fn() -> Space + Send>,
     replica: Option<Replica>,
+    /// The copy's data and the spare space when the stream began. Holes take their space only later, so the free space
+    /// alone would admit any number of them.
+    ceiling: u64,
+    /// Whether the stream has caught up.
+    is_level: bool,
 }
 
 /// The result of a periodic look at the data.
@@ -46,8 +62,8 @@ pub(super) enum Inspection {
 }
 
 impl Disk {
-    pub(super) fn new(paths: Paths, limits: Limits) -> Self {
-        Self { paths, limits, replica: None }
+    pub(super) fn new(paths: Paths, space: impl Fn() -> Space + Send + 'static) -> Self {
+        Self { paths, space: Box::new(space), replica: None, ceiling: 0, is_level: false }
     }
 
     /// Judges the data that an earlier process has left.
@@ -93,20 +109,33 @@ impl Disk {
         let Paths { plain, copy, .. } = &self.paths;
         if plain.try_exists()? {
             self.replica = None;
-            self.replica = Some(Replica::demote(plain, copy, Position::default(), self.limits)?);
+            self.replica = Some(Replica::demote(plain, copy, Position::default(), NO_GROWTH)?);
         }
         if content <= Content::Damaged && matches!(self.replica(), Err(CopyError::Damaged(_))) {
             Replica::remove(&self.paths.copy)?;
         }
-        self.with_replica(Replica::manifest)
+        let (manifest, bytes) = self.with_replica(|replica| Ok((replica.manifest()?, replica.bytes())))?;
+        let allocated: u64 = dhow_files::walk(&self.paths.copy).flatten().map(|meta| meta.blocks() * 512).sum();
+        (self.ceiling, self.is_level) = (bytes.min(allocated).saturating_add((self.space)().spare), false);
+        Ok(manifest)
     }
 
     /// Appends frames. If `flush`, makes them durable and returns the last change, once the copy has caught up.
     pub(super) fn append(&mut self, frames: &[Frame], flush: bool) -> Result<Option<Seq>, CopyError> {
-        self.with_replica(|replica| {
+        let (Space { claimed, spare }, ceiling, is_level) = ((self.space)(), self.ceiling, self.is_level);
+        let durable = self.with_replica(|replica| {
+            // During a catch-up, the limit applies to the new state, whose size `bytes` does not tell.
+            let allowed = if is_level { ceiling.min(replica.bytes().saturating_add(spare)) } else { ceiling };
+            replica.set_limits(Limits::new(claimed.max(allowed)));
             frames.iter().try_for_each(|frame| replica.append(frame))?;
             Ok(if flush { replica.sync()?.map(|position| position.seq) } else { None })
-        })
+        });
+        if matches!(durable, Err(CopyError::Io(_))) {
+            // Opening the copy removes the files of a failed catch-up, which may have filled the disk.
+            self.replica = self.take_replica().ok();
+        }
+        self.is_level |= matches!(durable, Ok(Some(_)));
+        durable
     }
 
     /// Checks that the data is still there, and the next part of a copy if `scrub`.
@@ -150,7 +179,7 @@ impl Disk {
     }
 
     fn take_replica(&mut self) -> Result<Replica, CopyError> {
-        self.replica.take().map_or_else(|| Replica::open(&self.paths.copy, self.limits), Ok)
+        self.replica.take().map_or_else(|| Replica::open(&self.paths.copy, NO_GROWTH), Ok)
     }
 
     fn with_replica<T>(&mut self, work: impl FnOnce(&mut Replica) -> Result<T, CopyError>) -> Result<T, CopyError> {
@@ -161,7 +190,6 @@ impl Disk {
 }
 
 /// The data of a volume, shared between its tasks.
-#[derive(Debug)]
 pub(super) struct SharedDisk {
     pub(super) disk: parking_lot::Mutex<Disk>,
     /// The only stream that may write. Cancelling a task does not stop the work that it has given to a thread.
@@ -185,14 +213,68 @@ impl SharedDisk {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::AtomicU64;
+    use std::sync::atomic::Ordering::Relaxed;
+    use std::time::UNIX_EPOCH;
+
     use dhow_replication::{Record, Stored};
     use dhow_types::NodeName;
+    use dhow_volume::{Change, FileId};
 
     use super::*;
     use crate::volumes::replication::Settings;
 
     fn disk(root: &std::path::Path) -> Disk {
-        Disk::new(Paths::new(&Layout::new(root), "pvc-1").unwrap(), Limits::new(1 << 20))
+        Disk::new(Paths::new(&Layout::new(root), "pvc-1").unwrap(), || Space { claimed: 1 << 20, spare: 0 })
+    }
+
+    /// Catches a copy up with a volume of one file, of which `data` bytes are not a hole.
+    fn catch_up(disk: &mut Disk, len: u64, data: usize) -> Result<FileId, CopyError> {
+        let primary = tempfile::tempdir().unwrap();
+        let path = primary.path().join("file");
+        fs::write(&path, vec![1; data]).unwrap();
+        fs::File::options().write(true).open(&path).unwrap().set_len(len).unwrap();
+        let (manifest, mut frames) = (disk.follow(Content::Whole)?, Vec::new());
+        let send = |frame| {
+            frames.push(frame);
+            Ok(())
+        };
+        let limits = Limits::new(u64::MAX);
+        dhow_volume::catch_up(primary.path(), &manifest, Position::default(), limits, || Ok(Vec::new()), send)?;
+        disk.append(&frames, true).map(|_| FileId(path.metadata().unwrap().ino()))
+    }
+
+    #[test]
+    fn a_copy_outgrows_its_claim_only_into_spare_space() {
+        const MIB: u64 = 1 << 20;
+        let (root, spare) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(0)));
+        let (paths, free) = (Paths::new(&Layout::new(root.path()), "pvc-1").unwrap(), spare.clone());
+        let mut disk = Disk::new(paths, move || Space { claimed: 2 * MIB, spare: free.load(Relaxed) });
+        for (spare_mib, len_mib, data_mib, fits) in [
+            (0, 2, 2, true),
+            (0, 3, 3, false),
+            (1, 3, 3, true),
+            (0, 3, 3, true),
+            (9, 12, 3, true),
+            // The holes of the last row are no reason to allow more.
+            (9, 20, 3, false),
+            (0, 1, 1, true),
+        ] {
+            spare.store(spare_mib * MIB, Relaxed);
+            let result = catch_up(&mut disk, len_mib * MIB, (data_mib * MIB) as usize);
+            assert_eq!(result.is_ok(), fits, "{spare_mib} {len_mib} {data_mib}: {result:?}");
+        }
+
+        spare.store(100 * MIB, Relaxed);
+        let file = catch_up(&mut disk, MIB, 1).unwrap();
+        let mut grow = |seq, len| {
+            let record = dhow_volume::Record { seq, modified: UNIX_EPOCH, change: Change::SetLen { file, len } };
+            disk.append(&[Frame::Change(record.into())], true)
+        };
+        assert_eq!(grow(1, 5 * MIB).unwrap(), Some(1));
+        spare.store(0, Relaxed);
+        assert!(matches!(grow(2, 6 * MIB), Err(CopyError::TooLarge { .. })), "others have taken the space");
     }
 
     #[test]

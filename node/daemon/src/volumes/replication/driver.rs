@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use dhow_agent::eviction::Signal;
 use dhow_quic::{BiStream, Fabric, VolumeStream};
-use dhow_replication::{Content, In, LinkId, Member, Seq, StreamId};
+use dhow_replication::{Content, In, LinkId, Member, Request, Seq, Stored, StreamId};
 use dhow_tasks::Stop;
-use dhow_types::{Machine as _, Time};
+use dhow_types::{Backoff, Machine as _, Time};
 use dhow_volume::{CopyError, Limits, Scrub, Volume};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
@@ -19,10 +20,11 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use self::reports::Reporter;
-use super::disk::{Disk, Inspection, Paths, SharedDisk};
+use super::disk::{Disk, Inspection, Paths, SharedDisk, Space};
 use super::state_file::{State, StateFile};
 use super::status::Status;
 use super::{Settings, View, blocking};
+use crate::node::host;
 use crate::shared::Shared;
 use crate::volumes::gates::Gate;
 
@@ -30,6 +32,13 @@ use crate::volumes::gates::Gate;
 const TICK: Duration = Duration::from_secs(1);
 /// The rest after a failure of the disk, before the node tries to use it again.
 const FAULT_REST: Duration = Duration::from_secs(5);
+/// The rest after a copy has failed. It grows, because each attempt makes the primary read the volume.
+const COPY_REST: Backoff = Backoff::from_ms(5_000, 60_000);
+/// The free space above the eviction threshold that a copy leaves once it is larger than its claim. It covers the logs
+/// of several copies.
+const SPARE_MARGIN_BYTES: u64 = 64 << 20;
+/// The fault of a copy that has used up its [`Space`].
+const NO_SPACE: &str = "the volume is larger than its claim, and the disk has no room for the rest";
 /// The rest between two scrubs of a copy. The first starts with the agent.
 const SCRUB_REST: Duration = Duration::from_secs(24 * 60 * 60);
 /// The interval at which a current copy stores the time, for the message of a forced promotion.
@@ -54,11 +63,12 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn new(shared: Arc<Shared>, fabric: Fabric, handle: String, settings: Settings, paths: Paths) -> Self {
-        // A claim's size is not enforced by default, so only the disk bounds its copies.
+        // Bounds the work of a catch-up. Each copy has a tighter limit of its own.
         let limits =
             Limits::new(u64::try_from(shared.allocatable_storage).ok().filter(|bytes| *bytes > 0).unwrap_or(u64::MAX));
-        let disk =
-            Arc::new(SharedDisk { disk: Mutex::new(Disk::new(paths.clone(), limits)), writer: Mutex::default() });
+        let (node, own) = (shared.clone(), paths.clone());
+        let disk = Mutex::new(Disk::new(paths.clone(), move || space(&node, &own)));
+        let disk = Arc::new(SharedDisk { disk, writer: Mutex::default() });
         let (status, gate) = (shared.replication.add(&settings.volume), shared.gates.get(&handle));
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned();
         Self { shared, fabric, handle, limits, status, settings, paths, disk, gate, boot }
@@ -75,6 +85,13 @@ impl Context {
     fn set_access(&self, access: Result<(), String>) {
         self.gate.send_if_modified(|gate| gate.access.replace(access) != gate.access);
     }
+}
+
+/// Measures the space for a copy, which must not cause evictions by outgrowing its claim. Blocks.
+fn space(shared: &Shared, paths: &Paths) -> Space {
+    let room = host::file_system(&paths.copy).map_or(0, |disk| shared.thresholds.room(Signal::Disk, disk.bytes));
+    let claimed = shared.volume_sizes.read().get(&paths.plain).copied().unwrap_or(0);
+    Space { claimed, spare: room.saturating_sub(SPARE_MARGIN_BYTES) }
 }
 
 /// Runs a volume until it is deleted or the node stops.
@@ -96,8 +113,14 @@ pub(super) async fn run(
             }
             View::Orphaned => {
                 context.set_access(Err("the cluster does not know the volume".to_owned()));
-                stop.or(views.changed()).await;
-                Ok(())
+                let offer = async {
+                    offer_record(&context).await?;
+                    std::future::pending().await
+                };
+                tokio::select! {
+                    _ = stop.or(views.changed()) => Ok(()),
+                    failed = offer => failed,
+                }
             }
             View::Deleted { remove } => match stop.or(release(&context, &mut reporter, remove)).await {
                 None | Some(Ok(())) => return,
@@ -110,6 +133,19 @@ pub(super) async fn run(
             stop.or(async { tokio::join!(reporter.send_fault(), tokio::time::sleep(FAULT_REST)) }).await;
         }
     }
+}
+
+/// Offers the record of a `local` volume to the cluster, which may come from a backup older than the volume's first move.
+async fn offer_record(context: &Context) -> Result<(), CopyError> {
+    let path = context.paths.state.clone();
+    let (_, state) = blocking(move || StateFile::open(&path)).await?;
+    if let Some(Stored { record, asked, .. }) = state.filter(|state| state.settings.is_local).map(|state| state.stored)
+    {
+        // A refusal is not final: a restore of the volumes can still assign this one to this node.
+        let recall = Request::Recall { record: Some(Box::new(record)), asked };
+        reports::deliver(context, Some(recall), None, &[404]).await;
+    }
+    Ok(())
 }
 
 async fn release(context: &Context, reporter: &mut Reporter, remove: bool) -> Result<(), CopyError> {
@@ -136,6 +172,7 @@ struct Driver<'a> {
     receiving: Option<Receiving>,
     /// Streams are refused until then, after a failure of the disk.
     rests_until: Option<Instant>,
+    rest: Backoff,
     /// The start of the next scrub.
     scrub_at: Instant,
     is_inspecting: bool,
@@ -193,6 +230,7 @@ impl<'a> Driver<'a> {
             offered: (0, None),
             receiving: None,
             rests_until: None,
+            rest: COPY_REST,
             scrub_at: Instant::now(),
             is_inspecting: false,
             inputs: mpsc::channel(INPUTS_QUEUED_MAX),
@@ -283,7 +321,11 @@ impl<'a> Driver<'a> {
         let mut actions = Vec::new();
         // Under the gate's lock, so that no Pod mounts the volume unseen while the member decides to hand it over.
         self.context.gate.send_if_modified(|gate| {
-            if let Some(Leading { volume, usage, .. }) = &mut self.leading {
+            if let Some(Leading { volume, usage, links, .. }) = &mut self.leading {
+                // A `local` volume numbers no changes without a link, so its copy would seem to have the last one.
+                for (link, _) in links.extract_if(.., |_, (task, _)| task.is_finished()) {
+                    self.member.handle(now, In::LinkClosed(link), &mut actions);
+                }
                 let current = if gate.users > 0 { In::Busy } else { In::Idle(volume.last()) };
                 if usage.replace(current.clone()).as_ref() != Some(&current) {
                     self.member.handle(now, current, &mut actions);
@@ -339,7 +381,7 @@ impl<'a> Driver<'a> {
         if self.leading.as_ref().is_some_and(|leading| leading.volume.check().is_ok()) {
             self.note_current();
         }
-        if let Some(report) = self.reporter.due(self.synced_at.filter(|_| !is_in_sync)) {
+        if let Some(report) = self.reporter.due(self.member.silent(), self.synced_at.filter(|_| !is_in_sync)) {
             self.tasks.spawn(async move { Event::Reported(report.await) });
         }
         let stored_at = self.state.as_ref().and_then(|state| state.synced_at).unwrap_or(0);
@@ -377,9 +419,12 @@ impl<'a> Driver<'a> {
     }
 
     fn copy_failed(&mut self, error: &CopyError) -> Option<In> {
-        self.reporter.set_fault(Some(error.to_string()));
+        self.reporter.set_fault(Some(match error {
+            CopyError::TooLarge { unit: "bytes", .. } => NO_SPACE.to_owned(),
+            _ => error.to_string(),
+        }));
         if !matches!(error, CopyError::Damaged(_)) {
-            self.rests_until = Some(Instant::now() + FAULT_REST);
+            self.rests_until = Some(Instant::now() + self.rest.next_delay());
         }
         match error {
             CopyError::Damaged(_) => Some(In::Degraded(Content::Damaged)),

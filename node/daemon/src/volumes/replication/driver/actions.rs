@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use dhow_replication::{Call, In, LinkId, Out, Request, StreamId};
+use dhow_replication::{Call, In, LinkId, Out, Record, Request, StreamId};
 use dhow_types::NodeName;
 use dhow_volume::{CopyError, Replicated, Volume};
 use tokio::sync::{Notify, watch};
@@ -22,6 +22,10 @@ impl Driver<'_> {
         match action {
             Out::Store(stored) => {
                 let (settings, synced_at) = (self.context.settings.clone(), self.synced_at);
+                let term = |record: &Record| (record.generation, record.epoch);
+                if self.state.as_ref().is_some_and(|state| term(&state.stored.record) != term(&stored.record)) {
+                    self.reporter.repeat();
+                }
                 let dirty_boot = self.state.take().and_then(|state| state.dirty_boot);
                 self.state = Some(State { settings, stored: *stored, dirty_boot, synced_at });
                 self.save(|_| {}).await?;
@@ -38,6 +42,7 @@ impl Driver<'_> {
             Out::Remove => {
                 self.context.on_disk(|disk| Ok(disk.remove()?)).await?;
                 self.reporter.set_fault(None);
+                self.reporter.repeat();
                 tracing::info!(volume = self.context.settings.volume, "removed a copy that is no longer needed");
             }
             Out::Lead => self.lead().await?,
@@ -47,6 +52,7 @@ impl Driver<'_> {
             Out::Ack { stream, seq } => {
                 self.receiving.iter().filter(|one| one.id == stream).for_each(|one| _ = one.acks.send_replace(seq));
                 self.reporter.set_fault(None);
+                self.rest.reset();
                 self.note_current();
             }
             Out::Connect { link, to, epoch } => self.connect(link, to, epoch),
@@ -185,7 +191,6 @@ impl Driver<'_> {
             }
             Event::Input(In::LinkClosed(id))
         });
-        links.retain(|_, (task, _)| !task.is_finished());
         links.insert(id, (task, flush));
     }
 

@@ -1,12 +1,13 @@
 //! Calls to the control plane about one volume, and the pace of its reports.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use dhow_client::ClientError;
-use dhow_replication::{Answer, Call, ROUTE, Report};
-use dhow_types::Chain;
+use dhow_replication::{Answer, Call, ROUTE, Report, Request};
+use dhow_types::{Chain, NodeName};
 use tokio::time::Instant;
 
 use super::Context;
@@ -49,17 +50,30 @@ impl Reporter {
         self.fault_until = Some(Instant::now() + FAULT_SHOWN);
     }
 
+    /// Sends the next report even if it is unchanged. The control plane drops reports when roles change, and a restore
+    /// brings back old ones.
+    pub(super) fn repeat(&mut self) {
+        self.accepted = None;
+    }
+
     /// Returns the call that sends the current report, if one is due.
-    pub(super) fn due(&mut self, synced_at: Option<i64>) -> Option<impl Future<Output = Sent> + use<>> {
+    pub(super) fn due(
+        &mut self,
+        silent: BTreeSet<NodeName>,
+        synced_at: Option<i64>,
+    ) -> Option<impl Future<Output = Sent> + use<>> {
         if self.fault_until.is_some_and(|until| until <= Instant::now()) {
             self.set_fault(None);
         }
         let status = &self.context.status;
         let blocked =
             status.blocked.lock().first_key_value().map(|(node, why)| format!("copying to node `{node}`: {why}"));
-        let report = Report { fault: self.fault.clone(), removed: false, copies: status.behind(), blocked, synced_at };
+        let (fault, copies) = (self.fault.clone(), status.behind());
+        let report = Report { fault, removed: false, copies, silent, blocked, synced_at };
         let rests = |(at, tried): &(Instant, Report)| {
-            at.elapsed() < REPORT_REST && tried.fault == report.fault && tried.copies.len() <= report.copies.len()
+            at.elapsed() < REPORT_REST
+                && (&tried.fault, &tried.silent) == (&report.fault, &report.silent)
+                && tried.copies.len() <= report.copies.len()
         };
         if self.accepted.as_ref() == Some(&report) || self.tried.as_ref().is_some_and(rests) {
             return None;
@@ -75,20 +89,25 @@ impl Reporter {
 
     /// Reports the fault that keeps the member from running.
     pub(super) async fn send_fault(&mut self) {
-        if let Some(call) = self.due(None) {
+        if let Some(call) = self.due(BTreeSet::new(), None) {
             self.sent(call.await);
         }
     }
 
-    /// Reports that the node has released a deleted volume, until the control plane knows or no longer asks.
+    /// Reports that the node has released a deleted volume.
     pub(super) async fn send_removed(&self) {
-        let is_final = |error: Option<ClientError>| error.is_some_and(|error| error.is(403) || error.is(404));
-        while send(&self.context, Report { removed: true, ..Report::default() })
-            .await
-            .is_err_and(|error| !is_final(error))
-        {
-            tokio::time::sleep(REPORT_REST).await;
-        }
+        let report = Report { removed: true, ..Report::default() };
+        deliver(&self.context, None, Some(report), &[403, 404]).await;
+    }
+}
+
+/// Repeats a call until the control plane answers it, or fails it with one of `final_codes`.
+pub(super) async fn deliver(context: &Context, request: Option<Request>, report: Option<Report>, final_codes: &[u16]) {
+    let body = Call { volume: context.settings.volume.clone(), request, report };
+    let is_final =
+        |error: Option<ClientError>| error.is_some_and(|error| final_codes.iter().any(|code| error.is(*code)));
+    while call(context, &body).await.is_err_and(|error| !is_final(error)) {
+        tokio::time::sleep(REPORT_REST).await;
     }
 }
 
