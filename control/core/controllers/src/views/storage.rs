@@ -95,6 +95,8 @@ pub(crate) struct Volume {
     pub(crate) local_node: Option<String>,
     /// Its driver, if that is built in.
     pub(crate) driver: Option<&'static Driver>,
+    /// `spec.csi.volumeHandle`, which names its directory.
+    pub(crate) handle: String,
     /// `spec.csi.volumeAttributes`.
     pub(crate) attributes: BTreeMap<String, String>,
     /// The nodes that hold it, if it is replicated or was ever moved.
@@ -164,8 +166,6 @@ impl Volume {
             && self.misfit(claim).is_none()
             && (self.is_kept_for(claim)
                 || (self.claim.is_none()
-                    // A free volume would lack the data.
-                    && claim.source.is_none()
                     && self.phase == "Available"
                     && claim.selector.as_ref().is_none_or(|wanted| wanted.matches(|key| index.label(key)))))
     }
@@ -235,6 +235,7 @@ impl Volume {
             }),
             affinity,
             driver: Driver::named(driver),
+            handle: meta::text(&tree, "spec.csi.volumeHandle").to_owned(),
             attributes: texts(&tree, "spec.csi.volumeAttributes"),
             record: meta::annotation(&tree, RECORD_ANNOTATION).and_then(|json| Record::parse(json).ok()),
             reports: Reports::parse(meta::annotation(&tree, REPORTS_ANNOTATION)),

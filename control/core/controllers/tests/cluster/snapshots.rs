@@ -121,7 +121,6 @@ fn a_snapshot_is_taken_restored_and_removed_across_changes_of_the_leader() {
 fn nothing_is_ready_or_bound_until_its_copy_succeeds() {
     let mut world = world(1);
     world.refuse_transfers = Some("the disk is full".into());
-    add(&mut world, by_hand("free", "1Gi", json!({"storageClassName": "now"})));
     let source = json!({"kind": "PersistentVolumeClaim", "name": "data"});
     world.create(claim("clone", json!({"storageClassName": "now", "dataSourceRef": source})));
     world.create(mounting("reader", "clone"));
@@ -268,4 +267,56 @@ fn a_restore_avoids_agents_without_snapshots_and_a_removed_node_keeps_no_snapsho
     world.delete("nodes", "", &node, Propagation::Background);
     world.pass(40_000);
     assert!(world.list(SNAPSHOTS).is_empty() && world.list(CONTENTS).is_empty());
+}
+
+#[test]
+fn a_claim_with_a_data_source_binds_to_a_free_volume_with_a_warning() {
+    for class in ["now", "local"] {
+        let mut world = world(7);
+        add(&mut world, by_hand("free", "1Gi", json!({"storageClassName": class})));
+        let source = json!({"kind": "PersistentVolumeClaim", "name": "data"});
+        for name in ["first", "second"] {
+            world.create(claim(name, json!({"storageClassName": class, "dataSource": source})));
+            add(&mut world, mounting(name, name));
+            assert_eq!(state_of(&world, name).0, "Bound");
+        }
+        assert_eq!(state_of(&world, "first").1, "free");
+        let [warning] = &world.events("DataSourceIgnored")[..] else { panic!("{class}") };
+        assert!(warning.contains("\"free\""), "{warning}");
+    }
+}
+
+#[test]
+fn a_snapshot_reads_only_its_own_volume_among_those_with_the_same_handle() {
+    let mut world = world(8);
+    for (node, namespace, name) in [("a", "other", "own"), ("b", "default", "beside"), ("c", "default", "own")] {
+        let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]});
+        let spec = json!({"csi": {"driver": "dhow.dev/local", "volumeHandle": "v"},
+            "claimRef": {"namespace": namespace, "name": name}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+        let mut volume = by_hand(node, "1Gi", spec);
+        meta::remove(&mut volume, "spec.hostPath");
+        world.create(volume);
+    }
+    add(&mut world, claim("own", json!({"storageClassName": ""})));
+    add(&mut world, of_claim("s", "own"));
+    assert_eq!(only_handle(&world).node, "c");
+
+    for (namespace, why) in [("default", "several"), ("third", "no PersistentVolume")] {
+        let spec = json!({"driver": "dhow.dev/local", "deletionPolicy": "Delete", "source": {"volumeHandle": "v"},
+            "volumeSnapshotRef": {"namespace": namespace, "name": "by-hand"}});
+        add(&mut world, object("VolumeSnapshotContent", json!({"name": namespace}), json!({"spec": spec})));
+        let content = world.get(CONTENTS, "", namespace).unwrap();
+        assert!(meta::text(&content, "status.error.message").contains(why), "{content}");
+    }
+}
+
+#[test]
+fn a_snapshot_that_is_deleted_without_its_finalizers_leaves_no_data() {
+    let mut world = world(9);
+    add(&mut world, of_claim("s", "data"));
+    let handle = only_handle(&world);
+    world.forget(SNAPSHOTS, "s");
+    world.settle();
+    assert!(world.list(SNAPSHOTS).is_empty() && world.list(CONTENTS).is_empty());
+    assert_eq!(world.transfers.last(), Some(&Transfer::RemoveSnapshot(handle)));
 }

@@ -1,6 +1,7 @@
 //! Reconciles a claim: sets its class, binds it to a volume, or marks it as bound.
 
 use super::{PROVISIONED_BY, PROVISIONER, provision};
+use crate::controllers::storage::replication;
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan};
@@ -54,6 +55,7 @@ fn say_lost(claim: &Arc<Claim>, note: Note, plan: &mut Plan) {
         for field in ["status.accessModes", "status.capacity", CURRENT_ATTRIBUTES_CLASS] {
             meta::remove(&mut tree, field);
         }
+        replication::remove_conditions(&mut tree);
         plan.write_noted(Write::UpdateStatus { tree }, note);
     }
 }
@@ -173,6 +175,11 @@ fn settle(claim: &Claim, volume: &Volume, plan: &mut Plan) {
     meta::set_annotation(&mut tree, BIND_COMPLETED, "yes");
     if let Some(by) = meta::annotation(&volume.object.tree(), PROVISIONED_BY) {
         meta::set_annotation(&mut tree, PROVISIONER, by);
+    }
+    if claim.source.is_some() && meta::annotation(&volume.object.tree(), BOUND_BY_CONTROLLER).is_some() {
+        let words =
+            format!("bound to the existing volume \"{}\", which is not filled from the data source", volume.name());
+        return plan.write_noted(Write::Update { tree }, Note::warning(&claim.object, "DataSourceIgnored", words));
     }
     plan.write(Write::Update { tree });
 }

@@ -1,15 +1,16 @@
 //! Reconciles a VolumeSnapshotContent: has a node create, find or remove its data.
 
-use super::{AGAIN_MS, data_of, has_finalizer, sides, snapshot, start, with_error, with_finalizers};
+use super::{AGAIN_MS, data_of, has_finalizer, sides, snapshot, start, volume_of, with_error, with_finalizers};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
-use crate::io::Write;
-use crate::plan::{Controller, Ctx, Plan, Planned, without_finalizer};
+use crate::io::{Propagation, Write};
+use crate::plan::{Controller, Ctx, Plan, Planned, delete, without_finalizer};
 use crate::views::{Node, Snapshot, SnapshotContent, Volume, resource};
 use dhow_api::{Tree, meta};
 use dhow_replication::transfer::{Place, SnapshotHandle, Transfer};
 use dhow_state::Key;
 use serde_json::json;
+use std::sync::Arc;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "snapshot-content-controller", wakes, reconcile };
 
@@ -34,12 +35,26 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let Some(content) = ctx.cache.get::<SnapshotContent>(key).filter(|content| content.is_ours) else { return plan };
     if content.object.index.deleting {
         remove(ctx, content, &mut plan);
+    } else if is_abandoned(ctx.cache, content) {
+        plan.write(delete(&content.object, Propagation::Background));
     } else if let Some(tree) = with_finalizers(&content.object, &[(FINALIZER, true)]) {
         plan.write(Write::Update { tree });
     } else if !content.is_ready {
         provide(ctx, content, &mut plan);
     }
     plan
+}
+
+/// Returns the snapshot that the content is bound to.
+fn snapshot_of<'a>(cache: &'a Cache, content: &SnapshotContent) -> Option<&'a Arc<Snapshot>> {
+    cache.get::<Snapshot>(&content.snapshot).filter(|snapshot| content.is_of(snapshot))
+}
+
+/// Returns whether the snapshot that a content was created for is gone. Its namespace can remove its finalizers, and
+/// would then keep data on a node outside its quota.
+fn is_abandoned(cache: &Cache, content: &SnapshotContent) -> bool {
+    let is_taken = content.volume.is_some() && !content.snapshot_uid.is_empty();
+    is_taken && content.deletes_data && snapshot_of(cache, content).is_none()
 }
 
 /// Takes the next step towards a ready content, or records why the last one failed.
@@ -66,10 +81,7 @@ fn provide(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
 
 /// Plans the copy of a volume on the node that has its directory.
 fn take(cache: &Cache, content: &SnapshotContent, volume: &str) -> Result<Write, String> {
-    let has_handle = |other: &Volume| meta::text(&other.object.part("spec"), "csi.volumeHandle") == volume;
-    let mut volumes = cache.named::<Volume>(volume).into_iter().chain(cache.all::<Volume>(""));
-    let found = volumes.find(|other| other.driver.is_some() && has_handle(other));
-    let found = found.ok_or_else(|| format!("no PersistentVolume has the handle \"{volume}\""))?;
+    let found = source(cache, content, volume)?;
     let (node, from) = data_of(found)?;
     let handle = SnapshotHandle { node, name: format!("snapshot-{}", content.object.index.uid) };
     let mut tree = content.object.tree();
@@ -82,6 +94,25 @@ fn take(cache: &Cache, content: &SnapshotContent, volume: &str) -> Result<Write,
     let SnapshotHandle { node, name } = handle;
     let transfer = Transfer::Copy { from_node: node.clone(), from, to_node: node, to: Place::Snapshot(name) };
     Ok(Write::AfterTransfer { transfer: Box::new(transfer), then })
+}
+
+/// Finds the volume with a handle in the snapshot's namespace. Handles are unique only on one node.
+fn source<'a>(cache: &'a Cache, content: &SnapshotContent, handle: &str) -> Result<&'a Arc<Volume>, String> {
+    let namespace = &content.snapshot.namespace;
+    let fits = |volume: &&Arc<Volume>| {
+        volume.driver.is_some()
+            && volume.claim.as_ref().is_some_and(|claim| claim.key.namespace == *namespace)
+            && volume.handle == handle
+    };
+    let found: Vec<_> = match snapshot_of(cache, content).and_then(|snapshot| snapshot.claim.as_ref()) {
+        Some(claim) => Some(volume_of(cache, claim)?.1).filter(fits).into_iter().collect(),
+        None => cache.all::<Volume>("").filter(fits).collect(),
+    };
+    match found[..] {
+        [volume] => Ok(volume),
+        [] => Err(format!("no PersistentVolume of namespace \"{namespace}\" has the handle \"{handle}\"")),
+        _ => Err(format!("several PersistentVolumes have the handle \"{handle}\"; take a snapshot of the claim")),
+    }
 }
 
 /// Builds the write that marks a content as ready. Its time is that of the request: all earlier writes are included.
@@ -98,7 +129,7 @@ fn ready(mut tree: Tree, handle: &SnapshotHandle) -> Box<Write> {
 /// Removes the data of a deleted content, once its snapshot no longer needs it.
 fn remove(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
     let object = &content.object;
-    let bound = ctx.cache.get::<Snapshot>(&content.snapshot).filter(|snapshot| content.is_of(snapshot));
+    let bound = snapshot_of(ctx.cache, content);
     if !has_finalizer(object, FINALIZER) || bound.is_some_and(|it| has_finalizer(&it.object, snapshot::AS_SOURCE)) {
         return;
     }

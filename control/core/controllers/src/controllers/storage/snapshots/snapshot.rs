@@ -102,8 +102,8 @@ fn check(cache: &Cache, claim: &Claim, volume: &Volume, volume_tree: &Tree) -> R
         return Err(format!("persistentvolumeclaim \"{}\" is being deleted", claim.object.key.name));
     }
     let handle = Some(meta::text(volume_tree, "spec.csi.volumeHandle"));
-    if cache.all::<SnapshotContent>("").filter(|it| it.volume.as_deref() == handle).count() >= SNAPSHOTS_PER_VOLUME_MAX
-    {
+    let contents = cache.all::<SnapshotContent>("").filter(|it| it.snapshot.namespace == claim.object.key.namespace);
+    if contents.filter(|it| it.volume.as_deref() == handle).count() >= SNAPSHOTS_PER_VOLUME_MAX {
         return Err(format!("the volume has {SNAPSHOTS_PER_VOLUME_MAX} snapshots, which is the limit; delete some"));
     }
     Ok(())
