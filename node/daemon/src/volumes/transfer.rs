@@ -88,12 +88,14 @@ impl Transfers {
 
     /// Carries out a request. Blocks.
     fn run(&self, request: &[u8], input: Input, output: Output) -> Outcome {
-        let disk = host::file_system(self.shared.layout.root());
         // A copy must not cause evictions.
-        let room = disk.map_or(u64::MAX, |disk| self.shared.thresholds.room(Signal::Disk, disk.bytes));
+        let room = || {
+            let disk = host::file_system(self.shared.layout.root());
+            disk.map_or(u64::MAX, |disk| self.shared.thresholds.room(Signal::Disk, disk.bytes))
+        };
         let output = io::BufWriter::with_capacity(PIECE_BYTES, output);
         let outcome = match serde_json::from_slice::<Request>(request) {
-            Ok(request) => self.directories.run(&request, room, input, output),
+            Ok(request) => self.directories.run(&request, &room, input, output),
             Err(err) => Err(format!("the request is not supported; upgrade the agent: {err}")),
         };
         outcome.unwrap_or_else(Outcome::Failed)

@@ -17,12 +17,20 @@ use rustix::fs::{CWD, RenameFlags};
 use crate::layout::{Layout, remove};
 use crate::volumes::open_to_all;
 
+/// The file that a replica has from the end of its first catch-up on. Without it, the replica has no data.
+const REPLICA_MARK: &str = "checkpoint";
+
+/// Returns the bytes of the disk that may still be used.
+type Room<'a> = &'a dyn Fn() -> u64;
+
 /// The directories of one node.
 pub(super) struct Directories {
     layout: Layout,
     volumes: Volumes,
     /// The destinations that are being written or removed.
     busy: Mutex<BTreeSet<Place>>,
+    /// Held during a copy on this disk. Concurrent ones would all count on the same free space.
+    copying: Mutex<()>,
     next_scratch: AtomicU64,
 }
 
@@ -63,23 +71,22 @@ impl Directories {
             std::thread::spawn(move || left.into_iter().for_each(|dir| drop(Scratch(dir))));
         }
         let next_scratch = AtomicU64::new(last.map_or(0, |last| last.wrapping_add(1)));
-        Self { layout, volumes, busy: Mutex::default(), next_scratch }
+        Self { layout, volumes, busy: Mutex::default(), copying: Mutex::default(), next_scratch }
     }
 
-    /// Carries out a request that may use `room` bytes of the disk.
+    /// Carries out a request.
     pub(super) fn run(
         &self,
         request: &Request,
-        room: u64,
+        room: Room<'_>,
         input: impl Read,
         output: impl Write,
     ) -> Result<Outcome, String> {
-        let limits = Limits::new(room);
         let outcome = match request {
             Request::Check(place) => self.check(place),
-            Request::Copy { from, to } => self.create(to, |new| self.copy(from, new, limits)),
-            Request::Import(to) => self.create(to, |new| import(input, new, limits)),
-            Request::Export(from) => self.export(from, output, limits),
+            Request::Copy { from, to } => self.create(to, |new| self.copy(from, new, room)),
+            Request::Import(to) => self.create(to, |new| import(input, new, room)),
+            Request::Export(from) => self.export(from, output, room),
             Request::RemoveSnapshot(name) => self.remove(&Place::Snapshot(name.clone())),
         };
         outcome.map_err(|fault| fault.to_string())
@@ -87,7 +94,7 @@ impl Directories {
 
     fn check(&self, place: &Place) -> Result<Outcome, Fault> {
         let replica = match place {
-            Place::Volume(handle) => self.layout.replica(handle),
+            Place::Volume(handle) => self.layout.replica(handle).map(|dir| dir.join(REPLICA_MARK)),
             Place::Snapshot(_) => None,
         };
         // A promotion or a demotion creates one directory before it removes the other, so the first is checked twice.
@@ -118,25 +125,27 @@ impl Directories {
     }
 
     /// Creates `to` with the content that the source has at one instant.
-    fn copy(&self, source: &Source, to: &Path, limits: Limits) -> Result<(), Fault> {
+    fn copy(&self, source: &Source, to: &Path, room: Room<'_>) -> Result<(), Fault> {
         if source.is_unused && self.check(&source.place)? == Outcome::Missing {
             fs::create_dir(to)?;
             return Ok(open_to_all(to).map_err(io::Error::other)?);
         }
+        let _turn = self.copying.lock();
+        let limits = Limits::new(room());
         self.read(&source.place, |from| match source.place {
             Place::Volume(_) => dhow_volume::snapshot(&self.volumes.open(from), to, limits).map(drop),
             Place::Snapshot(_) => dhow_volume::clone_dir(from, to, limits).map(drop),
         })
     }
 
-    fn export(&self, source: &Source, output: impl Write, limits: Limits) -> Result<Outcome, Fault> {
+    fn export(&self, source: &Source, output: impl Write, room: Room<'_>) -> Result<Outcome, Fault> {
         let unlimited = Limits::new(u64::MAX);
         if matches!(source.place, Place::Snapshot(_)) {
             self.read(&source.place, |from| dhow_volume::write_archive(from, output, unlimited))?;
         } else {
             // Sent straight from the volume, a slow receiver would hold up the guests' writes.
             let scratch = self.scratch()?;
-            self.copy(source, &scratch.data(), limits)?;
+            self.copy(source, &scratch.data(), room)?;
             dhow_volume::write_archive(&scratch.data(), output, unlimited)?;
         }
         Ok(Outcome::Done)
@@ -189,11 +198,20 @@ impl Directories {
 }
 
 /// Unpacks an archive, and waits for the end of the input: its sender may yet find a fault in it.
-fn import(mut input: impl Read, to: &Path, limits: Limits) -> Result<(), Fault> {
-    dhow_volume::read_archive(&mut input, to, limits)?;
+fn import(mut input: impl Read, to: &Path, room: Room<'_>) -> Result<(), Fault> {
+    dhow_volume::read_archive(WhileRoom(&mut input, room), to, Limits::new(room()))?;
     match input.read(&mut [0])? {
         0 => Ok(()),
         _ => Err(CopyError::Refused("data follows the archive").into()),
+    }
+}
+
+/// An input that fails once the disk has no room. An import lasts as long as its sender likes, so it holds no lock.
+struct WhileRoom<'a, R>(R, Room<'a>);
+
+impl<R: Read> Read for WhileRoom<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if (self.1)() == 0 { Err(io::Error::other(Fault::NoRoom)) } else { self.0.read(buffer) }
     }
 }
 

@@ -1,3 +1,5 @@
+use dhow_volume::{Position, Replica};
+
 use super::*;
 
 struct Node {
@@ -23,7 +25,7 @@ impl Node {
     }
 
     fn run(&self, request: &Request, room: u64, input: impl Read) -> Result<Outcome, String> {
-        let outcome = self.directories.run(request, room, input, io::sink());
+        let outcome = self.directories.run(request, &|| room, input, io::sink());
         assert_eq!(self.names("transfers"), [""; 0], "{request:?} leaves no scratch data");
         outcome
     }
@@ -34,7 +36,7 @@ impl Node {
 
     fn archive(&self) -> Vec<u8> {
         let mut archive = Vec::new();
-        self.directories.run(&Request::Export(used(volume("a"))), u64::MAX, io::empty(), &mut archive).unwrap();
+        self.directories.run(&Request::Export(used(volume("a"))), &|| u64::MAX, io::empty(), &mut archive).unwrap();
         archive
     }
 
@@ -99,11 +101,36 @@ fn a_faulty_import_creates_nothing() {
 }
 
 #[test]
-fn a_replica_is_never_hidden_by_an_import() {
+fn only_a_replica_with_data_prevents_an_import() {
     let node = Node::new();
-    fs::create_dir_all(node.directories.layout.replica("b").unwrap()).unwrap();
-    assert_eq!(node.run(&Request::Import(volume("b")), u64::MAX, &node.archive()[..]), Ok(Outcome::Present));
-    assert!(!node.root.path().join("volumes/b").exists());
+    let (archive, limits) = (node.archive(), Limits::new(u64::MAX));
+    let [whole, unfinished] = ["b", "c"].map(|handle| node.directories.layout.replica(handle).unwrap());
+    Replica::demote(&node.root.path().join("volumes/a"), &whole, Position::default(), limits).unwrap();
+    Replica::open(&unfinished, limits).unwrap().manifest().unwrap();
+    assert_eq!(node.run(&Request::Import(volume("b")), u64::MAX, &archive[..]), Ok(Outcome::Present));
+    assert_eq!(node.run(&Request::Import(volume("c")), u64::MAX, &archive[..]), Ok(Outcome::Done));
+    assert_eq!(node.names("volumes"), [".replication", "c"]);
+}
+
+#[test]
+fn concurrent_copies_share_the_free_space() {
+    let node = Node::new();
+    let has_data = |dir: &String| node.root.path().join("transfers").join(dir).join("data").exists();
+    // The disk has room for one copy.
+    let room =
+        || if node.names("transfers").iter().any(has_data) || !node.names("snapshots").is_empty() { 0 } else { 99 };
+    std::thread::scope(|scope| {
+        for name in ["s", "t", "u", "v"] {
+            let (node, request) = (&node, Request::Copy { from: used(volume("a")), to: Place::Snapshot(name.into()) });
+            scope.spawn(move || node.directories.run(&request, &room, io::empty(), io::sink()));
+        }
+    });
+    assert_eq!(node.names("snapshots").len(), 1);
+
+    let left = std::cell::Cell::new(u64::MAX);
+    let import = Request::Import(volume("b"));
+    let filled = node.directories.run(&import, &|| left.replace(0), &node.archive()[..], io::sink());
+    assert!(filled.unwrap_err().contains("the disk has no room"));
 }
 
 #[test]
