@@ -87,6 +87,10 @@ impl Reports {
     /// Drops all that does not apply to `record`: other nodes, and what a former primary reported about its copies.
     pub fn prune(&mut self, record: &Record) {
         self.0.retain(|node, report| {
+            // No node is diverged once an administrator has chosen a copy, whatever it has last reported.
+            report
+                .fault
+                .take_if(|fault| fault == DIVERGED && record.restored_from.is_none() && record.restore.is_none());
             report.copies.retain(|copy, _| *node == record.primary && record.members.contains(copy));
             report.silent.retain(|copy| *node == record.primary && record.in_sync.contains(copy));
             report.blocked.take_if(|_| *node != record.primary);
@@ -101,9 +105,10 @@ impl Reports {
         if record.leader() == Some(node) {
             "primary".to_owned()
         } else if record.in_sync.contains(node) && of_primary.is_some_and(|report| report.silent.contains(node)) {
-            match progress.rebuild_percent {
-                Some(percent) => format!("in sync, but still being compared ({percent}%)"),
-                None => "in sync, but not responding".to_owned(),
+            match (self.fault(node), progress.rebuild_percent) {
+                (Some(fault), _) => format!("in sync, but has failed ({fault})"),
+                (None, Some(percent)) => format!("in sync, but still being compared ({percent}%)"),
+                (None, None) => "in sync, but not responding".to_owned(),
             }
         } else if record.in_sync.contains(node) {
             match progress.lag_bytes {

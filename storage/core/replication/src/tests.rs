@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use dhow_types::{Machine as _, NodeName, Time};
 
 use crate::{
-    Content, FENCE_MS, In, LinkId, Member, Out, Record, Refusal, Report, Reports, Request, SILENCE_MS, Stored, StreamId,
+    Content, DIVERGED, FENCE_MS, In, LinkId, Member, Out, Record, Refusal, Report, Reports, Request, SILENCE_MS,
+    Stored, StreamId,
 };
 
 fn node(name: char) -> NodeName {
@@ -171,5 +172,13 @@ fn a_restore_finds_the_newest_record_or_leaves_newer_data_alone() {
     let (mut copy, stream) = (member('b', &Record { version: 5, ..backup }, Content::Whole), StreamId(1));
     let out = feed(&mut copy, 0, [In::Record(missed.clone()), In::Hello { stream, from: node('a'), epoch: 1 }]);
     assert!(out == [Out::Close(stream)] && copy.is_diverged(), "{out:?}");
-    assert!(feed(&mut copy, 0, [In::Record(missed.force(&node('b')).unwrap())]).contains(&Out::Lead));
+    let promoted = missed.force(&node('b')).unwrap();
+    assert!(feed(&mut copy, 0, [In::Record(promoted.clone())]).contains(&Out::Lead));
+
+    let mut reports = Reports::default();
+    reports.set(&node('b'), Report { fault: Some(DIVERGED.to_owned()), ..Report::default() });
+    for (record, diverged) in [(&missed, 1), (&promoted, 0)] {
+        reports.prune(record);
+        assert_eq!(reports.diverged().count(), diverged);
+    }
 }
