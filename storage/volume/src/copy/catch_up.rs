@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -24,6 +25,8 @@ use crate::{Change, Entry, FileId, Record, Seq};
 const BURST_READS_MAX: u64 = 64;
 /// The cost of forwarding a change, apart from its data, in bytes of data.
 const CHANGE_COST_BYTES: u64 = 4096;
+/// The unit in which common file systems allocate space.
+const PAGE_BYTES: usize = 4096;
 
 /// Sends the frames from `Begin` to `Commit` that make a copy equal to the directory `plain`. Returns the number of the
 /// last change that they include.
@@ -163,12 +166,20 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
     }
 
     fn send_blocks(&mut self, file: FileId, opened: &File, len: u64, old: &Content) -> Result<()> {
-        for block in 0..len.div_ceil(BLOCK_BYTES) {
-            let offset = block * BLOCK_BYTES;
-            let bytes = disk::read_at(opened, &mut self.buffer, offset)?;
-            if !bytes.is_empty() && checksum(bytes) != old.sums.get(&block).copied() {
+        let mut from = 0;
+        while let Some(block) = old.next_block(opened, from, len) {
+            from = block + 1;
+            let (start, old_sum) = (block * BLOCK_BYTES, old.sums.get(&block).copied());
+            let bytes = disk::read_at(opened, &mut self.buffer, start)?;
+            if !bytes.is_empty() && checksum(bytes) != old_sum {
                 let bytes = Bytes::copy_from_slice(bytes);
-                self.fill(Change::Write { file, offset, bytes }, UNIX_EPOCH)?;
+                // Zeros would fill a hole of the copy, which could then need 16 times the space of the original.
+                let parts =
+                    if old_sum.is_none() { data_ranges(&bytes) } else { std::iter::once(0..bytes.len()).collect() };
+                for part in parts {
+                    let offset = start + part.start as u64;
+                    self.fill(Change::Write { file, offset, bytes: bytes.slice(part) }, UNIX_EPOCH)?;
+                }
             }
             self.count_read()?;
             if self.tree.get(file).is_none() {
@@ -204,4 +215,18 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         }
         (self.send)(Frame::Fill { modified, change })
     }
+}
+
+/// Returns the runs of pages that are not all zeros.
+fn data_ranges(block: &[u8]) -> Vec<Range<usize>> {
+    static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
+    let mut ranges: Vec<Range<usize>> = Vec::new();
+    for (index, page) in block.chunks(PAGE_BYTES).enumerate().filter(|(_, page)| **page != ZEROS[..page.len()]) {
+        let (start, end) = (index * PAGE_BYTES, index * PAGE_BYTES + page.len());
+        match ranges.last_mut() {
+            Some(last) if last.end == start => last.end = end,
+            _ => ranges.push(start..end),
+        }
+    }
+    ranges
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use rustix::fs::{Advice, CWD, RenameFlags};
+use rustix::fs::{Advice, CWD, RenameFlags, SeekFrom};
 
 #[cfg(test)]
 use super::tests::power::step;
@@ -100,4 +100,13 @@ pub(super) fn read_at<'a>(file: &File, buffer: &'a mut [u8], offset: u64) -> io:
 /// Treats the removal of something that does not exist as a success.
 pub(super) fn removed(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// Returns the first offset from `offset` on that is not in a hole, or `None` if there is none.
+pub(super) fn next_data(file: &File, offset: u64) -> Option<u64> {
+    match rustix::fs::seek(file, SeekFrom::Data(offset)) {
+        Err(rustix::io::Errno::NXIO) => None,
+        // If the file system cannot tell, the read will.
+        found => Some(found.unwrap_or(offset)),
+    }
 }

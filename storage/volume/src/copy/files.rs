@@ -37,6 +37,15 @@ pub(super) struct Content {
 }
 
 impl Content {
+    /// Returns the first block from `from` on in which `file` can differ from this state. Skips those that are holes in both,
+    /// so that the cost of a comparison depends on the data, and not on the length.
+    pub(super) fn next_block(&self, file: &File, from: u64, len: u64) -> Option<u64> {
+        let expected = self.sums.range(from..).next().map(|(block, _)| *block);
+        let found = (expected != Some(from)).then(|| disk::next_data(file, from * BLOCK_BYTES)).flatten();
+        let next = expected.into_iter().chain(found.map(|offset| offset / BLOCK_BYTES)).min();
+        next.filter(|block| *block < len.div_ceil(BLOCK_BYTES))
+    }
+
     fn set(&mut self, block: u64, sum: Option<u128>) {
         match sum {
             Some(sum) => self.sums.insert(block, sum),
@@ -115,8 +124,20 @@ impl Files {
         sys::linkat(dir, name, &self.dir, Self::name(stored), AtFlags::empty())?;
         self.is_dir_dirty = true;
         self.content(stored).len = len;
-        self.dirty.insert(stored, (0..len.div_ceil(BLOCK_BYTES)).collect());
+        let (mut blocks, mut from) = (BTreeSet::new(), 0);
+        while let Some(block) = self.next_block(stored, from)? {
+            blocks.insert(block);
+            from = block + 1;
+        }
+        self.dirty.insert(stored, blocks);
         Ok(())
+    }
+
+    /// Returns the first block from `from` on that has data or a checksum.
+    pub(super) fn next_block(&mut self, stored: Stored, from: u64) -> io::Result<Option<u64>> {
+        self.file(stored)?;
+        let (_, file) = self.current.as_ref().expect("the file was just opened");
+        Ok(self.contents.get(&stored).and_then(|content| content.next_block(file, from, content.len)))
     }
 
     /// Updates the checksums and makes all changes durable.

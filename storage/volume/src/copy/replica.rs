@@ -146,8 +146,12 @@ impl Replica {
         // The salt stays on this node.
         let head = Head { position: self.durable, ..Head::default() };
         let manifest = checkpoint::encode(head, &self.tree, &self.files.contents);
-        check_limit(manifest.len() as u64, MANIFEST_BYTES_MAX as u64, "bytes in a manifest")?;
-        Ok(manifest)
+        if manifest.len() <= MANIFEST_BYTES_MAX && self.tree.names() <= self.limits.names {
+            return Ok(manifest);
+        }
+        // The primary would refuse it. It sends everything instead.
+        let Checkpoint { tree, contents, .. } = Checkpoint::empty();
+        Ok(checkpoint::encode(head, &tree, &contents))
     }
 
     /// Checks and stores a frame. A `Commit` is durable at once, a `Change` after [`sync`](Self::sync). After an error,
@@ -401,17 +405,21 @@ impl Replica {
 
     fn verify_blocks(&mut self, blocks: u64) -> Result<Scrub> {
         for _ in 0..blocks {
-            let Some((&stored, content)) = self.files.contents.range(self.cursor.0..).next() else {
+            let Some((&stored, _)) = self.files.contents.range(self.cursor.0..).next() else {
                 self.cursor = (Stored(0), 0);
                 return Ok(Scrub::Done);
             };
-            let (block, len) = (if stored == self.cursor.0 { self.cursor.1 } else { 0 }, content.len);
-            if block == 0 {
+            let from = if stored == self.cursor.0 { self.cursor.1 } else { 0 };
+            if from == 0 {
                 self.files.check_len(stored)?;
             }
-            disk::uncache(self.files.file(stored)?, block * BLOCK_BYTES, BLOCK_BYTES);
-            self.files.verify(stored, block)?;
-            self.cursor = if (block + 1) * BLOCK_BYTES < len { (stored, block + 1) } else { (Stored(stored.0 + 1), 0) };
+            let mut next = self.files.next_block(stored, from)?;
+            if let Some(block) = next {
+                disk::uncache(self.files.file(stored)?, block * BLOCK_BYTES, BLOCK_BYTES);
+                self.files.verify(stored, block)?;
+                next = self.files.next_block(stored, block + 1)?;
+            }
+            self.cursor = next.map_or((Stored(stored.0 + 1), 0), |block| (stored, block));
         }
         Ok(Scrub::More)
     }

@@ -4,6 +4,7 @@
 //! plain assignment of a name, which makes them exact. A node that was moved out of the way of the walk shows up as a
 //! name without a node, and is read in the next pass.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
@@ -41,11 +42,14 @@ pub(super) struct Walk<'a> {
     seen: BTreeSet<FileId>,
     /// A directory, by its index in `names`.
     open: Option<(usize, File)>,
+    /// Directories that could not be opened in this pass, and those below them.
+    lost: BTreeSet<usize>,
 }
 
 impl<'a> Walk<'a> {
     pub(super) fn new(root: &'a File, file: FileId) -> Self {
-        Self { root, names: vec![(0, ".".into(), file)], pending: vec![0], seen: BTreeSet::new(), open: None }
+        let names = vec![(0, ".".into(), file)];
+        Self { root, names, pending: vec![0], seen: BTreeSet::new(), open: None, lost: BTreeSet::new() }
     }
 
     /// Returns the next file, once even if it has several names.
@@ -79,21 +83,43 @@ impl<'a> Walk<'a> {
         Ok((metadata.ino() == step.file.0).then_some((file, metadata)))
     }
 
-    /// Opens the directory that holds a step's name.
+    /// Opens the directory that holds a step's name. It is reached from the previous one, so that a pass takes linear time
+    /// at any depth.
     pub(super) fn dir(&mut self, step: &Step) -> rustix::io::Result<&File> {
-        let parent = self.names[step.index].0;
-        let (mut path, mut at, mut open) = (Vec::new(), parent, self.open.take());
-        while at != 0 && open.as_ref().is_none_or(|(index, _)| *index != at) {
-            path.push(at);
-            at = self.names[at].0;
+        let (mut path, mut at) = (Vec::new(), self.names[step.index].0);
+        // A parent has a lower index than its children, so this ends at the common ancestor.
+        loop {
+            if self.lost.contains(&at) {
+                self.lost.extend(path);
+                return Err(Errno::NOENT);
+            }
+            match at.cmp(&self.open.as_ref().map_or(0, |(index, _)| *index)) {
+                Ordering::Equal => break,
+                Ordering::Less => self.open = self.parent_of_open(),
+                Ordering::Greater => {
+                    path.push(at);
+                    at = self.names[at].0;
+                }
+            }
         }
-        open.take_if(|(index, _)| *index != at);
-        for index in path.into_iter().rev() {
-            let dir = open.as_ref().map_or(self.root, |(_, dir)| dir);
-            open = Some((index, open_beneath(dir, &self.names[index].1, OFlags::PATH | OFlags::DIRECTORY)?));
+        while let Some(&index) = path.last() {
+            let opened = open_beneath(self.current(), &self.names[index].1, OFlags::PATH | OFlags::DIRECTORY);
+            self.open = Some((index, opened.inspect_err(|_| self.lost.extend(&path))?));
+            path.pop();
         }
-        self.open = open;
-        Ok(self.open.as_ref().map_or(self.root, |(_, dir)| dir))
+        Ok(self.current())
+    }
+
+    fn current(&self) -> &File {
+        self.open.as_ref().map_or(self.root, |(_, dir)| dir)
+    }
+
+    /// Returns `None` for the root, and if the open directory has been moved out of its parent.
+    fn parent_of_open(&self) -> Option<(usize, File)> {
+        let (index, dir) = self.open.as_ref()?;
+        let index = Some(self.names[*index].0).filter(|parent| *parent != 0)?;
+        let parent = open_beneath(dir, "..".as_ref(), OFlags::PATH | OFlags::DIRECTORY).ok()?;
+        (parent.metadata().ok()?.ino() == self.names[index].2.0).then_some((index, parent))
     }
 }
 

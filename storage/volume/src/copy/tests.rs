@@ -5,6 +5,7 @@ mod damage;
 mod guest;
 mod hostile;
 pub(super) mod power;
+mod shapes;
 
 use std::cell::RefCell;
 use std::fs;

@@ -84,6 +84,10 @@ impl Tree {
         self.bytes
     }
 
+    pub(super) fn names(&self) -> u64 {
+        self.names
+    }
+
     pub(super) fn get(&self, file: FileId) -> Option<&Node> {
         self.nodes.get(&file)
     }
@@ -155,7 +159,6 @@ impl Tree {
 
     /// Gives a regular file contents that are already stored. Returns its previous contents.
     pub(super) fn assign(&mut self, file: FileId, stored: Stored, len: u64) -> Result<Stored> {
-        check_limit(len, FILE_BYTES_MAX, "bytes in one file")?;
         let node = self.nodes.get_mut(&file).filter(|node| node.is_file()).ok_or(Refused("not a regular file"))?;
         self.bytes = (self.bytes - node.len).checked_add(len).ok_or(Refused("the lengths overflow"))?;
         node.len = len;
@@ -215,6 +218,7 @@ impl Tree {
         let (stored, len) = (node.stored, len(node.len));
         if len > node.len {
             check_limit(self.bytes.saturating_add(len - node.len), limits.bytes, "bytes")?;
+            check_limit(len, FILE_BYTES_MAX, "bytes in one file")?;
         }
         self.assign(file, stored, len)?;
         self.touch(file, time);
