@@ -426,10 +426,14 @@ fn aside(
     spec: &ContainerSpec,
     within: Option<&Container>,
 ) -> Result<Option<Arc<FileThreads>>, String> {
-    if !spec.foreign_files {
+    // A large write to a replicated volume keeps its thread while it waits for a slow copy.
+    let is_replicated =
+        |mount: &dhow_runtime_contract::Mount| engine.volumes().find(&mount.host).is_some_and(|it| it.is_replicated());
+    if !spec.foreign_files && !spec.mounts.iter().any(is_replicated) {
         return Ok(None);
     }
     match within {
+        Some(Container { shared }) if !spec.foreign_files => Ok(shared.aside.lock().clone()),
         Some(Container { shared }) => {
             let aside = shared.aside.lock().clone();
             aside.map(Some).ok_or_else(|| "the container has exited".to_owned())

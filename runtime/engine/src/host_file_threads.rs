@@ -2,9 +2,9 @@
 //!
 //! A file operation occupies a thread until the kernel returns and cannot be canceled: opening a pipe without a writer,
 //! or accessing a hung disk, blocks the thread long after the container is killed. All containers share the node's own
-//! disk and the threads for it. A container that mounts other directories (`hostPath`, `local`) gets its own runtime
-//! for its lifetime, so it cannot block others. Leaked threads are counted per directory, so a container that keeps
-//! restarting on a hung disk is eventually rejected.
+//! disk and the threads for it. A container that mounts other directories (`hostPath`, `local`) or a replicated
+//! volume gets its own runtime for its lifetime, so it cannot block others. Leaked threads are counted per directory,
+//! so a container that keeps restarting on a hung disk is eventually rejected.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -3,6 +3,7 @@
 //! `wasmtime-wasi` still does the reading, and everything in other directories. It cannot make these changes, because a
 //! change must be recorded on the thread that makes it, with the directory, name and offset that the kernel used.
 
+mod pair;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use wasmtime_wasi::p2::DynOutputStream;
 use wasmtime_wasi::runtime::spawn_blocking;
 
 use crate::accounts::file_account::file_of;
+pub(crate) use pair::Pair;
 use writer::FileWriter;
 
 /// The volumes of an instance's descriptors, by handle. Empty for a container without claims.
@@ -35,11 +37,17 @@ struct Claim {
     has_failed_sync: AtomicBool,
 }
 
+impl Claim {
+    fn new(volume: Arc<Volume>) -> Arc<Self> {
+        Arc::new(Self { volume, has_failed_sync: false.into() })
+    }
+}
+
 impl Claims {
     /// Sets the volume of a new descriptor. Every new descriptor needs this, because handles are reused.
     pub(crate) fn set(&mut self, fd: &Resource<Descriptor>, volume: Option<Arc<Volume>>) {
         match volume {
-            Some(volume) => self.0.insert(fd.rep(), Arc::new(Claim { volume, has_failed_sync: false.into() })),
+            Some(volume) => self.0.insert(fd.rep(), Claim::new(volume)),
             None => self.0.remove(&fd.rep()),
         };
     }
@@ -161,21 +169,6 @@ impl Claimed {
         self.change(self.dir()?, |volume, dir| volume.remove_file(dir, path)).await
     }
 
-    /// Makes a hard link. `to` must be in the same volume.
-    pub(crate) async fn link(&self, follow: bool, path: String, to: &Self, to_path: String) -> io::Result<()> {
-        let (dir, to) = self.dirs(to)?;
-        if follow {
-            return Err(Errno::INVAL.into());
-        }
-        self.change(dir, |volume, dir| volume.link(dir, path, to, to_path)).await
-    }
-
-    /// Moves a name. `to` must be in the same volume.
-    pub(crate) async fn rename(&self, path: String, to: &Self, to_path: String) -> io::Result<()> {
-        let (dir, to) = self.dirs(to)?;
-        self.change(dir, |volume, dir| volume.rename(dir, path, to, to_path)).await
-    }
-
     pub(crate) async fn set_size(&self, size: u64) -> io::Result<()> {
         self.change(self.file()?, move |volume, file| volume.set_len(file, size)).await
     }
@@ -251,13 +244,6 @@ impl Claimed {
 
     fn dir(&self) -> io::Result<Arc<File>> {
         if let Descriptor::Dir(_) = self.descriptor { self.writable() } else { Err(Errno::NOTDIR.into()) }
-    }
-
-    fn dirs(&self, other: &Self) -> io::Result<(Arc<File>, Arc<File>)> {
-        match other.descriptor {
-            Descriptor::Dir(_) => Ok((self.dir()?, other.dir()?)),
-            Descriptor::File(_) => Err(Errno::NOTDIR.into()),
-        }
     }
 }
 

@@ -58,13 +58,19 @@ impl Hold {
         }
     }
 
+    /// Closes the files that have no name left, which frees their space.
+    pub(crate) fn forget_removed(&self) {
+        if let Dirty::Files(files) = &mut *self.dirty.lock() {
+            files.retain(|_, file| !is_removed(file));
+        }
+    }
+
     /// Syncs the changes so far. Blocks.
     fn flush(&self, volume: &Volume) -> io::Result<()> {
         let last = volume.last();
         let dirty = std::mem::take(&mut *self.dirty.lock());
         let synced = match dirty {
             Dirty::Files(files) => {
-                let is_removed = |file: &&OwnedFd| sys::fstat(file).is_ok_and(|stat| stat.st_nlink == 0);
                 files.values().filter(|file| !is_removed(file)).try_for_each(|file| volume.synced(sys::fsync(file)))
             }
             Dirty::FileSystem => File::open(volume.dir()).and_then(|dir| volume.synced(sys::syncfs(dir))),
@@ -81,6 +87,10 @@ impl Hold {
     }
 }
 
+fn is_removed(file: &OwnedFd) -> bool {
+    sys::fstat(file).is_ok_and(|stat| stat.st_nlink == 0)
+}
+
 impl Volume {
     /// Tells whether HTTP responses wait for [`settle`](Self::settle).
     pub fn holds_responses(&self) -> bool {
@@ -91,7 +101,7 @@ impl Volume {
     pub fn is_settled(&self) -> bool {
         self.hold.as_ref().is_none_or(|hold| {
             let last = self.last();
-            last == 0 || (hold.has_flushed(last) && self.is_confirmed(last))
+            hold.has_flushed(last) && self.is_confirmed(last)
         })
     }
 

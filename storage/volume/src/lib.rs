@@ -28,6 +28,7 @@ pub use copy::{
     CopyError, FRAME_BYTES_MAX, Frame, Limits, MANIFEST_BYTES_MAX, Position, Replica, Scrub, catch_up, clone_dir,
     read_archive, snapshot, write_archive,
 };
+pub use paths::is_unshared;
 pub use registry::Volumes;
 pub use sqlite_locks::remove_sqlite_locks;
 pub use subscription::{Ended, Event, QUEUE_BYTES_MAX, Subscription};

@@ -1,6 +1,6 @@
 //! The state of one volume: the order of its changes, its subscribers, confirmations and the fence.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use parking_lot::{Condvar, Mutex, RwLock, RwLockWriteGuard};
 use rustix::io::Errno;
 use tokio::sync::{Notify, watch};
 
-use crate::change::{Change, Record, Seq};
+use crate::change::{Change, FileId, Record, Seq};
 use crate::hold::Hold;
 use crate::subscription::{Ended, Event, QUEUE_BYTES_MAX, Queue, Subscription};
 
@@ -64,6 +64,7 @@ pub(crate) struct State {
     access: Access,
     last: Seq,
     confirmed: Option<Seq>,
+    in_doubt: BTreeSet<FileId>,
     pub(crate) queues: BTreeMap<u64, Queue>,
     next_queue: u64,
     bypasses: usize,
@@ -161,6 +162,16 @@ impl Volume {
         state.bypasses += 1;
         self.fail_queues(&mut state);
         Some(Bypass(self.clone()))
+    }
+
+    /// Does the same, but returns `None` instead of ending a subscription. The guard allows renames and links between this
+    /// volume and other directories.
+    pub fn try_bypass(self: &Arc<Self>) -> Option<Bypass> {
+        let mut state = self.state.lock();
+        (!self.is_replicated && state.queues.is_empty()).then(|| {
+            state.bypasses += 1;
+            Bypass(self.clone())
+        })
     }
 
     /// Fails with `EIO` if the volume is fenced, closed or has failed.
@@ -300,7 +311,8 @@ impl Volume {
         self.writers.wake();
     }
 
-    pub(crate) fn is_confirmed(&self, seq: Seq) -> bool {
+    /// Tells whether [`confirmed`](Self::confirmed) has nothing to wait for.
+    pub fn is_confirmed(&self, seq: Seq) -> bool {
         !self.is_replicated || self.state.lock().confirmed >= Some(seq)
     }
 
@@ -309,9 +321,22 @@ impl Volume {
         self.wait(|| self.is_confirmed(seq)).await
     }
 
-    /// Blocks until `seq` is confirmed. A local volume needs no confirmation.
-    pub fn confirmed_blocking(&self, seq: Seq) -> io::Result<()> {
-        self.wait_blocking(|state| !self.is_replicated || state.confirmed >= Some(seq))
+    /// Sets whether the database in the directory `dir` may show a commit that is not confirmed. The mark outlives a writer
+    /// that fails or is cancelled.
+    pub fn set_in_doubt(&self, dir: FileId, is_in_doubt: bool) {
+        if self.is_replicated {
+            let in_doubt = &mut self.state.lock().in_doubt;
+            if is_in_doubt {
+                in_doubt.insert(dir)
+            } else {
+                in_doubt.remove(&dir)
+            };
+        }
+    }
+
+    /// Returns the mark of [`set_in_doubt`](Self::set_in_doubt).
+    pub fn is_in_doubt(&self, dir: FileId) -> bool {
+        self.is_replicated && self.state.lock().in_doubt.contains(&dir)
     }
 
     fn wait_blocking(&self, is_done: impl Fn(&State) -> bool) -> io::Result<()> {
@@ -360,6 +385,13 @@ impl State {
 #[derive(Debug)]
 pub struct Bypass(Arc<Volume>);
 
+impl Bypass {
+    /// Returns the volume's directory.
+    pub fn dir(&self) -> &Path {
+        self.0.dir()
+    }
+}
+
 impl Drop for Bypass {
     fn drop(&mut self) {
         self.0.state.lock().bypasses -= 1;
@@ -387,8 +419,8 @@ impl Paused<'_> {
         match state.access {
             Access::Failed => return Err(io::Error::other("the volume's disk failed")),
             _ if state.bypasses > 0 => {
-                let why =
-                    "a Pod mounts a single file of the volume for writing: stop it, or mount the file's directory";
+                let why = "a Pod mounts a single file of the volume for writing, or has linked or moved files between \
+                           it and another directory: stop that Pod";
                 return Err(io::Error::other(why));
             }
             Access::Closed => queue.ended = Some(Ended::Closed),

@@ -101,7 +101,8 @@ impl Volume {
         })
     }
 
-    /// Gives a file or a symbolic link another name. Both directories must belong to this volume.
+    /// Gives a file or a symbolic link another name. Both directories must belong to this volume, unless it is
+    /// [bypassed](Self::try_bypass).
     pub fn link(
         &self,
         dir: impl AsFd,
@@ -120,7 +121,7 @@ impl Volume {
         })
     }
 
-    /// Moves a name. Both directories must belong to this volume.
+    /// Moves a name. Both directories must belong to this volume, unless it is [bypassed](Self::try_bypass).
     pub fn rename(
         &self,
         dir: impl AsFd,
@@ -138,6 +139,7 @@ impl Volume {
             }
             sys::renameat(&from, &name, &to, &to.name)?;
             let Some(recorder) = recorder else { return Ok(()) };
+            recorder.forget_removed();
             recorder.record(|| {
                 // A rename between two names of one file does nothing.
                 if from.stat()?.is_some() {
@@ -166,6 +168,7 @@ impl Volume {
             let Some(recorder) = recorder else { return Ok(sys::unlinkat(&place, &place.name, flags)?) };
             let file = id(&existing(&place)?);
             sys::unlinkat(&place, &place.name, flags)?;
+            recorder.forget_removed();
             recorder.record(|| {
                 let (modified, entry) = recorder.entry(&place)?;
                 Ok(Some((modified, Change::Remove { entry, file })))
@@ -300,6 +303,12 @@ impl Recorder<'_> {
     fn mark(self, stat: &Stat, file: BorrowedFd<'_>) {
         if let Some(hold) = &self.0.hold {
             hold.mark(id(stat), file);
+        }
+    }
+
+    fn forget_removed(self) {
+        if let Some(hold) = &self.0.hold {
+            hold.forget_removed();
         }
     }
 }

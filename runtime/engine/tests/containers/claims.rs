@@ -8,7 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dhow_runtime_contract::ContainerSpec;
 use dhow_switch::PodNet;
-use dhow_volume::{Frame, Limits, Offset, Position, Replica, Replicated, Subscription, Volume, catch_up};
+use dhow_testing::Deadline;
+use dhow_volume::{Frame, Limits, Offset, Position, Replica, Replicated, Subscription, Volume, WAIT_MAX, catch_up};
 use futures_util::FutureExt as _;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::client::conn::http1::SendRequest;
@@ -16,7 +17,7 @@ use hyper_util::rt::TokioIo;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
-use crate::rig::{Net, load, output, request, rig, run, start, with_data};
+use crate::rig::{Net, load, output, request, rig, run, start, until, with_data};
 
 /// A replicated volume whose copy is in this process.
 struct Claim {
@@ -158,6 +159,57 @@ async fn a_store_reports_no_success_without_a_confirmation() {
         claim.volume.fence();
         container.wait().await;
         assert!(output(&container).contains("Input/output error"), "{}", output(&container));
+    }
+}
+
+#[tokio::test]
+async fn a_retry_does_not_report_an_unconfirmed_row() {
+    let insert = ["x", "sql", "data", "INSERT OR IGNORE INTO t VALUES (7)"];
+    let select = ["x", "sql", "data", "SELECT n FROM t"];
+    for retry in [insert, select] {
+        let mut claim = Claim::new(Replicated::default());
+        claim.run("spin_stores", claim.spec(&["x", "sql", "data", "CREATE TABLE t (n PRIMARY KEY)"])).await;
+        let before = claim.volume.last();
+        let first = start(&load("spin_stores").await, claim.spec(&insert), Net::new().pod(2));
+        claim.wanted_after(before).await;
+        first.kill();
+        first.wait().await;
+        // The copy is asked again only after another change.
+        write(&claim.volume);
+        claim.run("spin_stores", claim.spec(&retry)).await;
+        let (_root, promoted) = claim.promote();
+        assert_eq!(on_plain(&promoted, "spin_stores", &select).await, "[7]\n", "{retry:?}");
+
+        // An agent that has restarted does not know whether the last commit was confirmed.
+        let mut restarted = Claim::new(Replicated::default());
+        std::fs::rename(promoted.join(".dhow"), restarted.volume.dir().join(".dhow")).unwrap();
+        restarted.run("spin_stores", restarted.spec(&retry)).await;
+        assert_eq!(restarted.volume.wanted().borrow().is_some(), retry == insert, "{retry:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_volume_without_confirmations_stalls_no_other_pod() {
+    let (claim, program) = (Claim::new(Replicated::default()), load("stores").await);
+    let (containers, other) = (claim.volume.dir().join(".dhow/containers"), tempfile::tempdir().unwrap());
+    let mut waiting = Vec::new();
+    // One more than the threads that containers share.
+    for name in (0..33).map(|number| format!("c{number}")) {
+        let mut spec = claim.spec(&["x", "blobs", &name]);
+        spec.mounts[0].volume = Some("default".to_owned());
+        waiting.push(start(&program, spec, Net::new().pod(2)));
+        // A thread that waited for a confirmation would be free again after `WAIT_MAX`.
+        let deadline = Deadline::after(WAIT_MAX / 2, "a file thread");
+        until(|| {
+            deadline.check();
+            containers.join(&name).exists()
+        })
+        .await;
+    }
+    on_plain(other.path(), "stores", &["x", "set", "data", "k", "v"]).await;
+    for container in waiting {
+        assert!(container.wait().now_or_never().is_none() && !output(&container).contains("before"));
+        container.kill();
     }
 }
 

@@ -131,20 +131,46 @@ async fn on_replicated() -> (tempfile::TempDir, Arc<Volume>, Instance, usize) {
 }
 
 #[tokio::test]
-async fn no_file_moves_between_a_claim_and_another_directory() {
-    let (dirs, volumes) = ([(); 3].map(|()| tempfile::tempdir().unwrap()), Volumes::default());
-    let [one, other, plain] = dirs.each_ref().map(|dir| dir.path());
-    let _claims = [one, other].map(|dir| volumes.open(dir));
-    std::fs::create_dir(one.join("sub")).unwrap();
-    let mounts = [(one, "", false), (other, "", false), (plain, "", false), (one, "sub", false)];
+async fn a_file_moves_between_a_claim_and_another_directory_only_while_nothing_copies_the_claim() {
+    let (dirs, volumes) = ([(); 5].map(|()| tempfile::tempdir().unwrap()), Volumes::default());
+    let [local, other, plain, copied, primary] = dirs.each_ref().map(|dir| dir.path());
+    let _claims = [volumes.open(local), volumes.open(other), replicated(&volumes, primary)];
+    let _subscription = volumes.open(copied).subscribe().unwrap();
+    std::fs::create_dir(primary.join("sub")).unwrap();
+    let mut mounts = [local, other, plain, copied, primary].map(|dir| (dir, "", false)).to_vec();
+    mounts.push((primary, "sub", false));
     let mut guest = Instance::mounting(&mounts, &volumes);
-    let apart = Err(ErrorCode::CrossDevice);
-    for (from, to, expected) in [(0, 1, apart), (0, 2, apart), (2, 0, apart), (0, 3, Ok(()))] {
+    let allowed = [(0, 1), (0, 2), (2, 0), (4, 5)].map(|pair| (pair, Ok(())));
+    let refused = [(0, 3), (3, 0), (2, 4), (4, 2), (4, 0)].map(|pair| (pair, Err(ErrorCode::CrossDevice)));
+    for ((from, to), expected) in allowed.into_iter().chain(refused) {
         guest.create(from, "f").await;
         let (a, b, c, d) = (guest.fd(from), guest.fd(to), guest.fd(from), guest.fd(to));
-        let linked = code(guest.files().link_at(a, PathFlags::empty(), "f".into(), b, "g".into()).await);
+        let linked = code(guest.files().link_at(a, PathFlags::empty(), "f".into(), b, format!("g{from}")).await);
         let renamed = code(guest.files().rename_at(c, "f".into(), d, "h".into()).await);
         assert_eq!((linked, renamed), (expected, expected), "{from} {to}");
+    }
+}
+
+#[tokio::test]
+async fn a_claim_is_not_copied_while_a_container_can_change_it_from_outside() {
+    for case in ["closed", "open", "directory", "second name", "link"] {
+        let (dirs, volumes) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), Volumes::default());
+        let (volume, outside) = (volumes.open(dirs[0].path()), dirs[1].path().join("f"));
+        let mut guest = Instance::mounting(&dirs.each_ref().map(|dir| (dir.path(), "", false)), &volumes);
+        if case == "directory" { std::fs::create_dir(&outside) } else { std::fs::write(&outside, "") }.unwrap();
+        match case {
+            "open" => _ = guest.create(1, "f").await,
+            "second name" => std::fs::hard_link(&outside, outside.with_extension("too")).unwrap(),
+            _ => {}
+        }
+        let (from, to) = (guest.fd(1), guest.fd(0));
+        match case {
+            "link" => guest.files().link_at(from, PathFlags::empty(), "f".into(), to, "f".into()).await.unwrap(),
+            _ => guest.files().rename_at(from, "f".into(), to, "f".into()).await.unwrap(),
+        }
+        assert_eq!(volume.subscribe().is_ok(), case == "closed", "{case}");
+        drop(guest);
+        assert!(volume.subscribe().is_ok(), "{case}");
     }
 }
 

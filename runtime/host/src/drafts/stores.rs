@@ -154,6 +154,14 @@ impl Stores {
 
 #[cfg(feature = "blobstore")]
 impl Stores {
+    /// Waits until the copies of a replicated `default` volume have confirmed its changes.
+    pub(crate) async fn confirm_default(&self) -> io::Result<()> {
+        let Some(volume) = self.volumes.get(DEFAULT).and_then(|location| location.claim.as_ref()) else {
+            return Ok(());
+        };
+        volume.confirmed(volume.request_sync()).await
+    }
+
     /// Creates an unnamed file for data that is being written to a store.
     pub(crate) fn anonymous_file(&self) -> io::Result<File> {
         let no_place = || io::Error::other("the container has no scratch directory");
@@ -176,7 +184,7 @@ impl StoreLocation {
         let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
         let mut dir = Dir { quota: self.account.quota(&fd)?, fd, volume };
         for name in [HIDDEN].iter().chain(path) {
-            match dir.descend(name, !self.read_only)? {
+            match dir.enter(name, !self.read_only)? {
                 Some(below) => dir = below,
                 None => return Ok(None),
             }
@@ -240,17 +248,7 @@ const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::
 
 impl Dir {
     /// The directory of this name, made if it is to be.
-    #[cfg(feature = "blobstore")]
     pub(crate) fn enter(&self, name: &str, make: bool) -> io::Result<Option<Self>> {
-        let dir = self.descend(name, make)?;
-        if make {
-            self.volume.confirmed_blocking(self.volume.request_sync())?;
-        }
-        Ok(dir)
-    }
-
-    /// Does the same without waiting for the copies of a replicated volume, which the first write will do.
-    fn descend(&self, name: &str, make: bool) -> io::Result<Option<Self>> {
         let open = || sys::openat(&self.fd, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty());
         let found = match open() {
             Err(Errno::NOENT) if make => {
@@ -347,14 +345,14 @@ impl Dir {
     #[cfg(feature = "blobstore")]
     /// Removes a directory below, with the files in it.
     pub(crate) fn remove_dir(&self, name: &str) -> io::Result<()> {
-        if let Some(dir) = self.descend(name, false)? {
+        if let Some(dir) = self.enter(name, false)? {
             for file in dir.file_names()? {
                 self.volume.remove_file(&dir, file)?;
             }
             self.volume.remove_dir(self, name)?;
             self.sync()?;
         }
-        self.volume.confirmed_blocking(self.volume.request_sync())
+        Ok(())
     }
 
     /// What is stored here, in order.

@@ -25,7 +25,7 @@ use wasmtime_wasi::p2::{
 use crate::accounts::file_account::{FileAccount, file_of};
 use crate::accounts::quota::{Bounded, Quota, SpaceNeeded};
 use crate::api_access::AccessDir;
-use crate::claims::{Claimed, Claims, open_of, times_of};
+use crate::claims::{Claimed, Claims, Pair, open_of, times_of};
 use crate::p2::file_reader::FileReader;
 
 /// How long one operation on a file may take. A disk that hangs, or a pipe that nobody writes to, is then an error that
@@ -50,6 +50,13 @@ pub(crate) struct FilesystemView<'a> {
 /// Ends an operation that hangs. Its thread stays with it until it comes back; nobody waits for that.
 async fn bounded<T, E: Into<FsError>>(operation: impl Future<Output = Result<T, E>>) -> FsResult<T> {
     timeout(OPERATION_MAX, operation).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
+}
+
+/// Bounds a rename or link in a claim. `wasmtime-wasi` would report `EXDEV` as an I/O error.
+async fn crossed(operation: impl Future<Output = io::Result<()>>) -> FsResult<()> {
+    let is_apart = |error: &io::Error| error.kind() == io::ErrorKind::CrossesDevices;
+    let convert = |error| if is_apart(&error) { ErrorCode::CrossDevice.into() } else { FsError::from(error) };
+    bounded(async { operation.await.map_err(convert) }).await
 }
 
 /// Ends a comparison that hangs. It has no error that a guest could be told, and a wrong answer may cost it a file: so it
@@ -149,8 +156,8 @@ impl HostDescriptor for FilesystemView<'_> {
     ) -> FsResult<()> {
         self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
         self.take(&to, SpaceNeeded::Name).await?;
-        if let Some((from, to)) = self.claimed(&fd)?.zip(self.claimed(&to)?) {
-            return bounded(from.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, &to, new_path)).await;
+        if let Some(pair) = self.pair(&fd, &to)? {
+            return crossed(pair.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, new_path)).await;
         }
         let dirs = self.files(&fd, &to)?;
         told_apart(bounded(self.inner.link_at(fd, flags, path, to, new_path)).await, dirs).await
@@ -164,8 +171,8 @@ impl HostDescriptor for FilesystemView<'_> {
         new_path: String,
     ) -> FsResult<()> {
         self.one_volume(&fd, &to, FsError::from(ErrorCode::CrossDevice))?;
-        if let Some((from, to)) = self.claimed(&fd)?.zip(self.claimed(&to)?) {
-            return bounded(from.rename(path, &to, new_path)).await;
+        if let Some(pair) = self.pair(&fd, &to)? {
+            return crossed(pair.rename(path, new_path)).await;
         }
         let dirs = self.files(&fd, &to)?;
         told_apart(bounded(self.inner.rename_at(fd, path, to, new_path)).await, dirs).await
@@ -236,6 +243,16 @@ impl FilesystemView<'_> {
         Ok(self.claims.get(fd, self.inner.table.get(fd)?))
     }
 
+    /// Returns the writer for a rename or link, if either directory is in a claim.
+    pub(crate) fn pair(
+        &self,
+        from: &Resource<Descriptor>,
+        to: &Resource<Descriptor>,
+    ) -> Result<Option<Pair>, ResourceTableError> {
+        let end = |fd| Ok::<_, ResourceTableError>((self.claimed(fd)?, self.inner.table.get(fd)?));
+        Ok(Pair::new([end(from)?, end(to)?], &self.account))
+    }
+
     /// Sees to it that there are files behind a directory that the node fills only for those who look. Guests ask for the type
     /// and flags of each directory when they begin: that is no look.
     async fn look(&mut self, fd: &Resource<Descriptor>) -> FsResult<()> {
@@ -255,17 +272,13 @@ impl FilesystemView<'_> {
     }
 
     /// Fails with `apart` if no file may go from one directory to the other. All volumes in memory lie on one file system; but as
-    /// each has a bound, they are to a guest what they are elsewhere: file systems of their own. So is each claim, whose copies
-    /// know no file outside it.
+    /// each has a bound, they are to a guest what they are elsewhere: file systems of their own.
     pub(crate) fn one_volume<E: From<ResourceTableError>>(
         &self,
         one: &Resource<Descriptor>,
         other: &Resource<Descriptor>,
         apart: E,
     ) -> Result<(), E> {
-        if self.claims.volume(one).map(Arc::as_ptr) != self.claims.volume(other).map(Arc::as_ptr) {
-            return Err(apart);
-        }
         match (self.quota(one)?, self.quota(other)?) {
             (Ok(one), Ok(other)) if one.as_ref().map(Arc::as_ptr) == other.as_ref().map(Arc::as_ptr) => Ok(()),
             _ => Err(apart),

@@ -40,6 +40,15 @@ async fn bounded<T, E: Into<FilesystemError>>(operation: impl Future<Output = Re
     timeout(OPERATION_MAX, operation).await.map_err(|_| ErrorCode::Io)?.map_err(Into::into)
 }
 
+/// Bounds a rename or link in a claim, as in 0.2.
+async fn crossed(operation: impl Future<Output = std::io::Result<()>>) -> FilesystemResult<()> {
+    let convert = |error: std::io::Error| match error.kind() {
+        std::io::ErrorKind::CrossesDevices => ErrorCode::CrossDevice.into(),
+        _ => FilesystemError::from(error),
+    };
+    bounded(async { operation.await.map_err(convert) }).await
+}
+
 impl Host for FilesystemView<'_> {
     fn convert_error_code(&mut self, error: FilesystemError) -> wasmtime::Result<ErrorCode> {
         error.downcast()
@@ -145,8 +154,8 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         let apart = FilesystemError::from(ErrorCode::CrossDevice);
         store.with(|mut access| access.get().one_volume(&fd, &to, apart))?;
         take(store, &to, SpaceNeeded::Name).await?;
-        if let Some((from, to)) = claimed(store, &fd)?.zip(claimed(store, &to)?) {
-            return bounded(from.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, &to, new_path)).await;
+        if let Some(pair) = store.with(|mut access| access.get().pair(&fd, &to))? {
+            return crossed(pair.link(flags.contains(PathFlags::SYMLINK_FOLLOW), path, new_path)).await;
         }
         let dirs = store.with(|mut access| access.get().files(&fd, &to))?;
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);
@@ -162,8 +171,8 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
     ) -> FilesystemResult<()> {
         let apart = FilesystemError::from(ErrorCode::CrossDevice);
         store.with(|mut access| access.get().one_volume(&fd, &to, apart))?;
-        if let Some((from, to)) = claimed(store, &fd)?.zip(claimed(store, &to)?) {
-            return bounded(from.rename(path, &to, new_path)).await;
+        if let Some(pair) = store.with(|mut access| access.get().pair(&fd, &to))? {
+            return crossed(pair.rename(path, new_path)).await;
         }
         let dirs = store.with(|mut access| access.get().files(&fd, &to))?;
         let store = store.with_getter::<WasiFilesystem>(Guest::filesystem);

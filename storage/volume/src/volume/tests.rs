@@ -174,6 +174,32 @@ async fn settling_needs_the_local_disk_and_the_copies() {
     assert!(settling.await.unwrap().is_err());
 }
 
+#[tokio::test]
+async fn a_response_does_not_rely_on_the_unconfirmed_state_at_open() {
+    let volume = Volume::new(PathBuf::new(), Some(Replicated { hold_responses: true }));
+    let mut settled = pin!(volume.clone().settle());
+    assert!(is_pending(settled.as_mut()));
+    volume.confirm(0);
+    settled.await.unwrap();
+}
+
+#[test]
+fn a_volume_that_holds_responses_keeps_no_removed_file_open() {
+    let (dir, volume, _) = open(Some(Replicated { hold_responses: true }));
+    let root = File::open(dir.path()).unwrap();
+    let has_removed_file = || {
+        let targets = fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| fd.ok()?.path().read_link().ok());
+        targets.filter(|path| path.starts_with(dir.path())).any(|path| !path.exists())
+    };
+    for name in ["file", "new"] {
+        volume.write(create(&volume, name), Offset::End, b"x").unwrap();
+    }
+    volume.rename(&root, "new", &root, "file").unwrap();
+    assert!(!has_removed_file());
+    volume.remove_file(&root, "file").unwrap();
+    assert!(!has_removed_file());
+}
+
 #[test]
 fn a_closed_replicated_volume_is_not_reopened_as_a_local_one() {
     let (dir, volumes) = (tempfile::tempdir().unwrap(), Volumes::default());

@@ -60,7 +60,7 @@ impl Backends {
         match self.external(&name)? {
             #[cfg(feature = "s3")]
             Some(Container::S3(s3)) => s3.create().await.map(|()| Container::S3(s3)),
-            _ => self.on_volume(name, VolumeContainer::create).await.map(Container::Volume),
+            _ => self.change(name, VolumeContainer::create).await.map(Container::Volume),
         }
     }
 
@@ -68,7 +68,7 @@ impl Backends {
         match self.external(&name)? {
             #[cfg(feature = "s3")]
             Some(Container::S3(s3)) => s3.delete().await,
-            _ => self.on_volume(name, VolumeContainer::delete).await,
+            _ => self.change(name, VolumeContainer::delete).await,
         }
     }
 
@@ -105,6 +105,17 @@ impl Backends {
             .map(|s3| Some(Container::S3(Arc::new(s3))));
         #[cfg(not(feature = "s3"))]
         Err(io::Error::other(setting.unsupported()).into())
+    }
+
+    /// Creates or deletes a container. A refusal waits for the copies too: a retry may find the result of an unconfirmed
+    /// attempt.
+    async fn change<T: Send + 'static>(&self, name: String, work: fn(&Stores, &str) -> Result<T>) -> Result<T> {
+        let is_volume = self.stores.volume(&name).is_some();
+        let result = self.on_volume(name, work).await;
+        if !is_volume {
+            self.stores.confirm_default().await?;
+        }
+        result
     }
 
     async fn on_volume<T: Send + 'static>(&self, name: String, work: fn(&Stores, &str) -> Result<T>) -> Result<T> {

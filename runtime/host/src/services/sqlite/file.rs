@@ -12,7 +12,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 
-use dhow_volume::{Flush, Offset};
+use dhow_volume::{FileId, Flush, Offset};
 use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_PENDING, SQLITE_LOCK_RESERVED, SQLITE_LOCK_SHARED};
 use rustix::fs::{self as sys, AtFlags, OFlags};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
@@ -40,6 +40,7 @@ const SHARED: Range = (0x4000_0002, 510);
 #[derive(Clone)]
 pub(super) struct Directory {
     dir: Arc<Dir>,
+    id: FileId,
     account: Arc<FileAccount>,
     is_local: bool,
     pub(super) read_only: bool,
@@ -56,6 +57,7 @@ impl Directory {
     pub(super) fn new(dir: Arc<Dir>, account: Arc<FileAccount>, read_only: bool) -> io::Result<Self> {
         let is_local = LOCAL_FILE_SYSTEMS.contains(&(sys::fstatfs(dir.as_fd())?.f_type as u32));
         Ok(Self {
+            id: FileId(sys::fstat(dir.as_fd())?.st_ino),
             dir,
             account,
             is_local,
@@ -104,12 +106,35 @@ impl Context {
         if !has_synced || !dir.volume.is_replicated() {
             return Ok(());
         }
+        self.confirm(has_removed_journal)
+    }
+
+    /// Waits for the copies to have all changes so far. The caller's lock keeps other writers out meanwhile.
+    fn confirm(&self, has_removed_journal: bool) -> io::Result<()> {
+        let Directory { dir, id, .. } = &self.directory;
         let (volume, seq) = (dir.volume.clone(), dir.volume.request_sync());
         if has_removed_journal {
             // A journal that came back after a power cut would undo the confirmed transaction.
             self.slow(Dir::sync)?;
         }
-        self.wait_for(async move { volume.confirmed(seq).await })
+        self.wait_for(async move { volume.confirmed(seq).await })?;
+        dir.volume.set_in_doubt(*id, false);
+        Ok(())
+    }
+
+    /// Confirms an earlier commit before a transaction with this new lock sees it. Otherwise a retry that finds its row and
+    /// changes nothing would report success for data that a failover loses.
+    ///
+    /// An earlier process may have left such a commit too. Only writers wait for that, so that a volume with too few copies
+    /// stays readable after a failover.
+    fn resolve_doubt(&self, level: c_int) -> io::Result<()> {
+        let Directory { dir, id, .. } = &self.directory;
+        let is_needed = match level {
+            SQLITE_LOCK_SHARED => dir.volume.is_in_doubt(*id),
+            SQLITE_LOCK_RESERVED => !dir.volume.is_confirmed(0),
+            _ => false,
+        };
+        if is_needed { self.confirm(true) } else { Ok(()) }
     }
 
     /// Runs an operation that a local file system answers from memory.
@@ -249,6 +274,7 @@ impl OpenFile {
     pub(super) fn sync(&mut self, context: &Context) -> io::Result<()> {
         let (file, is_new) = (self.file.clone(), std::mem::take(&mut self.is_new));
         context.directory.has_synced.set(true);
+        context.directory.dir.volume.set_in_doubt(context.directory.id, true);
         context.slow(move |dir| {
             dir.volume.sync_local(&file, Flush::Data)?;
             if is_new { dir.volume.sync_local(dir, Flush::All) } else { Ok(()) }
@@ -265,6 +291,11 @@ impl OpenFile {
         let (file, held) = (self.file.clone(), self.lock);
         if level > held {
             self.lock = context.quick(move |_| raise(&file, held, level))?;
+            if self.lock == level
+                && let Err(error) = context.resolve_doubt(level)
+            {
+                return self.unlock(context, held).and(Err(error));
+            }
         }
         Ok(self.lock >= level)
     }
