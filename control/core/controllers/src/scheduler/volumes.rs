@@ -91,7 +91,7 @@ pub(super) enum Choice {
 /// Returns the requirements of the pod's claims, or the reason why no node fits.
 pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &Pod) -> Result<VolumeNeeds, String> {
     let mut needs = VolumeNeeds::default();
-    needs.features.extend(external_stores::are_used(pod).then(|| external_stores::FEATURE.to_owned()));
+    needs.features.extend(external_stores::are_used(cache, pod).then(|| external_stores::FEATURE.to_owned()));
     for name in &pod.claims {
         let key = Key::new(crate::views::resource::CLAIMS, Arc::clone(&pod.object.key.namespace), name.as_str());
         let Some(claim) = cache.get::<Claim>(&key) else {

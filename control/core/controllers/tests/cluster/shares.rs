@@ -76,4 +76,18 @@ fn pods_with_external_stores_avoid_agents_that_would_keep_the_data_themselves() 
         world.settle();
         assert_eq!(node_of(&world, name), "c", "{variable}");
     }
+    for (name, kind, reference, prefix, key, is_external) in [
+        ("map", "ConfigMap", "configMapRef", "", "DHOW_BLOBSTORE_URL", true),
+        ("secret", "Secret", "secretRef", "DHOW_", "KEYVALUE_URL_A", true),
+        ("other", "Secret", "secretRef", "APP_", "DHOW_KEYVALUE_URL", false),
+    ] {
+        let metadata = json!({"name": name, "namespace": "default"});
+        world.create(json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "data": {key: "dXJs"}}));
+        let mut pod = pod(name, name, json!({}));
+        pod["spec"]["containers"][0]["envFrom"] = json!([{"prefix": prefix, reference: {"name": name}}]);
+        pod["spec"]["nodeSelector"] = json!({"kubernetes.io/hostname": "b"});
+        world.create(pod);
+        world.settle();
+        assert_eq!(node_of(&world, name), if is_external { "" } else { "b" }, "{name}");
+    }
 }
