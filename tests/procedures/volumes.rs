@@ -4,14 +4,50 @@ use crate::harness::eventually;
 use crate::machine::Machine;
 use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
 use serde_json::{Value, json};
+use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 /// Appends to `a` and then to `z` for ever. A copy that is not of one instant reads `big` between the two.
 const WRITER: &str =
     "head -c 4000000 /dev/urandom > /v/big; sha256sum /v/big > /v/sum; mkdir /v/d; ln -s ../sum /v/d/link
     echo x >> /v/a; echo x >> /v/z; echo started >&2; while true; do echo x >> /v/a; echo x >> /v/z; done";
 const READER: &str = "sha256sum /v/big; cat /v/d/link; wc -c < /v/a; wc -c < /v/z";
+
+/// The time that an agent allows for a compilation.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The files of the compiled toolbox. Agents compile at a low priority, so on a busy machine that takes longer than a
+/// step of a test may.
+static TOOLBOX: LazyLock<Vec<(OsString, Vec<u8>)>> = LazyLock::new(|| {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Machine::server(dir.path(), "a", &[]).started();
+    let agent = server.agent("n1").started();
+    server.apply(&claim("any", "local", Value::Null));
+    start(&server, "any", ("any", "n1"), "true");
+    let began = Instant::now();
+    while !server.dhow(&["get", "pod", "any", "-o", "jsonpath={.status.phase}"]).contains("Succeeded") {
+        assert!(began.elapsed() < COMPILE_TIMEOUT, "{}", server.dhow(&["describe", "pod", "any"]));
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    let files = fs::read_dir(agent.data.join("compiled")).unwrap().map(|entry| entry.unwrap().path());
+    let code = files.filter(|path| path.extension().is_some_and(|it| it == "cwasm"));
+    code.map(|path| (path.file_name().unwrap().to_owned(), fs::read(path).unwrap())).collect()
+});
+
+/// Starts an agent that has the toolbox compiled.
+fn agent(server: &Machine, name: &str) -> Machine {
+    let files = &*TOOLBOX;
+    let agent = server.agent(name);
+    let compiled = agent.data.join("compiled");
+    fs::create_dir_all(&compiled).unwrap();
+    for (name, code) in files {
+        fs::write(compiled.join(name), code).unwrap();
+    }
+    agent.started()
+}
 
 fn claim(name: &str, class: &str, source: Value) -> Value {
     let spec = json!({"storageClassName": class, "accessModes": ["ReadWriteOnce"], "dataSource": source,
@@ -64,7 +100,7 @@ fn count(dir: &Path) -> usize {
 fn snapshots_and_clones_of_volumes_in_use_are_of_one_instant() {
     let dir = tempfile::tempdir().unwrap();
     let server = Machine::server(dir.path(), "a", &[]).started();
-    let agents = ["n1", "n2"].map(|name| server.agent(name).started());
+    let agents = ["n1", "n2"].map(|name| agent(&server, name));
     for (class, other) in [("local", "replicated"), ("replicated", "local")] {
         let [writer, restored, clone] = ["writer", "restored", "clone"].map(|name| format!("{name}-{class}"));
         server.apply(&claim(class, class, Value::Null));
@@ -99,7 +135,7 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     let credentials = vec![("AWS_ACCESS_KEY_ID", ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.into())];
     let mut old = Machine::server(dir.path(), "old", &[]).started();
     old.env.clone_from(&credentials);
-    let [mut n1, mut n2] = ["n1", "n2"].map(|name| old.agent(name).started());
+    let [mut n1, mut n2] = ["n1", "n2"].map(|name| agent(&old, name));
     let volumes = [("one", "local", "n1"), ("two", "local", "n2"), ("both", "replicated", "n1")];
     let sums = volumes.map(|(name, class, node)| {
         old.apply(&claim(name, class, Value::Null));
@@ -118,12 +154,15 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     old.shows(&["status"], "1 of the volumes cannot be read: claim default/one: node n1: the disk has no room");
     assert_eq!(s3.keys().len(), 2);
     assert!(old.try_dhow(&["backup", &url, "--volumes"]).unwrap_err().contains("has been discarded"));
+    let file = dir.path().join("partial").display().to_string();
+    old.dhow(&["backup", &file, "--volumes", "--skip-unavailable"]);
+    let error = old.try_dhow(&["restore", &file, "--volumes"]).unwrap_err();
+    assert!(error.contains("default/one: not restored: the backup skipped it"), "{error}");
     fs::remove_file(huge).unwrap();
 
     // A manual backup fails without a node.
     n2.destroy();
     old.start();
-    let file = dir.path().join("partial").display().to_string();
     eventually(|| {
         let error = old.try_dhow(&["backup", &file, "--volumes"]).unwrap_err();
         if error.contains("1 of the volumes cannot be read: claim default/two") { Ok(()) } else { Err(error) }
@@ -141,7 +180,7 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     for name in ["n1", "n2"] {
         new.dhow(&["node", "remove", name]);
     }
-    let _agents = ["n1", "n3"].map(|name| new.agent(name).started());
+    let _agents = ["n1", "n3"].map(|name| agent(&new, name));
     start(&new, "early", ("one", "n1"), "sha256sum /v/data");
     new.shows(&["describe", "pod", "early"], "is missing on this node");
 
@@ -152,6 +191,7 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     fs::write(&file, bytes).unwrap();
     let error = new.try_dhow(&["restore", &file, "--volumes", "--as-snapshots", "x", "--node", "n3"]).unwrap_err();
     assert!(error.contains("the backup is damaged"), "{error}");
+    assert!(error.contains("default/two: not restored: the backup skipped it"), "{error}");
     assert_eq!(count(&dir.path().join("n3/snapshots")), 1);
 
     let restored = new.dhow(&["restore", &url, "--volumes", "--node", "n3"]);
@@ -164,20 +204,70 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     assert_eq!(finish(&new, "early"), sums[0]);
 }
 
-/// The fixture is a backup in format 5. Its claim `notes` has a file, a hard link to it and a symbolic link.
+#[test]
+fn a_restore_keeps_newer_data_on_a_node_that_the_backup_does_not_know() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = Machine::server(dir.path(), "a", &[]).started();
+    let mut n1 = agent(&server, "n1");
+    let volumes = [("moved", "local"), ("asked", "replicated"), ("late", "replicated")];
+    // A released volume, whose claim had the name of a later one.
+    server.apply(&json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "keep"},
+        "provisioner": "dhow.dev/local", "reclaimPolicy": "Retain"}));
+    server.apply(&claim("moved", "keep", Value::Null));
+    run(&server, ("moved", "n1"), "true");
+    server.dhow(&["delete", "pvc", "moved"]);
+    for (name, class) in volumes {
+        server.apply(&claim(name, class, Value::Null));
+        run(&server, (name, "n1"), "echo monday > /v/day");
+    }
+    let file = dir.path().join("backup").display().to_string();
+    server.dhow(&["backup", &file, "--volumes"]);
+    assert_eq!(server.dhow(&["restore", &file, "--volumes", "--claim", "default/moved"]).lines().count(), 1);
+    let mut n2 = agent(&server, "n2");
+    for (name, _) in volumes {
+        eventually(|| server.try_dhow(&["volume", "move", name, "n2"]));
+        run(&server, (name, "n2"), "echo friday > /v/day");
+    }
+    n2.kill();
+    n1.kill();
+    fs::remove_dir_all(n1.data.join("volumes")).unwrap();
+    server.destroy();
+    server.dhow(&["restore", &file, "--data-dir", server.dir()]);
+    server.start();
+    n1.start();
+
+    let restore = |more: &[&str]| server.try_dhow(&[&["restore", &file, "--volumes"], more].concat());
+    assert!(eventually(|| restore(&["--claim", "default/late"])).contains("restored on node n1"));
+    n2.start();
+    let error = restore(&[]).unwrap_err();
+    assert_eq!(error.matches("node n2 has data of it that may be newer").count(), 2, "{error}");
+    assert!(restore(&["--claim", "default/moved", "--node", "n2"]).unwrap().contains("kept the data"));
+    server.shows(&["describe", "pvc", "late"], dhow_replication::DIVERGED);
+    for name in ["asked", "late"] {
+        eventually(|| server.try_dhow(&["volume", "promote", name, "n2", "--accept-data-loss"]));
+    }
+    for (name, _) in volumes {
+        assert_eq!(run(&server, (name, "n2"), "cat /v/day"), "friday\n", "{name}");
+    }
+}
+
+/// The fixture is a backup in format 5. Its claim `notes` has a file, a hard link to it and a symbolic link. It has
+/// skipped the claim `away`.
 #[test]
 fn a_volume_of_a_stored_backup_becomes_a_snapshot_in_another_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup");
     let fixture = fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/volumes.dhow-backup.zst")).unwrap();
     fs::write(&file, zstd::decode_all(&fixture[..]).unwrap()).unwrap();
-    assert_eq!(dhow_server::restore(&file, &dir.path().join("restored"), None).unwrap().volumes, 1);
+    let restored = dhow_server::restore(&file, &dir.path().join("restored"), None).unwrap();
+    assert_eq!((restored.volumes, restored.skipped_volumes[0].to_string()), (1, "claim default/away".to_owned()));
 
     let server = Machine::server(dir.path(), "a", &[]).started();
-    let _agent = server.agent("n1").started();
+    let _agent = agent(&server, "n1");
     let restore = |more: &[&str]| server.try_dhow(&[&["restore", file.to_str().unwrap(), "--volumes"], more].concat());
     assert!(restore(&[]).unwrap_err().contains("use --as-snapshots"));
     assert!(restore(&["--claim", "notes"]).unwrap_err().contains("the backup has no volume of notes"));
+    assert!(restore(&["--claim", "default/away"]).unwrap_err().contains("its data is missing on node"));
     eventually(|| restore(&["--claim", "default/notes", "--as-snapshots", "old"]));
     assert!(restore(&["--as-snapshots", "old"]).unwrap_err().contains("already exists"));
     server.apply(&claim("notes", "local", from_snapshot("notes-old")));

@@ -6,10 +6,11 @@ use crate::output;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use dhow_cli_core::members;
+use dhow_server::{VolumePart, VolumeReader};
 use futures_util::{Stream, TryStreamExt as _};
 use http::Method;
 use http_body_util::BodyExt as _;
-use std::io::{self, Write as _};
+use std::io::{self, Read, Write as _};
 use std::path::{Path, PathBuf};
 
 /// Where to.
@@ -42,6 +43,14 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         return back_up_stopped(&args, data_dir);
     }
     let (path, content) = (&args.file, download(&args, global).await?);
+    // Only the backup itself says which volumes it lacks.
+    let (copy, mut tee) = io::pipe()?;
+    let reading = args.skip_unavailable.then(move || std::thread::spawn(move || note_skipped(copy)));
+    let is_read = reading.is_some();
+    let content = content.and_then(move |piece| {
+        let copied = if is_read { tokio::task::block_in_place(|| tee.write_all(&piece)) } else { Ok(()) };
+        std::future::ready(copied.map(|()| piece))
+    });
     let size = match object {
         Some(Object { bucket, key }) => {
             if bucket.url().starts_with("http:") {
@@ -51,8 +60,24 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         }
         None => write(path, content).await?,
     };
+    if let Some(Err(panic)) = reading.map(|thread| tokio::task::block_in_place(|| thread.join())) {
+        std::panic::resume_unwind(panic);
+    }
     size.into_iter().for_each(|size| output::line(format!("backup: {}, {}", path.display(), members::bytes(size))));
     Ok(())
+}
+
+/// Prints a warning for each volume that a backup lacks, and reads it to its end.
+fn note_skipped(mut backup: impl Read) {
+    // It may have no volumes, and the download reports an interruption.
+    if let Ok(mut volumes) = VolumeReader::open(&mut backup) {
+        while let Ok(Some((name, part))) = volumes.next_volume() {
+            if let VolumePart::Skipped(why) = part {
+                output::note(format!("warning: the backup lacks {name}: {why}"));
+            }
+        }
+    }
+    let _ended = io::copy(&mut backup, &mut io::sink());
 }
 
 /// Requests the backup, and prints the server's warnings.

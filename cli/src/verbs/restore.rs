@@ -54,6 +54,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         "start it with `dhow up --data-dir {dir}{key}`, or as a control node of a multi-machine cluster with \
          `dhow server --data-dir {dir}{key}`; if it replaces the cluster, {OLD_MEMBERS}"
     ));
+    for name in &restored.skipped_volumes {
+        output::note(format!("warning: the backup lacks {name}, which could not be read when it was made"));
+    }
     if restored.volumes > 0 {
         output::note(format!(
             "the backup has {} volumes: when the nodes have joined, run `dhow restore {} --volumes`",

@@ -7,7 +7,7 @@ use dhow_api::status::Reason;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, SessionEvent, SessionInput, SessionOutput, escape, resource_path};
 use dhow_controllers::SNAPSHOT_GROUP;
-use dhow_server::{VolumeName, VolumeReader};
+use dhow_server::{VolumeName, VolumePart, VolumeReader};
 use serde_json::json;
 use std::io::Read;
 use tokio::task::block_in_place;
@@ -32,13 +32,16 @@ pub(super) struct Args {
 pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::Result<()> {
     let mut backup = block_in_place(|| VolumeReader::open(input))?;
     let (mut unseen, mut failures) = (args.claims.clone(), 0);
-    while let Some((name, mut archive)) = block_in_place(|| backup.next_volume())? {
+    while let Some((name, part)) = block_in_place(|| backup.next_volume())? {
         let claim = format!("{}/{}", name.namespace, name.claim);
         unseen.retain(|wanted| *wanted != claim);
         if args.claims.is_empty() || args.claims.contains(&claim) {
-            let restored = match &args.as_snapshots {
-                Some(suffix) => as_snapshot(args, client, &name, suffix, &mut archive).await,
-                None => in_place(args, client, &name, &mut archive).await,
+            let restored = match (part, &args.as_snapshots) {
+                (VolumePart::Skipped(why), _) => Err(anyhow!("the backup skipped it, so use another one: {why}")),
+                (VolumePart::Archive(mut archive), Some(suffix)) => {
+                    as_snapshot(args, client, &name, suffix, &mut archive).await
+                }
+                (VolumePart::Archive(mut archive), None) => in_place(args, client, &name, &mut archive).await,
             };
             match restored {
                 Ok(result) => output::line(format!("{name}: {result}")),

@@ -145,7 +145,7 @@ impl Backups {
         dhow_files::remove_unfinished(&self.dir)?;
         let mut file = NewFile::create(&path, Access::Private)?;
         // Images lie on the same disk anyway.
-        file::write(&mut file, snapshot, None, Vec::new())?;
+        file::write(&mut file, snapshot, None, file::Volumes::default())?;
         file.commit()?;
         // Later names are from a clock that was ahead, and must not push out this backup.
         let all: Vec<PathBuf> = self.all().into_iter().filter(|other| *other <= path).collect();

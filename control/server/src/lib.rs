@@ -89,7 +89,7 @@ mod server;
 pub use access::issuers::{AuthenticationConfig, OidcConfig};
 pub use acme::{AcmeConfig, LETS_ENCRYPT, parse_directory, parse_email};
 pub use audit::AuditConfig;
-pub use backup::file::{VolumeName, VolumeReader};
+pub use backup::file::{VolumeName, VolumePart, VolumeReader};
 pub use backup::restore::{Restored, restore, restore_from, unfinished};
 pub use backup::stopped::{Recovered, StoppedNode};
 pub use backup::{BackupConfig, VOLUMES_HEADER};

@@ -31,7 +31,7 @@ const PIECES_QUEUE_MAX: usize = 4;
 const PIECE_BYTES: usize = 256 << 10;
 
 /// GET `/dhow/v1/backup`: the state as it is now, with the cluster's images unless the query has `images=false`.
-/// `volumes=all` adds the volumes, or fails if one cannot be read; `volumes=available` leaves that one out.
+/// `volumes=all` adds the volumes, or fails if one cannot be read; `volumes=available` records that one as skipped.
 pub(crate) async fn download(
     backups: &Arc<Backups>,
     images: &Images,
@@ -45,11 +45,12 @@ pub(crate) async fn download(
         Some("all" | "available") => access.find().await,
         Some(_) => return Err(ApiError::bad_request("volumes must be `all` or `available`")),
     };
-    if query.non_empty("volumes") == Some("all") && !found.unavailable.is_empty() {
-        let message = format!("{}; fix that, or use --skip-unavailable", describe_unavailable(&found.unavailable));
+    let (may_skip, unavailable) = (query.non_empty("volumes") == Some("available"), found.unavailable());
+    if !may_skip && !unavailable.is_empty() {
+        let message = format!("{}; fix that, or use --skip-unavailable", describe_unavailable(&unavailable));
         return Err(ApiError::new(409, Reason::Conflict, message));
     }
-    let mut warnings = found.warnings();
+    let mut warnings = Vec::from_iter(found.warning());
     let snapshot = images.store.replica.snapshot().await;
     let (images, missing) = if query.get("images").is_none() || query.is_true("images") {
         let (images, missing) = images::archive(images).await?;
@@ -57,7 +58,8 @@ pub(crate) async fn download(
     } else {
         (None, Vec::new())
     };
-    let pieces = stream(snapshot, images, access.archives(found, None));
+    let on_skip: file::OnSkip = Box::new(|why| warn!(why, "a backup skips a volume"));
+    let pieces = stream(snapshot, images, access.archives(found, may_skip.then_some(on_skip)));
     let download = Download { pieces, bytes: 0, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has it")));

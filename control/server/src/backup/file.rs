@@ -9,8 +9,9 @@
 //! ```
 //!
 //! The part `state` is a snapshot; each part `registry/…` is a file of the registry. A backup with volumes has format 5
-//! and ends with a part `volumes/VOLUME/NAMESPACE/CLAIM` for each, which is an archive of `dhow_volume`. Older versions
-//! detect from the format number that they cannot read it.
+//! and ends with a part `volumes/VOLUME/NAMESPACE/CLAIM` for each, which is an archive of `dhow_volume`. A volume that
+//! could not be read has a part `skipped/VOLUME/NAMESPACE/CLAIM` instead, with the reason in UTF-8. Older versions detect
+//! from the format number that they cannot read it.
 
 use bytes::Bytes;
 use dhow_registry::Archive;
@@ -34,15 +35,32 @@ pub(crate) const STATE: &str = "state";
 pub(crate) const REGISTRY: &str = "registry/";
 
 /// The prefix of the names of volumes.
-const VOLUMES: &str = "volumes/";
+pub(super) const VOLUMES: &str = "volumes/";
+
+/// The prefix of the names of volumes that the backup lacks.
+pub(super) const SKIPPED: &str = "skipped/";
+
+/// A longer reason for a skipped volume is cut off when it is read.
+const REASON_BYTES_MAX: u64 = 4096;
 
 const PIECE_BYTES: usize = 256 << 10;
 
 /// A longer name is damage: names of repositories and tags are bounded far below.
 const NAME_BYTES_MAX: u32 = 4096;
 
-/// The volumes of a backup, each with the pieces of its archive. One without pieces is left out.
-pub(crate) type Volumes = Vec<(VolumeName, Box<dyn Iterator<Item = io::Result<Bytes>> + Send>)>;
+/// The pieces of a volume's archive.
+pub(super) type Pieces = Box<dyn Iterator<Item = Result<Bytes, String>> + Send>;
+
+/// Receives the description of each skipped volume.
+pub(super) type OnSkip = Box<dyn Fn(String) + Send>;
+
+/// The volumes to write to a backup.
+#[derive(Default)]
+pub(crate) struct Volumes {
+    pub(super) archives: Vec<(VolumeName, Pieces)>,
+    /// If set, a volume that fails before its first piece is skipped, and does not fail the backup.
+    pub(super) on_skip: Option<OnSkip>,
+}
 
 /// Identifies a volume in a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,10 +74,14 @@ pub struct VolumeName {
 }
 
 impl VolumeName {
-    /// Returns `None` for a part that is not a volume.
-    pub(super) fn of_part(name: &str) -> Option<Self> {
-        let mut names = name.strip_prefix(VOLUMES)?.splitn(3, '/').map(str::to_owned);
+    /// Returns `None` for a part that has another prefix.
+    pub(super) fn of_part(name: &str, prefix: &str) -> Option<Self> {
+        let mut names = name.strip_prefix(prefix)?.splitn(3, '/').map(str::to_owned);
         Some(Self { volume: names.next()?, namespace: names.next()?, claim: names.next()? })
+    }
+
+    fn part(&self, prefix: &str) -> String {
+        format!("{prefix}{}/{}/{}", self.volume, self.namespace, self.claim)
     }
 }
 
@@ -80,12 +102,12 @@ pub(crate) fn write(
     volumes: Volumes,
 ) -> io::Result<()> {
     let mut images = images.into_iter().flat_map(Archive::files).peekable();
-    if images.peek().is_none() && volumes.is_empty() {
+    if images.peek().is_none() && volumes.archives.is_empty() {
         snapshot.into_iter().try_for_each(|piece| out.write_all(&piece))?;
         return out.flush();
     }
     out.write_all(MAGIC)?;
-    out.write_all(&if volumes.is_empty() { PARTS } else { WITH_VOLUMES }.to_le_bytes())?;
+    out.write_all(&if volumes.archives.is_empty() { PARTS } else { WITH_VOLUMES }.to_le_bytes())?;
     out.write_all(&0u32.to_le_bytes())?;
     let mut part = PartWriter::begin(out, STATE)?;
     for piece in snapshot {
@@ -102,13 +124,17 @@ pub(crate) fn write(
             }
         }
     }
-    for (VolumeName { volume, namespace, claim }, pieces) in volumes {
+    for (name, pieces) in volumes.archives {
         let mut pieces = pieces.peekable();
-        if pieces.peek().is_none() {
+        if let (Some(Err(why)), Some(on_skip)) = (pieces.peek(), &volumes.on_skip) {
+            on_skip(format!("{name}: {why}"));
+            let mut part = PartWriter::begin(out, &name.part(SKIPPED))?;
+            part.write(why.as_bytes())?;
+            part.end()?;
             continue;
         }
-        let mut part = PartWriter::begin(out, &format!("{VOLUMES}{volume}/{namespace}/{claim}"))?;
-        pieces.try_for_each(|piece| part.write(&piece?))?;
+        let mut part = PartWriter::begin(out, &name.part(VOLUMES))?;
+        pieces.try_for_each(|piece| part.write(&piece.map_err(|why| io::Error::other(format!("{name}: {why}")))?))?;
         part.end()?;
     }
     out.write_all(&0u32.to_le_bytes())?;
@@ -174,19 +200,32 @@ impl<R: Read> VolumeReader<R> {
     pub fn open(input: R) -> io::Result<Self> {
         match Backup::open(input)? {
             Backup::Parts(parts) if parts.has_volumes => Ok(Self(parts)),
-            _ => Err(io::Error::other("this is not a backup with volumes: those come from `dhow backup --volumes`")),
+            _ => Err(io::Error::other("the backup has no volumes: only `dhow backup --volumes` includes them")),
         }
     }
 
-    /// Returns the next volume and its archive, whose last read fails if it is damaged.
-    pub fn next_volume(&mut self) -> io::Result<Option<(VolumeName, impl Read)>> {
-        while let Some((name, _)) = self.0.next()? {
-            if let Some(name) = VolumeName::of_part(&name) {
-                return Ok(Some((name, &mut self.0.part)));
+    /// Returns the next volume.
+    pub fn next_volume(&mut self) -> io::Result<Option<(VolumeName, VolumePart<impl Read>)>> {
+        while let Some((name, part)) = self.0.next()? {
+            if let Some(name) = VolumeName::of_part(&name, SKIPPED) {
+                let mut why = Vec::new();
+                part.take(REASON_BYTES_MAX).read_to_end(&mut why)?;
+                return Ok(Some((name, VolumePart::Skipped(String::from_utf8_lossy(&why).into_owned()))));
+            }
+            if let Some(name) = VolumeName::of_part(&name, VOLUMES) {
+                return Ok(Some((name, VolumePart::Archive(&mut self.0.part))));
             }
         }
         Ok(None)
     }
+}
+
+/// The entry of a volume in a backup.
+pub enum VolumePart<R> {
+    /// Its data. The last read fails if that is damaged.
+    Archive(R),
+    /// The reason why the backup lacks its data.
+    Skipped(String),
 }
 
 pub(crate) struct Parts<R> {

@@ -1,6 +1,6 @@
 //! Creates a data directory from a backup (`dhow restore`).
 
-use crate::backup::file::{Backup, REGISTRY, STATE, VolumeName};
+use crate::backup::file::{Backup, REGISTRY, SKIPPED, STATE, VOLUMES, VolumeName};
 use crate::error::ServerError;
 use crate::images::{self, IMAGES};
 use crate::membership::member::FOUNDER;
@@ -25,6 +25,8 @@ pub struct Restored {
     pub missing_images: Vec<String>,
     /// The number of volumes in the backup. They are verified, but only a running cluster can take them.
     pub volumes: usize,
+    /// The volumes that could not be read when the backup was made.
+    pub skipped_volumes: Vec<VolumeName>,
 }
 
 /// Writes the data directory of a control node that begins with what the backup holds, as a cluster of its own: its
@@ -111,7 +113,7 @@ fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) ->
         )
     };
     let registry = data_dir.join("registry");
-    let mut volumes = 0;
+    let (mut volumes, mut skipped_volumes) = (0, Vec::new());
     let (state, images) = match backup {
         Backup::Snapshot(mut snapshot) => (Some(restore_state(&mut snapshot)?), 0),
         Backup::Parts(mut parts) => {
@@ -123,8 +125,11 @@ fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) ->
                         images += usize::from(file.contains("/_tags/"));
                     }
                     None if name == STATE && state.is_none() => state = Some(restore_state(&mut part)?),
-                    None if VolumeName::of_part(&name).is_some() => volumes += 1,
-                    None => return Err(SnapshotError::Read(unknown(&name))),
+                    None if VolumeName::of_part(&name, VOLUMES).is_some() => volumes += 1,
+                    None => {
+                        let skipped = VolumeName::of_part(&name, SKIPPED);
+                        skipped_volumes.push(skipped.ok_or_else(|| SnapshotError::Read(unknown(&name)))?);
+                    }
                 }
             }
             (state, images)
@@ -137,6 +142,7 @@ fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) ->
         revision: state.revision,
         images,
         volumes,
+        skipped_volumes,
         missing_images: images::missing_in(&registry, &records),
     })
 }

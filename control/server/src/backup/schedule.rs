@@ -1,7 +1,7 @@
 //! Makes the automatic backups: on this member's disk, and in its bucket.
 
 use crate::backup::{
-    Backups, VolumeAccess, download, file_name, s3,
+    Backups, VolumeAccess, download, file, file_name, s3,
     volumes::{Found, describe_unavailable},
 };
 use crate::clock::now;
@@ -80,18 +80,19 @@ async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), St
 async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &VolumeAccess) -> Result<(), String> {
     // A node that is down must not prevent the backup of everything else.
     let found = if backups.config.volumes { find_patiently(access).await } else { Found::default() };
-    let (mut lacking, (skip, skipped)) = (found.unavailable.clone(), std::sync::mpsc::channel());
+    let (skip, skipped) = std::sync::mpsc::channel();
+    let on_skip: file::OnSkip = Box::new(move |why| drop(skip.send(why)));
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
     let (archive, _missing) = images::archive(images).await.map_err(|error| error.message)?;
     let folder = bucket.folder(&folder(&images.membership)?).map_err(|error| error.to_string())?;
     let (name, mut pieces) =
-        (file_name(at), download::stream(snapshot, Some(archive), access.archives(found, Some(&skip))));
+        (file_name(at), download::stream(snapshot, Some(archive), access.archives(found, Some(on_skip))));
     let content = futures_util::stream::poll_fn(move |cx| pieces.poll_recv(cx));
     let bytes = folder.upload(&name, content).await.map_err(|error| error.to_string())?;
     let url = format!("{}/{name}", folder.url());
     info!(url, bytes, "uploaded a backup");
     backups.note_uploaded(at, &url, bytes);
-    lacking.extend(skipped.try_iter());
+    let lacking: Vec<String> = skipped.try_iter().collect();
     let lacking = (!lacking.is_empty()).then(|| describe_unavailable(&lacking));
     let warning = lacking.map(|why| format!("the last uploaded backup is incomplete, so older ones are kept: {why}"));
     images.store.health.report("uploading volumes", warning.clone());
@@ -106,7 +107,7 @@ async fn find_patiently(access: &VolumeAccess) -> Found {
     let deadline = tokio::time::Instant::now() + NODES_WAIT_MAX;
     loop {
         let found = access.find().await;
-        if found.unavailable.is_empty() || tokio::time::Instant::now() >= deadline {
+        if found.unavailable().is_empty() || tokio::time::Instant::now() >= deadline {
             return found;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -86,7 +86,12 @@ impl StoppedNode {
     /// Writes a backup. Blocks.
     pub fn back_up(&self, out: &mut impl Write, with_images: bool) -> std::io::Result<()> {
         let archive = || Registry::open(self.dir.join("registry"))?.archive(&images::digests_of(self.store.state()));
-        file::write(out, self.store.snapshot(), with_images.then(archive).transpose()?.as_ref(), Vec::new())
+        file::write(
+            out,
+            self.store.snapshot(),
+            with_images.then(archive).transpose()?.as_ref(),
+            file::Volumes::default(),
+        )
     }
 
     /// Makes this control node the only member of its cluster, from its next start on. Deletes nothing. Blocks.

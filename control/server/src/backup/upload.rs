@@ -2,9 +2,10 @@
 //!
 //! The request is a WebSocket with the channels of `exec`: the archive is the input, and a `Status` ends the session.
 //!
-//! Invariant: no data on a node is replaced. A volume is restored only if all its nodes have none, or were removed.
+//! Invariant: no data on a node is replaced. A volume is restored only if no connected node has data of it, and all
+//! its own nodes have said so or were removed.
 
-use crate::backup::volumes::{VolumeAccess, volume_kind};
+use crate::backup::volumes::{CHECKS_MAX, VolumeAccess, volume_kind};
 use crate::protocol::body::RequestBody;
 use crate::protocol::response::ApiResponse;
 use crate::streams::kubelet::get_object;
@@ -15,7 +16,7 @@ use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
 use dhow_controllers::VolumeData;
 use dhow_gate::Query;
-use dhow_gate::write::{Name, key_of};
+use dhow_gate::write::Name;
 use dhow_quic::channels::Channel;
 use dhow_replication::transfer::{Outcome, Place, SnapshotHandle};
 use dhow_state::Key;
@@ -23,6 +24,7 @@ use futures_util::{SinkExt as _, Stream, StreamExt as _};
 use http::Request;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 use tokio_tungstenite::tungstenite::{self, Message};
@@ -59,26 +61,77 @@ pub(crate) async fn upload(access: VolumeAccess, request: Request<RequestBody>) 
     Ok(answer)
 }
 
-async fn target_of_volume(streams: &Streams, volume: &str, node: Option<&str>) -> Result<Target, ApiError> {
-    let name = Name { namespace: "", name: volume };
-    get_object(streams, volume_kind(), name).await?;
-    let stored = streams.store.replica.state().get(&key_of(volume_kind(), name)).cloned();
-    let data = stored.as_ref().and_then(VolumeData::of);
-    let data = data.ok_or_else(|| ApiError::bad_request("it is neither a local nor a replicated volume"))?;
-    let holders: Vec<&String> = data.holders.iter().filter(|holder| is_node(streams, holder)).collect();
-    let mut unknown = None;
-    for holder in &holders {
-        match transfer::has(streams, holder, data.source.place.clone()).await {
-            Ok(true) => return Err(ApiError::new(409, Reason::AlreadyExists, format!("node {holder} has its data"))),
-            Ok(false) => {}
-            Err(why) => unknown = Some(format!("{why}; if that node is lost, run `dhow node remove {holder}`")),
-        }
+async fn target_of_volume(streams: &Streams, volume: &str, named: Option<&str>) -> Result<Target, ApiError> {
+    get_object(streams, volume_kind(), Name { namespace: "", name: volume }).await?;
+    let Survey { data, taken, with_data, silent } = Survey::of(streams, volume).await?;
+    if let Some(node) = with_data.iter().find(|node| data.in_sync.contains(node)) {
+        return Err(ApiError::new(409, Reason::AlreadyExists, format!("node {node} has its data")));
     }
-    if let Some(why) = unknown {
-        return Err(ApiError::new(409, Reason::Conflict, why));
+    let conflict = |why| ApiError::new(409, Reason::Conflict, why);
+    silent.map(conflict).map_or(Ok(()), Err)?;
+    let node = match (&with_data[..], data.holders.iter().find(|holder| is_node(streams, holder))) {
+        ([], Some(holder)) => holder.clone(),
+        ([], None) => other_node(streams, named)?,
+        // The import leaves that directory as it is.
+        ([only], _) if !data.has_record && named == Some(only) => only.clone(),
+        ([node, ..], _) => return Err(conflict(describe_other_data(&data, node))),
+    };
+    if taken.contains(&node) {
+        return Err(conflict(format!("another volume on node {node} has the same handle; choose another --node")));
     }
-    let node = holders.first().map_or_else(|| other_node(streams, node), |holder| Ok((*holder).clone()))?;
     Ok(Target { node, place: data.source.place, volume: Some(volume.to_owned()) })
+}
+
+/// The answers of the nodes to the question whether they have data of a volume.
+struct Survey {
+    data: VolumeData,
+    /// The nodes on which the volume's handle belongs to another volume. They are not asked.
+    taken: BTreeSet<String>,
+    with_data: Vec<String>,
+    /// The reason why one of the volume's own nodes has not answered.
+    silent: Option<String>,
+}
+
+impl Survey {
+    /// Asks all connected nodes too: a restored cluster does not know where the volume has moved since the backup.
+    async fn of(streams: &Streams, volume: &str) -> Result<Self, ApiError> {
+        let all: Vec<_> = streams.store.replica.state().list(&volume_kind().resource(), None).cloned().collect();
+        let own = all.iter().find(|object| *object.key.name == *volume);
+        let data = own.and_then(VolumeData::of);
+        let data = data.ok_or_else(|| ApiError::bad_request("it is neither a local nor a replicated volume"))?;
+        let handle = own.map(|own| own.part("spec.csi.volumeHandle"));
+        let namesakes = all.iter().filter(|other| Some(other.part("spec.csi.volumeHandle")) == handle);
+        let mut taken: BTreeSet<String> = namesakes.filter_map(VolumeData::of).flat_map(|it| it.holders).collect();
+        taken.retain(|node| !data.holders.contains(node));
+        let mut nodes: BTreeSet<String> = data.holders.iter().cloned().chain(streams.nodes.names()).collect();
+        nodes.retain(|node| is_node(streams, node) && !taken.contains(node));
+        let checks: Vec<_> = nodes.iter().map(|node| transfer::has(streams, node, data.source.place.clone())).collect();
+        let answers: Vec<_> = futures_util::stream::iter(checks).buffered(CHECKS_MAX).collect().await;
+        let (mut with_data, mut silent) = (Vec::new(), None);
+        for (node, answer) in nodes.into_iter().zip(answers) {
+            match answer {
+                Ok(true) => with_data.push(node),
+                Err(why) if data.holders.contains(&node) => {
+                    silent = Some(format!("{why}; if that node is lost, run `dhow node remove {node}`"));
+                }
+                Ok(false) | Err(_) => {}
+            }
+        }
+        Ok(Self { data, taken, with_data, silent })
+    }
+}
+
+/// Describes data that the cluster does not count as current, and the ways to go on.
+fn describe_other_data(data: &VolumeData, node: &str) -> String {
+    let keep = match data.has_record {
+        true => format!("run `dhow volume promote CLAIM {node}`"),
+        false => format!("repeat the command with `--node {node}`"),
+    };
+    format!(
+        "node {node} has data of it that may be newer than the backup; to use that data, {keep}; to use the backup, \
+         move the directory of {} out of `volumes` or `volumes/.replication/copies` on that node",
+        data.source.place
+    )
 }
 
 /// Returns the node that the client names, or the only one.
@@ -112,15 +165,25 @@ async fn restore(
 ) -> Result<Tree, String> {
     let outcome = transfer::import(&access.streams, &node, place.clone(), archive).await?;
     if let Some(volume) = volume {
-        let reassigned = access.update(&volume, |volume, now| VolumeData::reassign(volume, &node, now)).await;
-        reassigned
-            .map_err(|error| format!("node {node} has the data, but updating the volume failed: {}", error.message))?;
+        let reassigned = reassign(access, &volume, &node).await;
+        reassigned.map_err(|why| format!("node {node} has the data, but the volume does not use it: {why}"))?;
     }
     let mut status = json!({"status": "Success", "node": node, "kept": outcome == Outcome::Present});
     if let Place::Snapshot(name) = place {
         meta::set(&mut status, "snapshotHandle", SnapshotHandle { node, name }.to_string());
     }
     Ok(status)
+}
+
+/// Makes the directory on `node` the volume's data, unless another node has come back with data during the upload.
+async fn reassign(access: &VolumeAccess, volume: &str, node: &str) -> Result<(), String> {
+    let Survey { data, with_data, silent, .. } = Survey::of(&access.streams, volume).await.map_err(|it| it.message)?;
+    // The copies of a node that already leads may have been rebuilt from it.
+    if data.node() != Ok(node) {
+        let other = with_data.iter().find(|other| *other != node);
+        other.map(|other| describe_other_data(&data, other)).or(silent).map_or(Ok(()), Err)?;
+    }
+    access.update(volume, |volume, now| VolumeData::reassign(volume, node, now)).await.map_err(|error| error.message)
 }
 
 /// Returns the client's input. It ends without an error only if the client closes that channel.

@@ -1,7 +1,7 @@
 //! Finds the volumes that a backup includes, and reads them from their nodes.
 
 use crate::admission::Admission;
-use crate::backup::file::{VolumeName, Volumes};
+use crate::backup::file::{OnSkip, Pieces, VolumeName, Volumes};
 use crate::streams::{Streams, transfer};
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::status::ApiError;
@@ -9,13 +9,12 @@ use dhow_api::{Tree, meta};
 use dhow_controllers::VolumeData;
 use dhow_gate::write::{self as plan, Name};
 use dhow_replication::transfer::Source;
-use dhow_state::Object;
+use dhow_state::{Key, Object};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use std::io;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
-/// Volumes whose nodes are asked at a time.
-const CHECKS_MAX: usize = 16;
+/// Questions to nodes that are open at a time.
+pub(super) const CHECKS_MAX: usize = 16;
 /// Volumes that one message names.
 const LISTED_MAX: usize = 10;
 
@@ -31,7 +30,7 @@ pub(crate) struct VolumeAccess {
 pub(super) struct Found {
     available: Vec<Available>,
     /// For each volume whose data cannot be read now, its name and the reason.
-    pub(super) unavailable: Vec<String>,
+    unavailable: Vec<(VolumeName, String)>,
     /// The volumes of claims whose data is not on the nodes' disks.
     external: Vec<String>,
 }
@@ -43,12 +42,15 @@ struct Available {
 }
 
 impl Found {
-    /// Describes the volumes that the backup lacks.
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let unavailable = (!self.unavailable.is_empty()).then(|| describe_unavailable(&self.unavailable));
-        let external = (!self.external.is_empty())
-            .then(|| format!("only local and replicated volumes are included, not {}", listed(&self.external)));
-        unavailable.into_iter().chain(external).collect()
+    /// Describes each volume that cannot be read now.
+    pub(super) fn unavailable(&self) -> Vec<String> {
+        self.unavailable.iter().map(|(name, why)| format!("{name}: {why}")).collect()
+    }
+
+    /// Describes the volumes that no backup includes.
+    pub(super) fn warning(&self) -> Option<String> {
+        (!self.external.is_empty())
+            .then(|| format!("only local and replicated volumes are included, not {}", listed(&self.external)))
     }
 }
 
@@ -69,7 +71,7 @@ impl VolumeAccess {
         let (mut found, mut checks) = (Found::default(), Vec::new());
         // A claim keeps a deleted volume in use.
         for volume in all.iter().filter(|volume| !volume.index.deleting || volume.part("status.phase") == "Bound") {
-            let name = name_of(volume);
+            let name = self.name_of(volume);
             match VolumeData::of(volume) {
                 Some(data) => checks.push(self.check(name, data)),
                 None if !name.claim.is_empty() => found.external.push(name.to_string()),
@@ -86,8 +88,8 @@ impl VolumeAccess {
     }
 
     /// Returns `None` for a volume that has never been used.
-    async fn check(&self, name: VolumeName, data: VolumeData) -> Result<Option<Available>, String> {
-        let failed = |why: String| format!("{name}: {why}");
+    async fn check(&self, name: VolumeName, data: VolumeData) -> Result<Option<Available>, (VolumeName, String)> {
+        let failed = |why: String| (name.clone(), why);
         let (node, Source { place, is_unused }) = (data.node().map_err(failed)?.to_owned(), data.source);
         match (transfer::has(&self.streams, &node, place.clone()).await.map_err(failed)?, is_unused) {
             (false, true) => return Ok(None),
@@ -105,26 +107,32 @@ impl VolumeAccess {
         Ok(Some(Available { name, node, source: Source { place, is_unused: false } }))
     }
 
-    /// Returns the archives of the volumes, to be read on a blocking thread. Each is taken when its turn comes. With
-    /// `skipped`, a volume that fails before its first piece is reported there, and does not fail the backup.
-    pub(super) fn archives(&self, found: Found, skipped: Option<&mpsc::Sender<String>>) -> Volumes {
+    /// Returns the archives of the volumes, to be read on a blocking thread. Each is taken when its turn comes.
+    pub(super) fn archives(&self, found: Found, on_skip: Option<OnSkip>) -> Volumes {
         let (streams, runtime) = (self.streams.clone(), tokio::runtime::Handle::current());
         let archive = |Available { name, node, source }| {
             let (streams, runtime, stop) = (streams.clone(), runtime.clone(), streams.store.stop.clone());
             let export = async move { transfer::export(&streams, &node, source).await };
-            let (mut pieces, shown) = (Box::pin(futures_util::stream::once(export).try_flatten()), name.to_string());
-            let mut skipped = skipped.cloned();
+            let mut pieces = Box::pin(futures_util::stream::once(export).try_flatten());
             let pieces = std::iter::from_fn(move || {
                 let next = runtime.block_on(stop.or(pieces.next()));
-                let next = next.unwrap_or_else(|| Some(Err("the control node is stopping".to_owned())))?;
-                match (next.map_err(|why| format!("{shown}: {why}")), skipped.take()) {
-                    (Err(why), Some(skipped)) => skipped.send(why).err().map(|unsent| Err(io::Error::other(unsent.0))),
-                    (next, _) => Some(next.map_err(io::Error::other)),
-                }
+                next.unwrap_or_else(|| Some(Err("the control node is stopping".to_owned())))
             });
-            (name, Box::new(pieces) as Box<_>)
+            (name, Box::new(pieces) as Pieces)
         };
-        found.available.into_iter().map(archive).collect()
+        let failed = |(name, why)| (name, Box::new(std::iter::once(Err(why))) as Pieces);
+        let archives = found.unavailable.into_iter().map(failed).chain(found.available.into_iter().map(archive));
+        Volumes { archives: archives.collect(), on_skip }
+    }
+
+    /// Names a released volume without its former claim: a new claim may have the same name.
+    fn name_of(&self, volume: &Object) -> VolumeName {
+        let reference = volume.part("spec.claimRef");
+        let [namespace, claim, uid] = ["namespace", "name", "uid"].map(|field| meta::text(&reference, field));
+        let key = Key::new("persistentvolumeclaims", namespace, claim);
+        let is_bound = self.streams.store.replica.state().get(&key).is_some_and(|claim| claim.index.uid == uid);
+        let (namespace, claim) = if is_bound { (namespace, claim) } else { ("", "") };
+        VolumeName { volume: volume.key.name.to_string(), namespace: namespace.to_owned(), claim: claim.to_owned() }
     }
 
     /// Changes a PersistentVolume as the cluster itself.
@@ -146,10 +154,4 @@ impl VolumeAccess {
 
 pub(super) fn volume_kind() -> &'static Kind {
     Kinds::built_in().by_kind("v1", "PersistentVolume").expect("the kind is built in")
-}
-
-fn name_of(volume: &Object) -> VolumeName {
-    let claim = volume.part("spec.claimRef");
-    let text = |field| meta::text(&claim, field).to_owned();
-    VolumeName { volume: volume.key.name.to_string(), namespace: text("namespace"), claim: text("name") }
 }

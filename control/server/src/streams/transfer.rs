@@ -10,7 +10,11 @@ use http::StatusCode;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use std::pin::pin;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The time that a node has to say whether it has a directory. Then it counts as unreachable.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Carries out a controller's transfer.
 pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), String> {
@@ -36,7 +40,8 @@ pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), Str
 
 /// Returns whether a node has a directory, or a replica of it.
 pub(crate) async fn has(streams: &Streams, node: &str, place: Place) -> Result<bool, String> {
-    Ok(ask(streams, node, &Request::Check(place)).await? == Outcome::Present)
+    let answer = tokio::time::timeout(CHECK_TIMEOUT, ask(streams, node, &Request::Check(place))).await;
+    Ok(answer.map_err(|_| format!("node {node} does not answer"))?? == Outcome::Present)
 }
 
 /// Returns the pieces of a directory's archive. The stream ends without an error only if the archive is complete.

@@ -18,6 +18,10 @@ pub struct VolumeData {
     pub source: Source,
     /// The nodes that should have the directory or a replica, the primary first.
     pub holders: Vec<String>,
+    /// The holders whose data counts as current.
+    pub in_sync: Vec<String>,
+    /// True if it is replicated or was ever moved.
+    pub has_record: bool,
     /// False while the primary's directory may be out of date.
     is_current: bool,
 }
@@ -38,6 +42,11 @@ impl VolumeData {
         Some(Self {
             source: Source { place, is_unused: !is_created },
             holders: std::iter::once(primary).chain(others).map(str::to_owned).collect(),
+            in_sync: match &record {
+                Some(record) => record.in_sync.iter().map(ToString::to_string).collect(),
+                None => vec![primary.to_owned()],
+            },
+            has_record: record.is_some(),
             is_current: record.is_none_or(|record| record.leader().is_some() && record.restore.is_none()),
         })
     }
@@ -60,7 +69,13 @@ impl VolumeData {
         Self::mark_created(volume, now);
         if let Some(record) = record(volume) {
             let forced = record.force(&NodeName::new(node)).map_err(|refusal| refusal.to_string())?;
-            meta::set_annotation(volume, RECORD_ANNOTATION, &Record { created: true, ..forced }.to_json());
+            // A node that returns with a newer record than the backup's must keep its data.
+            let restored_from = record.restore.map(|_| (record.generation, record.version)).or(record.restored_from);
+            meta::set_annotation(
+                volume,
+                RECORD_ANNOTATION,
+                &Record { created: true, restored_from, ..forced }.to_json(),
+            );
         }
         if meta::text(volume, "spec.csi.driver") == local::DRIVER.name {
             meta::set(volume, "spec.nodeAffinity", local::affinity(node));
