@@ -2,7 +2,7 @@
 
 use dhow_api::table::since;
 use dhow_api::{Tree, meta};
-use dhow_replication::{PromotionError, RECORD_ANNOTATION, REPORTS_ANNOTATION, Record, Reports};
+use dhow_replication::{PromotionError, RECORD_ANNOTATION, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Record, Reports};
 use dhow_types::{NodeName, Time};
 
 /// The reason why a copy cannot be promoted.
@@ -37,13 +37,21 @@ pub fn rows(volumes: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Ve
 
 /// Explains what is lost if the copy on `node` becomes the volume.
 pub fn promotion_loss(volume: &Tree, nodes: &[Tree], node: &NodeName, now: Time) -> Result<String, PromoteError> {
-    let (record, reports) = replication(volume).ok_or(PromoteError::NotReplicated)?;
-    reports.check_promotion(&record, node, |name| is_ready(nodes, name.as_str())).map_err(PromoteError::Refused)?;
+    let (record, reports) = replication(volume).or_else(|| restored(volume)).ok_or(PromoteError::NotReplicated)?;
+    // The syncs of a local volume do not wait for the target of its move.
+    let is_target = |name: &NodeName| local_node(volume).is_some() && *name != record.primary;
+    let is_current = |name: &NodeName| is_ready(nodes, name.as_str()) && !is_target(name);
+    reports.check_promotion(&record, node, is_current).map_err(PromoteError::Refused)?;
     let mut lines = vec![match reports.of(node).and_then(|report| report.synced_at).map(Time::from_secs) {
         _ if record.restore.is_some() || reports.diverged().next().is_some() => {
             "The cluster was restored from a backup, and other nodes may have newer data. Writes that this copy lacks \
              are lost."
                 .to_owned()
+        }
+        _ if record.in_sync.contains(node) && is_target(node) => {
+            format!(
+                "The copy on {node} is from an unfinished move. The last writes may be lost, even if they were synced."
+            )
         }
         _ if record.in_sync.contains(node) => {
             format!("The copy on {node} is current, but its node is not ready. The volume then waits for that node.")
@@ -71,6 +79,20 @@ pub fn replication(volume: &Tree) -> Option<(Record, Reports)> {
     Some((record, Reports::parse(meta::annotation(volume, REPORTS_ANNOTATION))))
 }
 
+/// Returns the state of a local volume that was restored without a record, and may have been moved after the backup.
+fn restored(volume: &Tree) -> Option<(Record, Reports)> {
+    let generation = meta::annotation(volume, RESTORED_ANNOTATION)?.parse().ok()?;
+    Some((Record::new(NodeName::new(local_node(volume)?), [], 1, 0).in_generation(generation), Reports::default()))
+}
+
+/// Returns the node in the affinity of a local volume.
+fn local_node(volume: &Tree) -> Option<&str> {
+    let term = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0];
+    term["matchExpressions"][0]["values"][0]
+        .as_str()
+        .filter(|_| meta::text(volume, "spec.csi.driver") == "dhow.dev/local")
+}
+
 /// Returns the node and the state of each copy.
 fn copies(volume: &Tree, nodes: &[Tree]) -> Vec<(String, String)> {
     let copy = |node: &str, state: String| {
@@ -79,9 +101,7 @@ fn copies(volume: &Tree, nodes: &[Tree]) -> Vec<(String, String)> {
     if let Some((record, reports)) = replication(volume) {
         return record.members.iter().map(|node| copy(node.as_str(), reports.describe(&record, node))).collect();
     }
-    let node =
-        volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0]["matchExpressions"][0]["values"][0].as_str();
-    match node.filter(|_| meta::text(volume, "spec.csi.driver") == "dhow.dev/local") {
+    match local_node(volume) {
         Some(node) => vec![copy(node, "primary".to_owned())],
         None => vec![("<none>".to_owned(), "external".to_owned())],
     }
@@ -129,6 +149,24 @@ mod tests {
         assert_eq!(lines(Some("shop")), want);
         assert_eq!(lines(Some("other")), want[..1]);
         assert_eq!(lines(None)[1], "shop db pv replicated 1Gi a primary");
+    }
+
+    #[test]
+    fn a_local_volume_can_be_promoted_where_a_move_has_left_it() {
+        let moving = Record::new(NodeName::new("a"), [NodeName::new("b")], 1, 0);
+        let moving = Record { in_sync: moving.members.clone(), ..moving }.to_json();
+        for (annotations, up, want) in [
+            (json!({RECORD_ANNOTATION: moving}), &["b"][..], "from an unfinished move"),
+            (json!({RECORD_ANNOTATION: moving}), &["a", "b"], "node `a` is ready"),
+            (json!({RESTORED_ANNOTATION: "5"}), &["b"], "restored from a backup"),
+            (json!({}), &["b"], "not replicated"),
+        ] {
+            let volume = json!({"metadata": {"annotations": annotations}, "spec": {"csi": {"driver": "dhow.dev/local"},
+                "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"values": ["a"]}]}]}}}});
+            let loss = promotion_loss(&volume, &ready(up), &NodeName::new("b"), Time::from_secs(0));
+            let said = loss.unwrap_or_else(|error| error.to_string());
+            assert!(said.contains(want), "{said}");
+        }
     }
 
     #[test]

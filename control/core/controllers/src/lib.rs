@@ -35,6 +35,7 @@ pub use controllers::{
     CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, VolumeData, challenge_address, is_pool,
     pools_overlap, spin_app_definition,
 };
+pub use drivers::local::restored_record;
 pub use io::{Disruption, In, Out, Propagation, Series, Write, WriteFault, WriteId};
 pub use machine::Controllers;
 pub use metrics::{Answer, Measurement, Question};

@@ -28,6 +28,8 @@ pub struct Site {
     pub is_overdue: bool,
     /// Whether it reports that its copy has failed.
     pub has_fault: bool,
+    /// Whether its agent cannot replicate, as after a rollback. Such a node reports nothing, and never leaves by itself.
+    pub is_unsupported: bool,
     /// Whether it is cordoned.
     pub is_draining: bool,
     /// Whether an administrator wants its copies moved to other nodes.
@@ -52,6 +54,8 @@ pub struct Situation {
     pub is_starting: bool,
     /// The members that may have newer data than the primary, and so are never removed.
     pub diverged: BTreeSet<NodeName>,
+    /// The target of a move, if its copy has failed. Removing it would clear the fault, and start the move again.
+    pub failed_target: Option<NodeName>,
     /// The nodes with a Pod that uses the volume.
     pub used_on: BTreeSet<NodeName>,
 }
@@ -89,8 +93,7 @@ pub fn next_step(
     let case = Case { record, situation };
     match record.leader() {
         None => case.fail_over(),
-        // The syncs of a local volume do not wait for the target of its move.
-        Some(leader) if case.is_lost(leader) && (situation.is_pinned || situation.copies == 1) => None,
+        Some(leader) if case.is_lost(leader) && situation.is_pinned => None,
         Some(leader) if case.is_lost(leader) => case.fail_over(),
         Some(leader) => {
             case.relieve(leader).or_else(|| case.follow()).or_else(|| case.shed()).or_else(|| case.rebuild(spare))
@@ -106,8 +109,12 @@ struct Case<'a> {
 impl Case<'_> {
     /// Chooses a ready node with all confirmed data. Before a replicated volume exists, every member has that.
     fn fail_over(&self) -> Option<Step> {
+        // The syncs of a local volume do not wait for the target of its move.
+        if self.situation.copies == 1 {
+            return None;
+        }
         let Record { created, members, in_sync, .. } = self.record;
-        let candidates = if *created || self.situation.copies == 1 { in_sync } else { members };
+        let candidates = if *created { in_sync } else { members };
         let ready = candidates.iter().filter(|node| self.is_ready(node));
         let is_wanted = |node: &NodeName| self.situation.wanted.as_ref() == Some(node);
         let best = ready.min_by_key(|node| (self.has_fault(node), !is_wanted(node), self.is_leaving(node)));
@@ -116,7 +123,7 @@ impl Case<'_> {
 
     /// Replaces a primary that reports a fault, if a copy without one can take over.
     fn relieve(&self, leader: &NodeName) -> Option<Step> {
-        let step = (self.has_fault(leader) && self.situation.copies > 1).then(|| self.fail_over())?;
+        let step = self.has_fault(leader).then(|| self.fail_over())?;
         step.filter(|step| matches!(step, Step::FailOver(node) if !self.has_fault(node)))
     }
 
@@ -171,9 +178,10 @@ impl Case<'_> {
     }
 
     fn removable(&self) -> impl Iterator<Item = &NodeName> {
-        let Situation { wanted, diverged, used_on, .. } = self.situation;
-        let is_needed =
-            |node: &NodeName| wanted.as_ref() == Some(node) || used_on.contains(node) || diverged.contains(node);
+        let Situation { wanted, diverged, failed_target, used_on, .. } = self.situation;
+        let is_needed = move |node: &NodeName| {
+            wanted.iter().chain(failed_target).chain(used_on).chain(diverged).any(|needed| needed == node)
+        };
         self.record.members.iter().filter(move |node| !is_needed(node) && self.record.remove_member(node).is_ok())
     }
 
@@ -186,8 +194,9 @@ impl Case<'_> {
         }
         let is_blocked = || in_sync.iter().filter(|node| !self.is_lost(node)).count() < *min_copies;
         match site.health {
-            _ if site.is_excluded && node != primary => false,
-            Health::Ready => !site.has_fault || in_sync.contains(node),
+            _ if (site.is_excluded || site.is_unsupported) && node != primary => false,
+            // A failed copy stays in sync if `minCopies` forbids dropping it, and then blocks writes.
+            Health::Ready => !site.has_fault || node == primary,
             Health::NotReady | Health::Lost => node == primary || !(site.is_overdue || is_blocked()),
             Health::Deleted => false,
         }
@@ -210,7 +219,7 @@ impl Case<'_> {
     }
 
     fn has_fault(&self, node: &NodeName) -> bool {
-        self.site(node).is_some_and(|site| site.has_fault)
+        self.site(node).is_some_and(|site| site.has_fault || site.is_unsupported)
     }
 
     fn is_leaving(&self, node: &NodeName) -> bool {

@@ -34,7 +34,7 @@ pub(crate) use budget::Budget;
 pub(crate) use ingress::{ACME_SECRET, Ingress, Issuer, secret_of_attempts};
 pub(crate) use job::{Concurrency, CronJob, Job};
 pub(crate) use neighbours::{Label, Neighbours, PodTerm, Spread};
-pub(crate) use node::{ConditionStatus, Entry, Node, Taint, VOLUME_FEATURES};
+pub(crate) use node::{ConditionStatus, Entry, Node, Taint, VOLUME_FEATURES, volume_features};
 pub(crate) use pod::{Phase, Pod, TRACKING_FINALIZER};
 pub(crate) use quota::Quota;
 pub(crate) use resources::Resources;

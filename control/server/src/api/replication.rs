@@ -7,9 +7,10 @@ use crate::store::Store;
 use dhow_api::kinds::Kinds;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
+use dhow_controllers::restored_record;
 use dhow_gate::User;
 use dhow_gate::write::{self as plan, Name};
-use dhow_replication::{Answer, Call, RECORD_ANNOTATION, REPORTS_ANNOTATION, ROUTE, Record, Reports};
+use dhow_replication::{Answer, Call, RECORD_ANNOTATION, REPORTS_ANNOTATION, ROUTE, Record, Reports, Request};
 use dhow_types::NodeName;
 use serde_json::json;
 
@@ -33,6 +34,13 @@ pub(crate) async fn call(
     let written = admission.write(kind, false, |ctx| {
         let stored = ctx.view.get(&plan::key_of(kind, name)).ok_or_else(|| ApiError::not_found(VOLUMES, name.name))?;
         let mut volume = stored.tree();
+        // Only the node that a restored local volume is on can say that the volume has got a record since the backup.
+        if matches!(call.request, Some(Request::Recall { .. }))
+            && meta::annotation(&volume, RECORD_ANNOTATION).is_none()
+            && let Some(record) = restored_record(&stored).filter(|record| record.primary == node)
+        {
+            meta::set_annotation(&mut volume, RECORD_ANNOTATION, &record.to_json());
+        }
         answer = Some(apply(&mut volume, &node, &call)?);
         // Writes wait for this, and a webhook's own Pod may be among the writers.
         plan::update(&ctx.unasked(), kind, name, volume)

@@ -160,7 +160,7 @@ fn local_class() -> Tree {
     })
 }
 
-/// Volumes with a second copy on another node.
+/// Volumes with a second copy on another node. A user's class of this name is kept, and its new claims get a warning.
 fn replicated_class() -> Tree {
     let mut class = local_class();
     class["metadata"] = json!({"name": "replicated"});

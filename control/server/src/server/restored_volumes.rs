@@ -1,7 +1,8 @@
 //! Marks the records of replicated volumes after a restore or a recovery, since their nodes may know newer ones.
+//! A local volume without a record is marked too, because it may have been moved since.
 
 use dhow_api::meta;
-use dhow_replication::{RECORD_ANNOTATION, Record};
+use dhow_replication::{RECORD_ANNOTATION, RESTORED_ANNOTATION, Record};
 use dhow_state::{Expect, Object, Op, State, Txn};
 
 /// Maximum volumes in one transaction: each has a few KiB, and a transaction at most 8 MiB. The rest go into the next.
@@ -11,8 +12,14 @@ const VOLUMES_MAX: usize = 32;
 pub(super) fn mark(state: &State, generation: u64) -> Vec<Txn> {
     let marked = |volume: &Object| {
         let mut tree = volume.tree();
-        let record = Record::parse(meta::annotation(&tree, RECORD_ANNOTATION)?).ok()?.in_generation(generation);
-        meta::set_annotation(&mut tree, RECORD_ANNOTATION, &record.to_json());
+        let (name, value) = match meta::annotation(&tree, RECORD_ANNOTATION) {
+            Some(json) => (RECORD_ANNOTATION, Record::parse(json).ok()?.in_generation(generation).to_json()),
+            None if meta::text(&tree, "spec.csi.driver") == "dhow.dev/local" => {
+                (RESTORED_ANNOTATION, generation.to_string())
+            }
+            None => return None,
+        };
+        meta::set_annotation(&mut tree, name, &value);
         let (key, expect) = (volume.key.clone(), Expect::At(volume.revision));
         Some(Op::Put { key, value: tree.to_string().into(), expect, expires: None })
     };

@@ -43,6 +43,20 @@ fn record(volume: &Value) -> Value {
     serde_json::from_str(volume["metadata"]["annotations"][RECORD_ANNOTATION].as_str().unwrap_or("null")).unwrap()
 }
 
+fn on_node(name: &str) -> Value {
+    json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [
+        {"key": "kubernetes.io/hostname", "operator": "In", "values": [name]}]}]}})
+}
+
+/// Replaces a server with one that is restored from its backup.
+async fn restore(server: Server) -> (Server, tempfile::TempDir) {
+    let backup = admin(&server).request(Method::GET, "/dhow/v1/backup", "*/*", None).await.unwrap().body;
+    server.stop().await;
+    let dir = tempfile::tempdir().unwrap();
+    dhow_store::restore(&backup[..], &dir.path().join("store"), 1).unwrap();
+    (Server::start(config(dir.path(), "r1", anywhere())).await.unwrap(), dir)
+}
+
 #[tokio::test]
 async fn only_its_nodes_change_a_record_and_a_restore_suspends_it() {
     let dir = tempfile::tempdir().unwrap();
@@ -80,11 +94,10 @@ async fn only_its_nodes_change_a_record_and_a_restore_suspends_it() {
     let class = json!({"metadata": {"name": "c"}, "provisioner": "dhow.dev/replicated", "parameters": {"copys": "3"}});
     assert!(admin.create(CLASSES, &class).await.unwrap_err().to_string().contains("parameters.copys is unknown"));
 
-    let backup = admin.request(Method::GET, "/dhow/v1/backup", "*/*", None).await.unwrap().body;
-    server.stop().await;
-    let dir = tempfile::tempdir().unwrap();
-    dhow_store::restore(&backup[..], &dir.path().join("store"), 1).unwrap();
-    let restored = Server::start(config(dir.path(), "r1", anywhere())).await.unwrap();
+    let pinned = json!({"spec": {"nodeAffinity": on_node("n2")}});
+    assert!(admin.patch(&path, PatchType::Merge, &pinned).await.unwrap_err().is(403));
+
+    let (restored, _dir) = restore(server).await;
     let check = json!({"volume": name, "request": {"type": "check"}});
     let answer = node(&restored, "n1").create(ROUTE, &check).await.unwrap();
     assert!(answer["refused"].is_string() && answer["record"]["restore"]["awaited"] == json!(["n1", "n2"]), "{answer}");
@@ -98,8 +111,7 @@ async fn the_affinity_of_a_local_volume_changes_only_by_a_move() {
     let (admin, agent) = (admin(&server), node(&server, "n1"));
     let name = provision(&admin, "local").await;
     let path = format!("{VOLUMES}/{name}");
-    let on_n2 = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [
-        {"key": "kubernetes.io/hostname", "operator": "In", "values": ["n2"]}]}]}});
+    let on_n2 = on_node("n2");
     let patch = async |patch: Value| admin.patch(&path, PatchType::Merge, &patch).await;
     assert!(patch(json!({"spec": {"nodeAffinity": on_n2}})).await.unwrap_err().is(422));
     assert!(patch(json!({"metadata": {"annotations": {"dhow.dev/move-to": "n9"}}})).await.unwrap_err().is(403));
@@ -112,5 +124,47 @@ async fn the_affinity_of_a_local_volume_changes_only_by_a_move() {
     agent.create(ROUTE, &json!({"volume": name, "request": {"type": "handOver", "version": version}})).await.unwrap();
     let moved = until(&admin, &path, |volume| volume["metadata"]["annotations"]["dhow.dev/move-to"].is_null()).await;
     assert_eq!((&moved["spec"]["nodeAffinity"], &record(&moved)["members"]), (&on_n2, &json!(["n2"])));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_restore_finds_a_local_volume_that_was_moved_after_the_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let name = provision(&admin(&server), "local").await;
+    let moved = json!({"version": 7, "epoch": 2, "primary": "n2", "members": ["n2"], "inSync": ["n2"], "minCopies": 1,
+        "created": true});
+    let recall = json!({"volume": name, "request": {"type": "recall", "record": moved, "asked": []}});
+    assert!(node(&server, "n1").create(ROUTE, &recall).await.unwrap_err().is(403), "nothing was restored");
+
+    let (server, _dir) = restore(server).await;
+    let (admin, path) = (admin(&server), format!("{VOLUMES}/{name}"));
+    let forged = json!({"metadata": {"annotations": {"dhow.dev/restored-generation": "1"}}});
+    assert!(admin.patch(&path, PatchType::Merge, &forged).await.unwrap_err().is(403));
+    assert!(node(&server, "n2").create(ROUTE, &recall).await.unwrap_err().is(403), "the volume is not its own");
+    for caller in ["n1", "n2"] {
+        assert_eq!(node(&server, caller).create(ROUTE, &recall).await.unwrap()["refused"], Value::Null, "{caller}");
+    }
+    let found = record(&until(&admin, &path, |volume| volume["spec"]["nodeAffinity"] == on_node("n2")).await);
+    assert!(found["restore"].is_null() && found["generation"].as_u64() > Some(0), "{found}");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_claim_of_another_class_named_replicated_gets_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let admin = admin(&server);
+    let claim = json!({"metadata": {"generateName": "db"}, "spec": {"storageClassName": "replicated",
+        "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
+    let warns = async || {
+        let (path, body) = ("/api/v1/namespaces/default/persistentvolumeclaims", claim.to_string().into());
+        let answer = admin.request(Method::POST, path, "*/*", Some(("application/json", body))).await.unwrap();
+        answer.headers.contains_key("warning")
+    };
+    assert!(!warns().await);
+    admin.request(Method::DELETE, &format!("{CLASSES}/replicated"), "*/*", None).await.unwrap();
+    admin.create(CLASSES, &json!({"metadata": {"name": "replicated"}, "provisioner": "dhow.dev/local"})).await.unwrap();
+    assert!(warns().await);
     server.stop().await;
 }

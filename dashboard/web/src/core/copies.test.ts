@@ -4,8 +4,11 @@ import { copiesOf } from "./copies.ts";
 
 test("each member of a volume gets its state", () => {
   const annotations = {
-    "dhow.dev/replication": JSON.stringify({ primary: "a", members: ["a", "b", "c", "d", "e"], inSync: ["a", "b"] }),
-    "dhow.dev/replication-reports": JSON.stringify({ a: { copies: { c: { rebuildPercent: 0 } } }, d: { fault: "disk full" } }),
+    "dhow.dev/replication": JSON.stringify({ primary: "a", members: ["a", "b", "c", "d", "e", "f"], inSync: ["a", "b", "f"] }),
+    "dhow.dev/replication-reports": JSON.stringify({
+      a: { copies: { c: { rebuildPercent: 0 } }, silent: ["f"] },
+      d: { fault: "disk full" },
+    }),
   };
   const shown = copiesOf({ name: "v", annotations }).map(({ health, detail }) => [health.label, detail]);
   assert.deepEqual(shown, [
@@ -14,6 +17,7 @@ test("each member of a volume gets its state", () => {
     ["Rebuilding", "0%"],
     ["Failed", "disk full"],
     ["Stale", undefined],
+    ["Not responding", undefined],
   ]);
 });
 

@@ -12,6 +12,7 @@ interface VolumeRecord {
 interface Report {
   fault?: string;
   copies?: Record<string, { lagBytes?: number; rebuildPercent?: number }>;
+  silent?: string[];
   syncedAt?: number;
 }
 
@@ -31,6 +32,7 @@ export function copiesOf({ annotations = {} }: Metadata): Copy[] {
     const { lagBytes, rebuildPercent } = reports.get(record.primary)?.copies?.[node] ?? {};
     if (fault) return { node, health: { tone: "bad", label: "Failed" }, detail: fault };
     if (record.inSync.includes(node)) {
+      if (reports.get(record.primary)?.silent?.includes(node)) return { node, health: { tone: "warn", label: "Not responding" } };
       const label = node === record.primary ? "Primary" : "In sync";
       return { node, health: { tone: "ok", label }, detail: lagBytes ? `${bytes(lagBytes)} not yet confirmed` : undefined };
     }

@@ -2,7 +2,7 @@
 
 use super::{DATA_FINALIZER, Disks, Driver, ONE_NODE, Provisioned, Request};
 use crate::cache::Cache;
-use crate::views::Node;
+use crate::views::{ConditionStatus, Node};
 use dhow_replication::{Parameters, RECORD_ANNOTATION, REPLICATED_DRIVER, Record};
 use dhow_types::NodeName;
 use std::cmp::Reverse;
@@ -67,8 +67,9 @@ pub(crate) fn spare(
     let zones: Vec<Option<&str>> =
         staying.iter().filter_map(|name| cache.named::<Node>(name.as_str())).map(|node| node.zone()).collect();
     let candidates = cache.all::<Node>("").filter(|node| {
-        // The taints include those for a node that is not ready or is short of disk.
-        node.blocking_taints.is_empty()
+        // The taints include the one for a node that is short of disk.
+        node.ready == Some(ConditionStatus::True)
+            && node.blocking_taints.is_empty()
             && !(node.unschedulable || node.object.index.deleting || is_excluded(node))
             && node.supports(FEATURE)
             && disks.free_bytes(node) >= bytes

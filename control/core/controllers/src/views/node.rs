@@ -107,6 +107,15 @@ const NO_ENTRY: &str = "node.kubernetes.io/exclude-from-external-load-balancers"
 /// The annotation in which an agent lists its optional volume features, separated by commas.
 pub(crate) const VOLUME_FEATURES: &str = "dhow.dev/volume-features";
 
+/// Returns the volume features of a Node's agent. An agent of an earlier release leaves the annotation of a later one in
+/// place, but reports a runtime version without this suffix.
+pub(crate) fn volume_features(node: &Tree) -> &str {
+    let runtime = meta::text(node, "status.nodeInfo.containerRuntimeVersion");
+    meta::annotation(node, VOLUME_FEATURES)
+        .filter(|_| runtime.is_empty() || runtime.ends_with("+volumes"))
+        .unwrap_or_default()
+}
+
 impl Node {
     pub(crate) fn name(&self) -> NodeName {
         NodeName::new(Arc::clone(&self.object.key.name))
@@ -182,7 +191,7 @@ impl Node {
                 .flat_map(|image| meta::list(image, "names"))
                 .filter_map(|name| name.as_str().map(str::to_owned))
                 .collect(),
-            volume_features: meta::annotation(&tree, VOLUME_FEATURES).unwrap_or_default().to_owned(),
+            volume_features: volume_features(&tree).to_owned(),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
             has_one_range: meta::annotation(&tree, "dhow.dev/quic-address").is_some()
                 && meta::annotation(&tree, "dhow.dev/key-id").is_none(),

@@ -4,18 +4,23 @@ use crate::scheduling::why_not;
 use crate::world::{World, deployment, pod, reason, template};
 use dhow_api::{Tree, meta};
 use dhow_controllers::Propagation;
-use dhow_replication::{MOVE_ANNOTATION, PROMOTE_ANNOTATION, RECORD_ANNOTATION, REPORTS_ANNOTATION, Record, Request};
-use dhow_types::NodeName;
+use dhow_replication::{
+    MOVE_ANNOTATION, PROMOTE_ANNOTATION, RECORD_ANNOTATION, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Record, Request,
+};
+use dhow_types::{NodeName, Time};
 use serde_json::json;
 use std::collections::BTreeSet;
 
 const VOLUMES: &str = "persistentvolumes";
+const FEATURES: &str = "dhow.dev/volume-features";
+const RUNTIME: &str = "status.nodeInfo.containerRuntimeVersion";
+const OLD_RUNTIME: &str = "wasmtime://1.0.0";
 
 /// Returns a cluster whose nodes all support replication, with the claim `data` of a class with these parameters.
 fn world(seed: u64, nodes: &[&str], parameters: &Tree) -> World {
     let mut world = World::new(seed, nodes);
     for node in nodes {
-        world.edit("nodes", node, |node| meta::set_annotation(node, "dhow.dev/volume-features", "replication"));
+        world.edit("nodes", node, |node| meta::set_annotation(node, FEATURES, "replication"));
     }
     for (name, parameters) in [("replicated", parameters), ("local", &json!({}))] {
         world.create(json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": name},
@@ -66,9 +71,13 @@ fn run(world: &mut World, seconds: u64) {
 
 /// The primary keeps the healthy members in sync, and hands over when it has no Pod.
 fn next_request(world: &World, volume: &Tree, record: &Record) -> Option<Request> {
-    let primary = record.leader().filter(|node| !world.dead.contains(node.as_str()))?;
+    let runs = |node: &NodeName| {
+        let is_old = |node: Tree| meta::text(&node, RUNTIME) == OLD_RUNTIME;
+        !world.dead.contains(node.as_str()) && !world.get("nodes", "", node.as_str()).is_some_and(is_old)
+    };
+    let primary = record.leader().filter(|node| runs(node))?;
     let reports = dhow_replication::Reports::parse(meta::annotation(volume, REPORTS_ANNOTATION));
-    let is_healthy = |node: &&NodeName| !world.dead.contains(node.as_str()) && reports.fault(node).is_none();
+    let is_healthy = |node: &&NodeName| runs(node) && reports.fault(node).is_none();
     let nodes: BTreeSet<NodeName> = record.members.iter().filter(is_healthy).cloned().collect();
     let version = record.version;
     if !is_healthy(&primary) {
@@ -140,7 +149,7 @@ fn copies_go_to_other_zones_and_only_to_nodes_that_can_hold_them() {
     for (node, zone) in [("a", "1"), ("b", "1"), ("c", "2"), ("d", "2"), ("e", "2"), ("f", "2"), ("g", "2")] {
         world.edit("nodes", node, |node| meta::set_label(node, "topology.kubernetes.io/zone", zone));
     }
-    world.edit("nodes", "c", |node| meta::set_annotation(node, "dhow.dev/volume-features", ""));
+    world.edit("nodes", "c", |node| meta::set_annotation(node, FEATURES, ""));
     world.edit("nodes", "d", |node| meta::set_label(node, "dhow.dev/volume-copies", "false"));
     cordon(&mut world, "e");
     world.edit("nodes", "g", |node| meta::set_label(node, "topology.kubernetes.io/zone", "3"));
@@ -158,7 +167,7 @@ fn too_few_nodes_are_reported() {
     start(&mut alone, &["data"]);
     assert_eq!(state(&alone, "data"), "a* | a | TooFewNodes");
     alone.add_node("b", json!({"pods": "10"}));
-    alone.edit("nodes", "b", |node| meta::set_annotation(node, "dhow.dev/volume-features", "shared,replication"));
+    alone.edit("nodes", "b", |node| meta::set_annotation(node, FEATURES, "shared,replication"));
     run(&mut alone, 1);
     assert_eq!(state(&alone, "data"), "a* b | a | InSync");
 
@@ -168,7 +177,7 @@ fn too_few_nodes_are_reported() {
     assert!(strict.events("ProvisioningFailed")[0].contains("minCopies is 2, but only 1 of the nodes"));
 
     let mut old = world(2, &["a"], &json!({}));
-    old.edit("nodes", "a", |node| meta::set_annotation(node, "dhow.dev/volume-features", ""));
+    old.edit("nodes", "a", |node| meta::set_annotation(node, FEATURES, ""));
     start(&mut old, &["data"]);
     assert!(why_not(&old, "db-0").contains("an agent without the volume feature \"replication\""));
 }
@@ -231,6 +240,8 @@ fn a_stale_copy_leads_only_on_request() {
 #[test]
 fn a_copy_that_a_restore_has_missed_is_kept_and_can_be_promoted() {
     let mut world = running(13, &json!({}));
+    let restored = Record { restored_from: Some((0, 1)), ..record_of(&volume(&world, "data")).unwrap() };
+    annotate(&mut world, "data", RECORD_ANNOTATION, &restored.to_json());
     let reports = json!({"b": {"fault": dhow_replication::DIVERGED}});
     annotate(&mut world, "data", REPORTS_ANNOTATION, &reports.to_string());
     run(&mut world, 1);
@@ -325,7 +336,7 @@ fn a_move_evicts_the_pod_only_when_the_data_has_arrived() {
 #[test]
 fn a_move_of_a_local_volume_can_be_blocked_or_cancelled() {
     let mut world = world(11, &["a", "b", "c"], &json!({}));
-    world.edit("nodes", "c", |node| meta::set_annotation(node, "dhow.dev/volume-features", ""));
+    world.edit("nodes", "c", |node| meta::set_annotation(node, FEATURES, ""));
     world.create(claim("disk", "local"));
     start(&mut world, &["disk"]);
     annotate(&mut world, "disk", MOVE_ANNOTATION, "c");
@@ -345,7 +356,7 @@ fn a_move_of_a_local_volume_can_be_blocked_or_cancelled() {
     // The target has no data yet, so it must not take over.
     world.lose(&["a"], true);
     world.settle();
-    assert_eq!(state(&world, "disk"), "a* b? | a | Copying");
+    assert_eq!(state(&world, "disk"), "a* b? | a | MoveBlocked");
     world.bring_back("a");
     let name = meta::name(&volume(&world, "disk")).to_owned();
     world.edit(VOLUMES, &name, |volume| {
@@ -367,4 +378,154 @@ fn a_deleted_volume_waits_for_all_its_nodes() {
     world.delete("nodes", "", "b", Propagation::Background);
     world.settle();
     assert!(world.list(VOLUMES).is_empty());
+}
+
+#[test]
+fn a_claim_is_not_replicated_while_a_copy_in_sync_does_not_work() {
+    for (reports, want) in [
+        (json!({"a": {"silent": ["b"]}}), "BelowMinimum"),
+        (json!({"a": {"silent": ["b"], "blocked": "it is too large"}}), "CopyBlocked"),
+        (json!({"b": {"fault": "the disk is full"}}), "Degraded"),
+    ] {
+        let mut world = running(14, &json!({"minCopies": "2"}));
+        cordon(&mut world, "c");
+        annotate(&mut world, "data", REPORTS_ANNOTATION, &reports.to_string());
+        world.settle();
+        assert_eq!(state(&world, "data"), format!("a* b | a | {want}"));
+    }
+}
+
+#[test]
+fn a_failed_copy_that_stays_in_sync_is_replaced() {
+    let mut world = running(23, &json!({"minCopies": "2"}));
+    annotate(&mut world, "data", REPORTS_ANNOTATION, r#"{"b": {"fault": "the disk is full"}}"#);
+    run(&mut world, 2);
+    assert_eq!(state(&world, "data"), "a* c | a | InSync");
+}
+
+#[test]
+fn a_claim_without_its_volume_is_not_replicated() {
+    let mut world = running(15, &json!({}));
+    let name = meta::name(&volume(&world, "data")).to_owned();
+    world.delete(VOLUMES, "", &name, Propagation::Background);
+    world.edit(VOLUMES, &name, |volume| meta::set(volume, "metadata.finalizers", json!([])));
+    world.settle();
+    assert_eq!(message(&world, "data"), "");
+}
+
+#[test]
+fn an_agent_of_an_earlier_release_loses_its_copy() {
+    for (node, min_copies, want) in [("a", "1", "b* c | b | InSync"), ("b", "2", "a* c | a | InSync")] {
+        let mut world = running(16, &json!({"minCopies": min_copies}));
+        let mut rolled_back = world.get("nodes", "", node).unwrap();
+        meta::set(&mut rolled_back, RUNTIME, OLD_RUNTIME);
+        world.update_status(rolled_back).unwrap();
+        run(&mut world, 3);
+        assert_eq!(state(&world, "data"), want);
+    }
+}
+
+#[test]
+fn a_pod_with_a_shared_claim_for_one_node_is_not_deleted_by_force() {
+    for (mode, want) in [("ReadWriteOncePod", "a* b | a | PrimaryLost"), ("ReadWriteMany", "a? b* | b | Degraded")] {
+        let mut world = world(17, &["a", "b"], &json!({}));
+        for node in ["a", "b"] {
+            world.edit("nodes", node, |node| meta::set_annotation(node, FEATURES, "replication,shared:nfs"));
+        }
+        world.create(json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "nfs"},
+            "provisioner": "dhow.dev/shared", "parameters": {"share": "nfs"}}));
+        let mut shared = claim("files", "nfs");
+        shared["spec"]["accessModes"] = json!([mode]);
+        world.create(shared);
+        start(&mut world, &["data", "files"]);
+        lose(&mut world, "a");
+        assert_eq!(state(&world, "data"), want);
+    }
+}
+
+/// Returns a cluster of `a` and `b` with the Pod and the local claim `disk` on `a`.
+fn with_local_volume(seed: u64) -> World {
+    let mut world = world(seed, &["a", "b"], &json!({}));
+    world.create(claim("disk", "local"));
+    start(&mut world, &["disk"]);
+    annotate(&mut world, "disk", "dhow.dev/volume-created", "yes");
+    world
+}
+
+#[test]
+fn a_move_that_has_lost_its_source_ends_only_by_a_promotion() {
+    for is_wiped in [false, true] {
+        let mut world = with_local_volume(18);
+        annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
+        world.settle();
+        let mut record = record_of(&volume(&world, "disk")).unwrap();
+        record.in_sync = record.members.clone();
+        if is_wiped {
+            record.in_sync.remove(&record.primary);
+        } else {
+            world.lose(&["a"], true);
+        }
+        annotate(&mut world, "disk", RECORD_ANNOTATION, &record.to_json());
+        world.settle();
+        assert_eq!(record_of(&volume(&world, "disk")), Some(record));
+        assert!(message(&world, "disk").contains("dhow volume promote"), "{}", message(&world, "disk"));
+        annotate(&mut world, "disk", PROMOTE_ANNOTATION, "b");
+        run(&mut world, 3);
+        assert_eq!(state(&world, "disk"), "b* | b | ", "{is_wiped}");
+    }
+}
+
+#[test]
+fn a_move_keeps_a_failed_target_instead_of_copying_again() {
+    let mut world = with_local_volume(19);
+    annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
+    world.settle();
+    annotate(&mut world, "disk", REPORTS_ANNOTATION, r#"{"b": {"fault": "the disk is full"}}"#);
+    run(&mut world, 1);
+    assert_eq!(state(&world, "disk"), "a* b? | a | MoveBlocked");
+}
+
+#[test]
+fn a_move_spares_another_volume_with_the_same_directory() {
+    let mut world = with_local_volume(22);
+    let mut spec = volume(&world, "disk")["spec"].clone();
+    spec["claimRef"] = json!({"namespace": "default", "name": "other"});
+    spec["nodeAffinity"]["required"]["nodeSelectorTerms"][0]["matchExpressions"][0]["values"] = json!(["b"]);
+    world.create(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "twin"}, "spec": spec}));
+    annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
+    world.settle();
+    assert_eq!(message(&world, "disk"), "The volume cannot be moved: volume twin has the same volumeHandle.");
+    assert_eq!(record_of(&volume(&world, "disk")), None);
+}
+
+#[test]
+fn a_move_evicts_no_pod_that_cannot_run_on_its_target() {
+    let mut world = with_local_volume(20);
+    cordon(&mut world, "b");
+    annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
+    run(&mut world, 1);
+    assert!(message(&world, "disk").contains("Pod db-0 cannot run on node b"), "{}", message(&world, "disk"));
+    world.edit("nodes", "b", |node| meta::set(node, "spec.unschedulable", false));
+    run(&mut world, 3);
+    assert_eq!(state(&world, "disk"), "b* | b | ");
+}
+
+#[test]
+fn a_restored_local_volume_and_its_pod_go_to_the_node_that_has_the_data() {
+    let generation = Time::parse("2100-01-01T00:00:00Z").unwrap().as_ms().unsigned_abs();
+    let found = Record { created: true, ..Record::new(NodeName::new("b"), [], 1, generation) }.to_json();
+    // Node `a` has reported the move, or it is gone and an administrator names the node.
+    for (key, value) in [(RECORD_ANNOTATION, found.as_str()), (PROMOTE_ANNOTATION, "b")] {
+        let mut world = with_local_volume(21);
+        annotate(&mut world, "disk", RESTORED_ANNOTATION, &generation.to_string());
+        if key == PROMOTE_ANNOTATION {
+            world.lose(&["a"], true);
+        }
+        run(&mut world, 1);
+        assert_eq!(record_of(&volume(&world, "disk")), None);
+        annotate(&mut world, "disk", key, value);
+        run(&mut world, 3);
+        assert_eq!(state(&world, "disk"), "b* | b | ", "{key}");
+        assert_eq!(record_of(&volume(&world, "disk")).unwrap().generation, generation);
+    }
 }

@@ -242,7 +242,13 @@ impl World {
 
     pub(crate) fn update(&mut self, mut tree: Tree) -> Result<Option<Revision>, WriteFault> {
         let key = self.key(&tree);
-        let old = self.state.get(&key).ok_or(WriteFault::NotFound)?.tree();
+        let mut old = self.state.get(&key).ok_or(WriteFault::NotFound)?.tree();
+        // The server lets the cluster move a local volume.
+        if meta::text(&old, "spec.csi.driver") == "dhow.dev/local"
+            && let Some(affinity) = meta::at(&tree, "spec.nodeAffinity")
+        {
+            meta::set(&mut old, "spec.nodeAffinity", affinity.clone());
+        }
         let kinds = self.state.kinds().clone();
         let kind = kinds.by_group_resource(&key.resource).unwrap();
         kind.default(&mut tree);

@@ -78,6 +78,7 @@ const ADMISSION: &[Plugin] = &[
         admit: storage::check_growth,
         ..NOTHING
     },
+    Plugin { resources: &["persistentvolumeclaims"], admit: replication::admit_claim, ..NOTHING },
     Plugin { resources: &["storageclasses.storage.k8s.io"], admit: replication::admit_class, ..NOTHING },
     Plugin { resources: &[replication::VOLUMES], admit: replication::admit_volume, ..NOTHING },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },

@@ -21,17 +21,17 @@ use dhow_types::NodeName;
 use std::sync::Arc;
 use survey::Survey;
 
+pub(super) use status::remove_conditions;
+
 pub(crate) const CONTROLLER: Controller = Controller { name: "volume-replication-controller", wakes, reconcile };
 
 /// The interval at which a volume that lacks a node looks again. Storage is freed without a change to any Node.
 const AGAIN_MS: u64 = 15_000;
-/// Set on a local volume once its node has created the directory.
-const CREATED_ANNOTATION: &str = "dhow.dev/volume-created";
 
 /// Keys are volumes.
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     let mut wake_managed = |volume: &Arc<Volume>| {
-        if volume.record.is_some() || volume.move_to.is_some() {
+        if volume.record.is_some() || volume.move_to.is_some() || volume.promote.is_some() {
             wake(volume.object.key.clone());
         }
     };
@@ -52,8 +52,8 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
 /// Returns whether a change to a node can affect copies.
 fn has_changed(sides: (Option<&Arc<Node>>, Option<&Arc<Node>>)) -> bool {
     let (Some(old), Some(new)) = sides else { return true };
-    (old.ready, old.unschedulable, &old.blocking_taints, &old.volume_features, &old.object.index.labels)
-        != (new.ready, new.unschedulable, &new.blocking_taints, &new.volume_features, &new.object.index.labels)
+    (old.ready, old.unschedulable, &old.taints, &old.volume_features, &old.object.index.labels)
+        != (new.ready, new.unschedulable, &new.taints, &new.volume_features, &new.object.index.labels)
 }
 
 fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
@@ -64,7 +64,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     if volume.deleting() && claim.is_none() {
         return plan;
     }
-    let Some(record) = volume.record.clone().or_else(|| first_record(volume)) else { return plan };
+    let Some(record) = volume.record.clone().or_else(|| local::first_record(volume)) else { return plan };
     let survey = Survey::new(ctx, volume, claim, &record);
     if !change_volume(ctx, &survey, &mut plan) {
         pods::end(ctx, &survey, &mut plan);
@@ -77,24 +77,20 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     plan
 }
 
-/// Returns the record that a local volume gets with its first move. It is stored only together with a step.
-fn first_record(volume: &Volume) -> Option<Record> {
-    let node = NodeName::new(volume.local_node.as_deref()?);
-    let created = meta::annotation(&volume.object.metadata(), CREATED_ANNOTATION).is_some();
-    Some(Record { created, ..Record::new(node, [], 1, 0) })
-}
-
-/// Plans at most one write of the volume, and returns whether there is one.
+/// Plans at most one write of the volume, and returns whether there is one. A local volume's first record is stored only
+/// when it is needed.
 fn change_volume(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) -> bool {
     let Survey { volume, record, situation, .. } = survey;
     let spare = |staying: &[&NodeName]| replicated::spare(ctx.cache, volume.offered.bytes, &record.members, staying);
+    let is_wanted_elsewhere = situation.wanted.as_ref().is_some_and(|node| *node != record.primary);
+    let starts_search = volume.record.is_none() && record.restore.is_some() && is_wanted_elsewhere;
     if let Some(node) = &volume.promote {
         promote(survey, node, plan);
     } else if let Some(step) = next_step(record, situation, spare)
         && let Ok(next) = step.apply(record)
     {
         plan.write_noted(Write::Update { tree: with_record(volume, &next) }, step_note(survey, &step));
-    } else if volume.local_node.as_deref().is_some_and(|node| node != record.primary.as_str()) {
+    } else if starts_search || volume.local_node.as_deref().is_some_and(|node| node != record.primary.as_str()) {
         plan.write(Write::Update { tree: with_record(volume, record) });
     } else if survey.is_moved() {
         let mut tree = volume.object.tree();
@@ -110,7 +106,10 @@ fn change_volume(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) -> bool {
 /// Lets a stale copy lead, unless a current one has become available since the administrator looked.
 fn promote(survey: &Survey<'_>, node: &NodeName, plan: &mut Plan) {
     let Survey { volume, record, .. } = survey;
-    let checked = volume.reports.check_promotion(record, node, |node| survey.health(node) == Health::Ready);
+    // The target of a local volume's move is not current.
+    let can_lead = |node: &NodeName| volume.local_node.is_none() || *node == record.primary;
+    let is_ready = |node: &NodeName| survey.health(node) == Health::Ready && can_lead(node);
+    let checked = volume.reports.check_promotion(record, node, is_ready);
     let forced =
         checked.map_err(|why| why.to_string()).and_then(|()| record.force(node).map_err(|why| why.to_string()));
     let (mut tree, reason, message) = match forced {

@@ -5,7 +5,9 @@ use crate::cache::Cache;
 use crate::controllers::workloads::pods;
 use crate::scheduler::external_stores;
 use crate::scheduler::{Fit, Placement};
-use crate::views::{DaemonSet, Node, Pod, Resources, VOLUME_FEATURES, Viewed, is_condition_taint, resource, view};
+use crate::views::{
+    DaemonSet, Node, Pod, Resources, VOLUME_FEATURES, Viewed, is_condition_taint, resource, view, volume_features,
+};
 use dhow_api::kinds::pod_requests::Amounts as _;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
@@ -87,8 +89,8 @@ fn parse<T: Viewed>(resource: &str, name: &str, tree: &Tree) -> Option<Arc<T>> {
     T::of(&view(&Arc::new(object))).cloned()
 }
 
-fn ready(labels: Tree, taints: Vec<Tree>, allocatable: Tree, volume_features: &str) -> Tree {
-    let metadata = json!({"name": "", "labels": labels, "annotations": {VOLUME_FEATURES: volume_features}});
+fn ready(labels: Tree, taints: Vec<Tree>, allocatable: Tree, features: &str) -> Tree {
+    let metadata = json!({"name": "", "labels": labels, "annotations": {VOLUME_FEATURES: features}});
     json!({
         "apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": {"taints": taints},
         "status": {"allocatable": allocatable, "conditions": [{"type": "Ready", "status": "True"}]},
@@ -102,8 +104,7 @@ fn like(node: &Tree) -> Tree {
     taints.retain(|taint| !is_condition_taint(meta::text(taint, "key")));
     let allocatable =
         if meta::at(node, "status.allocatable").is_some() { "status.allocatable" } else { "status.capacity" };
-    let features = meta::annotation(node, VOLUME_FEATURES).unwrap_or_default();
-    ready(part("metadata.labels"), taints, part(allocatable), features)
+    ready(part("metadata.labels"), taints, part(allocatable), volume_features(node))
 }
 
 /// A new node by the annotations of its group, which have to give processor and memory at least.

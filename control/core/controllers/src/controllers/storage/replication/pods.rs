@@ -24,16 +24,22 @@ pub(super) fn end(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
     };
     let target = volume.move_to.as_ref().filter(|node| record.in_sync.contains(*node) && survey.obstacle.is_none());
     let target = target.filter(|node| survey.health(node) == Health::Ready);
+    // A generation is the time of its restore, which may have brought back a Pod on a node that the volume has left.
+    let is_left_behind = |user: &User<'_>| {
+        let is_restored = user.pod.created.as_ms().unsigned_abs() < record.generation;
+        is_restored && volume.local_node.is_some() && !record.members.contains(user.node)
+    };
     for user in &survey.users {
         let User { pod, node, health } = *user;
         let is_active = !pod.deleting();
+        let must_move = target.is_some_and(|target| target != node) || is_left_behind(user);
         if matches!(health, Health::Lost | Health::Deleted) {
             if node != leader && survey::pin(ctx, user).is_none() && is_fenced(ctx, user) {
                 abandon(ctx, user, plan);
             }
-        } else if is_active && target.is_some_and(|target| target != node) && pod.controller.is_some() {
+        } else if is_active && must_move && pod.controller.is_some() {
             evict(user, plan);
-        } else if let Some(fault) = volume.reports.fault(node).filter(|_| is_active && node != leader)
+        } else if let Some(fault) = survey.fault(node).filter(|_| is_active && node != leader)
             && survey::pin(ctx, user).is_none()
         {
             let message = format!("The copy of volume {} on node {node} has failed: {fault}", volume.name());

@@ -1,6 +1,6 @@
 //! Reports the state of a volume's copies in the conditions of its claim.
 
-use super::survey::{self, Survey};
+use super::survey::{self, Survey, UNSUPPORTED};
 use crate::conditions::{condition, remove_condition, set_condition};
 use crate::drivers::replicated;
 use crate::events::Note;
@@ -15,6 +15,8 @@ use serde_json::json;
 const REPLICATED: &str = "Replicated";
 /// Present while the volume is needed on another node than its primary. False if it cannot go there.
 const MOVING: &str = "Moving";
+/// The last resort of each advice.
+const PROMOTE: &str = "or accept the loss of data with `dhow volume promote`";
 
 /// The content of a condition.
 struct Verdict {
@@ -28,7 +30,7 @@ pub(super) fn report(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
     let old = claim.object.tree();
     let (mut tree, mut done) = (old.clone(), None);
     let copies = survey.volume.local_node.is_none().then(|| copies(ctx, survey));
-    for (kind, verdict) in [(MOVING, moving(survey)), (REPLICATED, copies)] {
+    for (kind, verdict) in [(MOVING, stranded(survey).or_else(|| moving(survey))), (REPLICATED, copies)] {
         let Some(Verdict { is_true, reason, message }) = verdict else {
             remove_condition(&mut tree, kind);
             continue;
@@ -53,28 +55,35 @@ pub(super) fn report(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
     }
 }
 
+/// Removes the conditions from a claim that has lost its volume.
+pub(crate) fn remove_conditions(claim: &mut Tree) {
+    remove_condition(claim, MOVING);
+    remove_condition(claim, REPLICATED);
+}
+
 fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
     let Survey { volume, record, situation, .. } = survey;
-    let is_up = |node: &&NodeName| matches!(survey.health(node), Health::Ready | Health::NotReady);
-    let current = record.in_sync.iter().filter(is_up).count();
+    let is_up = |node: &&NodeName| is_running(survey, node);
+    // A copy stays in sync without responding if `minCopies` forbids dropping it.
+    let silent = volume.reports.of(&record.primary).filter(|_| record.leader().filter(is_up).is_some());
+    let responds = |node: &&NodeName| silent.is_none_or(|report| !report.silent.contains(*node));
+    let current = record.in_sync.iter().filter(is_up).filter(responds).count();
+    let is_sound = |node: &&NodeName| responds(node) && survey.fault(node).is_none();
+    let sound = record.in_sync.iter().filter(is_up).filter(is_sound).count();
     let is_building = |node: &NodeName| !record.in_sync.contains(node) && volume.reports.fault(node).is_none();
-    let promote = "or accept the loss of data with `dhow volume promote`";
-    let (reason, advice) = if let Some(restore) = &record.restore {
-        let nodes = list(&restore.awaited);
-        ("Restoring", format!("The cluster was restored, and waits for these nodes: {nodes}. Start them, {promote}."))
-    } else if !situation.diverged.is_empty() {
-        ("Diverged", "The copies differ since a restore. Choose one with `dhow volume promote`.".to_owned())
+    let (reason, advice) = if let Some(doubt) = doubt(survey) {
+        doubt
     } else if record.in_sync.is_empty() {
         ("NoCurrentCopy", "No copy is known to have all data. Choose one with `dhow volume promote`.".to_owned())
     } else if current == 0 {
         let nodes = list(&record.in_sync);
-        ("NoCurrentCopy", format!("Only these nodes have all data: {nodes}. Start one of them, {promote}."))
+        ("NoCurrentCopy", format!("Only these nodes have all data: {nodes}. Start one of them, {PROMOTE}."))
     } else if record.leader().filter(is_up).is_none() {
         let mut on_primary = survey.users.iter().filter(|user| *user.node == record.primary);
         let pinned = on_primary.find_map(|user| Some((&user.pod.object.key.name, survey::pin(ctx, user)?)));
         let advice = pinned.map(|(pod, why)| format!("Pod {pod} {why}. Delete it by force to fail over."));
         ("PrimaryLost", advice.unwrap_or_else(|| "No node with a current copy is ready.".to_owned()))
-    } else if current >= situation.copies {
+    } else if sound >= situation.copies {
         ("InSync", String::new())
     } else if let Some(why) = copy_obstacle(survey) {
         ("CopyBlocked", format!("The primary cannot copy the volume: {why}."))
@@ -82,6 +91,8 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
         ("BelowMinimum", format!("No write is confirmed until {} copies are in sync.", record.min_copies))
     } else if record.members.iter().filter(is_up).any(is_building) {
         ("Rebuilding", String::new())
+    } else if record.in_sync.iter().filter(is_up).count() > sound {
+        ("Degraded", "A copy in sync has a fault, or does not respond to the primary.".to_owned())
     } else if survey.next_overdue_ms.is_some() {
         ("Degraded", "The copy of a node that does not return is rebuilt on another node.".to_owned())
     } else {
@@ -90,6 +101,37 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
     let members: Vec<String> = record.members.iter().map(|node| describe(survey, node)).collect();
     let message = format!("{current} of {} copies in sync. {}. {advice}", situation.copies, members.join("; "));
     Verdict { is_true: reason == "InSync", reason, message: message.trim_end().to_owned() }
+}
+
+/// Returns the reason and the advice while a restore leaves it open which copy is current.
+fn doubt(survey: &Survey<'_>) -> Option<(&'static str, String)> {
+    if let Some(restore) = &survey.record.restore {
+        let nodes = list(&restore.awaited);
+        let advice = format!("The cluster was restored, and waits for these nodes: {nodes}. Start them, {PROMOTE}.");
+        return Some(("Restoring", advice));
+    }
+    let advice = "The copies differ since a restore. Choose one with `dhow volume promote`.";
+    (!survey.situation.diverged.is_empty()).then(|| ("Diverged", advice.to_owned()))
+}
+
+/// Explains why a local volume with a record cannot be used or moved. It has no other condition that would say so.
+fn stranded(survey: &Survey<'_>) -> Option<Verdict> {
+    let Survey { volume, record, .. } = survey;
+    volume.local_node.as_ref().and(volume.record.as_ref())?;
+    if let Some((reason, message)) = doubt(survey) {
+        // A search whose nodes are running ends by itself.
+        let is_brief = record.restore.as_ref().is_some_and(|it| it.awaited.iter().all(|node| is_running(survey, node)));
+        return Some(Verdict { is_true: is_brief, reason, message });
+    }
+    let node = &record.primary;
+    let message = if record.leader().is_none() {
+        format!("The data on node {node} is missing or damaged. Choose a copy with `dhow volume promote`.")
+    } else if !is_running(survey, node) && record.members.len() > 1 {
+        format!("Node {node} is lost, and has to hand the volume over. Start it, {PROMOTE}.")
+    } else {
+        return None;
+    };
+    Some(Verdict { is_true: false, reason: "MoveBlocked", message })
 }
 
 fn moving(survey: &Survey<'_>) -> Option<Verdict> {
@@ -107,6 +149,9 @@ fn moving(survey: &Survey<'_>) -> Option<Verdict> {
     if let Some(why) = copy_obstacle(survey).filter(|_| !record.in_sync.contains(to)) {
         return blocked(format!("The volume cannot be copied to node {to}: {why}."));
     }
+    if record.members.contains(to) && !is_running(survey, to) {
+        return blocked(format!("The volume cannot be copied to node {to}: the node is unreachable."));
+    }
     let holder = survey.users.iter().find(|user| *user.node == record.primary);
     let (reason, state) = match holder {
         _ if !record.in_sync.contains(to) => ("Copying", describe(survey, to)),
@@ -116,12 +161,18 @@ fn moving(survey: &Survey<'_>) -> Option<Verdict> {
     Some(Verdict { is_true: true, reason, message: format!("The volume moves to node {to}. {state}.") })
 }
 
+/// Returns whether a member's agent is there to take part.
+fn is_running(survey: &Survey<'_>, node: &NodeName) -> bool {
+    matches!(survey.health(node), Health::Ready | Health::NotReady) && !survey.is_unsupported(node)
+}
+
 fn copy_obstacle<'a>(survey: &Survey<'a>) -> Option<&'a str> {
     survey.volume.reports.of(&survey.record.primary)?.blocked.as_deref()
 }
 
 fn describe(survey: &Survey<'_>, node: &NodeName) -> String {
     let health = match survey.health(node) {
+        Health::Ready | Health::NotReady if survey.is_unsupported(node) => &format!(", but {UNSUPPORTED}"),
         Health::Ready => "",
         Health::NotReady => ", node not ready",
         Health::Lost => ", node unreachable",

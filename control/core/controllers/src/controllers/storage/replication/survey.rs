@@ -3,11 +3,16 @@
 use crate::drivers::{Disks, replicated};
 use crate::plan::Ctx;
 use crate::replication::{Health, Site, Situation};
+use crate::scheduler::{Fit, Placement};
 use crate::views::{Claim, ConditionStatus, Node, Phase, Pod, Volume, resource, stays_on_lost_node, tolerations};
+use dhow_api::meta;
 use dhow_replication::{Parameters, Record};
 use dhow_state::{Key, Object};
 use dhow_types::NodeName;
 use std::sync::Arc;
+
+/// The fault of a copy whose node has lost the feature.
+pub(super) const UNSUPPORTED: &str = "its agent does not support replication";
 
 /// The facts about one volume.
 pub(super) struct Survey<'a> {
@@ -50,6 +55,10 @@ impl<'a> Survey<'a> {
             is_pinned: users.iter().any(|user| *user.node == record.primary && pin(ctx, user).is_some()),
             is_starting: users.iter().any(|user| user.pod.phase != Phase::Running),
             diverged: volume.reports.diverged().cloned().collect(),
+            failed_target: volume
+                .move_to
+                .clone()
+                .filter(|node| volume.reports.fault(node).is_some() && health(ctx, node) == Health::Ready),
             used_on: users.iter().map(|user| user.node.clone()).collect(),
             ..Situation::default()
         };
@@ -69,6 +78,16 @@ impl<'a> Survey<'a> {
         self.situation.sites.get(node).map_or(Health::Deleted, |site| site.health)
     }
 
+    /// Returns whether a member's agent cannot replicate.
+    pub(super) fn is_unsupported(&self, node: &NodeName) -> bool {
+        self.situation.sites.get(node).is_some_and(|site| site.is_unsupported)
+    }
+
+    /// Returns the failure of a member's copy.
+    pub(super) fn fault(&self, node: &NodeName) -> Option<&str> {
+        self.is_unsupported(node).then_some(UNSUPPORTED).or_else(|| self.volume.reports.fault(node))
+    }
+
     /// Returns whether a requested move has reached its node.
     pub(super) fn is_moved(&self) -> bool {
         self.volume.move_to.is_some() && self.volume.move_to.as_ref() == self.record.leader()
@@ -85,6 +104,7 @@ impl<'a> Survey<'a> {
             health,
             is_overdue: left_ms == 0,
             has_fault: self.volume.reports.fault(name).is_some(),
+            is_unsupported: self.volume.local_node.is_none() && !node.supports(replicated::FEATURE),
             is_draining: node.unschedulable,
             is_excluded: replicated::is_excluded(node),
             zone: node.zone().map(str::to_owned),
@@ -101,11 +121,34 @@ impl<'a> Survey<'a> {
         let of_pod = waiting.filter(may_draw).map(|user| user.node).min_by_key(|node| *node != primary);
         for (node, is_move) in [(self.volume.move_to.as_ref(), true), (of_pod, false)] {
             let Some(node) = node else { continue };
-            match self.check_target(ctx, node) {
+            match self.check_target(ctx, node).and_then(|()| if is_move { self.check_pods(ctx, node) } else { Ok(()) })
+            {
                 Ok(()) => return (self.situation.wanted, self.situation.is_patient) = (Some(node.clone()), is_move),
                 Err(why) => drop(self.obstacle.get_or_insert(why)),
             }
         }
+    }
+
+    /// Refuses a move that would evict a Pod whose replacement could not start on the target.
+    fn check_pods(&self, ctx: &Ctx<'_>, target: &NodeName) -> Result<(), String> {
+        let Some(node) = ctx.cache.named::<Node>(target.as_str()).filter(|_| health(ctx, target) == Health::Ready)
+        else {
+            return Ok(());
+        };
+        let is_misfit = |user: &&User<'_>| {
+            let mut pod = user.pod.object.tree();
+            meta::remove(&mut pod, "spec.nodeName");
+            Placement::of(&pod["spec"]).fit(node) != Fit::Starts
+        };
+        let is_evicted =
+            |user: &&User<'_>| user.node != target && user.pod.controller.is_some() && !user.pod.deleting();
+        let misfit = self.users.iter().filter(is_evicted).find(is_misfit).filter(|_| *target != self.record.primary);
+        misfit.map_or(Ok(()), |user| {
+            let pod = &user.pod.object.key.name;
+            Err(format!(
+                "Pod {pod} cannot run on node {target}, which is cordoned or tainted, or which it does not select"
+            ))
+        })
     }
 
     fn check_target(&self, ctx: &Ctx<'_>, name: &NodeName) -> Result<(), String> {
@@ -117,6 +160,13 @@ impl<'a> Survey<'a> {
         let ends = ctx.cache.named::<Node>(primary.as_str()).into_iter().chain([node]);
         if let Some(old) = ends.into_iter().find(|node| !node.supports(replicated::FEATURE)) {
             return Err(format!("the agent of node {} does not support replication", old.object.key.name));
+        }
+        // Users can create local volumes with the same handle. A move would overwrite or remove the other's directory.
+        let is_twin = |other: &&Arc<Volume>| {
+            other.handle == self.volume.handle && other.name() != self.volume.name() && other.primary().is_some()
+        };
+        if let Some(twin) = self.volume.local_node.as_ref().and_then(|_| ctx.cache.all::<Volume>("").find(is_twin)) {
+            return Err(format!("volume {} has the same volumeHandle", twin.name()));
         }
         if let Some(fault) = self.volume.reports.fault(name) {
             return Err(format!("the copy on node {name} has failed: {fault}"));
@@ -148,8 +198,14 @@ pub(super) fn pin(ctx: &Ctx<'_>, user: &User<'_>) -> Option<&'static str> {
         (Some(record), _) => record.in_sync.iter().any(|node| node != user.node && health(ctx, node) == Health::Ready),
         (None, driver) => driver.is_some_and(|driver| !driver.on_node_disk),
     };
+    // Nothing fences a share, and a Pod that is only cut off keeps writing to it.
+    let is_exclusive_share = |volume: &Arc<Volume>| {
+        volume.primary().is_none() && !volume.offered.modes.iter().any(|mode| mode.ends_with("Many"))
+    };
     if !volumes(ctx, pod).all(can_leave) {
         Some("uses a volume that has no current copy on another node")
+    } else if volumes(ctx, pod).any(is_exclusive_share) {
+        Some("may still write to a shared volume that is for one node only")
     } else if pod.deleting() {
         None
     } else if pod.controller.is_none() {
