@@ -11,8 +11,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 /// Appends to `a` and then to `z` for ever. A copy that is not of one instant reads `big` between the two.
-const WRITER: &str =
-    "head -c 4000000 /dev/urandom > /v/big; sha256sum /v/big > /v/sum; mkdir /v/d; ln -s ../sum /v/d/link
+const WRITER: &str = "seq 600000 > /v/big; sha256sum /v/big > /v/sum; mkdir /v/d; ln -s ../sum /v/d/link
     echo x >> /v/a; echo x >> /v/z; echo started >&2; while true; do echo x >> /v/a; echo x >> /v/z; done";
 const READER: &str = "sha256sum /v/big; cat /v/d/link; wc -c < /v/a; wc -c < /v/z";
 
@@ -139,7 +138,7 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     let volumes = [("one", "local", "n1"), ("two", "local", "n2"), ("both", "replicated", "n1")];
     let sums = volumes.map(|(name, class, node)| {
         old.apply(&claim(name, class, Value::Null));
-        run(&old, (name, node), "head -c 3000000 /dev/urandom > /v/data; sha256sum /v/data")
+        run(&old, (name, node), &format!("echo {name} > /v/data; seq 450000 >> /v/data; sha256sum /v/data"))
     });
     let url = format!("{}/prod/all.dhow-backup", s3.url());
     old.dhow(&["backup", &url, "--volumes"]);
