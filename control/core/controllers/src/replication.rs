@@ -24,15 +24,15 @@ pub enum Health {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Site {
     pub health: Health,
-    /// Whether it has not been ready for so long that its copy is replaced.
+    /// True if it has not been ready for so long that its copy is replaced.
     pub is_overdue: bool,
-    /// Whether it reports that its copy has failed.
+    /// True if it reports that its copy has failed.
     pub has_fault: bool,
-    /// Whether its agent cannot replicate, as after a rollback. Such a node reports nothing, and never leaves by itself.
+    /// True if its agent cannot replicate, as after a rollback. It then reports nothing, and never leaves by itself.
     pub is_unsupported: bool,
-    /// Whether it is cordoned.
+    /// True if it is cordoned.
     pub is_draining: bool,
-    /// Whether an administrator wants its copies moved to other nodes.
+    /// True if an administrator wants its copies moved to other nodes.
     pub is_excluded: bool,
     pub zone: Option<String>,
 }
@@ -46,11 +46,11 @@ pub struct Situation {
     pub copies: usize,
     /// The node that should be the primary, because a Pod or a move needs it there. It has room for a copy.
     pub wanted: Option<NodeName>,
-    /// Whether the primary keeps accepting Pods until `wanted` is in sync, as during a move.
+    /// True if the primary keeps accepting Pods until `wanted` is in sync, as during a move.
     pub is_patient: bool,
-    /// Whether a Pod on the primary cannot be restarted elsewhere, so that a failover would only take its volume.
+    /// True if a Pod on the primary cannot be restarted elsewhere, so that a failover would only take its volume.
     pub is_pinned: bool,
-    /// Whether a Pod has yet to start. Until it has, the primary may still turn out to have lost its data.
+    /// True if a Pod has yet to start. Until it has, the primary may still turn out to have lost its data.
     pub is_starting: bool,
     /// The members that may have newer data than the primary, and so are never removed.
     pub diverged: BTreeSet<NodeName>,
@@ -180,7 +180,9 @@ impl Case<'_> {
     fn removable(&self) -> impl Iterator<Item = &NodeName> {
         let Situation { wanted, diverged, failed_target, used_on, .. } = self.situation;
         let is_needed = move |node: &NodeName| {
-            wanted.iter().chain(failed_target).chain(used_on).chain(diverged).any(|needed| needed == node)
+            // A promoted node may turn out to have no data. Until it leads, any other member can hold the only copy.
+            self.record.forced
+                || wanted.iter().chain(failed_target).chain(used_on).chain(diverged).any(|needed| needed == node)
         };
         self.record.members.iter().filter(move |node| !is_needed(node) && self.record.remove_member(node).is_ok())
     }

@@ -476,6 +476,20 @@ fn a_move_that_has_lost_its_source_ends_only_by_a_promotion() {
 }
 
 #[test]
+fn promoting_a_node_without_data_keeps_the_only_copy() {
+    let mut world = with_local_volume(23);
+    annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
+    world.settle();
+    world.lose(&["a"], true);
+    annotate(&mut world, "disk", PROMOTE_ANNOTATION, "b");
+    // Node b has not answered yet, so nothing says that it has data.
+    world.settle();
+    let record = record_of(&volume(&world, "disk")).unwrap();
+    let members: Vec<_> = record.members.iter().map(NodeName::as_str).collect();
+    assert_eq!((record.primary.as_str(), members), ("b", vec!["a", "b"]));
+}
+
+#[test]
 fn a_move_keeps_a_failed_target_instead_of_copying_again() {
     let mut world = with_local_volume(19);
     annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
