@@ -90,4 +90,14 @@ fn pods_with_external_stores_avoid_agents_that_would_keep_the_data_themselves() 
         world.settle();
         assert_eq!(node_of(&world, name), if is_external { "" } else { "b" }, "{name}");
     }
+    // The search is bounded, so that one Pod cannot stall the scheduler.
+    let (metadata, data) = (json!({"name": "large", "namespace": "default"}), json!({"key": "x".repeat(500_000)}));
+    world.create(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}));
+    for (name, entries, node) in [("few", 16, "b"), ("many", 17, "")] {
+        let mut pod = pod(name, name, json!({"nodeSelector": {"kubernetes.io/hostname": "b"}}));
+        pod["spec"]["containers"][0]["envFrom"] = json!(vec![json!({"configMapRef": {"name": "large"}}); entries]);
+        world.create(pod);
+        world.settle();
+        assert_eq!(node_of(&world, name), node, "{name}");
+    }
 }
