@@ -88,7 +88,7 @@ struct Survey {
     /// The nodes on which the volume's handle belongs to another volume. They are not asked.
     taken: BTreeSet<String>,
     with_data: Vec<String>,
-    /// The reason why one of the volume's own nodes has not answered.
+    /// The error of a node that may have data, but has not answered.
     silent: Option<String>,
 }
 
@@ -111,7 +111,7 @@ impl Survey {
         for (node, answer) in nodes.into_iter().zip(answers) {
             match answer {
                 Ok(true) => with_data.push(node),
-                Err(why) if data.holders.contains(&node) => {
+                Err(why) if data.holders.contains(&node) || !why.ends_with(transfer::UNSUPPORTED) => {
                     silent = Some(format!("{why}; if that node is lost, run `dhow node remove {node}`"));
                 }
                 Ok(false) | Err(_) => {}

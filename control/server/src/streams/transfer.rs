@@ -16,6 +16,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// The time that a node has to say whether it has a directory. Then it counts as unreachable.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The end of the error for an agent that has no part in transfers.
+pub(crate) const UNSUPPORTED: &str = "cannot copy volumes: it is a small agent, or needs an upgrade";
+
 /// Carries out a controller's transfer.
 pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), String> {
     match transfer {
@@ -95,11 +98,7 @@ async fn open(streams: &Streams, node: &str, request: &Request) -> Result<TokioI
     let answer = get(streams, node, PATH, Some("dhow-channels")).await.map_err(|error| error.message)?;
     match answer.status() {
         StatusCode::SWITCHING_PROTOCOLS => {}
-        StatusCode::NOT_FOUND => {
-            return Err(format!(
-                "the agent of node {node} cannot copy volumes: it is a small agent, or needs an upgrade"
-            ));
-        }
+        StatusCode::NOT_FOUND => return Err(format!("the agent of node {node} {UNSUPPORTED}")),
         _ => return Err(lost(node, &error_from(answer).await.message)),
     }
     let mut session = TokioIo::new(hyper::upgrade::on(answer).await.map_err(|error| lost(node, &error))?);
