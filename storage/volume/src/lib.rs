@@ -14,6 +14,7 @@
 mod change;
 #[cfg(feature = "copy")]
 mod copy;
+mod crossing;
 mod hold;
 mod paths;
 mod registry;
@@ -28,9 +29,10 @@ pub use copy::{
     CopyError, FRAME_BYTES_MAX, Frame, Limits, MANIFEST_BYTES_MAX, Position, Replica, Scrub, catch_up, clone_dir,
     read_archive, snapshot, write_archive,
 };
+pub use crossing::{Crossing, Mounted};
 pub use paths::is_unshared;
 pub use registry::Volumes;
 pub use sqlite_locks::remove_sqlite_locks;
-pub use subscription::{Ended, Event, QUEUE_BYTES_MAX, Subscription};
+pub use subscription::{Ended, QUEUE_BYTES_MAX, Subscription};
 pub use volume::{Bypass, Flush, Paused, Replicated, Volume, WAIT_MAX};
 pub use writes::{Offset, Times};

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use crate::change::{Change, Kind, Record, Seq};
 use crate::volume::{State, Volume};
@@ -13,15 +12,7 @@ pub const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// The memory of a record with two short names, without its content.
 const RECORD_BYTES: usize = 256;
 
-/// An item of a subscription.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
-    Change(Arc<Record>),
-    /// A `sync` waits for the changes up to this one, which have all been delivered.
-    Sync(Seq),
-}
-
-/// The reason that a subscription has no more events.
+/// The reason that a subscription has no more records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ended {
     /// All changes have been delivered, and there will be no others.
@@ -32,19 +23,19 @@ pub enum Ended {
     Failed,
 }
 
-/// The events that a subscriber has not taken yet.
+/// The records that a subscriber has not taken yet.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    events: VecDeque<Event>,
+    records: VecDeque<Arc<Record>>,
     pub(crate) bytes: usize,
     pub(crate) ended: Option<Ended>,
 }
 
 impl Queue {
-    pub(crate) fn push(&mut self, event: Event) {
+    pub(crate) fn push(&mut self, record: Arc<Record>) {
         if self.ended.is_none() {
-            self.bytes += weight(&event);
-            self.events.push_back(event);
+            self.bytes += weight(&record);
+            self.records.push_back(record);
         }
     }
 
@@ -52,15 +43,14 @@ impl Queue {
         *self = Self { ended: Some(Ended::Failed), ..Self::default() };
     }
 
-    fn pop(&mut self) -> Result<Option<Event>, Ended> {
-        let Some(event) = self.events.pop_front() else { return self.ended.map_or(Ok(None), Err) };
-        self.bytes -= weight(&event);
-        Ok(Some(event))
+    fn pop(&mut self) -> Result<Option<Arc<Record>>, Ended> {
+        let Some(record) = self.records.pop_front() else { return self.ended.map_or(Ok(None), Err) };
+        self.bytes -= weight(&record);
+        Ok(Some(record))
     }
 }
 
-fn weight(event: &Event) -> usize {
-    let Event::Change(record) = event else { return 0 };
+fn weight(record: &Record) -> usize {
     RECORD_BYTES
         + match &record.change {
             Change::Write { bytes, .. } => bytes.len(),
@@ -83,49 +73,34 @@ impl Subscription {
         self.start
     }
 
-    /// Waits for the next event. Cancelling the call loses none.
-    pub async fn next(&self) -> Result<Event, Ended> {
+    /// Waits for the next record. Cancelling the call loses none.
+    pub async fn next(&self) -> Result<Arc<Record>, Ended> {
         loop {
-            let woken = self.volume.readers.tasks.notified();
-            if let Some(event) = self.try_next()? {
-                return Ok(event);
+            let woken = self.volume.readers.notified();
+            if let Some(record) = self.try_next()? {
+                return Ok(record);
             }
             woken.await;
         }
     }
 
-    /// Returns the next event, if there is one.
-    pub fn try_next(&self) -> Result<Option<Event>, Ended> {
+    /// Returns the next record, if there is one.
+    pub fn try_next(&self) -> Result<Option<Arc<Record>>, Ended> {
         self.pop(&mut self.volume.state.lock())
     }
 
-    /// Blocks until there is an event. `None` after `timeout`.
-    pub fn next_blocking(&self, timeout: Duration) -> Result<Option<Event>, Ended> {
-        let (mut state, began) = (self.volume.state.lock(), Instant::now());
-        loop {
-            let (event, left) = (self.pop(&mut state)?, timeout.saturating_sub(began.elapsed()));
-            if event.is_some() || left.is_zero() {
-                return Ok(event);
-            }
-            self.volume.readers.threads.wait_for(&mut state, left);
-        }
-    }
-
     /// Takes the records of all changes whose effect a read may have seen so far. Blocks while a change is in progress
-    /// or the volume is paused. The last [`Event::Sync`] stays in the queue.
+    /// or the volume is paused.
     pub fn take_all(&self) -> Result<Vec<Record>, Ended> {
         let _paused = self.volume.pause();
-        let (mut state, mut records, mut sync) = (self.volume.state.lock(), Vec::new(), None);
+        let (mut state, mut records) = (self.volume.state.lock(), Vec::new());
         loop {
             match self.pop(&mut state) {
-                Ok(Some(Event::Change(record))) => records.push(Arc::unwrap_or_clone(record)),
-                Ok(Some(event)) => sync = Some(event),
+                Ok(Some(record)) => records.push(Arc::unwrap_or_clone(record)),
                 Err(ended) if records.is_empty() => return Err(ended),
-                Ok(None) | Err(_) => break,
+                Ok(None) | Err(_) => return Ok(records),
             }
         }
-        self.queue(&mut state).events.extend(sync);
-        Ok(records)
     }
 
     /// Returns the size of the queue, in the unit of [`QUEUE_BYTES_MAX`].
@@ -137,13 +112,13 @@ impl Subscription {
         state.queues.get_mut(&self.id).expect("a queue lives as long as its subscription")
     }
 
-    fn pop(&self, state: &mut State) -> Result<Option<Event>, Ended> {
+    fn pop(&self, state: &mut State) -> Result<Option<Arc<Record>>, Ended> {
         let queue = self.queue(state);
-        let (before, event) = (queue.bytes, queue.pop());
+        let (before, record) = (queue.bytes, queue.pop());
         if before / QUEUE_BYTES_MAX != queue.bytes / QUEUE_BYTES_MAX {
             self.volume.writers.wake();
         }
-        event
+        record
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::change::{Change, FileId, Record, Seq};
 use crate::hold::Hold;
-use crate::subscription::{Ended, Event, QUEUE_BYTES_MAX, Queue, Subscription};
+use crate::subscription::{Ended, QUEUE_BYTES_MAX, Queue, Subscription};
 
 /// The longest wait for a confirmation or for room in a queue, the same as for a guest's file operation. Beyond it, the
 /// operation fails.
@@ -43,6 +43,8 @@ pub struct Volume {
     dir: PathBuf,
     is_replicated: bool,
     pub(crate) hold: Option<Hold>,
+    /// Shared by [crossings](Self::cross), and held exclusively to attach a subscriber. Taken before `order`.
+    pub(crate) boundary: RwLock<()>,
     /// Held during each change: exclusively if it is recorded, else shared. Taken before `state`.
     order: RwLock<()>,
     /// Set only while `order` is held exclusively, so that no unrecorded change overlaps a subscription.
@@ -51,8 +53,8 @@ pub struct Volume {
     is_open: AtomicBool,
     /// Never held during I/O.
     pub(crate) state: Mutex<State>,
-    /// Subscribers that wait for events.
-    pub(crate) readers: Waiters,
+    /// Subscribers that wait for records.
+    pub(crate) readers: Notify,
     /// Writers that wait for room or for a confirmation.
     pub(crate) writers: Waiters,
     wanted: watch::Sender<Option<Seq>>,
@@ -68,6 +70,9 @@ pub(crate) struct State {
     pub(crate) queues: BTreeMap<u64, Queue>,
     next_queue: u64,
     bypasses: usize,
+    pub(crate) mounts: usize,
+    /// True if a link or descriptor in another directory may lead into the volume.
+    pub(crate) is_exposed: bool,
 }
 
 /// `Open ⇄ Fenced`, and from both to `Closed` and `Failed`, which are final.
@@ -101,11 +106,12 @@ impl Volume {
             dir,
             is_replicated: replicated.is_some(),
             hold: replicated.filter(|options| options.hold_responses).map(|_| Hold::default()),
+            boundary: RwLock::default(),
             order: RwLock::default(),
             is_recording: AtomicBool::new(replicated.is_some()),
             is_open: AtomicBool::new(true),
             state: Mutex::default(),
-            readers: Waiters::default(),
+            readers: Notify::new(),
             writers: Waiters::default(),
             wanted: watch::Sender::new(None),
             failure: watch::Sender::new(None),
@@ -135,6 +141,7 @@ impl Volume {
 
     /// Attaches a subscriber. Blocks until the changes in progress have ended.
     pub fn subscribe(&self) -> io::Result<Subscription> {
+        let _boundary = self.boundary.write();
         self.pause().subscribe()
     }
 
@@ -164,16 +171,6 @@ impl Volume {
         Some(Bypass(self.clone()))
     }
 
-    /// Does the same, but returns `None` instead of ending a subscription. The guard allows renames and links between this
-    /// volume and other directories.
-    pub fn try_bypass(self: &Arc<Self>) -> Option<Bypass> {
-        let mut state = self.state.lock();
-        (!self.is_replicated && state.queues.is_empty()).then(|| {
-            state.bypasses += 1;
-            Bypass(self.clone())
-        })
-    }
-
     /// Fails with `EIO` if the volume is fenced, closed or has failed.
     pub fn check(&self) -> io::Result<()> {
         if self.is_open.load(Ordering::Acquire) { Ok(()) } else { Err(Errno::IO.into()) }
@@ -197,7 +194,7 @@ impl Volume {
         for queue in state.queues.values_mut() {
             queue.ended.get_or_insert(Ended::Closed);
         }
-        self.readers.wake();
+        self.readers.notify_waiters();
         state.last
     }
 
@@ -231,7 +228,7 @@ impl Volume {
 
     fn fail_queues(&self, state: &mut State) {
         state.queues.values_mut().for_each(Queue::fail);
-        self.readers.wake();
+        self.readers.notify_waiters();
         self.writers.wake();
     }
 
@@ -289,13 +286,10 @@ impl Volume {
         if !self.is_replicated {
             return 0;
         }
-        let mut state = self.state.lock();
-        let last = state.last;
-        if self.wanted.send_if_modified(|wanted| wanted.replace(last) != Some(last)) {
-            state.queues.values_mut().for_each(|queue| queue.push(Event::Sync(last)));
-            self.readers.wake();
-        }
-        last
+        // The lock keeps a slower caller from lowering the number.
+        let state = self.state.lock();
+        self.wanted.send_if_modified(|wanted| wanted.replace(state.last) != Some(state.last));
+        state.last
     }
 
     /// Watches the highest number whose confirmation was requested.
@@ -385,13 +379,6 @@ impl State {
 #[derive(Debug)]
 pub struct Bypass(Arc<Volume>);
 
-impl Bypass {
-    /// Returns the volume's directory.
-    pub fn dir(&self) -> &Path {
-        self.0.dir()
-    }
-}
-
 impl Drop for Bypass {
     fn drop(&mut self) {
         self.0.state.lock().bypasses -= 1;
@@ -418,9 +405,9 @@ impl Paused<'_> {
         let mut queue = Queue::default();
         match state.access {
             Access::Failed => return Err(io::Error::other("the volume's disk failed")),
-            _ if state.bypasses > 0 => {
+            _ if state.bypasses > 0 || state.is_exposed => {
                 let why = "a Pod mounts a single file of the volume for writing, or has linked or moved files between \
-                           it and another directory: stop that Pod";
+                           it and another directory: stop the claim's Pods";
                 return Err(io::Error::other(why));
             }
             Access::Closed => queue.ended = Some(Ended::Closed),
@@ -445,9 +432,9 @@ impl Recorder<'_> {
         let mut state = self.0.state.lock();
         state.last += 1;
         let record = Arc::new(Record { seq: state.last, modified, change });
-        state.queues.values_mut().for_each(|queue| queue.push(Event::Change(record.clone())));
+        state.queues.values_mut().for_each(|queue| queue.push(record.clone()));
         drop(state);
-        self.0.readers.wake();
+        self.0.readers.notify_waiters();
         Ok(())
     }
 }

@@ -101,8 +101,8 @@ impl Volume {
         })
     }
 
-    /// Gives a file or a symbolic link another name. Both directories must belong to this volume, unless it is
-    /// [bypassed](Self::try_bypass).
+    /// Gives a file or a symbolic link another name. Both directories must belong to this volume, except during a
+    /// [crossing](Self::cross).
     pub fn link(
         &self,
         dir: impl AsFd,
@@ -121,7 +121,7 @@ impl Volume {
         })
     }
 
-    /// Moves a name. Both directories must belong to this volume, unless it is [bypassed](Self::try_bypass).
+    /// Moves a name. Both directories must belong to this volume, except during a [crossing](Self::cross).
     pub fn rename(
         &self,
         dir: impl AsFd,

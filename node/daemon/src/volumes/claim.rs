@@ -7,7 +7,7 @@ use std::sync::Arc;
 use dhow_agent::volumes::MountPlan;
 use dhow_files::Found;
 use dhow_runtime_contract::Mount;
-use dhow_volume::{Bypass, Volume, Volumes};
+use dhow_volume::{Bypass, Mounted, Volume, Volumes};
 use parking_lot::Mutex;
 
 use super::{DiskError, io_at};
@@ -16,6 +16,7 @@ use super::{DiskError, io_at};
 #[derive(Debug)]
 pub(crate) struct MountedClaim {
     volume: Arc<Volume>,
+    _mounted: Mounted,
     registry: Volumes,
     /// Set once a container has mounted a single file for writing. That is a hard link in another directory.
     bypass: Mutex<Option<Bypass>>,
@@ -23,7 +24,8 @@ pub(crate) struct MountedClaim {
 
 impl MountedClaim {
     pub(crate) fn open(registry: &Volumes, dir: &Path) -> Self {
-        Self { volume: registry.open(dir), registry: registry.clone(), bypass: Mutex::default() }
+        let volume = registry.open(dir);
+        Self { _mounted: volume.mount(), volume, registry: registry.clone(), bypass: Mutex::default() }
     }
 
     /// Returns a container's mount, and creates its `subPath`. Never creates the claim's own directory. Blocks.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use dhow_volume::{Bypass, Volume, Volumes};
+use dhow_volume::{Volume, Volumes};
 use parking_lot::Mutex;
 use wasmtime_wasi::filesystem::Descriptor;
 
@@ -29,8 +29,6 @@ pub struct FileAccount {
     quotas: Vec<Arc<Quota>>,
     /// The claims of the node.
     volumes: Option<Volumes>,
-    /// One guard for each claim whose files the container can change from another directory.
-    bypasses: Mutex<Vec<Bypass>>,
 }
 
 /// The files that are open, and those that are being opened. A stream keeps its file open after the guest has let go of
@@ -70,14 +68,6 @@ impl FileAccount {
     /// Returns the volume of the claim whose directory is the host side of a mount.
     pub(crate) fn volume(&self, host: &Path) -> Option<Arc<Volume>> {
         self.volumes.as_ref()?.find(host)
-    }
-
-    /// Keeps a guard for the rest of the container's life.
-    pub(crate) fn keep(&self, bypass: Bypass) {
-        let mut kept = self.bypasses.lock();
-        if kept.iter().all(|other| other.dir() != bypass.dir()) {
-            kept.push(bypass);
-        }
     }
 
     /// What bounds a file, or the files of a directory, beyond their disk. Fails if it lies so deep that nobody can tell.

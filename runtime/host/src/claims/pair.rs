@@ -1,71 +1,61 @@
 //! Renames and hard links, which can cross the boundary of a claim.
 //!
 //! No record can describe such a crossing, so it fails with `EXDEV` while a claim has subscribers. Afterward, descriptors
-//! and links can lead from one directory into the other. Unless that is ruled out, both claims refuse subscribers for the
-//! rest of the container's life.
+//! and links can lead from one directory into the other. Unless that is ruled out, both claims refuse subscribers until
+//! their Pods are gone.
 
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use dhow_volume::{Bypass, Volume, is_unshared};
+use dhow_volume::{Crossing, Volume, is_unshared};
 use rustix::io::Errno;
 use wasmtime_wasi::filesystem::Descriptor;
 
 use super::{Claim, Claimed};
-use crate::accounts::file_account::FileAccount;
 
 /// The two directories of an operation, of which at least one is in a claim.
 pub(crate) struct Pair {
     from: Claimed,
     to: Claimed,
-    account: Arc<FileAccount>,
 }
 
 impl Pair {
     /// Returns `None` if neither descriptor is in a claim.
-    pub(crate) fn new(ends: [(Option<Claimed>, &Descriptor); 2], account: &Arc<FileAccount>) -> Option<Self> {
+    pub(crate) fn new(ends: [(Option<Claimed>, &Descriptor); 2]) -> Option<Self> {
         ends.iter().find(|(claimed, _)| claimed.is_some())?;
         let [from, to] = ends.map(|(claimed, descriptor)| {
             claimed
                 .unwrap_or_else(|| Claimed { claim: Claim::new(Volume::unmanaged()), descriptor: descriptor.clone() })
         });
-        Some(Self { from, to, account: account.clone() })
+        Some(Self { from, to })
     }
 
     pub(crate) async fn link(self, follow: bool, path: String, to_path: String) -> io::Result<()> {
-        let (guards, (dir, to)) = (self.bypasses()?, self.dirs()?);
+        let ((dir, to), other) = (self.dirs()?, self.to.claim.volume.clone());
         if follow {
             return Err(Errno::INVAL.into());
         }
         let link = move |volume: &Volume, dir: &File| {
+            let crossings = cross(volume, &other)?;
             volume.link(dir, path, to, to_path)?;
-            guards.into_iter().for_each(|guard| self.account.keep(guard));
+            crossings.into_iter().for_each(Crossing::expose);
             Ok(())
         };
         self.from.change(dir, link).await
     }
 
     pub(crate) async fn rename(self, path: String, to_path: String) -> io::Result<()> {
-        let (guards, (dir, to)) = (self.bypasses()?, self.dirs()?);
+        let ((dir, to), other) = (self.dirs()?, self.to.claim.volume.clone());
         let rename = move |volume: &Volume, dir: &File| {
+            let crossings = cross(volume, &other)?;
             volume.rename(dir, path, &to, &to_path)?;
-            if !guards.is_empty() && !is_unshared(to, to_path).unwrap_or(false) {
-                guards.into_iter().for_each(|guard| self.account.keep(guard));
+            if !crossings.is_empty() && !is_unshared(to, to_path).unwrap_or(false) {
+                crossings.into_iter().for_each(Crossing::expose);
             }
             Ok(())
         };
         self.from.change(dir, rename).await
-    }
-
-    /// Returns the guards that a crossing needs, or none within one claim.
-    fn bypasses(&self) -> io::Result<Vec<Bypass>> {
-        let (from, to) = (&self.from.claim.volume, &self.to.claim.volume);
-        if Arc::ptr_eq(from, to) {
-            return Ok(Vec::new());
-        }
-        to.check()?;
-        [from, to].into_iter().map(|volume| volume.try_bypass().ok_or(Errno::XDEV.into())).collect()
     }
 
     fn dirs(&self) -> io::Result<(Arc<File>, Arc<File>)> {
@@ -74,4 +64,13 @@ impl Pair {
             Descriptor::File(_) => Err(Errno::NOTDIR.into()),
         }
     }
+}
+
+/// Returns the guards that a crossing needs, or none within one claim.
+fn cross<'a>(from: &'a Volume, to: &'a Volume) -> io::Result<Vec<Crossing<'a>>> {
+    if std::ptr::eq(from, to) {
+        return Ok(Vec::new());
+    }
+    to.check()?;
+    [from, to].into_iter().map(|volume| volume.cross().ok_or(Errno::XDEV.into())).collect()
 }

@@ -152,10 +152,11 @@ async fn a_file_moves_between_a_claim_and_another_directory_only_while_nothing_c
 }
 
 #[tokio::test]
-async fn a_claim_is_not_copied_while_a_container_can_change_it_from_outside() {
+async fn a_claim_is_not_copied_while_a_pod_can_change_it_from_outside() {
     for case in ["closed", "open", "directory", "second name", "link"] {
         let (dirs, volumes) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), Volumes::default());
         let (volume, outside) = (volumes.open(dirs[0].path()), dirs[1].path().join("f"));
+        let pod = volume.mount();
         let mut guest = Instance::mounting(&dirs.each_ref().map(|dir| (dir.path(), "", false)), &volumes);
         if case == "directory" { std::fs::create_dir(&outside) } else { std::fs::write(&outside, "") }.unwrap();
         match case {
@@ -168,8 +169,9 @@ async fn a_claim_is_not_copied_while_a_container_can_change_it_from_outside() {
             "link" => guest.files().link_at(from, PathFlags::empty(), "f".into(), to, "f".into()).await.unwrap(),
             _ => guest.files().rename_at(from, "f".into(), to, "f".into()).await.unwrap(),
         }
+        drop((guest, volume.mount()));
         assert_eq!(volume.subscribe().is_ok(), case == "closed", "{case}");
-        drop(guest);
+        drop(pod);
         assert!(volume.subscribe().is_ok(), "{case}");
     }
 }

@@ -9,7 +9,7 @@ pub(crate) struct Setting<'a> {
     /// The variable that names it.
     pub(crate) variable: &'a str,
     pub(crate) url: &'a str,
-    /// Whether the URL is for this store alone.
+    /// True if the URL is for this store alone.
     pub(crate) is_dedicated: bool,
 }
 

@@ -250,7 +250,7 @@ impl FilesystemView<'_> {
         to: &Resource<Descriptor>,
     ) -> Result<Option<Pair>, ResourceTableError> {
         let end = |fd| Ok::<_, ResourceTableError>((self.claimed(fd)?, self.inner.table.get(fd)?));
-        Ok(Pair::new([end(from)?, end(to)?], &self.account))
+        Ok(Pair::new([end(from)?, end(to)?]))
     }
 
     /// Sees to it that there are files behind a directory that the node fills only for those who look. Guests ask for the type

@@ -107,7 +107,10 @@ fn a_full_queue_stops_writers_until_it_is_drained_dropped_or_fenced() {
             }
             assert!(!volume.has_room() && subscription.queued_bytes() <= 2 * QUEUE_BYTES_MAX + WRITE_BYTES_MAX);
             match release {
-                "drain" => (0..pieces).for_each(|_| assert!(subscription.next_blocking(WAIT_MAX).unwrap().is_some())),
+                "drain" => {
+                    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+                    (0..pieces).for_each(|_| drop(runtime.block_on(subscription.next()).unwrap()));
+                }
                 "drop" => drop(subscription),
                 _ => volume.fence(),
             }
@@ -117,6 +120,24 @@ fn a_full_queue_stops_writers_until_it_is_drained_dropped_or_fenced() {
     }
 }
 
+#[test]
+fn a_subscriber_waits_for_a_crossing_and_then_prevents_others() {
+    let (_dir, volume, _file) = open(None);
+    let crossing = volume.cross().unwrap();
+    thread::scope(|threads| {
+        let subscriber = threads.spawn(|| volume.subscribe());
+        while volume.cross().is_some() {
+            thread::yield_now();
+        }
+        assert!(!subscriber.is_finished());
+        drop(crossing);
+        let subscription = subscriber.join().unwrap().unwrap();
+        assert!(volume.cross().is_none());
+        drop(subscription);
+    });
+    assert!(volume.cross().is_some());
+}
+
 #[tokio::test]
 async fn a_confirmation_covers_only_changes_that_exist() {
     let (_dir, volume, file) = open(Some(Replicated::default()));
@@ -124,8 +145,7 @@ async fn a_confirmation_covers_only_changes_that_exist() {
     volume.confirm(Seq::MAX);
     volume.write(&file, Offset::End, b"x").unwrap();
     let seq = volume.request_sync();
-    assert!(matches!(subscription.next().await, Ok(Event::Change(record)) if record.seq == seq));
-    assert_eq!((subscription.next().await, *volume.wanted().borrow()), (Ok(Event::Sync(seq)), Some(seq)));
+    assert_eq!((subscription.next().await.unwrap().seq, *volume.wanted().borrow()), (seq, Some(seq)));
     let mut confirmed = pin!(volume.confirmed(seq));
     assert!(is_pending(confirmed.as_mut()));
     volume.confirm(seq);

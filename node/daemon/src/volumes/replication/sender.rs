@@ -11,7 +11,7 @@ use std::time::Duration;
 use dhow_quic::BiStream;
 use dhow_replication::{In, LinkId};
 use dhow_types::NodeName;
-use dhow_volume::{Change, CopyError, Event, Frame, MANIFEST_BYTES_MAX, Position, Subscription, Volume};
+use dhow_volume::{Change, CopyError, Frame, MANIFEST_BYTES_MAX, Position, Subscription, Volume};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, WriteHalf};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, timeout};
@@ -104,15 +104,15 @@ impl Sender {
             let (next, flush) = tokio::select! {
                 biased;
                 () = self.flush.notified() => (None, true),
-                event = subscription.next() => {
+                record = subscription.next() => {
                     let is_quiet = subscription.queued_bytes() < BATCH_BYTES;
                     let flush = is_quiet && timeout(LINGER, self.flush.notified()).await.is_ok();
-                    (Some(event.map_err(io::Error::other)?), flush)
+                    (Some(record.map_err(io::Error::other)?), flush)
                 }
             };
             let (last, mut flushed_at) = (self.volume.last(), Instant::now());
-            for event in next.map(Ok).into_iter().chain(std::iter::from_fn(|| subscription.try_next().transpose())) {
-                let Event::Change(record) = event.map_err(io::Error::other)? else { continue };
+            for record in next.map(Ok).into_iter().chain(std::iter::from_fn(|| subscription.try_next().transpose())) {
+                let record = record.map_err(io::Error::other)?;
                 let is_last = record.seq >= last;
                 put(&mut buffer, &Frame::Change(record));
                 if is_last {
