@@ -36,7 +36,7 @@ pub struct BackupConfig {
     pub every: Option<Duration>,
     /// How many are kept; the oldest go.
     pub kept: usize,
-    /// Whether the uploads to a bucket include the volumes.
+    /// True if the uploads to a bucket include the volumes.
     pub volumes: bool,
 }
 

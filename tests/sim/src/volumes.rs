@@ -41,7 +41,7 @@ enum Event {
     Input {
         node: usize,
         life: u64,
-        input: In,
+        input: Box<In>,
     },
     Wake {
         node: usize,
@@ -77,7 +77,7 @@ struct Cluster {
     /// The record in the last backup.
     backup: Record,
     generation: u64,
-    /// Whether this run loses and damages disks, or else restores backups.
+    /// True if this run loses and damages disks, or else restores backups.
     loses_disks: bool,
     history: History,
     trace: Trace,
@@ -161,7 +161,7 @@ impl Cluster {
             return Ok(());
         }
         match event {
-            Event::Input { node, life, input } if self.nodes[node].is_in(life) => self.feed(node, input)?,
+            Event::Input { node, life, input } if self.nodes[node].is_in(life) => self.feed(node, *input)?,
             Event::Wake { node, life } if self.nodes[node].is_in(life) => self.wake(node)?,
             Event::Input { .. } | Event::Wake { .. } => {}
             Event::Request { node, life, generation, request } => self.serve(node, life, generation, &request),

@@ -27,7 +27,7 @@ pub(super) struct Episode {
     /// The minimum duration; a pending check extends it.
     pub(super) hold: Duration,
     pub(super) faults: Vec<Fault>,
-    /// Whether the faults move to the node that is the volume's primary when the episode starts.
+    /// True if the faults move to the node that is the volume's primary when the episode starts.
     pub(super) follows_primary: bool,
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct Driver {
     pub(crate) modes: &'static [&'static str],
     /// The feature that a node must announce to mount its volumes; see [`Node::supports`].
     pub(crate) feature: Option<&'static str>,
-    /// Whether a volume's size counts against the disk of the node that it is provisioned for.
+    /// True if a volume's size counts against the disk of the node that it is provisioned for.
     pub(crate) on_node_disk: bool,
     /// Describes a new volume, or explains why there can be none.
     pub(crate) provision: fn(&Cache, &Request<'_>) -> Result<Provisioned, String>,

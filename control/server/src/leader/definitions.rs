@@ -86,7 +86,7 @@ fn plan(ctx: &Context<'_>, kind: &Kind, definition: &impl BuiltIn) -> Result<Pla
     Ok(plan)
 }
 
-/// Whether a stored definition is a built-in one of an earlier release, and not one of the user's or of a later release.
+/// Tells whether a stored definition is a built-in one of an earlier release, and not the user's or a newer one.
 fn is_outdated<D: BuiltIn>(stored: &Object) -> bool {
     // The usual case needs no parsing.
     if str::from_utf8(stored.json()).is_ok_and(|text| text.contains(&format!("\"{TITLE}{}\"", D::REVISION))) {

@@ -47,7 +47,7 @@ pub enum VolumeContent {
         volume: String,
         /// Whether a node has reported the directory's creation. If it is missing then, its data is lost.
         was_created: bool,
-        /// Whether the volume has a replication record. Then that decides where it can be mounted, and creates it.
+        /// True if the volume has a replication record. Then that decides where it can be mounted, and creates it.
         is_replicated: bool,
         /// The size beyond which writes fail, if it is enforced.
         size_limit: Option<u64>,

@@ -15,7 +15,7 @@ const MOUNT_WAIT: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     pub(crate) users: usize,
-    /// Whether a Pod may mount it, or the reason why not. `None` unless the volume is replicated or being moved.
+    /// Permission to mount it, or the reason for a refusal. `None` unless the volume is replicated or being moved.
     pub(crate) access: Option<Result<(), String>>,
     /// The last volume that replication has opened. Holding it after its end keeps a Pod from opening the directory as a
     /// local volume.

@@ -42,7 +42,7 @@ const STREAMS_QUEUED_MAX: usize = 64;
 struct Settings {
     /// The name of the PersistentVolume.
     volume: String,
-    /// Whether it is a `local` volume, which has a copy only while it moves. Its syncs do not wait for that copy.
+    /// True if it is a `local` volume, which has a copy only while it moves. Its syncs do not wait for that copy.
     is_local: bool,
     hold_responses: bool,
 }

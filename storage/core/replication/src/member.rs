@@ -24,7 +24,7 @@ pub struct Member {
     greeting: Option<Request>,
     /// The request that is still needed, and the time to repeat it.
     pending: Option<(Request, Time)>,
-    /// Whether the node was in sync in a record that a restore has missed.
+    /// True if the node was in sync in a record that a restore has missed.
     is_diverged: bool,
     /// The number of links that earlier primaries of this process have opened.
     links: u64,
@@ -57,13 +57,13 @@ impl Member {
         self.state.as_ref().map_or(self.found, |state| state.content)
     }
 
-    /// Whether the node has data that a restored cluster does not know of. It keeps that data and takes no role, until an
-    /// administrator promotes a copy.
+    /// Tells whether the node has data that a restored cluster does not know of. It keeps that data and takes no role,
+    /// until an administrator promotes a copy.
     pub fn is_diverged(&self) -> bool {
         self.is_diverged
     }
 
-    /// Whether another Pod may start to use the volume. The driver then sends [`In::Busy`] before any other input.
+    /// Tells whether another Pod may mount the volume. The driver then sends [`In::Busy`] before any other input.
     pub fn may_mount(&self) -> bool {
         match (&self.role, self.record()) {
             (Role::Primary(primary), Some(record)) => primary.may_mount(record),
@@ -219,7 +219,7 @@ impl Member {
     }
 }
 
-/// Whether a node in sync may lead with its data.
+/// Tells whether a node in sync may lead with its data.
 fn is_usable(Stored { record, asked, content }: &Stored) -> bool {
     match content {
         Content::Missing => false,

@@ -31,7 +31,7 @@ pub(crate) struct Primary {
     /// The last change, while no Pod uses the volume.
     idle_at: Option<Seq>,
     control_heard: Option<Time>,
-    /// Whether a new volume still waits for its first copies, so that its first writes are replicated too.
+    /// True if a new volume still waits for its first copies, so that its first writes are replicated too.
     is_new: bool,
     is_fenced: bool,
 }

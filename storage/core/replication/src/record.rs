@@ -29,7 +29,7 @@ pub struct Record {
     pub in_sync: BTreeSet<NodeName>,
     /// The size of `in_sync` below which nothing is confirmed.
     pub min_copies: usize,
-    /// Whether the volume can hold data. From then on, no node creates an empty one.
+    /// True if the volume can hold data. From then on, no node creates an empty one.
     pub created: bool,
     /// The member to which the primary hands over once no Pod uses the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -37,7 +37,7 @@ pub struct Record {
     /// The primary before a failover, which the new one drops without waiting for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<NodeName>,
-    /// Whether an administrator chose the primary, which then leads even with damaged data.
+    /// True if an administrator chose the primary, which then leads even with damaged data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forced: bool,
     /// Set while the record comes from a backup and may be older than what the nodes know.
@@ -235,12 +235,12 @@ impl Record {
         next.check().map(|()| next)
     }
 
-    /// Whether this record supersedes `other`.
+    /// Tells whether this record supersedes `other`.
     pub fn is_newer_than(&self, other: &Self) -> bool {
         (self.generation, self.version) > (other.generation, other.version)
     }
 
-    /// Whether this record descends from a restore that has missed `known`, an earlier generation's record.
+    /// Tells whether this record descends from a restore that has missed `known`, an earlier generation's record.
     pub(crate) fn has_missed(&self, known: &Self) -> bool {
         known.generation < self.generation
             && self.restored_from.is_some_and(|from| from < (known.generation, known.version))

@@ -38,7 +38,7 @@ pub struct Report {
     /// The failure of the node's own copy, such as a full disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// Whether the node has released a volume that is being deleted.
+    /// True if the node has released a volume that is being deleted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub removed: bool,
     /// The copies that are behind, as the primary sees them.

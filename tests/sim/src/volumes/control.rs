@@ -25,7 +25,7 @@ impl Cluster {
             let accepted = result.is_ok();
             self.store(result.ok());
             let input = In::Answer { record: self.record.clone(), accepted };
-            self.transmit(CONTROL, node, || Event::Input { node, life, input: input.clone() });
+            self.transmit(CONTROL, node, || Event::Input { node, life, input: Box::new(input.clone()) });
         }
     }
 
@@ -41,7 +41,7 @@ impl Cluster {
 
     fn announce(&mut self, node: usize) {
         let (life, record) = (self.nodes[node].life, self.record.clone());
-        self.transmit(CONTROL, node, || Event::Input { node, life, input: In::Record(record.clone()) });
+        self.transmit(CONTROL, node, || Event::Input { node, life, input: Box::new(In::Record(record.clone())) });
     }
 
     pub(super) fn control(&mut self) {

@@ -27,7 +27,7 @@ pub(super) struct Link {
     id: LinkId,
     primary: End,
     copy: End,
-    /// Whether the primary has sent its state, and now sends each change.
+    /// True if the primary has sent its state, and now sends each change.
     is_sending: bool,
     queues: [VecDeque<Message>; 2],
 }

@@ -26,7 +26,7 @@ pub(super) struct Data {
     pub(super) changes: Changes,
     /// The number of changes that survive a power cut.
     pub(super) durable: usize,
-    /// Whether it is a primary's directory, which has no log.
+    /// True if it is a primary's directory, which has no log.
     pub(super) is_directory: bool,
     pub(super) fault: Option<Content>,
     /// The primary's history to which it last caught up.

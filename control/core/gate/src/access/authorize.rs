@@ -224,7 +224,7 @@ fn is_of_volume(verb: Verb, request: &ResourceRequest) -> bool {
     resource == ("", "persistentvolumes", "") && matches!(verb, Verb::Update | Verb::Patch)
 }
 
-/// Whether the volume is on that node alone or in one of its shares, and is on its way out.
+/// Tells whether the volume is on that node alone or in one of its shares, and is on its way out.
 fn holds_volume(node: &str, request: &ResourceRequest, view: &dyn View) -> bool {
     let Some(volume) = view.get(&Key::new("persistentvolumes", "", request.name.as_str())) else { return false };
     let tree = volume.tree();

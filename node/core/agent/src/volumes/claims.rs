@@ -61,9 +61,9 @@ pub struct Replication<'a> {
     pub handle: &'a str,
     /// The JSON of its record.
     pub record: &'a str,
-    /// Whether it is a local volume, which has a record only to be moved.
+    /// True if it is a local volume, which has a record only to be moved.
     pub is_local: bool,
-    /// Whether HTTP responses wait until the copies have their writes.
+    /// True if HTTP responses wait until the copies have their writes.
     pub hold_responses: bool,
     /// Set once nodes must release the volume: whether they remove its content.
     pub removal: Option<bool>,

@@ -13,7 +13,7 @@ pub struct SharedVolume {
     pub share: String,
     /// The name of its directory in the share.
     pub handle: String,
-    /// Whether a node has reported the directory's creation. No node creates it after that.
+    /// True if a node has reported the directory's creation. No node creates it after that.
     pub was_created: bool,
 }
 

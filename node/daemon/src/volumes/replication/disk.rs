@@ -49,7 +49,7 @@ pub(super) struct Disk {
     /// The copy's data and the spare space when the stream began. Holes take their space only later, so the free space
     /// alone would admit any number of them.
     ceiling: u64,
-    /// Whether the stream has caught up.
+    /// True if the stream has caught up.
     is_level: bool,
 }
 

@@ -47,7 +47,7 @@ impl<'a> Absent<'a> {
     }
 }
 
-/// Whether a pod can run elsewhere: the files of a claim stay on their node, or follow only once the pod is deleted.
+/// Tells whether a pod can run elsewhere: a claim's files stay on their node, or follow only once the pod is deleted.
 fn can_move(pod: &Pod) -> bool {
     pod.claims.len() == pod.brought.len()
 }
