@@ -170,6 +170,9 @@ impl Case<'_> {
 
     /// Adds a member. If the record is full, first removes a stale one that is down.
     fn add(&self, node: NodeName) -> Option<Step> {
+        if !self.record.created {
+            return None;
+        }
         if self.record.members.len() < MEMBERS_MAX {
             return Some(Step::Add(node));
         }

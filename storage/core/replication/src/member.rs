@@ -24,6 +24,8 @@ pub struct Member {
     greeting: Option<Request>,
     /// The request that is still needed, and the time to repeat it.
     pending: Option<(Request, Time)>,
+    /// The generation of the latest restore that this process has seen. Records from before it are ignored.
+    restored: u64,
     /// True if the node was in sync in a record that a restore has missed.
     is_diverged: bool,
     /// The number of links that earlier primaries of this process have opened.
@@ -44,7 +46,18 @@ impl Member {
     pub fn new(node: NodeName, stored: Option<Stored>, found: Content) -> Self {
         let state = stored.clone().map(|stored| Stored { content: stored.content.min(found), ..stored });
         let role = Role::None;
-        Self { node, found, state, stored, role, greeting: None, pending: None, is_diverged: false, links: 0 }
+        Self {
+            node,
+            found,
+            state,
+            stored,
+            role,
+            greeting: None,
+            pending: None,
+            restored: 0,
+            is_diverged: false,
+            links: 0,
+        }
     }
 
     /// Returns the record on which the member acts.
@@ -82,6 +95,7 @@ impl Member {
     /// Takes in a record. `is_fresh` if it was the cluster's at some time after this process started.
     fn observe(&mut self, record: Record, is_fresh: bool) {
         if let Some(restore) = &record.restore {
+            self.restored = self.restored.max(restore.generation);
             // Until the search ends, the node goes on with its own record, as it does without a control plane.
             let known = self.state.as_ref();
             if known.is_none_or(|known| known.record.generation < restore.generation) {
@@ -90,6 +104,10 @@ impl Member {
                     asked: known.map(|known| known.asked.clone()).unwrap_or_default(),
                 });
             }
+            return;
+        }
+        // A late message must not supersede the record that the node has offered to the search.
+        if record.generation < self.restored {
             return;
         }
         let is_member = record.members.contains(&self.node);

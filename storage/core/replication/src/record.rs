@@ -96,6 +96,8 @@ pub enum Refusal {
     TooManyMembers,
     #[error("the record was restored from a backup, and not all of its nodes have confirmed it")]
     Restoring,
+    #[error("the volume has not been created yet")]
+    NotCreated,
     #[error("the record is invalid: {0}")]
     Invalid(String),
 }
@@ -151,9 +153,13 @@ impl Record {
         self
     }
 
-    /// Adds a member, to which the primary then copies the volume.
+    /// Adds a member, to which the primary then copies the volume. Refuses before the volume is created: the new node
+    /// could create it unknown to all others, and the search after a restore would not find it.
     pub fn add_member(&self, node: &NodeName) -> Result<Self, Refusal> {
         let mut next = self.next()?;
+        if !self.created {
+            return Err(Refusal::NotCreated);
+        }
         next.members.insert(node.clone());
         next.check().map(|()| next)
     }

@@ -64,6 +64,7 @@ fn the_record_refuses_unsafe_changes() {
         (Record { min_copies: 2, ..record.clone() }.remove_member(&node('b')), Refusal::Needed(node('b'))),
         (record.clone().in_generation(1).fail_over(&node('b')), Refusal::Restoring),
         (self::record("abcdefgh", "a").add_member(&node('i')), Refusal::TooManyMembers),
+        (Record { created: false, ..record.clone() }.add_member(&node('d')), Refusal::NotCreated),
     ] {
         assert_eq!(result, Err(refusal));
     }
@@ -88,6 +89,15 @@ fn a_node_without_a_state_does_not_act_on_a_watch() {
     let (mut wiped, stream) = (Member::new(node('b'), None, Content::Missing), StreamId(1));
     let out = feed(&mut wiped, 0, [In::Record(record("ab", "ab")), In::Hello { stream, from: node('a'), epoch: 1 }]);
     assert_eq!(out, [Out::Request(Request::Enter), Out::Close(stream)]);
+}
+
+#[test]
+fn a_node_ignores_a_late_record_from_before_a_restore() {
+    let record = record("ab", "ab");
+    let mut primary = member('a', &record, Content::Whole);
+    let late = applied(&record, 'a', &set_in_sync(&record, "a"));
+    let out = feed(&mut primary, 0, [In::Record(record.clone().in_generation(1)), late, In::Sync(1)]);
+    assert!(!confirms(&out) && primary.record() == Some(&record), "{out:?}");
 }
 
 #[test]
