@@ -399,7 +399,7 @@ impl Paused<'_> {
     }
 
     /// Attaches a subscriber. The subscription of a closed volume has ended from the start.
-    pub fn subscribe(&self) -> io::Result<Subscription> {
+    fn subscribe(&self) -> io::Result<Subscription> {
         let volume = self.volume.this.upgrade().expect("a volume lives in an `Arc`");
         let mut state = self.volume.state.lock();
         let mut queue = Queue::default();

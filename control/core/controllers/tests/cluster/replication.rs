@@ -82,7 +82,7 @@ fn next_request(world: &World, volume: &Tree, record: &Record) -> Option<Request
     let version = record.version;
     if !is_healthy(&primary) {
         Some(Request::Leave { version })
-    } else if (nodes != record.in_sync || !record.created) && nodes.len() >= record.min_copies {
+    } else if (nodes != record.in_sync || !record.created || record.forced) && nodes.len() >= record.min_copies {
         Some(Request::SetInSync { version, nodes })
     } else {
         let is_idle = !world.pods().iter().any(|pod| pod["spec"]["nodeName"] == primary.as_str());
@@ -339,6 +339,7 @@ fn a_move_of_a_local_volume_can_be_blocked_or_cancelled() {
     world.edit("nodes", "c", |node| meta::set_annotation(node, FEATURES, ""));
     world.create(claim("disk", "local"));
     start(&mut world, &["disk"]);
+    annotate(&mut world, "disk", "dhow.dev/volume-created", "yes");
     annotate(&mut world, "disk", MOVE_ANNOTATION, "c");
     world.settle();
     assert_eq!(
@@ -481,12 +482,23 @@ fn promoting_a_node_without_data_keeps_the_only_copy() {
     annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
     world.settle();
     world.lose(&["a"], true);
+    world.settle();
     annotate(&mut world, "disk", PROMOTE_ANNOTATION, "b");
     // Node b has not answered yet, so nothing says that it has data.
     world.settle();
     let record = record_of(&volume(&world, "disk")).unwrap();
     let members: Vec<_> = record.members.iter().map(NodeName::as_str).collect();
     assert_eq!((record.primary.as_str(), members), ("b", vec!["a", "b"]));
+}
+
+#[test]
+fn a_local_volume_that_its_node_has_not_created_yet_can_be_moved() {
+    let mut world = world(24, &["a", "b"], &json!({}));
+    world.create(claim("disk", "local"));
+    start(&mut world, &["disk"]);
+    annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
+    run(&mut world, 5);
+    assert_eq!(state(&world, "disk"), "b* | b | ");
 }
 
 #[test]

@@ -83,14 +83,15 @@ fn change_volume(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) -> bool {
     let Survey { volume, record, situation, .. } = survey;
     let spare = |staying: &[&NodeName]| replicated::spare(ctx.cache, volume.offered.bytes, &record.members, staying);
     let is_wanted_elsewhere = situation.wanted.as_ref().is_some_and(|node| *node != record.primary);
-    let starts_search = volume.record.is_none() && record.restore.is_some() && is_wanted_elsewhere;
+    // Without a stored record, the node neither searches after a restore nor creates the volume, and no step is possible.
+    let needs_record = volume.record.is_none() && is_wanted_elsewhere;
     if let Some(node) = &volume.promote {
         promote(survey, node, plan);
     } else if let Some(step) = next_step(record, situation, spare)
         && let Ok(next) = step.apply(record)
     {
         plan.write_noted(Write::Update { tree: with_record(volume, &next) }, step_note(survey, &step));
-    } else if starts_search || volume.local_node.as_deref().is_some_and(|node| node != record.primary.as_str()) {
+    } else if needs_record || volume.local_node.as_deref().is_some_and(|node| node != record.primary.as_str()) {
         plan.write(Write::Update { tree: with_record(volume, record) });
     } else if survey.is_moved() {
         let mut tree = volume.object.tree();
