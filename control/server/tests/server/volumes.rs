@@ -117,9 +117,12 @@ async fn the_affinity_of_a_local_volume_changes_only_by_a_move() {
     assert!(patch(json!({"metadata": {"annotations": {"dhow.dev/move-to": "n9"}}})).await.unwrap_err().is(403));
     patch(json!({"metadata": {"annotations": {"dhow.dev/move-to": "n2"}}})).await.unwrap();
 
-    let version = record(&until(&admin, &path, |volume| !record(volume).is_null()).await)["version"].clone();
-    let request = json!({"type": "setInSync", "version": version, "nodes": ["n1", "n2"]});
-    agent.create(ROUTE, &json!({"volume": name, "request": request})).await.unwrap();
+    // The node first creates the volume. Only then does the target become a member.
+    for nodes in [json!(["n1"]), json!(["n1", "n2"])] {
+        let version = record(&until(&admin, &path, |it| record(it)["members"] == nodes).await)["version"].clone();
+        let request = json!({"type": "setInSync", "version": version, "nodes": nodes});
+        agent.create(ROUTE, &json!({"volume": name, "request": request})).await.unwrap();
+    }
     let version = record(&until(&admin, &path, |volume| record(volume)["successor"] == "n2").await)["version"].clone();
     agent.create(ROUTE, &json!({"volume": name, "request": {"type": "handOver", "version": version}})).await.unwrap();
     let moved = until(&admin, &path, |volume| volume["metadata"]["annotations"]["dhow.dev/move-to"].is_null()).await;
