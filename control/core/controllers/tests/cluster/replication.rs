@@ -497,8 +497,22 @@ fn a_local_volume_that_its_node_has_not_created_yet_can_be_moved() {
     world.create(claim("disk", "local"));
     start(&mut world, &["disk"]);
     annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
+    world.settle();
+    assert_eq!(state(&world, "disk"), "a* | a | Copying");
     run(&mut world, 5);
     assert_eq!(state(&world, "disk"), "b* | b | ");
+}
+
+#[test]
+fn a_move_is_blocked_by_a_lost_node_that_has_not_created_the_volume() {
+    let mut world = world(25, &["a", "b"], &json!({}));
+    world.create(claim("disk", "local"));
+    start(&mut world, &["disk"]);
+    world.lose(&["a"], true);
+    annotate(&mut world, "disk", MOVE_ANNOTATION, "b");
+    world.settle();
+    assert_eq!(state(&world, "disk"), "a* | a | MoveBlocked");
+    assert!(message(&world, "disk").contains("has to create the volume first"), "{}", message(&world, "disk"));
 }
 
 #[test]

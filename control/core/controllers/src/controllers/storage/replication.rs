@@ -83,7 +83,8 @@ fn change_volume(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) -> bool {
     let Survey { volume, record, situation, .. } = survey;
     let spare = |staying: &[&NodeName]| replicated::spare(ctx.cache, volume.offered.bytes, &record.members, staying);
     let is_wanted_elsewhere = situation.wanted.as_ref().is_some_and(|node| *node != record.primary);
-    // Without a stored record, the node neither searches after a restore nor creates the volume, and no step is possible.
+    // A move waits for the search after a restore, or for the node to confirm that the volume exists. Both need a
+    // stored record.
     let needs_record = volume.record.is_none() && is_wanted_elsewhere;
     if let Some(node) = &volume.promote {
         promote(survey, node, plan);

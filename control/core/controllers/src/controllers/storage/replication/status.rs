@@ -146,6 +146,10 @@ fn moving(survey: &Survey<'_>) -> Option<Verdict> {
         let (pod, node, primary) = (&user.pod.object.key.name, user.node, &record.primary);
         return blocked(format!("Pod {pod} is on node {node}, but the volume stays on node {primary}."));
     };
+    if !record.created && !is_running(survey, &record.primary) {
+        let advice = "Start it, or create the claim again";
+        return blocked(format!("Node {} is lost, and has to create the volume first. {advice}.", record.primary));
+    }
     if let Some(why) = copy_obstacle(survey).filter(|_| !record.in_sync.contains(to)) {
         return blocked(format!("The volume cannot be copied to node {to}: {why}."));
     }
