@@ -190,17 +190,18 @@ fn a_claimed_volume_is_a_directory_of_the_node_that_it_names() {
         json!({"csi": {"driver": driver, "volumeHandle": "pvc-1", "volumeAttributes": attributes},
             "nodeAffinity": on("n1"), "capacity": {"storage": "1Ki"}})
     };
+    // Only replication creates a replicated volume, so for a mount it counts as created.
+    let content = |is_replicated, size_limit| {
+        let (handle, volume, was_created) = ("pvc-1".to_owned(), String::new(), is_replicated);
+        format!("{:?}", VolumeContent::Local { handle, volume, was_created, is_replicated, size_limit })
+    };
     let plain = json!({"spec": {}});
     let cases = [
-        (
-            json!({}),
-            local.clone(),
-            Ok("Local { handle: \"pvc-1\", volume: \"\", was_created: false, is_replicated: false, size_limit: None }"),
-        ),
-        (json!({}), sized(LOCAL_DRIVER, json!({})), Ok("size_limit: None")),
-        (json!({}), sized(LOCAL_DRIVER, json!({"enforceSize": "true"})), Ok("size_limit: Some(1024)")),
-        (json!({}), sized("dhow.dev/replicated", json!({})), Ok("size_limit: Some(1024)")),
-        (json!({}), sized("dhow.dev/replicated", json!({"enforceSize": "false"})), Ok("size_limit: None")),
+        (json!({}), local.clone(), Ok(&*content(false, None))),
+        (json!({}), sized(LOCAL_DRIVER, json!({})), Ok(&*content(false, None))),
+        (json!({}), sized(LOCAL_DRIVER, json!({"enforceSize": "true"})), Ok(&*content(false, Some(1024)))),
+        (json!({}), sized("dhow.dev/replicated", json!({})), Ok(&*content(true, Some(1024)))),
+        (json!({}), sized("dhow.dev/replicated", json!({"enforceSize": "false"})), Ok(&*content(true, None))),
         (json!({}), json!({"hostPath": {"path": "/mnt"}}), Ok("HostPath { path: \"/mnt\", kind: \"\" }")),
         (json!({}), json!({"local": {"path": "/mnt"}}), Ok("HostPath { path: \"/mnt\", kind: \"Directory\" }")),
         (json!({}), json!({"nfs": {"server": "s", "path": "/"}}), Err("this node does not support this volume type")),
@@ -233,7 +234,7 @@ fn a_claimed_volume_is_a_directory_of_the_node_that_it_names() {
         let pod = pod(json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]), json!([]));
         let found = plan(&pod, &place(), &objects).remove(0).map(|plan| format!("{:?}", plan.content));
         match (found.map_err(|fault| fault.to_string()), wanted) {
-            (Ok(found), Ok(wanted)) => assert!(found.contains(wanted), "{found}"),
+            (Ok(found), Ok(wanted)) => assert_eq!(found, wanted),
             (Err(found), Err(wanted)) => assert!(found.contains(wanted), "{found}"),
             (found, wanted) => panic!("{source}: {found:?} instead of {wanted:?}"),
         }
