@@ -31,6 +31,7 @@ pub use jwk::{KeySet, TOKEN_ALGORITHMS, unverified_claims};
 pub use jwt::{PublicKey, TokenKey};
 pub use key_id::KeyId;
 pub use request::{KeyUse, SigningRequest, certificate_pem};
+pub use seal::SealKey;
 pub use sec1::sec1_pem;
 pub use tls::{ServerCert, api_server_config, client_config, pinned_client_config, server_config};
 

@@ -1,67 +1,108 @@
-//! The last known cluster state on disk, from which a node runs its Pods if no control node is reachable at startup.
+//! The last known cluster state on disk, from which a node runs its Pods and routes while no control node is reachable.
 //!
-//! The file has one line per update or deletion, and the last line for an object wins. It holds the node's Pods, the
-//! Services and endpoints that they can use offline, and the sources of their volumes and variables, except Secrets.
-//! The first response from a control node supersedes the state that an earlier agent saved.
+//! Changes gather in memory and are written in batches (`journal`). `contact` decides when the saved state is used.
+//!
+//! | key | value |
+//! |---|---|
+//! | `range` | the Pod ranges |
+//! | `pod/<uid>`, `initialized/<uid>` | a Pod; a mark that its init containers have completed |
+//! | `object/<namespace><path>`, `secret/<namespace>/<name>` | a source of volumes or variables; `null` if it does not exist |
+//! | `route/`, `route-configmap/`, `route-secret/` | Ingresses, Gateways and what they refer to |
+//! | `event/<name>` | an Event that could not be sent |
+//! | `service/`, `slice/`, `namespace/`, `networkpolicy/`, `node/` | the network's tables |
+//!
+//! Secrets are saved only with a key (`secret_key`), and always encrypted.
+
+pub(crate) mod contact;
+mod journal;
+pub(crate) mod secret_key;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{File, OpenOptions};
-use std::hash::{BuildHasher, RandomState};
-use std::io::{self, BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use dhow_agent::k8s::Pod;
-use dhow_files::{Access, NewFile};
+use dhow_api::Tree;
+use dhow_pki::SealKey;
 use dhow_tasks::Stop;
 use dhow_types::{Chain, Uid};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
+use crate::layout::Layout;
+use crate::objects;
 use crate::shared::Shared;
+use contact::Contact;
+use journal::{Journal, with_prefix};
+use secret_key::KeepSecrets;
 
 /// How often changes are written. What is younger is lost with the power, and the node starts from what was before.
 const WRITE_EVERY: Duration = Duration::from_secs(5);
-/// Writing ten thousand pods takes a moment. The next writing waits so many times as long.
+/// Writing ten thousand pods takes a moment. The next write waits so many times as long, up to [`REST_MAX`].
 const REST_TIMES: u32 = 100;
-/// The file is written anew when it has this much more than when that was done last, and as much again.
-const GROWTH_BYTES: u64 = 1 << 20;
+/// Also the pause after a failed write, so that a full disk is not worn out.
+const REST_MAX: Duration = Duration::from_secs(60);
 
-/// The range of the pods' addresses.
 const RANGE: &str = "range";
 const PODS: &str = "pod/";
-const OBJECTS: &str = "object/";
+const INITIALIZED: &str = "initialized/";
+pub(crate) const OBJECTS: &str = "object/";
+pub(crate) const SECRETS: &str = "secret/";
+pub(crate) const ROUTE_SECRETS: &str = "route-secret/";
+/// The kinds that are all listed, or taken from the saved state, by the time that the Pods are listed.
+const LISTED: [&str; 7] = [PODS, INITIALIZED, "service/", "slice/", "namespace/", "networkpolicy/", "node/"];
 
-/// An object to be saved.
+/// A change that has yet to be written.
+#[derive(Clone)]
 enum Record {
     Pod(Arc<Pod>),
-    Json(String),
+    Json(Arc<str>),
+    Removed,
 }
 
-/// What is to be written.
+impl Record {
+    fn text(&self) -> Option<String> {
+        match self {
+            Self::Pod(pod) => Some(serde_json::to_string(pod).expect("a Pod is serializable")),
+            Self::Json(json) => Some(json.replace('\n', " ")),
+            Self::Removed => None,
+        }
+    }
+}
+
 #[derive(Default)]
 struct Changes {
-    /// By key; nothing for what is gone.
-    changes: BTreeMap<String, Option<Record>>,
-    /// What the file has, with a hash of its content, and will have after these changes.
-    known: BTreeMap<String, u64>,
-    /// Whether a control node has answered: before, the file is what an earlier agent left.
-    answered: bool,
-    /// How large the file was when it was written anew, and is now.
-    bytes: Option<(u64, u64)>,
+    /// Each with a serial number, which tells whether it was replaced during a write.
+    pending: BTreeMap<String, (u64, Record)>,
+    serial: u64,
+    /// The keys of [`LISTED`] that an earlier agent saved and this one has not.
+    unconfirmed: BTreeSet<String>,
+    /// A Pod is gone, so its sources may be unused.
+    may_have_unused: bool,
 }
 
-/// The file, and what an earlier agent left in it.
+/// The saved state, with the changes that are not written yet.
 pub(crate) struct LastKnown {
-    path: PathBuf,
+    data_dir: PathBuf,
+    journal: Journal,
+    key: Option<SealKey>,
     changes: Mutex<Changes>,
-    /// As long as no control node has answered, and the node does not wait for one any more.
-    left: RwLock<Option<BTreeMap<String, String>>>,
-    hasher: RandomState,
+    opened: Instant,
+    has_earlier_state: bool,
+    contact: watch::Sender<Contact>,
+    /// The addresses of the ready Pods while the node is disconnected, and shortly afterwards; otherwise empty.
+    pub(crate) ready: watch::Sender<BTreeSet<IpAddr>>,
 }
 
-/// The content of the file.
+/// A snapshot of the saved Pods and Namespaces.
 pub(crate) struct Saved(BTreeMap<String, String>);
 
 impl Saved {
@@ -72,210 +113,204 @@ impl Saved {
 
     /// Returns all objects of a kind.
     pub(crate) fn all<T: DeserializeOwned>(&self, kind: &str) -> Vec<T> {
-        all_of(&self.0, kind)
+        with_prefix(&self.0, kind).filter_map(|(_, json)| serde_json::from_str(json).ok()).collect()
     }
-}
-
-fn all_of<T: DeserializeOwned>(objects: &BTreeMap<String, String>, kind: &str) -> Vec<T> {
-    let of_kind = objects.range(kind.to_owned()..).take_while(|(key, _)| key.starts_with(kind));
-    of_kind.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect()
 }
 
 impl LastKnown {
-    pub(crate) fn new(path: PathBuf) -> Self {
-        Self { path, changes: Mutex::default(), left: RwLock::default(), hasher: RandomState::new() }
-    }
-
-    // ---- what an earlier agent left ----
-
-    /// Goes on without a control node, if an earlier agent has left enough for that; gives the range of the pods' addresses.
-    /// Blocks.
-    pub(crate) fn start_offline(&self) -> Option<String> {
-        let left = read(&self.path).unwrap_or_default();
-        let range = serde_json::from_str(left.get(RANGE)?).ok()?;
-        *self.left.write() = Some(left);
-        Some(range)
-    }
-
-    /// Reads the file, which is that of an earlier agent until a control node has answered. Blocks.
-    pub(crate) fn saved(&self) -> Saved {
-        Saved(read(&self.path).unwrap_or_default())
-    }
-
-    /// Whether the node runs without a control node since it was started.
-    pub(crate) fn is_offline(&self) -> bool {
-        self.left.read().is_some()
-    }
-
-    /// An object that an earlier agent knew, while the node is alone.
-    fn one<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
-        serde_json::from_str(self.left.read().as_ref()?.get(key)?).ok()
-    }
-
-    /// All objects of a kind that an earlier agent knew, while the node is alone.
-    pub(crate) fn all<T: DeserializeOwned>(&self, kind: &str) -> Option<Vec<T>> {
-        Some(all_of(self.left.read().as_ref()?, kind))
-    }
-
-    /// The node's pods, as the agent keeps them.
-    pub(crate) fn pods(&self) -> Option<Vec<Arc<Pod>>> {
-        self.all(PODS).map(|pods| pods.into_iter().map(Arc::new).collect())
-    }
-
-    /// An object of a namespace that was read once.
-    pub(crate) fn object<T: DeserializeOwned>(&self, namespace: &str, path: &str) -> Option<T> {
-        self.one(&format!("{OBJECTS}{namespace}{path}"))
-    }
-
-    // ---- what is heard now ----
-
-    /// A control node has told which pods there are: its word holds from now on.
-    pub(crate) fn answered(&self) {
-        let left = self.left.write().take();
-        // Running pods do not ask for these again.
-        for (key, json) in left.into_iter().flatten().filter(|(key, _)| key.starts_with(OBJECTS)) {
-            self.put(key, Record::Json(json));
-        }
-        self.changes.lock().answered = true;
-    }
-
-    fn put(&self, key: String, heard: Record) {
-        let hash = match &heard {
-            Record::Pod(_) => 0,
-            Record::Json(json) => self.hasher.hash_one(json) | 1,
+    /// Opens and repairs the saved state, and removes Secrets that the key does not decrypt. Fails only for the key. Blocks.
+    pub(crate) fn open(layout: &Layout, keep_secrets: &KeepSecrets) -> io::Result<Self> {
+        let key = keep_secrets.load(layout.root())?;
+        let journal = Journal::open(&layout.last_known());
+        let unconfirmed = LISTED.iter().flat_map(|prefix| journal.keys(prefix)).collect();
+        let this = Self {
+            data_dir: layout.root().to_owned(),
+            has_earlier_state: journal.contains(RANGE),
+            journal,
+            key,
+            changes: Mutex::new(Changes { unconfirmed, ..Changes::default() }),
+            opened: Instant::now(),
+            contact: watch::Sender::default(),
+            ready: watch::Sender::default(),
         };
+        for prefix in [SECRETS, ROUTE_SECRETS] {
+            this.retain(prefix, |key| this.object::<Tree>(key).is_some());
+        }
+        let removed = this.changes.lock().pending.len();
+        if removed > 0 {
+            tracing::warn!(removed, "removing the saved Secrets: --keep-secrets is off, or its key has changed");
+        }
+        if let Err(err) = dhow_files::remove_unfinished(layout.root()).and_then(|()| this.write()) {
+            tracing::warn!(err = %Chain(&err), "rewriting the saved state failed");
+        }
+        Ok(this)
+    }
+
+    // ---- reading ----
+
+    /// Returns the keys that start with `prefix`.
+    pub(crate) fn keys(&self, prefix: &str) -> BTreeSet<String> {
+        let changes = self.changes.lock();
+        let mut keys = BTreeSet::from_iter(self.journal.keys(prefix));
+        for (key, (_, record)) in with_prefix(&changes.pending, prefix) {
+            if matches!(record, Record::Removed) {
+                keys.remove(key)
+            } else {
+                keys.insert(key.clone())
+            };
+        }
+        keys
+    }
+
+    fn text(&self, key: &str) -> Option<String> {
+        let pending = self.changes.lock().pending.get(key).cloned();
+        pending.map_or_else(|| self.journal.get(key), |(_, record)| record.text())
+    }
+
+    /// Returns the objects under a prefix, without those that a list has yet to confirm; `None` if one is unreadable.
+    pub(crate) fn all<T: DeserializeOwned>(&self, prefix: &str) -> Option<Vec<T>> {
+        let is_confirmed = |key: &&String| !self.changes.lock().unconfirmed.contains(*key);
+        self.keys(prefix).iter().filter(is_confirmed).map(|key| self.object(key)).collect()
+    }
+
+    /// Returns one object, decrypted if it is a Secret.
+    pub(crate) fn object<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        let text = self.text(key)?;
+        if !is_secret(key) {
+            return serde_json::from_str(&text).ok();
+        }
+        let sealed = STANDARD.decode(text.trim_matches('"')).ok()?;
+        serde_json::from_slice(&self.key.as_ref()?.open(key, &sealed).ok()?).ok()
+    }
+
+    pub(crate) fn pods(&self) -> Vec<Arc<Pod>> {
+        self.keys(PODS).iter().filter_map(|key| self.object(key)).map(Arc::new).collect()
+    }
+
+    /// Whether a Pod's init containers have completed, and what they wrote is on the disk.
+    pub(crate) fn is_initialized(&self, uid: &Uid) -> bool {
+        self.text(&format!("{INITIALIZED}{uid}")).is_some()
+    }
+
+    /// Takes a snapshot, which has an earlier agent's Pods until [`Self::answered`].
+    pub(crate) fn saved(&self) -> Saved {
+        let keys = [PODS, "namespace/"].into_iter().flat_map(|prefix| self.keys(prefix));
+        Saved(keys.filter_map(|key| self.text(&key).map(|text| (key, text))).collect())
+    }
+
+    // ---- changing ----
+
+    /// Notes that the first list of Pods has been put. Objects that no list has confirmed are removed.
+    pub(crate) fn answered(&self) {
+        let unconfirmed = std::mem::take(&mut self.changes.lock().unconfirmed);
+        unconfirmed.iter().for_each(|key| self.remove(key));
+        self.contact.send_modify(|contact| contact.answered = true);
+        self.changes.lock().may_have_unused = true;
+    }
+
+    fn put(&self, key: String, record: Record) {
+        // A Pod can refer to any name, also to one that would end the line.
+        if key.contains(char::is_control) {
+            return;
+        }
         let mut changes = self.changes.lock();
-        let before = changes.known.insert(key.clone(), hash);
-        if hash == 0 || before != Some(hash) {
-            changes.changes.insert(key, Some(heard));
+        changes.serial += 1;
+        changes.unconfirmed.remove(&key);
+        let serial = changes.serial;
+        changes.pending.insert(key, (serial, record));
+    }
+
+    pub(crate) fn remove(&self, key: &str) {
+        let is_pending = self.changes.lock().pending.contains_key(key);
+        if is_pending || self.journal.contains(key) {
+            self.put(key.to_owned(), Record::Removed);
         }
     }
 
-    /// What is called so is gone.
-    pub(crate) fn remove(&self, key: &str) {
-        let mut changes = self.changes.lock();
-        if changes.known.remove(key).is_some() {
-            changes.changes.insert(key.to_owned(), None);
-        }
+    /// Removes the keys under a prefix for which `stays` is false.
+    pub(crate) fn retain(&self, prefix: &str, stays: impl Fn(&str) -> bool) {
+        self.keys(prefix).iter().filter(|key| !stays(key)).for_each(|key| self.remove(key));
     }
 
     pub(crate) fn put_range(&self, cidr: &str) {
-        self.put(RANGE.to_owned(), Record::Json(serde_json::Value::from(cidr).to_string()));
+        self.contact.send_modify(|contact| contact.registered = true);
+        self.put_object(RANGE.to_owned(), &Tree::from(cidr));
     }
 
     pub(crate) fn put_pod(&self, uid: &str, pod: &Arc<Pod>) {
+        self.changes.lock().unconfirmed.remove(&format!("{INITIALIZED}{uid}"));
         self.put(format!("{PODS}{uid}"), Record::Pod(pod.clone()));
     }
 
     pub(crate) fn remove_pod(&self, uid: &Uid) {
         self.remove(&format!("{PODS}{uid}"));
+        self.set_initialized(uid, false);
+        self.changes.lock().may_have_unused = true;
     }
 
-    pub(crate) fn put_object(&self, namespace: &str, path: &str, json: String) {
-        self.put(format!("{OBJECTS}{namespace}{path}"), Record::Json(json));
+    pub(crate) fn set_initialized(&self, uid: &Uid, is_initialized: bool) {
+        let key = format!("{INITIALIZED}{uid}");
+        if is_initialized { self.put_object(key, &Tree::Bool(true)) } else { self.remove(&key) }
     }
 
-    /// Any other object, by a name that begins with its kind.
+    /// Saves an object. A Secret is encrypted, or dropped if the node keeps none.
+    pub(crate) fn put_object(&self, key: String, object: &Tree) {
+        if !is_secret(&key) {
+            return self.put_json(key, object.to_string());
+        }
+        // Each encryption gives other bytes, so the journal cannot tell that nothing has changed.
+        let Some(seal) = self.key.as_ref().filter(|_| self.object::<Tree>(&key).as_ref() != Some(object)) else {
+            return;
+        };
+        match seal.seal(&key, object.to_string().as_bytes()) {
+            Ok(sealed) => self.put_json(key, format!("\"{}\"", STANDARD.encode(sealed))),
+            Err(err) => tracing::warn!(key, err = %Chain(&err), "encrypting a Secret failed"),
+        }
+    }
+
+    /// Saves any object other than a Secret, under a key that begins with its kind.
     pub(crate) fn put_json(&self, key: String, json: String) {
-        self.put(key, Record::Json(json));
+        self.put(key, Record::Json(json.into()));
     }
 
-    // ---- the file ----
+    // ---- the files ----
 
-    /// Writes what has changed. `namespaces` are those of the node's pods: objects of others are not needed any more. Blocks.
-    fn write(&self, namespaces: &BTreeSet<String>) -> io::Result<()> {
-        let (changes, sizes) = {
-            let mut changes = self.changes.lock();
-            if !changes.answered || changes.changes.is_empty() {
-                return Ok(());
-            }
-            (std::mem::take(&mut changes.changes), changes.bytes)
-        };
-        let mut lines = Vec::new();
-        for (key, heard) in &changes {
-            write!(lines, "{key}\t")?;
-            match heard {
-                Some(Record::Pod(pod)) => serde_json::to_writer(&mut lines, pod)?,
-                Some(Record::Json(json)) => lines.extend(json.as_bytes()),
-                None => {}
-            }
-            lines.push(b'\n');
+    /// Removes the ConfigMaps, Secrets and claims that none of the node's Pods refers to.
+    fn remove_unused(&self, pods: impl FnOnce() -> Vec<(Uid, Arc<Pod>)>) {
+        if !self.contact.borrow().answered || !std::mem::take(&mut self.changes.lock().may_have_unused) {
+            return;
         }
-        let sizes = match sizes {
-            None => {
-                dhow_files::write(&self.path, &lines, Access::Private)?;
-                (lines.len() as u64, lines.len() as u64)
+        let mut unused: BTreeSet<_> = [OBJECTS, SECRETS].iter().flat_map(|prefix| self.keys(prefix)).collect();
+        if !unused.is_empty() {
+            for key in pods().iter().flat_map(|(_, pod)| objects::keys_of(pod, self)) {
+                unused.remove(&key);
             }
-            Some((at_first, now)) => {
-                let mut file = OpenOptions::new().append(true).open(&self.path)?;
-                file.write_all(&lines)?;
-                file.sync_data()?;
-                let now = now + lines.len() as u64;
-                if now > 2 * at_first + GROWTH_BYTES { self.compact(namespaces)? } else { (at_first, now) }
-            }
-        };
-        self.changes.lock().bytes = Some(sizes);
-        Ok(())
+            unused.iter().for_each(|key| self.remove(key));
+        }
     }
 
-    /// Drops obsolete lines. The file can be tens of megabytes, so it is copied line by line.
-    fn compact(&self, namespaces: &BTreeSet<String>) -> io::Result<(u64, u64)> {
-        let is_needed = |key: &str| match key.strip_prefix(OBJECTS).and_then(|rest| rest.split_once('/')) {
-            Some((namespace, _)) => namespace.is_empty() || namespaces.contains(namespace),
-            None => true,
-        };
-        let mut last: BTreeMap<String, u64> = BTreeMap::new();
-        each_line(&self.path, |number, key, json| {
-            if json.is_empty() || !is_needed(key) {
-                last.remove(key)
-            } else {
-                last.insert(key.to_owned(), number)
-            };
-            Ok(())
-        })?;
-        let (mut file, mut bytes) = (NewFile::create(&self.path, Access::Private)?, 0);
-        each_line(&self.path, |number, key, json| {
-            if last.get(key) == Some(&number) {
-                let line = format!("{key}\t{json}\n");
-                bytes += line.len() as u64;
-                file.write_all(line.as_bytes())?;
-            }
-            Ok(())
-        })?;
-        file.commit()?;
-        self.changes.lock().known.retain(|key, _| is_needed(key));
-        Ok((bytes, bytes))
+    /// Writes the pending changes, which stay pending if that fails. Blocks.
+    fn write(&self) -> io::Result<()> {
+        let pending = self.changes.lock().pending.clone();
+        // The mark must not reach the disk before the files that the init containers wrote.
+        if with_prefix(&pending, INITIALIZED).any(|(_, (_, record))| !matches!(record, Record::Removed)) {
+            dhow_files::sync_file_system(&self.data_dir)?;
+        }
+        let batch = pending.iter().map(|(key, (_, record))| (key.clone(), record.text()));
+        self.journal.write(batch.collect(), is_secret)?;
+        let is_newer = |key: &String, serial: u64| pending.get(key).is_none_or(|(written, _)| *written != serial);
+        self.changes.lock().pending.retain(|key, (serial, _)| is_newer(key, *serial));
+        Ok(())
     }
 }
 
-/// What the file says, by key.
-fn read(path: &Path) -> io::Result<BTreeMap<String, String>> {
-    let mut objects = BTreeMap::new();
-    each_line(path, |_, key, json| {
-        if json.is_empty() {
-            objects.remove(key)
-        } else {
-            objects.insert(key.to_owned(), json.to_owned())
-        };
-        Ok(())
-    })?;
-    Ok(objects)
+fn is_secret(key: &str) -> bool {
+    key.starts_with(SECRETS) || key.starts_with(ROUTE_SECRETS)
 }
 
-/// Shows each line: its number, its key, and what follows. One that a cut of the power has left half is passed over.
-fn each_line(path: &Path, mut see: impl FnMut(u64, &str, &str) -> io::Result<()>) -> io::Result<()> {
-    let (mut file, mut line) = (BufReader::new(File::open(path)?), Vec::new());
-    for number in 0.. {
-        line.clear();
-        if file.read_until(b'\n', &mut line)? == 0 {
-            break;
-        }
-        let whole = line.strip_suffix(b"\n").and_then(|line| std::str::from_utf8(line).ok()?.split_once('\t'));
-        if let Some((key, json)) = whole {
-            see(number, key, json)?;
-        }
-    }
-    Ok(())
+/// Returns the part of a ConfigMap or Secret that is saved; `null` if it does not exist.
+pub(crate) fn content(object: Option<&Tree>) -> Tree {
+    object.map_or(Tree::Null, |object| json!({"data": object["data"], "binaryData": object["binaryData"]}))
 }
 
 /// Writes changes until told to stop, and then once more.
@@ -284,87 +319,26 @@ pub(crate) async fn keep(shared: Arc<Shared>, stop: Stop) {
     let mut stopped = false;
     while !stopped {
         stopped = stop.or(tokio::time::sleep(rest)).await.is_none();
-        let (began, shared) = (Instant::now(), shared.clone());
+        let shared = shared.clone();
         let write = move || {
-            let namespaces = shared.sandboxes.known().into_iter().filter_map(|(_, pod)| pod.metadata.namespace.clone());
-            shared.last_known.write(&namespaces.collect())
+            // By processor time: a slow disk is no reason to lose more than a few seconds with the power.
+            let began = thread_time();
+            shared.last_known.remove_unused(|| shared.sandboxes.known());
+            shared.last_known.write().map(|()| thread_time().saturating_sub(began))
         };
-        match tokio::task::spawn_blocking(write).await {
-            Ok(Ok(())) => {}
-            Ok(Err(err)) => {
-                tracing::warn!(err = %Chain(&err), "saving the state for an offline start failed")
+        rest = match tokio::task::spawn_blocking(write).await.map_err(io::Error::other).and_then(|written| written) {
+            Ok(took) => (took * REST_TIMES).clamp(WRITE_EVERY, REST_MAX),
+            Err(err) => {
+                tracing::warn!(err = %Chain(&err), "saving the state for an offline start failed");
+                REST_MAX
             }
-            Err(err) => tracing::error!(%err, "saving the state for an offline start panicked"),
-        }
-        rest = WRITE_EVERY.max(began.elapsed() * REST_TIMES);
+        };
     }
+}
+
+fn thread_time() -> Duration {
+    rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{Value, json};
-    use std::fs;
-
-    fn known(path: &Path) -> LastKnown {
-        LastKnown::new(path.to_owned())
-    }
-
-    fn pod(name: &str) -> Arc<Pod> {
-        Arc::new(serde_json::from_value(json!({"metadata": {"name": name}})).unwrap())
-    }
-
-    fn names(known: &LastKnown) -> Vec<String> {
-        known.pods().unwrap().iter().map(|pod| pod.metadata.name.clone().unwrap()).collect()
-    }
-
-    #[test]
-    fn an_agent_finds_what_the_one_before_it_was_told_last() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("last-known");
-        let (first, namespaces) = (known(&path), BTreeSet::from(["ns".to_owned()]));
-        assert!(first.start_offline().is_none() && !first.is_offline());
-        first.put_range("10.64.1.0/24");
-        ["a", "b"].iter().for_each(|name| first.put_pod(name, &pod(name)));
-        first.write(&namespaces).unwrap();
-        assert!(!path.exists(), "no control node has answered");
-        first.answered();
-        first.write(&namespaces).unwrap();
-        first.put_object("ns", "/api/v1/x", r#"{"data":1}"#.to_owned());
-        first.remove_pod(&Uid::new("a"));
-        first.put_pod("b", &pod("b2"));
-        first.write(&namespaces).unwrap();
-        // The power went while a line was written.
-        OpenOptions::new().append(true).open(&path).unwrap().write_all(b"pod/c\t{\"meta").unwrap();
-
-        let second = known(&path);
-        assert!(second.pods().is_none(), "it waits for a control node");
-        assert_eq!(second.start_offline().as_deref(), Some("10.64.1.0/24"));
-        assert_eq!(names(&second), ["b2"]);
-        assert_eq!(second.object::<Value>("ns", "/api/v1/x"), Some(json!({"data": 1})));
-        second.put_range("10.64.1.0/24");
-        second.answered();
-        assert!(!second.is_offline() && second.object::<Value>("ns", "/api/v1/x").is_none());
-        second.write(&namespaces).unwrap();
-        let third = known(&path);
-        third.start_offline().unwrap();
-        assert_eq!(names(&third), [""; 0], "the control node told of none");
-        assert!(third.object::<Value>("ns", "/api/v1/x").is_some());
-    }
-
-    #[test]
-    fn the_file_does_not_grow_for_ever() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("last-known");
-        let (known, namespaces) = (known(&path), BTreeSet::from(["ns".to_owned()]));
-        known.answered();
-        known.put_object("gone", "/x", "1".to_owned());
-        for round in 0..50 {
-            known.put_object("ns", "/x", format!("\"{round}{}\"", "x".repeat(100_000)));
-            known.write(&namespaces).unwrap();
-            assert!(fs::metadata(&path).unwrap().len() < 3 * GROWTH_BYTES);
-        }
-        let objects = read(&path).unwrap();
-        assert!(objects["object/ns/x"].starts_with("\"49x") && !objects.contains_key("object/gone/x"));
-    }
-}
+mod tests;

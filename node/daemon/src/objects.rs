@@ -2,27 +2,58 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dhow_agent::env::{ClaimedVolume, Entries, Objects, References};
-use dhow_agent::k8s::PersistentVolumeClaim;
+use dhow_agent::env::{self, ClaimedVolume, Entries, Objects, References};
+use dhow_agent::k8s::{PersistentVolumeClaim, Pod};
+use dhow_agent::volumes::{self, api_access};
 use dhow_api::Tree;
 use dhow_client::{Client, resource_path};
 use dhow_types::Chain;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
-use crate::last_known::LastKnown;
+use crate::last_known::{LastKnown, OBJECTS, SECRETS, content};
 use crate::singleflight::Singleflight;
 
 /// Requests that are under way at the same time; the others are pods that need other objects, and wait.
 const READS_MAX: usize = 32;
+/// How long a node without control links tries the API server before it uses a saved object.
+const DISCONNECTED_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     ConfigMap,
     Secret,
+    /// Never saved: an offline node pulls nothing.
+    PullSecret,
+    Claim,
+    Volume,
+}
+
+impl Source {
+    fn plural(self) -> &'static str {
+        match self {
+            Self::ConfigMap => "configmaps",
+            Self::Secret | Self::PullSecret => "secrets",
+            Self::Claim => "persistentvolumeclaims",
+            Self::Volume => "persistentvolumes",
+        }
+    }
+
+    fn path(self, namespace: &str, name: &str) -> String {
+        resource_path("", "v1", self.plural(), (self != Self::Volume).then_some(namespace), Some(name))
+    }
+
+    /// Returns the object's key in the saved state.
+    fn key(self, namespace: &str, name: &str) -> String {
+        match self {
+            Self::Secret | Self::PullSecret => format!("{SECRETS}{namespace}/{name}"),
+            _ => format!("{OBJECTS}{namespace}{}", self.path(namespace, name)),
+        }
+    }
 }
 
 type Key = (Source, String, String);
@@ -44,6 +75,11 @@ impl ObjectReader {
     /// Whether no control node has answered since the node was started, and nothing but what it knew can be had.
     pub(crate) fn is_offline(&self) -> bool {
         self.last_known.is_offline()
+    }
+
+    /// Whether the node is offline, or has lost its links to all control nodes.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        self.last_known.is_disconnected()
     }
 
     /// Those of the objects that exist; an error if the API server cannot be asked.
@@ -69,71 +105,89 @@ impl ObjectReader {
 
     /// A claim and its volume. Hardly two pods have one in common: nothing is shared here.
     async fn claim(&self, namespace: &str, name: &str) -> Result<Option<ClaimedVolume>, String> {
-        let path = resource_path("", "v1", "persistentvolumeclaims", Some(namespace), Some(name));
-        let Some(claim): Option<PersistentVolumeClaim> = self.object(namespace, &path).await? else { return Ok(None) };
-        let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()).filter(|name| !name.is_empty());
-        let volume = match volume {
-            Some(name) => self.object("", &resource_path("", "v1", "persistentvolumes", None, Some(&name))).await?,
+        let Some(claim) = self.object(Source::Claim, namespace, name).await? else { return Ok(None) };
+        let volume = match volume_name(&claim) {
+            Some(name) => self.object(Source::Volume, "", name).await?,
             None => None,
         };
         Ok(Some(ClaimedVolume { claim, volume }))
     }
 
-    async fn object<T: DeserializeOwned>(&self, namespace: &str, path: &str) -> Result<Option<T>, String> {
-        if let Some(object) = self.last_known.object(namespace, path) {
-            return Ok(Some(object));
-        }
-        let _permit = self.reads.acquire().await.expect("the semaphore is never closed");
-        let failed = |why: &dyn std::fmt::Display| format!("reading `{path}`: {why}");
-        match self.client.get(path).await {
-            Ok(tree) => {
-                self.last_known.put_object(namespace, path, tree.to_string());
-                serde_json::from_value(tree).map(Some).map_err(|err| failed(&err))
-            }
-            Err(err) if err.is(404) => Ok(None),
-            Err(err) => Err(failed(&Chain(&err))),
-        }
+    async fn object<T: DeserializeOwned>(
+        &self,
+        source: Source,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<T>, String> {
+        let tree = self.read(source, namespace, name).await?;
+        serde_json::from_value(tree).map_err(|err| format!("reading {} \"{name}\": {err}", source.plural()))
     }
 
-    /// One secret, if it exists.
+    /// One image pull secret, if it exists.
     pub(crate) async fn secret(&self, namespace: &str, name: &str) -> Found {
-        self.one(Source::Secret, namespace, name).await
+        self.one(Source::PullSecret, namespace, name).await
     }
 
     async fn one(&self, source: Source, namespace: &str, name: &str) -> Found {
-        let key = (source, namespace.to_owned(), name.to_owned());
-        self.flights.get(&key, || self.read(source, namespace, name)).await
+        let read = || async move {
+            let tree = self.read(source, namespace, name).await?;
+            Ok((!tree.is_null()).then(|| Arc::new(entries(source, &tree))))
+        };
+        self.flights.get(&(source, namespace.to_owned(), name.to_owned()), read).await
     }
 
-    async fn read(&self, source: Source, namespace: &str, name: &str) -> Found {
-        let plural = match source {
-            Source::ConfigMap => "configmaps",
-            Source::Secret => "secrets",
-        };
-        let path = resource_path("", "v1", plural, Some(namespace), Some(name));
-        if source == Source::ConfigMap
-            && let Some(tree) = self.last_known.object(namespace, &path)
-        {
-            return Ok(Some(Arc::new(entries(source, &tree))));
-        }
-        if source == Source::Secret && self.last_known.is_offline() {
-            return Err(format!(
-                "secret \"{name}\" is unavailable: no control node has responded since the node started, and nodes \
-                 do not store Secrets on disk"
-            ));
-        }
-        let _permit = self.reads.acquire().await.expect("the semaphore is never closed");
-        match self.client.get(&path).await {
-            Ok(tree) => {
-                if source == Source::ConfigMap {
-                    self.last_known.put_object(namespace, &path, tree.to_string());
-                }
-                Ok(Some(Arc::new(entries(source, &tree))))
+    /// Returns an object from the API server, or the saved one on a disconnected node; `null` if it does not exist.
+    async fn read(&self, source: Source, namespace: &str, name: &str) -> Result<Tree, String> {
+        let saved = self.is_disconnected().then(|| self.last_known.object(&source.key(namespace, name))).flatten();
+        match saved {
+            Some(saved) if self.is_offline() => Ok(saved),
+            Some(saved) => {
+                let asked = tokio::time::timeout(DISCONNECTED_WAIT, self.ask(source, namespace, name)).await;
+                Ok(asked.ok().and_then(Result::ok).unwrap_or(saved))
             }
-            Err(err) if err.is(404) => Ok(None),
-            Err(err) => Err(format!("reading {plural} \"{name}\": {}", Chain(&err))),
+            None if source == Source::Secret && self.is_offline() => Err(format!(
+                "secret \"{name}\" is unavailable: no control node has responded since the node started, and the node \
+                 has no saved copy; see the agent's flag --keep-secrets"
+            )),
+            None => self.ask(source, namespace, name).await,
         }
     }
+
+    async fn ask(&self, source: Source, namespace: &str, name: &str) -> Result<Tree, String> {
+        let _permit = self.reads.acquire().await.expect("the semaphore is never closed");
+        let tree = match self.client.get(&source.path(namespace, name)).await {
+            Ok(tree) if matches!(source, Source::Claim | Source::Volume) => tree,
+            Ok(tree) => content(Some(&tree)),
+            Err(err) if err.is(404) => Tree::Null,
+            Err(err) => return Err(format!("reading {} \"{name}\": {}", source.plural(), Chain(&err))),
+        };
+        if source != Source::PullSecret {
+            self.last_known.put_object(source.key(namespace, name), &tree);
+        }
+        Ok(tree)
+    }
+}
+
+fn volume_name(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.spec.as_ref()?.volume_name.as_deref().filter(|name| !name.is_empty())
+}
+
+/// Returns the keys of the saved objects that a Pod may read.
+pub(crate) fn keys_of(pod: &Pod, saved: &LastKnown) -> Vec<String> {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers));
+    let of_volumes = [volumes::references(pod), volumes::references(&api_access::alone(pod))];
+    let mut keys = Vec::new();
+    for References { config_maps, secrets, claims, .. } in containers.map(env::references).chain(of_volumes) {
+        keys.extend(config_maps.iter().map(|name| Source::ConfigMap.key(namespace, name)));
+        keys.extend(secrets.iter().map(|name| Source::Secret.key(namespace, name)));
+        for key in claims.iter().map(|name| Source::Claim.key(namespace, name)) {
+            let claim: Option<PersistentVolumeClaim> = saved.object(&key);
+            keys.extend(claim.as_ref().and_then(volume_name).map(|name| Source::Volume.key("", name)));
+            keys.push(key);
+        }
+    }
+    keys
 }
 
 fn entries(source: Source, tree: &Tree) -> Entries {
@@ -149,7 +203,7 @@ fn entries(source: Source, tree: &Tree) -> Entries {
             data: texts("data").into_iter().map(|(key, value)| (key, value.into_bytes())).collect(),
             binary: decoded("binaryData"),
         },
-        Source::Secret => Entries { data: decoded("data"), binary: BTreeMap::new() },
+        _ => Entries { data: decoded("data"), binary: BTreeMap::new() },
     }
 }
 

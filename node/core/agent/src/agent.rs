@@ -1,10 +1,13 @@
 //! The state machine for all Pods of one node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use dhow_types::{IpPair, Machine, Time, Uid};
 
+use crate::container::ContainerRun;
+use crate::exits::keep_init_results;
 use crate::k8s::Pod;
 use crate::message::{In, Out};
 use crate::pod::PodRun;
@@ -118,6 +121,32 @@ impl Agent {
         self.wakes = self.pods.iter().filter_map(|(uid, pod)| Some((pod.wake()?, uid.clone()))).collect();
     }
 
+    /// Adopts a new Pod whose volumes still hold what its init containers wrote, so that they do not run again.
+    pub fn resume(&mut self, now: Time, uid: Uid, pod: Arc<Pod>, out: &mut Vec<Out>) {
+        if !self.pods.contains_key(&uid) {
+            let mut pod = PodRun::adopt(now, uid, pod);
+            keep_init_results(&mut pod);
+            self.add(now, pod, out);
+        }
+    }
+
+    /// Returns the addresses of the Pods that are ready, whether or not their statuses have been written.
+    pub fn ready_addresses(&self) -> BTreeSet<IpAddr> {
+        let runs = self.pods.values().filter(|pod| pod.sandboxed() && !pod.over() && !pod.deleting());
+        let ready = runs.filter(|pod| pod.serving().all(ContainerRun::ready) && pod.closed_gate().is_none());
+        ready.filter_map(|pod| pod.ips).flat_map(|ips| [Some(ips.first), ips.second]).flatten().collect()
+    }
+
+    fn add(&mut self, now: Time, mut pod: PodRun, out: &mut Vec<Out>) {
+        let uid = pod.uid.clone();
+        pod.shutdown_grace_ms = self.shutdown_grace_ms;
+        let others = OtherPods { requests: self.totals.requests, pods: self.pods.values() };
+        pod.admit(now, &self.config, others, out);
+        self.totals.add(&pod);
+        self.pods.insert(uid.clone(), pod);
+        self.step(now, &uid, None, out);
+    }
+
     fn step(&mut self, now: Time, uid: &Uid, input: Option<In>, out: &mut Vec<Out>) {
         let Some(pod) = self.pods.get_mut(uid) else { return };
         if let Some(at) = pod.wake() {
@@ -166,13 +195,7 @@ impl Machine for Agent {
         if let In::Pod(pod) = &input
             && !self.pods.contains_key(&uid)
         {
-            let mut pod = PodRun::adopt(now, uid.clone(), pod.clone());
-            pod.shutdown_grace_ms = self.shutdown_grace_ms;
-            let others = OtherPods { requests: self.totals.requests, pods: self.pods.values() };
-            pod.admit(now, &self.config, others, out);
-            self.totals.add(&pod);
-            self.pods.insert(uid.clone(), pod);
-            return self.step(now, &uid, None, out);
+            return self.add(now, PodRun::adopt(now, uid, pod.clone()), out);
         }
         self.step(now, &uid, Some(input), out);
     }

@@ -6,10 +6,10 @@ use dhow_types::Uid;
 use serde::{Deserialize, Serialize};
 
 use crate::ContainerRef;
-use crate::container::container_id;
+use crate::container::{ContainerRole, ContainerRun, ContainerStep, container_id};
 use crate::ephemeral::is_ephemeral;
 use crate::k8s::{ContainerState, ContainerStateTerminated, ContainerStatus, Pod, Timestamp};
-use crate::pod::CODE_TOLD_TO_END;
+use crate::pod::{CODE_TOLD_TO_END, PodRun};
 
 /// The exit of a container that ended while the agent was stopping. A program that exits cleanly when it is told to stop
 /// has not completed its work, so this is never a success.
@@ -19,6 +19,23 @@ pub fn interrupted(exit: Exit) -> Exit {
     }
     let message = "The container exited with code 0 when the node agent was stopped.".to_owned();
     Exit { code: CODE_TOLD_TO_END, reason: ExitReason::Error, message, ..exit }
+}
+
+/// Marks the init containers of an adopted Pod as completed if all of them last succeeded. Sidecars start as usual.
+pub(crate) fn keep_init_results(run: &mut PodRun) {
+    let is_init = |container: &ContainerRun| container.part == ContainerRole::Init;
+    if run.inits().any(|init| is_init(init) && init.last.as_ref().is_none_or(|end| end.exit_code != 0)) {
+        return;
+    }
+    let statuses = run.pod.status.as_ref().and_then(|status| status.init_container_statuses.as_ref());
+    for init in run.containers.iter_mut().filter(|container| is_init(container)) {
+        let stored = statuses.into_iter().flatten().find(|stored| *stored.name == *init.name);
+        if let (Some(stored), Some(end)) = (stored, init.last.take()) {
+            init.step = ContainerStep::Ended(end);
+            init.image.clone_from(&stored.image);
+            init.image_id.clone_from(&stored.image_id);
+        }
+    }
 }
 
 /// The end of one attempt of a container.

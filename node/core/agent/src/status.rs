@@ -370,7 +370,7 @@ impl PodRun {
     }
 
     /// The first readiness gate that is not open.
-    fn closed_gate(&self) -> Option<ConditionReason> {
+    pub(crate) fn closed_gate(&self) -> Option<ConditionReason> {
         let gates = self.pod.spec.as_ref()?.readiness_gates.as_ref()?;
         let conditions = self.pod.status.as_ref().and_then(|s| s.conditions.as_ref());
         gates.iter().find_map(|gate| {

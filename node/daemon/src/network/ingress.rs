@@ -1,5 +1,6 @@
 //! Serves Ingresses on this node: watches them and their Secrets, and updates the proxy's routes.
 
+mod saved;
 mod secrets;
 pub(crate) mod selection;
 
@@ -8,18 +9,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_api::Tree;
-use dhow_client::{Client, Event, PatchType, resource_path};
+use dhow_client::{Event, PatchType, resource_path};
 use dhow_ingress::{Config, Event as PortEvent, Proxy, Routes};
 use dhow_routes::gateway::{AssumeResolved, GROUP, RouteKind};
 use dhow_routes::{Frontend, HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
 use dhow_switch::{NodePort, Switch};
 use dhow_tasks::Stop;
 use dhow_types::Chain;
+use futures_util::future::{Fuse, FutureExt as _};
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::feed::Feed;
 use crate::shared::Shared;
 use secrets::Secrets;
 
@@ -49,13 +52,16 @@ pub(crate) async fn serve(
     let mut watches = JoinSet::new();
     let (changed, mut changes) = mpsc::channel(CHANGES_MAX);
     for &kind in kinds {
-        watches.spawn(follow(shared.client.clone(), kind, changed.clone()));
+        watches.spawn(follow(shared.feed.clone(), kind, changed.clone()));
     }
+    saved::keep_only(&shared.last_known, kinds);
+    let mut has_waited = false;
     let mut objects = Objects::default();
     let mut secrets = Secrets::new(shared.clone());
     let mut selection = shared.ingress_selection.subscribe();
     let mut opened = proxy.ports();
     let (mut due, mut note_due) = (None, None);
+    let mut noting = std::pin::pin!(Fuse::terminated());
     let mut told = BTreeMap::new();
     let (mut web_ports, mut lists) = (WebPorts { held: true }, BTreeSet::new());
     loop {
@@ -69,7 +75,18 @@ pub(crate) async fn serve(
             () = stop.stopped() => break,
             Some((kind, event)) = changes.recv() => {
                 lists.insert(kind);
+                saved::save(&shared.last_known, kind, &event);
                 take(&mut objects, kind, event);
+                due.get_or_insert_with(|| Instant::now() + GATHER);
+            }
+            () = shared.last_known.waited(), if !has_waited => {
+                has_waited = true;
+                for &kind in kinds {
+                    if !lists.contains(&kind) && let Some(list) = saved::list(&shared.last_known, kind) {
+                        lists.insert(kind);
+                        take(&mut objects, kind, Event::Restarted(list));
+                    }
+                }
                 due.get_or_insert_with(|| Instant::now() + GATHER);
             }
             () = secrets.changed() => {
@@ -81,7 +98,8 @@ pub(crate) async fn serve(
             // Without all kinds, guards would be missing: strict isolation, or the TLS of a backend.
             () = at(due), if lists.len() == kinds.len() => {
                 due = None;
-                let Some(serves) = selection.borrow_and_update().serves() else { continue };
+                let serves = selection.borrow_and_update().serves();
+                let Some(serves) = saved::selection(&shared.last_known, serves) else { continue };
                 let built = if serves && is_reachable { objects.build(&AssumeResolved) } else { objects.build_mesh(&AssumeResolved) };
                 secrets.want(&built);
                 if WebPorts::PORTS.iter().all(|port| !built.table.listeners.contains_key(port)) {
@@ -102,11 +120,11 @@ pub(crate) async fn serve(
                 let ingress_ports = shown(&opened.borrow()).to_string();
                 let ports = BTreeMap::from([(INGRESS_PORTS, ingress_ports), (SERVICE_PORTS, service_ports)]);
                 shared.host_ports.send_replace(ports.clone());
-                note_due = match note(&shared, &ports).await {
-                    Ok(()) => None,
-                    Err(()) => Some(Instant::now() + RETRY),
-                };
+                note_due = None;
+                // Beside the loop: without an uplink the request hangs, and routes must not wait for it.
+                noting.set(note(&shared, ports).fuse());
             }
+            Err(()) = &mut noting => note_due = Some(Instant::now() + RETRY),
         }
     }
     drop(watches);
@@ -131,13 +149,13 @@ impl WebPorts {
 type Change = (Kind, Event);
 
 /// Watches a kind in the newest version that is served, which changes when its definition is replaced.
-async fn follow(client: Client, kind: Kind, changed: mpsc::Sender<Change>) {
+async fn follow(feed: Feed, kind: Kind, changed: mpsc::Sender<Change>) {
     let (group, plural) = kind.resource();
     let versions: &[&str] = if group == GROUP { &["v1", "v1beta1", "v1alpha3", "v1alpha2"] } else { &["v1"] };
     loop {
         let mut was_served = false;
         for version in versions {
-            let mut objects = client.watch(&resource_path(group, version, plural, None, None));
+            let mut objects = feed.watch(&resource_path(group, version, plural, None, None));
             while let Some(event) = objects.next_if_served().await {
                 was_served = true;
                 if changed.send((kind, event)).await.is_err() {
@@ -204,7 +222,7 @@ fn shown(ports: &BTreeMap<Frontend, PortEvent>) -> HostPorts {
 }
 
 /// Notes the ports at the node's object, for the status of Ingresses.
-async fn note(shared: &Shared, ports: &BTreeMap<&str, String>) -> Result<(), ()> {
+async fn note(shared: &Shared, ports: BTreeMap<&'static str, String>) -> Result<(), ()> {
     let path = resource_path("", "v1", "nodes", None, Some(shared.node.as_str()));
     let patch = json!({"metadata": {"annotations": ports}});
     match shared.client.patch(&path, PatchType::Merge, &patch).await {

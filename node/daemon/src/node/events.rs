@@ -1,19 +1,21 @@
 //! Records Events about Pods. They are rate-limited and aggregated as by a kubelet, so that starting a thousand Pods
-//! does not overload the API server.
+//! does not overload the API server. Those that cannot be sent wait in a backlog, which is part of the saved state.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::{EventKind, PodEvent};
 use dhow_api::Tree;
-use dhow_client::{Client, PatchType, resource_path};
-use dhow_tasks::{Stop, Tasks};
+use dhow_client::{Client, ClientError, PatchType, resource_path};
+use dhow_tasks::Tasks;
 use dhow_types::{Chain, NodeName, Time, Uid};
 use serde_json::json;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::clock::now;
+use crate::last_known::LastKnown;
 
 /// Events that wait to be written: the start of 1,000 pods makes about 3,000. What comes on top is dropped: events are
 /// for reading, nothing depends on them.
@@ -28,6 +30,16 @@ const REST_MS: u64 = 20;
 /// Events that are remembered so that a repetition counts up instead of making another object. When it is full it
 /// starts over: a repetition then makes a new object.
 const REMEMBERED_MAX: usize = 4096;
+/// Distinct events in the backlog, which bounds the disk writes of an outage. Later ones stay in the queue.
+const BACKLOG_MAX: usize = 256;
+/// The message of an event in the backlog is cut to this length.
+const BACKLOG_MESSAGE_BYTES_MAX: usize = 1024;
+/// The prefix of the backlog in the saved state.
+const BACKLOG: &str = "event/";
+/// A request that takes longer counts as failed.
+const WRITE_MAX: Duration = Duration::from_secs(5);
+/// The pause between two attempts to send the backlog.
+const RETRY: Duration = Duration::from_secs(5);
 
 /// Takes events. Cheap to clone.
 #[derive(Clone)]
@@ -37,11 +49,14 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Starts the task that writes them.
-    pub(crate) fn start(tasks: &Tasks, client: Client, node: NodeName) -> Self {
+    pub(crate) fn start(tasks: &Tasks, client: Client, node: NodeName, saved: Arc<LastKnown>) -> Self {
         let (queue, events) = mpsc::channel(QUEUE_MAX);
         let stop = tasks.stop_token();
-        let writer = Writer { client, node, known: BTreeMap::new(), serial: 0 };
-        tasks.spawn("events", writer.run(events, stop));
+        let backlog = saved.keys(BACKLOG).into_iter().filter_map(|key| saved.object(&key).map(|event| (key, event)));
+        let writer = Writer { backlog: backlog.collect(), saved, client, node, known: BTreeMap::new(), serial: 0 };
+        tasks.spawn("events", async move {
+            stop.or(writer.run(events)).await;
+        });
         Self { queue }
     }
 
@@ -71,18 +86,29 @@ struct Writer {
     node: NodeName,
     known: BTreeMap<Key, Known>,
     serial: u64,
+    /// The Event objects that could not be sent, by their keys in `saved`.
+    backlog: BTreeMap<String, Tree>,
+    saved: Arc<LastKnown>,
 }
 
 impl Writer {
-    async fn run(mut self, mut events: mpsc::Receiver<PodEvent>, stop: Stop) {
-        let mut pace = Pace::new(Instant::now());
-        while let Some(Some(event)) = stop.or(events.recv()).await {
-            let rest = Duration::from_millis(REST_MS.saturating_sub(now().ms_since(event.at)));
-            if stop.or(tokio::time::sleep(pace.take(Instant::now()).max(rest))).await.is_none() {
-                return;
-            }
-            if stop.or(self.write(event)).await.is_none() {
-                return;
+    async fn run(mut self, mut events: mpsc::Receiver<PodEvent>) {
+        let (mut pace, mut retry_at) = (Pace::new(Instant::now()), Instant::now());
+        loop {
+            tokio::select! {
+                biased;
+                Some(event) = events.recv(), if self.backlog.len() < BACKLOG_MAX => {
+                    if self.backlog.is_empty() {
+                        let rest = Duration::from_millis(REST_MS.saturating_sub(now().ms_since(event.at)));
+                        sleep(pace.take(Instant::now()).max(rest)).await;
+                    }
+                    self.write(event).await;
+                }
+                () = sleep_until(retry_at), if !self.backlog.is_empty() => {
+                    let is_sent = self.send_from_backlog().await;
+                    retry_at = Instant::now() + if is_sent { pace.take(Instant::now()) } else { RETRY };
+                }
+                else => return,
             }
         }
     }
@@ -99,33 +125,58 @@ impl Writer {
         }
         self.serial += 1;
         let name = format!("{}.{:016x}", event.pod.name, mark(event.at, self.serial));
-        let path = resource_path("", "v1", "events", Some(&event.pod.namespace), None);
-        match self.client.create(&path, &object(&event, &name, &self.node)).await {
-            Ok(_) => {
-                if self.known.len() >= REMEMBERED_MAX {
-                    self.known.clear();
-                }
-                self.known.insert(key, Known { name, count: 1 });
-            }
-            // An event that cannot be written is not worth a second attempt.
-            Err(err) => tracing::debug!(err = %Chain(&err), "writing an event failed"),
+        let mut object = object(&event, &name, &self.node);
+        if !self.is_connected() || !self.create(&object).await {
+            object["message"] = json!(event.message[..event.message.floor_char_boundary(BACKLOG_MESSAGE_BYTES_MAX)]);
+            self.saved.put_object(format!("{BACKLOG}{name}"), &object);
+            self.backlog.insert(format!("{BACKLOG}{name}"), object);
         }
+        if self.known.len() >= REMEMBERED_MAX {
+            self.known.clear();
+        }
+        self.known.insert(key, Known { name, count: 1 });
+    }
+
+    fn is_connected(&self) -> bool {
+        self.backlog.is_empty() && !self.saved.is_offline()
+    }
+
+    /// Creates an Event. Returns `false` if it is worth another attempt.
+    async fn create(&self, object: &Tree) -> bool {
+        let path = resource_path("", "v1", "events", Some(dhow_api::meta::namespace(object)), None);
+        let Ok(result) = timeout(WRITE_MAX, self.client.create(&path, object)).await else { return false };
+        let result = result.inspect_err(|err| tracing::debug!(err = %Chain(err), "writing an event failed"));
+        !result.is_err_and(|err| is_transient(&err))
+    }
+
+    async fn send_from_backlog(&mut self) -> bool {
+        let Some(object) = self.backlog.values().next() else { return true };
+        let is_sent = !self.saved.is_offline() && self.create(object).await;
+        if is_sent && let Some((key, _)) = self.backlog.pop_first() {
+            self.saved.remove(&key);
+        }
+        is_sent
     }
 
     async fn count_up(&mut self, key: &Key, event: &PodEvent) -> bool {
+        let is_connected = self.is_connected();
         let Some(known) = self.known.get_mut(key) else { return false };
         known.count = known.count.saturating_add(1);
-        let path = resource_path("", "v1", "events", Some(&event.pod.namespace), Some(&known.name));
-        let patch = json!({"count": known.count, "lastTimestamp": event.at.to_rfc3339()});
-        match self.client.patch(&path, PatchType::Merge, &patch).await {
-            Ok(_) => true,
-            Err(err) => {
-                tracing::debug!(err = %Chain(&err), "updating an event's count failed");
-                self.known.remove(key);
-                false
-            }
+        let (count, at) = (known.count, event.at.to_rfc3339());
+        // Only in memory: a failing probe must not write to the disk for a month.
+        if let Some(object) = self.backlog.get_mut(&format!("{BACKLOG}{}", known.name)) {
+            (object["count"], object["lastTimestamp"]) = (json!(count), json!(at));
+            return true;
         }
+        let path = resource_path("", "v1", "events", Some(&event.pod.namespace), Some(&known.name));
+        let patch = json!({"count": count, "lastTimestamp": at});
+        is_connected
+            && matches!(timeout(WRITE_MAX, self.client.patch(&path, PatchType::Merge, &patch)).await, Ok(Ok(_)))
     }
+}
+
+fn is_transient(err: &ClientError) -> bool {
+    err.status().is_none_or(|status| matches!(status.code, 401 | 429 | 500..))
 }
 
 /// What tells an event from the others of its pod. Lists are in the order of names, and clients show the events of a second as

@@ -18,15 +18,18 @@ use dhow_agent::exits::SavedExit;
 use dhow_agent::ipam::Ipam;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, ContainerRef, In, Out, PodRef};
-use dhow_client::{Client, Event};
+use dhow_client::Event;
 use dhow_tasks::Stop;
 use dhow_types::{Machine, NodeName, Time, Uid};
 use futures_util::FutureExt;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
+use tokio::time::sleep_until;
 
 use crate::clock::PodClock;
+use crate::feed::Feed;
 use crate::kubelet::usage;
+use crate::last_known::contact::ReadyTimer;
 use crate::node::eviction;
 use crate::pods::compact_pod::compact;
 use crate::pods::hooks::Hook;
@@ -88,6 +91,8 @@ pub(crate) struct Runner {
     news: Vec<(PodRef, String)>,
     clock: PodClock,
     listed: bool,
+    /// Whether the saved Pods have been started.
+    has_saved_pods: bool,
     /// The exits that an earlier agent saved, until their Pod is adopted.
     exits: BTreeMap<Uid, Vec<SavedExit>>,
     /// Since when Pods are being set up whose first container has not started.
@@ -96,9 +101,9 @@ pub(crate) struct Runner {
 
 /// Watches this node's pods. A task of its own: a list that takes its time must not be begun again whenever the loop
 /// is woken by something else.
-async fn watch_pods(client: Client, node: NodeName, events: mpsc::Sender<Event<Box<Pod>>>, stop: Stop) {
+async fn watch_pods(feed: Feed, node: NodeName, events: mpsc::Sender<Event<Box<Pod>>>, stop: Stop) {
     let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{node}");
-    let mut pods = client.watch_as::<Box<Pod>>(&path, |pod| pod.metadata.resource_version.as_deref());
+    let mut pods = feed.watch_as::<Box<Pod>>(&path, |pod| pod.metadata.resource_version.as_deref());
     while let Some(event) = stop.or(pods.next()).await {
         if events.send(event).await.is_err() {
             return;
@@ -113,7 +118,7 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, mut ipam: Ipam, stop: Stop
     while !stop.is_stopped() {
         let mut work = JoinSet::new();
         let (events, pods) = mpsc::channel(PODS_QUEUE_MAX);
-        work.spawn(watch_pods(shared.client.clone(), shared.node.clone(), events, stop.clone()));
+        work.spawn(watch_pods(shared.feed.clone(), shared.node.clone(), events, stop.clone()));
         let runner = Runner::new(shared.clone(), ipam.clone());
         let evictor = Evictor::new(shared.thresholds.clone());
         work.spawn(eviction::run(shared.clone(), evictor, runner.answers.clone(), stop.clone()));
@@ -169,6 +174,8 @@ enum Woken {
     Answer(In),
     Work(Result<Option<In>, tokio::task::JoinError>),
     Ranges,
+    Contact,
+    PublishReady,
     Shutdown,
     Time,
     Stop,
@@ -201,6 +208,7 @@ impl Runner {
             news: Vec::new(),
             clock: PodClock::new(),
             listed: false,
+            has_saved_pods: false,
             exits,
             starting: BTreeMap::new(),
         }
@@ -214,18 +222,21 @@ impl Runner {
         shutdown.mark_changed();
         let mut is_stopping = false;
         self.shared.drain.send_replace(Drain::Running);
-        if let Some(pods) = self.shared.last_known.pods() {
-            self.go_on_alone(pods, &mut out);
-        }
+        let (mut contact, mut ready_timer) = (self.shared.last_known.contact(), ReadyTimer::default());
+        contact.mark_changed();
+        self.publish_ready(false);
         loop {
             let now = self.now();
             let wake = self.agent.next_wake().map(|at| Duration::from_millis(at.ms_since(now)));
+            let ready_at = ready_timer.due();
             let woken = tokio::select! {
                 () = stop.stopped() => Woken::Stop,
                 Some(event) = pods.recv() => Woken::Pods(event),
                 Some(input) = self.inbox.recv() => Woken::Answer(input),
                 Some(done) = self.work.join_next() => Woken::Work(done),
                 Ok(()) = ranges.changed() => Woken::Ranges,
+                Ok(()) = contact.changed() => Woken::Contact,
+                () = sleep_until(ready_at.unwrap_or_else(tokio::time::Instant::now)), if ready_at.is_some() => Woken::PublishReady,
                 Ok(()) = shutdown.changed() => Woken::Shutdown,
                 () = tokio::time::sleep(wake.unwrap_or(Duration::MAX)), if wake.is_some() => Woken::Time,
             };
@@ -241,6 +252,11 @@ impl Runner {
                         self.ipam.widen(&wider);
                     }
                 }
+                Woken::Contact => self.start_saved_pods(&mut out),
+                Woken::PublishReady => {
+                    self.publish_ready(ready_timer.fire(tokio::time::Instant::now()));
+                    continue;
+                }
                 Woken::Shutdown => {
                     if let Some(grace) = *shutdown.borrow() {
                         let now = self.now();
@@ -255,6 +271,7 @@ impl Runner {
             }
             self.fulfil(&mut out);
             self.tell();
+            ready_timer.touch(tokio::time::Instant::now(), contact.borrow().is_disconnected());
             if is_stopping && self.inbox.is_empty() && !self.agent.is_busy() {
                 let drain = if self.agent.has_unwritten_status() { Drain::ContainersEnded } else { Drain::Done };
                 self.shared.drain.send_replace(drain);
@@ -289,24 +306,35 @@ impl Runner {
         for uid in gone {
             self.gone(&uid, out);
         }
-        if !self.listed {
-            self.listed = true;
+        let is_first = !std::mem::replace(&mut self.listed, true);
+        if is_first {
             self.take_up(&pods, present);
         }
         for pod in pods {
             self.pod(pod, out);
         }
+        if is_first {
+            self.shared.last_known.answered();
+        }
     }
 
-    /// Runs the pods that an earlier agent knew, until a control node says which ones there are.
-    fn go_on_alone(&mut self, pods: Vec<Arc<Pod>>, out: &mut Vec<Out>) {
+    /// Runs the saved Pods on an offline node, until a control node says which ones there are.
+    fn start_saved_pods(&mut self, out: &mut Vec<Out>) {
+        if !self.shared.last_known.is_offline() || std::mem::replace(&mut self.has_saved_pods, true) {
+            return;
+        }
+        let pods = self.shared.last_known.pods();
         self.reserve_addresses(&pods);
         self.shared.sandboxes.inherit(pods.iter().filter_map(uid_of).collect());
         for pod in pods {
             self.pod(pod, out);
         }
-        self.fulfil(out);
-        self.tell();
+    }
+
+    /// Publishes the addresses of the ready Pods, or none if the EndpointSlices are to decide.
+    fn publish_ready(&self, counts: bool) {
+        let ready = if counts { self.agent.ready_addresses() } else { BTreeSet::new() };
+        self.shared.last_known.ready.send_if_modified(|known| std::mem::replace(known, ready) != *known);
     }
 
     /// Pods keep the addresses that they had.
@@ -329,7 +357,6 @@ impl Runner {
         let known = present.iter().chain(self.agent.pods()).map(|uid| uid.as_str().to_owned()).collect();
         let (orphans, retained) = (self.shared.layout.orphans(&known), self.shared.logs.retained.clone());
         let saved = (retained.is_enabled() && !orphans.is_empty()).then(|| self.shared.last_known.saved());
-        self.shared.last_known.answered();
         self.exits.retain(|uid, _| present.contains(uid));
         self.shared.sandboxes.inherit(present);
         self.work.spawn_blocking(move || {
@@ -339,16 +366,20 @@ impl Runner {
         });
     }
 
-    fn pod(&mut self, pod: Arc<Pod>, out: &mut Vec<Out>) {
-        if let Some(uid) = pod.metadata.uid.as_deref() {
-            self.shared.sandboxes.put_object(&Uid::new(uid), &pod);
-            update_network(&self.shared, &Uid::new(uid));
-            self.shared.refresh.tell(&Uid::new(uid), &pod);
-            self.shared.last_known.put_pod(uid, &pod);
-            self.shared.logs.exporter.iter().for_each(|exporter| exporter.update(&Uid::new(uid), &pod));
-            let exits = self.exits.remove(&Uid::new(uid));
-            let mut pod = pod;
-            exits.into_iter().flatten().for_each(|exit| exit.apply_to(Arc::make_mut(&mut pod)));
+    fn pod(&mut self, mut pod: Arc<Pod>, out: &mut Vec<Out>) {
+        let Some(uid) = uid_of(&pod) else { return };
+        self.shared.sandboxes.put_object(&uid, &pod);
+        update_network(&self.shared, &uid);
+        self.shared.refresh.tell(&uid, &pod);
+        self.shared.last_known.put_pod(uid.as_str(), &pod);
+        self.shared.logs.exporter.iter().for_each(|exporter| exporter.update(&uid, &pod));
+        let exits = self.exits.remove(&uid);
+        exits.into_iter().flatten().for_each(|exit| exit.apply_to(Arc::make_mut(&mut pod)));
+        // Offline, an init container might wait forever for something outside.
+        if !self.listed && self.shared.last_known.is_initialized(&uid) {
+            let now = self.now();
+            self.agent.resume(now, uid, pod, out);
+        } else {
             self.feed(In::Pod(pod), out);
         }
     }
@@ -446,6 +477,7 @@ impl Runner {
                 self.leave(async move { Some(hooks::run(&shared, hook).await) });
             }
             Out::TearDown { pod, keep } => {
+                shared.last_known.set_initialized(&pod.uid, false);
                 let object = self.agent.object(&pod.uid).cloned();
                 self.leave(async move { Some(tear_down(&shared, pod, object, keep).await) });
             }

@@ -1,29 +1,56 @@
 //! Saves how containers ended beside their logs, and loads those records when the agent starts.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use dhow_agent::ContainerRef;
 use dhow_agent::exits::SavedExit;
+use dhow_agent::k8s::Pod;
+use dhow_agent::{ContainerRef, volumes};
 use dhow_runtime_contract::Exit;
 use dhow_types::Uid;
 
 use crate::layout::Layout;
 use crate::shared::Shared;
 
-/// Saves an exit, unless its Pod is being deleted. The file is not synced, so a power cut can lose it.
-pub(crate) async fn save(shared: &Shared, at: &ContainerRef, attempt: u32, exit: &Exit) {
+/// Saves an exit, unless its Pod is being deleted. Returns the file if it records finished work and is to be synced.
+pub(crate) async fn save(shared: &Shared, at: &ContainerRef, attempt: u32, exit: &Exit) -> Option<PathBuf> {
     let pod = shared.sandboxes.with(&at.uid, |sandbox| sandbox.pod.clone());
-    let pod = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none());
-    let Some(logs) = pod.and_then(|pod| shared.layout.logs(&pod, &at.container)) else { return };
+    let pod = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none())?;
     let record = serde_json::to_vec(&SavedExit::new(at, attempt, exit)).expect("an exit is serializable");
-    let path = logs.exit(attempt);
+    let path = shared.layout.logs(&pod, &at.container)?.exit(attempt);
     let write = move || {
         path.parent().map(std::fs::create_dir_all).transpose()?;
-        std::fs::write(&path, record)
+        std::fs::write(&path, record).map(|()| path)
     };
-    if let Ok(Err(err)) = tokio::task::spawn_blocking(write).await {
-        tracing::debug!(%err, "saving a container's exit failed");
+    let written = tokio::task::spawn_blocking(write).await.ok()?;
+    let path = written.inspect_err(|err| tracing::debug!(%err, "saving a container's exit failed")).ok()?;
+    if exit.code == 0 && init_containers(&pod).last() == Some(&*at.container) && !volumes::in_memory(&pod) {
+        shared.last_known.set_initialized(&at.uid, true);
     }
+    let policy = pod.spec.as_ref()?.restart_policy.as_deref();
+    (policy == Some("Never") || policy == Some("OnFailure") && exit.code == 0).then_some(path)
+}
+
+/// Makes a saved exit survive a power cut.
+pub(crate) async fn sync(path: PathBuf) {
+    // The file, its directory, and the parent of that directory, which may be new.
+    let sync = move || path.ancestors().take(3).try_for_each(|path| std::fs::File::open(path)?.sync_all());
+    if let Ok(Err(err)) = tokio::task::spawn_blocking(sync).await {
+        tracing::debug!(%err, "syncing a container's exit failed");
+    }
+}
+
+/// Forgets that a Pod was initialized if the container that starts is one of its init containers.
+pub(crate) fn note_start(shared: &Shared, at: &ContainerRef, pod: &Pod) {
+    if init_containers(pod).any(|name| name == &*at.container) {
+        shared.last_known.set_initialized(&at.uid, false);
+    }
+}
+
+/// Returns the names of the init containers that are not sidecars.
+fn init_containers(pod: &Pod) -> impl Iterator<Item = &str> {
+    let all = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
+    all.filter(|init| init.restart_policy.as_deref() != Some("Always")).map(|init| init.name.as_str())
 }
 
 /// The saved exits of each Pod. Blocks.

@@ -16,7 +16,7 @@ use crate::pods::panics::catch_panic;
 use crate::pods::prepare::{Prepared, prepare};
 use crate::pods::sandbox::RunningContainer;
 use crate::pods::termination_message::TerminationMessage;
-use crate::pods::{saved_exits, toolbox};
+use crate::pods::{prefetch, saved_exits, toolbox};
 use crate::shared::Shared;
 
 /// How long a start counts against the limit of starts once the engine has it: an instance is made in less than a
@@ -70,6 +70,7 @@ pub(crate) async fn run_container(
     pod: Arc<Pod>,
     given_up: oneshot::Receiver<()>,
 ) -> Option<In> {
+    saved_exits::note_start(&shared, &at, &pod);
     let is_debug_container = toolbox::is_debug_container(&shared, &pod, &at);
     // In a box of its own, so that a task that only waits for the end stays small.
     let started = Box::pin(start_container(&shared, &starts, &answers, (&at, attempt), pod, given_up));
@@ -98,10 +99,12 @@ pub(crate) async fn run_container(
     if shared.shutdown.borrow().is_some() {
         exit = dhow_agent::exits::interrupted(exit);
     }
-    Box::pin(saved_exits::save(&shared, &at, attempt, &exit)).await;
+    let finished = Box::pin(saved_exits::save(&shared, &at, attempt, &exit)).await;
     clean_up(&shared, &at, attempt).await;
     drop((shared, running));
     answers.send(In::Exited { at, attempt, exit }).await.ok()?;
+    // Afterwards, so that the status does not wait for the disk.
+    Box::pin(saved_exits::sync(finished?)).await;
     None
 }
 
@@ -134,6 +137,13 @@ async fn start_container(
     pod: Arc<Pod>,
     mut given_up: oneshot::Receiver<()>,
 ) -> Result<(RunningContainer, Option<Box<TerminationMessage>>), Fault> {
+    if prefetch::is_requested(&pod) {
+        return Err(tokio::select! {
+            biased;
+            _ = &mut given_up => StartFault::Run("the start was canceled".to_owned()).into(),
+            exit = prefetch::compile(shared, answers, (at, attempt), &pod) => Fault::Ended(exit?),
+        });
+    }
     let exported = shared.logs.exporter.as_ref().map(|exporter| (exporter, pod.clone()));
     let Prepared { program, spec, others, io, net, last_word, permit } = tokio::select! {
         biased;

@@ -1,6 +1,6 @@
 //! Watches the Secrets and ConfigMaps with TLS keys, CA certificates and passwords that routes refer to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 use crate::clock::now;
+use crate::last_known::{ROUTE_SECRETS, content};
 use crate::shared::Shared;
 
 /// Secrets that are watched: each is a stream of the one connection to the API server. The others are looked at every
@@ -28,6 +29,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 const REFUSED_RETRY: Duration = Duration::from_secs(5);
 /// News that wait to be taken in; then the watches wait.
 const NEWS_MAX: usize = 64;
+/// The prefix of ConfigMaps in the saved state.
+const ROUTE_CONFIG_MAPS: &str = "route-configmap/";
 
 /// Follows the Secrets that are wanted.
 pub(super) struct Secrets {
@@ -71,6 +74,7 @@ impl Secrets {
             while self.watches.try_join_next().is_some() {}
             let Some(known) = self.known.get_mut(&name) else { continue };
             if known.found.as_ref() != Some(&found) {
+                self.shared.last_known.put_object(saved_as(&name), &content(found.as_ref()));
                 known.found = Some(found);
                 let faults = read(&name, known);
                 return self.tell_owners(faults);
@@ -124,6 +128,15 @@ impl Secrets {
             };
             self.known.insert(name.clone(), known);
         }
+        let (last_known, keys) = (&self.shared.last_known, BTreeSet::from_iter(wanted.keys().map(saved_as)));
+        for prefix in [ROUTE_SECRETS, ROUTE_CONFIG_MAPS] {
+            last_known.retain(prefix, |key| keys.contains(key));
+        }
+        for (name, known) in self.known.iter_mut().filter(|(_, known)| known.found.is_none() && last_known.has_waited())
+        {
+            known.found = last_known.object(&saved_as(name));
+            faults.extend(read(name, known));
+        }
         self.tell_owners(faults);
     }
 
@@ -158,6 +171,15 @@ impl Secrets {
             ..Routes::default()
         }
     }
+}
+
+/// Returns the key of a Secret or ConfigMap in the saved state.
+fn saved_as(source: &Source) -> String {
+    let prefix = match source.kind {
+        SourceKind::Secret => ROUTE_SECRETS,
+        SourceKind::ConfigMap => ROUTE_CONFIG_MAPS,
+    };
+    format!("{prefix}{}/{}", source.name.namespace, source.name.name)
 }
 
 /// Whether the namespace of a Secret may have another watch besides those of `watched`.
@@ -257,7 +279,7 @@ async fn watch(client: Client, source: Source, tell: mpsc::Sender<(Source, Optio
     }
     let selected = dhow_client::escape(&format!("metadata.name={}", name.name));
     let path = format!("/api/v1/namespaces/{}/{plural}?fieldSelector={selected}", name.namespace);
-    let mut changes = client.watch(&path);
+    let mut changes = client.watch(&path).quiet();
     loop {
         let found = changes.next().await.into_object();
         if tell.send((source.clone(), found)).await.is_err() {

@@ -1,0 +1,165 @@
+//! Tracks whether the node has contact with its control nodes, and so when it acts on its saved state.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_api::Tree;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{LastKnown, RANGE};
+
+/// How long a starting node waits for the first sign of a control node.
+const CONTACT_WAIT: Duration = Duration::from_secs(1);
+/// How long it waits for its lists after such a sign, and between looks at a refusal.
+const LISTS_WAIT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Contact {
+    /// A control node has assigned the Pod range.
+    pub(super) registered: bool,
+    /// The node no longer waits: a list that has not arrived is taken from the saved state.
+    pub(super) waited: bool,
+    /// A control node has listed the node's Pods.
+    pub(super) answered: bool,
+    /// The node had a link to a control node, and has none now.
+    cut_off: bool,
+}
+
+impl Contact {
+    fn is_offline(self) -> bool {
+        self.waited && !self.answered
+    }
+
+    pub(crate) fn is_disconnected(self) -> bool {
+        self.is_offline() || self.cut_off
+    }
+}
+
+impl LastKnown {
+    /// Follows the number of control links. A node that the cluster refuses does not start from its saved state.
+    pub(crate) async fn follow_links(
+        self: Arc<Self>,
+        mut links: watch::Receiver<usize>,
+        refused: watch::Receiver<bool>,
+    ) {
+        let count = links.clone();
+        let wait = async {
+            sleep_until(self.opened + CONTACT_WAIT).await;
+            if *count.borrow() > 0 || self.contact.borrow().registered {
+                sleep_until(self.opened + LISTS_WAIT).await;
+            }
+            while *refused.borrow() {
+                sleep(LISTS_WAIT).await;
+            }
+            self.contact.send_modify(|contact| contact.waited = self.has_earlier_state);
+            if self.is_offline() {
+                tracing::warn!("no control node is reachable: starting the last known Pods offline");
+            }
+        };
+        let follow = async {
+            for has_link in [true, false].into_iter().cycle() {
+                if links.wait_for(|count| (*count > 0) == has_link).await.is_err() {
+                    return;
+                }
+                self.contact.send_modify(|contact| contact.cut_off = !has_link);
+            }
+        };
+        tokio::join!(wait, follow);
+    }
+
+    pub(crate) fn contact(&self) -> watch::Receiver<Contact> {
+        self.contact.subscribe()
+    }
+
+    /// Whether the node runs from its saved state, and no control node has listed its Pods since it started.
+    pub(crate) fn is_offline(&self) -> bool {
+        self.contact.borrow().is_offline()
+    }
+
+    /// Whether the node started offline, or has lost all its links.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        self.contact.borrow().is_disconnected()
+    }
+
+    /// Whether the saved state stands in for lists that have not arrived.
+    pub(crate) fn has_waited(&self) -> bool {
+        self.contact.borrow().waited
+    }
+
+    /// Waits until [`Self::has_waited`], which never happens on a node without saved state.
+    pub(crate) async fn waited(&self) {
+        self.contact().wait_for(|contact| contact.waited).await.expect("`self` holds the sender");
+    }
+
+    /// Returns the saved objects under a prefix once the node no longer waits for a control node. Cancel-safe.
+    pub(crate) async fn fallback<T: DeserializeOwned>(&self, prefix: &str) -> Vec<T> {
+        self.waited().await;
+        // An unreadable object may be a policy, so the others are not used without it.
+        let all: Option<Vec<T>> = self.keys(prefix).iter().map(|key| self.object(key)).collect();
+        let Some(all) = all else { return std::future::pending().await };
+        all
+    }
+
+    /// Returns the saved Pod range in the same way.
+    pub(crate) async fn fallback_range(&self) -> String {
+        let Some(range) = self.fallback(RANGE).await.pop() else { return std::future::pending().await };
+        range
+    }
+
+    /// Marks the endpoints of an EndpointSlice as ready whose Pods are in [`Self::ready`]. A slice from the time of a
+    /// reboot or a lost link says that they are not, and no controller can correct it.
+    pub(crate) fn with_ready_endpoints<'a>(&self, node: &str, slice: &'a Tree) -> Cow<'a, Tree> {
+        let (ready, mut result) = (self.ready.borrow(), Cow::Borrowed(slice));
+        for (at, endpoint) in slice["endpoints"].as_array().into_iter().flatten().enumerate() {
+            let address = endpoint["addresses"][0].as_str().and_then(|address| address.parse().ok());
+            if endpoint["conditions"]["ready"] == false
+                && endpoint["nodeName"] == node
+                && address.is_some_and(|address| ready.contains(&address))
+            {
+                result.to_mut()["endpoints"][at]["conditions"] = serde_json::json!({"ready": true, "serving": true});
+            }
+        }
+        result
+    }
+}
+
+/// Decides when the Pod loop publishes [`LastKnown::ready`].
+#[derive(Default)]
+pub(crate) struct ReadyTimer {
+    is_disconnected: bool,
+    /// The end of the time after a reconnection in which the addresses are still published.
+    until: Option<Instant>,
+    due: Option<Instant>,
+}
+
+impl ReadyTimer {
+    /// Limits the cost on a node with thousands of Pods.
+    const GATHER: Duration = Duration::from_millis(50);
+    /// Gives statuses and EndpointSlices the time to catch up after a reconnection.
+    const LINGER: Duration = Duration::from_secs(30);
+
+    /// Notes that a Pod or the contact may have changed.
+    pub(crate) fn touch(&mut self, now: Instant, is_disconnected: bool) {
+        if std::mem::replace(&mut self.is_disconnected, is_disconnected) && !is_disconnected {
+            self.until = Some(now + Self::LINGER);
+        }
+        if is_disconnected || self.until.is_some() {
+            let soon = now + Self::GATHER;
+            self.due = Some(self.due.map_or(soon, |due| due.min(soon)));
+        }
+    }
+
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Returns whether the ready addresses count now.
+    pub(crate) fn fire(&mut self, now: Instant) -> bool {
+        self.until = self.until.filter(|until| now < *until);
+        self.due = self.until;
+        self.is_disconnected || self.until.is_some()
+    }
+}

@@ -1,0 +1,117 @@
+use std::fs;
+use std::path::Path;
+
+use futures_util::FutureExt as _;
+
+use super::*;
+
+fn open(dir: &Path, keep: &KeepSecrets) -> Arc<LastKnown> {
+    Arc::new(LastKnown::open(&Layout::new(dir), keep).unwrap())
+}
+
+fn pod(name: &str) -> Arc<Pod> {
+    let spec = json!({"volumes": [{"name": "v", "secret": {"secretName": name}}]});
+    Arc::new(serde_json::from_value(json!({"metadata": {"name": name, "namespace": "ns"}, "spec": spec})).unwrap())
+}
+
+fn on_disk(dir: &Path) -> String {
+    ["last-known", "last-known.copy"].map(|name| fs::read_to_string(dir.join(name)).unwrap()).concat()
+}
+
+#[test]
+fn a_released_state_file_opens_and_the_first_list_replaces_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let released = "networkpolicy/ns/old\t{}\nobject/ns/api/v1/x\t{\"data\":1}\npod/a\t{\"metadata\":{\"name\":\"a\"}}\n\
+        range\t\"10.64.1.0/24\"\npod/b\t{\"metadata\":{\"name\":\"b\"}}\npod/a\t\npod/c\t{\"meta";
+    fs::write(dir.path().join("last-known"), released).unwrap();
+    let known = open(dir.path(), &KeepSecrets::No);
+    assert_eq!(known.pods().iter().map(|pod| pod.metadata.name.as_deref()).collect::<Vec<_>>(), [Some("b")]);
+    assert_eq!(known.object::<Tree>("object/ns/api/v1/x"), Some(json!({"data": 1})));
+    known.put_pod("d", &pod("d"));
+    known.put_object("object/ns/x\t1\nnetworkpolicy/other/y".to_owned(), &Tree::Null);
+    known.answered();
+    known.write().unwrap();
+    assert_eq!(Vec::from_iter(open(dir.path(), &KeepSecrets::No).keys("")), ["object/ns/api/v1/x", "pod/d", "range"]);
+}
+
+#[test]
+fn secrets_are_encrypted_and_leave_the_disk_with_their_pod_their_key_or_the_flag() {
+    let (dir, secret) = (tempfile::tempdir().unwrap(), json!({"data": {"word": "plain-word"}}));
+    let (dir, key_file) = (dir.path(), dir.path().join("other.key"));
+    let (own, other) = (KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile(key_file.clone()));
+    assert!(LastKnown::open(&Layout::new(dir), &other).is_err());
+    fs::write(&key_file, [7; 31]).unwrap();
+    assert!(LastKnown::open(&Layout::new(dir), &other).is_err());
+    fs::write(&key_file, [7; 32]).unwrap();
+    for (keep, next) in [(&own, &KeepSecrets::No), (&own, &other), (&other, &own)] {
+        let known = open(dir, keep);
+        for key in ["secret/ns/a", "secret/ns/b", "route-secret/ns/c"] {
+            known.put_object(key.to_owned(), &secret);
+        }
+        known.write().unwrap();
+        let before = on_disk(dir);
+        assert!(before.contains("secret/ns/b") && !before.contains("word"));
+
+        let known = open(dir, keep);
+        assert_eq!(known.object::<Tree>("secret/ns/b").as_ref(), Some(&secret));
+        known.put_object("secret/ns/b".to_owned(), &secret);
+        known.write().unwrap();
+        assert_eq!(on_disk(dir), before);
+        known.answered();
+        known.remove_unused(|| vec![(Uid::new("a"), pod("a"))]);
+        known.write().unwrap();
+        assert!(on_disk(dir).contains("secret/ns/a") && !on_disk(dir).contains("secret/ns/b"));
+
+        open(dir, next);
+        assert!(!on_disk(dir).contains("secret/"));
+        assert_eq!(dir.join("secrets.key").exists(), *next == own);
+    }
+    let known = open(dir, &KeepSecrets::No);
+    known.put_object("secret/ns/a".to_owned(), &secret);
+    assert!(known.keys("").is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_saved_state_is_used_after_a_wait_that_depends_on_the_contact() {
+    // Whether there is saved state, the links, whether the node is refused, and the seconds until the fallback.
+    for (is_saved, links, is_refused, want) in
+        [(true, 0, false, Some(1)), (true, 1, false, Some(10)), (true, 0, true, None), (false, 0, false, None)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        if is_saved {
+            fs::write(dir.path().join("last-known"), "range\t\"10.64.1.0/24\"\n").unwrap();
+        }
+        let known = open(dir.path(), &KeepSecrets::No);
+        let (links, refused) = (watch::Sender::new(links), watch::Sender::new(is_refused));
+        let task = tokio::spawn(known.clone().follow_links(links.subscribe(), refused.subscribe()));
+        let waited = known.fallback_range().map(|_| known.opened.elapsed().as_secs());
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), waited).await.ok(), want);
+        assert_eq!(known.is_offline(), want.is_some());
+        known.answered();
+        assert!(!known.is_disconnected());
+        let had_link = links.send_replace(0) > 0;
+        tokio::task::yield_now().await;
+        assert_eq!(known.is_disconnected(), had_link);
+        task.abort();
+    }
+}
+
+#[test]
+fn own_ready_pods_count_as_ready_while_disconnected_and_for_a_while_afterwards() {
+    let dir = tempfile::tempdir().unwrap();
+    let known = open(dir.path(), &KeepSecrets::No);
+    known.ready.send_replace(BTreeSet::from([IpAddr::from([10, 64, 0, 2])]));
+    for (address, node, want) in [("10.64.0.2", "n", true), ("10.64.0.3", "n", false), ("10.64.0.2", "other", false)] {
+        let slice = json!({"endpoints": [{"addresses": [address], "nodeName": node, "conditions": {"ready": false}}]});
+        assert_eq!(known.with_ready_endpoints("n", &slice)["endpoints"][0]["conditions"]["ready"], want);
+    }
+    let (mut timer, now) = (contact::ReadyTimer::default(), Instant::now());
+    timer.touch(now, false);
+    assert_eq!(timer.due(), None);
+    timer.touch(now, true);
+    assert!(timer.fire(timer.due().unwrap()) && timer.due().is_none());
+    timer.touch(now, false);
+    assert!(timer.fire(timer.due().unwrap()));
+    assert_eq!(timer.due(), Some(now + Duration::from_secs(30)));
+    assert!(!timer.fire(timer.due().unwrap()) && timer.due().is_none());
+}
