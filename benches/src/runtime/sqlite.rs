@@ -98,6 +98,7 @@ impl<'a> Guest<'a> {
             api_access: None,
             working_dir: None,
             bounds: Default::default(),
+            extended_resources: Vec::new(),
             pod_limits: Default::default(),
             http_ports: Vec::new(),
             http: Default::default(),

@@ -53,6 +53,8 @@ pub struct ContainerSpec {
     pub working_dir: Option<String>,
     /// What it may use.
     pub bounds: Bounds,
+    /// The extended resources of which it requests at least one unit.
+    pub extended_resources: Vec<String>,
     /// What it may use together with the other containers of its Pod.
     pub pod_limits: PodLimits,
     /// TCP ports that an HTTP container serves; empty means [`HTTP_PORT_DEFAULT`].

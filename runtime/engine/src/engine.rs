@@ -129,6 +129,7 @@ struct Inner {
     buckets: Option<Arc<dyn ClusterBuckets>>,
     api_access: Option<Arc<dyn ApiAccess>>,
     cluster_api: Option<Arc<dyn ClusterApi>>,
+    interfaces: Vec<HostInterface>,
     spans: Tracer,
     ticker: Arc<Ticker>,
     lane: Arc<Lane>,
@@ -156,7 +157,7 @@ impl Engine {
         let setup = |error: wasmtime::Error| EngineError::Setup { detail: format!("{error:#}") };
         let failed = |source: io::Error| EngineError::Io { path: cache_dir.clone(), source };
         let ticker = Ticker::start().map_err(failed)?;
-        let linkers = Linkers::new(ticker.clone(), code, interfaces).map_err(setup)?;
+        let linkers = Linkers::new(ticker.clone(), code, interfaces.clone()).map_err(setup)?;
         let cache = Cache::open(cache_dir.clone(), linkers, compiler, code).map_err(failed)?;
         let workers = workers.or_else(|| thread::available_parallelism().ok().map(|n| n.get())).unwrap_or(1).max(1);
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -183,6 +184,7 @@ impl Engine {
                 buckets,
                 api_access,
                 cluster_api,
+                interfaces,
                 spans,
                 ticker,
                 lane: Lane::start(workers, runtime.handle()).map_err(failed)?,
@@ -300,6 +302,17 @@ impl Engine {
 
     pub(crate) fn cluster_api(&self) -> Option<&Arc<dyn ClusterApi>> {
         self.inner.cluster_api.as_ref()
+    }
+
+    /// Returns the interfaces that are counted as one of these extended resources.
+    pub(crate) fn hardware(&self, resources: &[String]) -> Vec<HostInterface> {
+        let is_requested = |(name, _): (&str, u16)| resources.iter().any(|resource| resource == name);
+        self.inner
+            .interfaces
+            .iter()
+            .filter(|interface| interface.counted_as().is_some_and(is_requested))
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn buckets(&self) -> Option<&Arc<dyn ClusterBuckets>> {

@@ -49,7 +49,7 @@ pub use compile::translate::compile_worker;
 pub use container::{AttachLagged, Container, Io};
 pub use dhow_host::{
     Answer, ApiAccess, ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiFiles, ApiKind, ApiPart, ApiSelection, ApiWatch,
-    BucketId, Change, ClusterApi, ClusterBuckets, Entry, HostInterface, Value,
+    BucketId, Change, ClusterApi, ClusterBuckets, Entry, HostInterface, SERIAL_RESOURCE_PREFIX, Value,
 };
 pub use engine::{Config, Engine, EngineError, instances_max};
 

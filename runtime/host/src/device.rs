@@ -3,12 +3,14 @@
 //! Parameter and result types are derived from the program's imports; no WIT is needed at run time.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use wasmtime::component::types::{ComponentFunc, Type};
 use wasmtime::component::{Linker, Val};
 
 use crate::guest::Guest;
+use crate::serial::{self, SERIAL_RESOURCE_PREFIX};
 
 /// A value that goes between a program and its device.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,12 +66,36 @@ type Function = dyn Fn(&[Value]) -> Result<Value, String> + Send + Sync;
 pub struct HostInterface {
     name: String,
     functions: Vec<(String, Arc<Function>)>,
+    /// The extended resource that a container has to request, and the node's count of it.
+    resource: Option<(Arc<str>, u16)>,
+    pub(crate) serial: Option<Arc<serial::Device>>,
 }
 
 impl HostInterface {
     /// An interface by its name as programs import it: `example:greenhouse/climate@0.1.0`.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), functions: Vec::new() }
+        Self { name: name.into(), functions: Vec::new(), resource: None, serial: None }
+    }
+
+    /// Offers the terminal device at `path` through `dhow:serial/ports`, as one unit of the resource
+    /// `serial.dhow.dev/NAME`. The device is opened when a program asks for it.
+    pub fn serial_port(name: &str, path: impl Into<PathBuf>) -> Self {
+        let serial = Some(Arc::new(serial::Device::new(name, path.into())));
+        let interface = Self { serial, ..Self::new(format!("{}@{}.0", serial::INTERFACE, serial::LINE)) };
+        interface.resource(format!("{SERIAL_RESOURCE_PREFIX}{name}"), 1)
+    }
+
+    /// Advertises the interface as `count` units of the extended resource `name`, such as `example.com/climate`. Only
+    /// containers that request it may then call the interface. Without this, every container on the node may.
+    #[must_use]
+    pub fn resource(mut self, name: impl Into<String>, count: u16) -> Self {
+        self.resource = Some((name.into().into(), count));
+        self
+    }
+
+    /// Returns the name and count of the interface's extended resource, if it has one.
+    pub fn counted_as(&self) -> Option<(&str, u16)> {
+        self.resource.as_ref().map(|(name, count)| (&**name, *count))
     }
 
     /// Adds a function. It is called on a thread where it may wait for the device, by several programs at a time. An error is
@@ -95,11 +121,21 @@ impl HostInterface {
     }
 
     pub(crate) fn add_to_linker(&self, linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+        if self.serial.is_some() {
+            // Every linker has that interface.
+            return Ok(());
+        }
         let mut instance = linker.instance(&self.name)?;
         for (name, call) in &self.functions {
-            let call = call.clone();
-            instance.func_new_async(name, move |_, ty, params, results| {
-                let call = call.clone();
+            let (call, resource) = (call.clone(), self.resource.clone());
+            instance.func_new_async(name, move |store, ty, params, results| {
+                let granted = &store.data().services.hardware;
+                let call = match &resource {
+                    Some((name, _)) if !granted.iter().any(|interface| interface.resource == resource) => {
+                        Err(format!("access denied: add `{name}: 1` to the container's `resources.limits`"))
+                    }
+                    _ => Ok(call.clone()),
+                };
                 Box::new(async move { answer(call, &ty, params, results).await })
             })?;
         }
@@ -110,7 +146,11 @@ impl HostInterface {
 impl fmt::Debug for HostInterface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let functions: Vec<_> = self.functions.iter().map(|(name, _)| name).collect();
-        f.debug_struct("HostInterface").field("name", &self.name).field("functions", &functions).finish()
+        f.debug_struct("HostInterface")
+            .field("name", &self.name)
+            .field("functions", &functions)
+            .field("resource", &self.resource)
+            .finish()
     }
 }
 
@@ -125,10 +165,21 @@ fn compatible_line(version: &str) -> &str {
     }
 }
 
-async fn answer(call: Arc<Function>, ty: &ComponentFunc, params: &[Val], results: &mut [Val]) -> wasmtime::Result<()> {
-    let params = params.iter().map(lift).collect::<wasmtime::Result<Vec<_>>>()?;
-    let said = tokio::task::spawn_blocking(move || call(&params)).await;
-    let said = said.unwrap_or_else(|_| Err("the device's function panicked".to_owned()));
+/// Calls the function, or passes on the reason why the program may not, as the function's error.
+async fn answer(
+    call: Result<Arc<Function>, String>,
+    ty: &ComponentFunc,
+    params: &[Val],
+    results: &mut [Val],
+) -> wasmtime::Result<()> {
+    let said = match call {
+        Ok(call) => {
+            let params = params.iter().map(lift).collect::<wasmtime::Result<Vec<_>>>()?;
+            let said = tokio::task::spawn_blocking(move || call(&params)).await;
+            said.unwrap_or_else(|_| Err("the device's function panicked".to_owned()))
+        }
+        Err(denied) => Err(denied),
+    };
     let (Some(result), Some(ty)) = (results.first_mut(), ty.results().next()) else {
         return said.map(drop).map_err(wasmtime::Error::msg);
     };

@@ -27,6 +27,7 @@ use crate::api_access::{AccessDir, ApiAccess};
 use crate::claims::Claims;
 use crate::cluster::ClusterBuckets;
 use crate::cluster_api::ClusterApi;
+use crate::device::HostInterface;
 #[cfg(feature = "keyvalue")]
 use crate::drafts::keyvalue::Shared;
 #[cfg(any(feature = "keyvalue", feature = "blobstore"))]
@@ -69,6 +70,8 @@ pub struct Setup {
     pub api_access: Option<(String, Arc<dyn ApiAccess>)>,
     /// Who calls the API server for them, if they may.
     pub cluster_api: Option<Arc<dyn ClusterApi>>,
+    /// The counted interfaces and serial ports that the container requests.
+    pub hardware: Vec<HostInterface>,
     /// The initial working directory.
     pub working_dir: Option<String>,
     /// The Pod's network.
@@ -157,6 +160,8 @@ pub struct Template {
 /// State that the host services of one container share.
 pub(crate) struct Services {
     pub(crate) dialer: Dialer,
+    /// The counted interfaces and serial ports that the container may use.
+    pub(crate) hardware: Vec<HostInterface>,
     /// The variables of a Spin component.
     pub(crate) variables: Option<Box<Variables>>,
     /// Covers these and its allowed hosts, because templates can expand a small manifest a thousandfold.
@@ -180,6 +185,7 @@ impl Template {
             scratch,
             api_access,
             cluster_api,
+            hardware,
             working_dir,
             net,
             about,
@@ -215,6 +221,7 @@ impl Template {
             http: Arc::new(HttpClient::new(net.clone(), trust, grants)),
             services: Arc::new(Services {
                 dialer,
+                hardware,
                 variables: spin_variables,
                 _settings: settings,
                 #[cfg(feature = "otel")]

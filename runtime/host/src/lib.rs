@@ -5,8 +5,8 @@
 //! Clocks, random, files (counted and limited by `filesystem`), environment and stdio come from `wasmtime-wasi`;
 //! sockets, name lookup and outgoing HTTP are implemented here and use the Pod's network. In addition to WASI there are
 //! the draft interfaces that guests of other hosts use, each with a module and a cargo feature (`config`, `logging`,
-//! `keyvalue`, `blobstore`), and `dhow:pod` and `dhow:kubernetes`. A program that embeds a node can provide its own
-//! interfaces ([`HostInterface`]). Core modules get preview 1 from [`add_p1_to_linker`].
+//! `keyvalue`, `blobstore`), and `dhow:pod`, `dhow:kubernetes` and `dhow:serial`. A program that embeds a node can provide
+//! its own interfaces ([`HostInterface`]). Core modules get preview 1 from [`add_p1_to_linker`].
 //!
 //! Invariants:
 //! * No guest ever gets a host socket: an interface that is not listed in [`link`] is a missing import, never a
@@ -38,6 +38,7 @@ mod p1;
 mod p2;
 mod p3;
 mod pod;
+mod serial;
 mod services;
 mod socket;
 mod stubs;
@@ -62,5 +63,6 @@ pub use origins::origin_of;
 pub use p1::add_to_linker as add_p1_to_linker;
 pub use p3::add_to_linker as add_p3_to_linker;
 pub use pod::{PodInfo, StopNotice};
+pub use serial::SERIAL_RESOURCE_PREFIX;
 pub use services::spin_http::inbound::{SpinHandler, SpinHandlerPre};
 pub use stubs::{denied_name, instantiate_pre, is_stubbed_import};

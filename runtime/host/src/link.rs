@@ -14,7 +14,7 @@ use crate::files::Directories;
 use crate::guest::{Guest, Sockets};
 use crate::p2::bindings::wasi::sockets as ours;
 use crate::p2::filesystem::Filesystem;
-use crate::{environment, kubernetes, optional, p3, pod};
+use crate::{environment, kubernetes, optional, p3, pod, serial};
 
 /// Which WASI a program is made for. That of 0.3 includes that of 0.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,6 +107,7 @@ pub fn is_known_import(name: &str) -> bool {
         None => {
             let offered = match interface {
                 kubernetes::INTERFACE => kubernetes::LINE,
+                serial::INTERFACE => serial::LINE,
                 _ if pod::INTERFACES.contains(&interface) => pod::LINE,
                 _ => return false,
             };
@@ -170,6 +171,7 @@ pub fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     optional::add_to_linker(l, Wasi::P2)?;
     pod::add_to_linker(l)?;
     kubernetes::add_to_linker(l)?;
+    serial::add_to_linker(l)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(l)
 }
 
@@ -187,6 +189,7 @@ mod tests {
             "wasi:cli/exit@0.3.0",
             "dhow:pod/lifecycle@0.1.7",
             "dhow:kubernetes/client@0.1.0",
+            "dhow:serial/ports@0.1.0",
             "wasi:logging/logging",
             "wasi:keyvalue/store@0.2.0-draft2",
             "wasi:http/client@0.3.2",

@@ -69,6 +69,12 @@ impl StopNotice {
     fn deadline(&self) -> Option<Instant> {
         *self.0.borrow()
     }
+
+    /// Waits until the notice has been given.
+    pub(crate) async fn given(&self) {
+        // The sender lives in `self`, so the wait ends with the notice only.
+        self.0.subscribe().wait_for(Option::is_some).await.ok();
+    }
 }
 
 /// What resolves when the notice is given.
@@ -77,9 +83,7 @@ struct Stopping(Arc<StopNotice>);
 #[async_trait::async_trait]
 impl Pollable for Stopping {
     async fn ready(&mut self) {
-        let mut given = self.0.0.subscribe();
-        // The sender lives in `self`, so the wait ends with the notice only.
-        given.wait_for(Option::is_some).await.ok();
+        self.0.given().await;
     }
 }
 

@@ -39,7 +39,10 @@ const GRANTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("environment", &["wasi:cli/environment"]),
-    ("files", &["wasi:filesystem/preopens", "wasi:blobstore/", "wasmcloud:blobstore/", "dhow:pod/files"]),
+    (
+        "files",
+        &["wasi:filesystem/preopens", "wasi:blobstore/", "wasmcloud:blobstore/", "dhow:pod/files", "dhow:serial/"],
+    ),
     ("key_value_stores", &["fermyon:spin/key-value", "spin:key-value/", "wasi:keyvalue/", "wasmcloud:keyvalue/"]),
     ("sqlite_databases", &["fermyon:spin/sqlite", "spin:sqlite/"]),
     (

@@ -54,7 +54,8 @@ const WIT_EXTRAS: Layer = wit!(
     "deps/config.wit",
     "deps/keyvalue-0.2.0-draft.wit",
     "deps/keyvalue.wit",
-    "deps/logging.wit"
+    "deps/logging.wit",
+    "deps/serial.wit"
 );
 const WIT_P3: Layer = wit!(
     "0.3/world.wit",

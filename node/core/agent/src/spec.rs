@@ -1,10 +1,11 @@
 //! Builds the container specification for the runtime.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use dhow_api::kinds::http_serving;
 use dhow_api::kinds::pod_annotations::{CORE_DUMP, KEYVALUE, OF_CLUSTER};
+use dhow_api::kinds::pod_requests::effective;
 use dhow_api::quantity::Quantity;
 use dhow_runtime_contract::{Bounds, ContainerSpec, HttpServing, Mount, PodLimits, Scratch};
 use dhow_types::Uid;
@@ -40,6 +41,26 @@ pub fn request(container: &Container, name: &str) -> Option<Quantity> {
 /// How much of a resource a container may have, if there is a limit.
 pub fn limit(container: &Container, name: &str) -> Option<Quantity> {
     amount(container.resources.as_ref()?.limits.as_ref()?, name)
+}
+
+/// Returns the extended resources that a container requests. A limit does not count, because the scheduler ignores it;
+/// the API server copies it to a missing request.
+pub fn extended_resources(container: &Container) -> impl Iterator<Item = &String> {
+    let names = container.resources.iter().flat_map(|resources| resources.requests.iter().flat_map(BTreeMap::keys));
+    names.filter(|name| name.contains('/') && request(container, name).is_some_and(|amount| amount.value() > 0))
+}
+
+/// Returns how many units of each extended resource a Pod needs, as the scheduler counts its containers.
+pub fn extended_requests(pod: &Pod) -> BTreeMap<String, i128> {
+    let Some(spec) = &pod.spec else { return BTreeMap::new() };
+    let inits = || spec.init_containers.iter().flatten();
+    let names: BTreeSet<&String> = inits().chain(&spec.containers).flat_map(extended_resources).collect();
+    let units = |name: &String| {
+        let inits = inits().map(|container| (container.restart_policy.as_deref(), request(container, name)));
+        let sum = effective(inits, spec.containers.iter().map(|container| request(container, name)));
+        (name.clone(), sum.map_or(0, |sum| sum.value()))
+    };
+    names.into_iter().map(units).collect()
 }
 
 /// How much of a resource a pod asks for as a whole, if it says so.
@@ -115,6 +136,7 @@ pub fn container_spec(
         api_access: api_access::path(pod, container).map(str::to_owned),
         working_dir: container.working_dir.clone().filter(|dir| !dir.is_empty()),
         bounds: bounds(pod, container),
+        extended_resources: extended_resources(container).cloned().collect(),
         pod_limits: pod_limits(pod),
         http_ports: ports
             .filter(|p| p.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"))
@@ -232,6 +254,27 @@ mod tests {
             let pod: Pod = serde_json::from_value(json!({"metadata": {"annotations": {annotation: value}}})).unwrap();
             let spec = container_spec(&pod, &container, 0, Arc::default(), Default::default());
             assert_eq!(spec.cluster_buckets, want, "{annotation}: {value}");
+        }
+    }
+
+    #[test]
+    fn only_a_request_grants_an_extended_resource() {
+        let container = |name: &str, pumps: &str| {
+            let requests = json!({"cpu": "1", "a.b/pump": pumps});
+            json!({"name": name, "resources": {"requests": requests, "limits": {"a.b/pump": "9"}}})
+        };
+        let mut pod: Pod = serde_json::from_value(json!({"metadata": {}, "spec": {
+            "initContainers": [container("init", "2")],
+            "containers": [container("a", "1"), container("b", "2"), container("zero", "0")],
+            "ephemeralContainers": [container("debug", "1")],
+        }}))
+        .unwrap();
+        crate::ephemeral::join(&mut pod);
+        assert_eq!(extended_requests(&pod), [("a.b/pump".to_owned(), 3)].into());
+        for (name, granted) in [("init", &["a.b/pump"][..]), ("a", &["a.b/pump"]), ("zero", &[]), ("debug", &[])] {
+            let container = super::container(&pod, name).unwrap();
+            let spec = container_spec(&pod, container, 0, Arc::default(), Default::default());
+            assert_eq!(spec.extended_resources, granted, "{name}");
         }
     }
 

@@ -136,4 +136,5 @@ fn has_own_settings(container: &Container) -> bool {
         || container.env_from.is_some()
         || mounts.any(|mount| !mount.mount_path.starts_with("/var/run/secrets/kubernetes.io/"))
         || ["cpu", "memory"].iter().any(|resource| spec::limit(container, resource).is_some())
+        || spec::extended_resources(container).next().is_some()
 }

@@ -57,6 +57,8 @@ pub(crate) async fn prepare<'a>(
         .with(&at.uid, |s| (s.net.clone(), s.ips, s.volumes.clone(), s.images.get(&at.container).cloned()))
         .ok_or_else(gone)?;
     let image = image.ok_or_else(gone)?;
+    let hardware = shared.sandboxes.with(&at.uid, |sandbox| sandbox.hardware.clone()).ok_or_else(gone)?;
+    hardware.get_or_try_init(|| shared.hardware.allocate(&pod)).await.map_err(StartFault::Config)?;
     // What is left of earlier ones, because the agent was stopped or a command was begun as they ended.
     if shared.sandboxes.may_have_run(&at.uid, &at.container) {
         let private = shared.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;

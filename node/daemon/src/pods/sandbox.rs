@@ -11,6 +11,7 @@ use dhow_switch::{HostPorts, PodNet};
 use dhow_types::{IpPair, Uid};
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::hardware::Allocation;
 use crate::kubelet::usage::LivePod;
 use crate::small_map::SmallMap;
 use crate::volumes::set_up::PodVolumes;
@@ -23,6 +24,8 @@ pub(crate) struct Sandbox {
     pub(crate) volumes: Arc<PodVolumes>,
     /// Its ports of the host, open as long as this is here.
     pub(crate) _host_ports: HostPorts,
+    /// Its units of the node's extended resources.
+    pub(crate) hardware: Arc<Allocation>,
     /// What was pulled for each container.
     pub(crate) images: SmallMap<Arc<str>, Image>,
     /// What runs.

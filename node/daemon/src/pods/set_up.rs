@@ -44,7 +44,8 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: Arc<Pod>, ips: IpPai
     shared.switch.set_workload(uid, workload(&pod));
     let _host_ports = host_ports::open(shared, &pod, &net);
     let (images, running) = (SmallMap::default(), SmallMap::default());
-    let sandbox = Sandbox { pod: pod.clone(), ips, net, volumes: Arc::new(volumes), _host_ports, images, running };
+    let (volumes, hardware) = (Arc::new(volumes), Arc::default());
+    let sandbox = Sandbox { pod: pod.clone(), ips, net, volumes, _host_ports, hardware, images, running };
     shared.sandboxes.insert(uid.clone(), sandbox);
     // It may have changed meanwhile.
     update_network(shared, uid);

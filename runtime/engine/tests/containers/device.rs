@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use dhow_engine::{HostInterface, Value};
-use dhow_runtime_contract::ExitReason;
+use dhow_runtime_contract::{ContainerSpec, ExitReason};
 
 use crate::rig::{Net, Rig, output, spec};
 
@@ -52,4 +52,33 @@ async fn a_program_asks_the_machine_and_hears_of_its_faults() {
         assert!(exit.message.contains(message) && output(&container).contains(message), "{exit:?}");
     }
     assert_eq!(*opened.lock().unwrap(), [Value::Integer(42)]);
+}
+
+#[tokio::test]
+async fn only_a_container_that_requests_a_counted_interface_may_call_it() {
+    let calls = Arc::new(Mutex::new(0));
+    let counter = calls.clone();
+    let climate = HostInterface::new("example:greenhouse/climate@0.1.0")
+        .resource("example.com/climate", 1)
+        .function("open-window", |_| Ok(Value::None))
+        .function("celsius", move |_| {
+            *counter.lock().unwrap() += 1;
+            Ok(Value::from(21.0))
+        });
+    let pump = HostInterface::new("example:greenhouse/pump@0.1.0").resource("example.com/pump", 1);
+    let rig = Rig::with(|config| {
+        config.workers = Some(1);
+        config.interfaces = vec![climate, pump];
+    });
+    let program = rig.load_wat(GARDENER).await.unwrap();
+    for (requests, reason, message, total) in [
+        (None, ExitReason::Error, "access denied: add `example.com/climate: 1`", 0),
+        (Some("example.com/pump"), ExitReason::Error, "access denied", 0),
+        (Some("example.com/climate"), ExitReason::Completed, "", 1),
+    ] {
+        let spec = ContainerSpec { extended_resources: requests.into_iter().map(str::to_owned).collect(), ..spec(&[]) };
+        let exit = rig.start(&program, spec, Net::new().pod(2)).wait().await;
+        assert_eq!((exit.reason, *calls.lock().unwrap()), (reason, total), "{exit:?}");
+        assert!(exit.message.contains(message), "{exit:?}");
+    }
 }

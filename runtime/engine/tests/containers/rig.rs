@@ -133,6 +133,7 @@ pub(crate) fn spec(args: &[&str]) -> ContainerSpec {
         api_access: None,
         working_dir: None,
         bounds: Bounds::default(),
+        extended_resources: Vec::new(),
         pod_limits: PodLimits::default(),
         http_ports: Vec::new(),
         http: HttpServing::default(),

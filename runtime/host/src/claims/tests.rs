@@ -54,6 +54,7 @@ impl Instance {
             scratch: Vec::new(),
             api_access: None,
             cluster_api: None,
+            hardware: Vec::new(),
             working_dir: None,
             net: Switch::new(dhow_switch::Config::new(NodeName::new("n1"), ip)).add_pod(pod),
             about: PodInfo { node: "n1".into(), container: "main".into(), labels: Vec::new() },

@@ -1,0 +1,163 @@
+//! The node's counted interfaces as extended resources: what it advertises, and which Pods hold them.
+//!
+//! The scheduler's count is not enough, because a Pod can name its node, and a force-deleted one still runs for a moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dhow_agent::k8s::Pod;
+use dhow_agent::spec;
+use dhow_api::validate;
+use dhow_engine::{HostInterface, SERIAL_RESOURCE_PREFIX};
+use dhow_files::Access;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+
+/// The file in the data directory that lists every resource that this node has advertised.
+const ADVERTISED_FILE: &str = "advertised-resources";
+/// How long a Pod waits for another to release a resource. Then its start fails, and is retried.
+const RELEASE_MAX: Duration = Duration::from_secs(2);
+
+/// The units that a Pod holds, from the start of its first container until its sandbox is removed.
+pub(crate) type Allocation = OnceCell<Vec<OwnedSemaphorePermit>>;
+
+/// The node's extended resources, each with its count and its free units.
+#[derive(Debug)]
+pub(crate) struct Hardware(BTreeMap<String, (u16, Arc<Semaphore>)>);
+
+impl Hardware {
+    /// Collects the resources of these interfaces. Fails if one is invalid or given twice.
+    pub(crate) fn new(interfaces: &[HostInterface]) -> Result<Self, String> {
+        let mut resources = BTreeMap::new();
+        for (name, count) in interfaces.iter().filter_map(HostInterface::counted_as) {
+            check_name(name)?;
+            if resources.insert(name.to_owned(), (count, Arc::new(Semaphore::new(count.into())))).is_some() {
+                return Err(format!("the resource `{name}` is configured twice"));
+            }
+        }
+        Ok(Self(resources))
+    }
+
+    /// Returns the counts for the Node's status, with `None` for resources that an earlier start advertised. The status is
+    /// patched, so that resources which an administrator has added stay.
+    pub(crate) fn advertise(&self, data_dir: &Path) -> BTreeMap<String, Option<u16>> {
+        let path = data_dir.join(ADVERTISED_FILE);
+        let saved = std::fs::read_to_string(&path).unwrap_or_default();
+        let former: BTreeSet<&str> = saved.lines().filter(|name| check_name(name).is_ok()).collect();
+        let mut all: BTreeMap<_, _> = former.iter().map(|name| ((*name).to_owned(), None)).collect();
+        all.extend(self.0.iter().map(|(name, (count, _))| (name.clone(), Some(*count))));
+        if all.len() > former.len() {
+            let lines: String = all.keys().flat_map(|name| [name.as_str(), "\n"]).collect();
+            if let Err(error) = dhow_files::write(&path, lines.as_bytes(), Access::Public) {
+                tracing::warn!(%error, "saving the names of the node's resources failed");
+            }
+        }
+        all
+    }
+
+    /// Takes all units that a Pod requests, or none. Resources that this agent does not provide are not counted, except
+    /// for serial ports.
+    pub(crate) async fn allocate(&self, pod: &Pod) -> Result<Vec<OwnedSemaphorePermit>, String> {
+        let mut units = Vec::new();
+        for (name, wanted) in spec::extended_requests(pod) {
+            let Some((count, free)) = self.0.get(&name) else {
+                match name.strip_prefix(SERIAL_RESOURCE_PREFIX) {
+                    Some(port) => return Err(format!("this node has no serial port `{port}`; see its --serial-port")),
+                    None => continue,
+                }
+            };
+            let Some(wanted) = u16::try_from(wanted).ok().filter(|wanted| wanted <= count) else {
+                return Err(format!("the Pod requests {wanted} of `{name}`, but this node has {count}"));
+            };
+            let taken = tokio::time::timeout(RELEASE_MAX, free.clone().acquire_many_owned(wanted.into())).await;
+            let in_use = |_| format!("`{name}` is in use by other Pods: requested {wanted}, capacity {count}");
+            units.push(taken.map_err(in_use)?.expect("the semaphore is never closed"));
+        }
+        Ok(units)
+    }
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    let is_extended = name.contains('/') && !name.contains("kubernetes.io/");
+    let form = (!is_extended).then(|| "it must have the form DOMAIN/NAME, outside kubernetes.io".to_owned());
+    match form.or_else(|| validate::qualified_name(name).into_iter().next()) {
+        Some(fault) => Err(format!("`{name}` is not a valid resource name: {fault}")),
+        None => Ok(()),
+    }
+}
+
+/// Parses a serial port, `NAME=DEVICE`. The device may be absent.
+pub fn parse_serial_port(text: &str) -> Result<HostInterface, String> {
+    let (name, path) = text.split_once('=').ok_or("a serial port must have the form NAME=DEVICE")?;
+    check_name(&format!("{SERIAL_RESOURCE_PREFIX}{name}"))?;
+    let is_other_file = std::fs::metadata(path).is_ok_and(|found| !found.file_type().is_char_device());
+    if !Path::new(path).is_absolute() || is_other_file {
+        return Err(format!("`{path}` is not the absolute path of a character device, such as /dev/ttyUSB0"));
+    }
+    Ok(HostInterface::serial_port(name, path))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn hardware(resources: &[(&str, u16)]) -> Result<Hardware, String> {
+        let counted = resources.iter().map(|(name, count)| HostInterface::new("a:b/c").resource(*name, *count));
+        Hardware::new(&counted.chain([HostInterface::new("a:b/uncounted")]).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn invalid_settings_are_refused() {
+        for (text, part) in [
+            ("/dev/ttyUSB0", "NAME=DEVICE"),
+            ("=/dev/ttyUSB0", "not a valid resource name"),
+            ("a/b=/dev/ttyUSB0", "not a valid resource name"),
+            ("meter=ttyUSB0", "absolute path"),
+            ("meter=/", "character device"),
+        ] {
+            assert!(parse_serial_port(text).unwrap_err().contains(part), "{text}");
+        }
+        let absent = parse_serial_port("meter=/no/such/device").unwrap();
+        assert_eq!(absent.counted_as(), Some(("serial.dhow.dev/meter", 1)));
+        for name in ["cpu", "kubernetes.io/pump", "a.b/two words"] {
+            assert!(hardware(&[(name, 1)]).unwrap_err().contains("not a valid resource name"), "{name}");
+        }
+        assert!(Hardware::new(&[absent.clone(), absent]).unwrap_err().contains("twice"));
+    }
+
+    #[test]
+    fn a_former_resource_is_withdrawn() {
+        let dir = tempfile::tempdir().unwrap();
+        let advertised = |resources: &[(&str, u16)]| json!(hardware(resources).unwrap().advertise(dir.path()));
+        assert_eq!(advertised(&[]), json!({}));
+        assert!(!dir.path().join(ADVERTISED_FILE).exists());
+        assert_eq!(advertised(&[("a.b/pump", 2)]), json!({"a.b/pump": 2}));
+        assert_eq!(advertised(&[("a.b/fan", 1)]), json!({"a.b/fan": 1, "a.b/pump": null}));
+        std::fs::write(dir.path().join(ADVERTISED_FILE), "cpu\n\0\na.b/fan").unwrap();
+        assert_eq!(advertised(&[]), json!({"a.b/fan": null}));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pods_get_no_more_units_than_the_node_has() {
+        let hardware = hardware(&[("a.b/fan", 1), ("a.b/pump", 2)]).unwrap();
+        let allocate = async |requests: Value| {
+            let container = json!({"name": "c", "resources": {"requests": requests}});
+            let pod = json!({"metadata": {}, "spec": {"initContainers": [container], "containers": [container]}});
+            hardware.allocate(&serde_json::from_value(pod).unwrap()).await
+        };
+        let first = allocate(json!({"a.b/pump": "1", "a.b/added-by-hand": "5"})).await.unwrap();
+        for (requests, part) in [
+            (json!({"a.b/fan": "1", "a.b/pump": "2"}), "`a.b/pump` is in use"),
+            (json!({"a.b/pump": "65537"}), "but this node has 2"),
+            (json!({"serial.dhow.dev/meter": "1"}), "no serial port `meter`"),
+        ] {
+            assert!(allocate(requests).await.unwrap_err().contains(part), "{part}");
+        }
+        drop(first);
+        allocate(json!({"a.b/fan": "1", "a.b/pump": "2"})).await.unwrap();
+    }
+}
