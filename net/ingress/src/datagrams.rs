@@ -40,6 +40,14 @@ impl Datagrams {
         self.0.iter().map(|(frontend, (event, _))| (*frontend, event.clone())).collect()
     }
 
+    /// Closes the ports that have no address of their own.
+    pub(crate) async fn close_on_node_address(&mut self) {
+        for (_, (_, tasks)) in self.0.iter_mut().filter(|(frontend, _)| frontend.address.is_none()) {
+            tasks.shutdown().await;
+        }
+        self.0.retain(|frontend, _| frontend.address.is_some());
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

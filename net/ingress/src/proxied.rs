@@ -144,7 +144,10 @@ impl ProxiedRequest<'_> {
             upstream.choose(&self.client.switch, self.client.addr.ip(), self.mark.as_deref(), tried)
         };
         let another = (!tried.failed.is_empty()).then(|| choose(&[&tried.unreached[..], &tried.failed[..]].concat()));
-        another.flatten().or_else(|| choose(&tried.unreached))
+        let is_cut_off = |chosen: &SelectedEndpoint<'_>| {
+            self.client.switch.should_leave(&upstream.backends, chosen.peer.addr(), &tried.unreached)
+        };
+        another.flatten().filter(|chosen| !is_cut_off(chosen)).or_else(|| choose(&tried.unreached))
     }
 
     /// Has the client come back to its endpoint, if the route asks for that.

@@ -283,10 +283,11 @@ impl Opened {
 impl Keeper {
     async fn run(mut self, mut stopped: watch::Receiver<bool>) {
         let mut changes = self.switch.changes();
-        let mut sweep = Instant::now() + SWEEP;
+        let (mut sweep, configured_ips) = (Instant::now() + SWEEP, self.config.ips);
         loop {
             changes.borrow_and_update();
             let routes = self.wanted.borrow_and_update().clone();
+            self.move_to(self.switch.current_ips(configured_ips)).await;
             self.close_unwanted(&routes).await;
             let events = self.open_wanted(&routes).await;
             let has_mesh = routes.table.has_mesh();
@@ -298,7 +299,7 @@ impl Keeper {
             tokio::select! {
                 _ = stopped.changed() => break,
                 changed = self.wanted.changed() => if changed.is_err() { break },
-                changed = changes.changed(), if is_used || has_mesh || !self.doors.is_empty() || !self.datagrams.is_empty() => {
+                changed = changes.changed(), if is_used || has_mesh || !is_whole || !self.doors.is_empty() || !self.datagrams.is_empty() => {
                     if changed.is_err() { break }
                     sleep(GATHER).await;
                 }
@@ -339,6 +340,18 @@ impl Keeper {
     fn sockets(&self, routes: &Routes) -> BTreeSet<Frontend> {
         let all = routes.table.listeners.keys().filter(|frontend| frontend.proto == Proto::Tcp);
         all.map(|frontend| self.config.socket_of(*frontend)).collect()
+    }
+
+    /// Closes the ports on the node's addresses if it has moved, so that they open on the new ones.
+    async fn move_to(&mut self, ips: IpPair) {
+        if std::mem::replace(&mut self.config.ips, ips) == ips {
+            return;
+        }
+        let shared: Vec<Frontend> = self.doors.keys().filter(|port| port.address.is_none()).copied().collect();
+        for port in shared {
+            self.close(port).await;
+        }
+        self.datagrams.close_on_node_address().await;
     }
 
     /// Closes what is open and not wanted. The sockets are closed then, so that they can be opened again.

@@ -64,6 +64,9 @@ pub(crate) struct Peer {
 pub(crate) struct SelectedEndpoint<'a> {
     pub(crate) peer: &'a Arc<Peer>,
     load: LoadGuard,
+    /// The alternatives, in case its node does not answer.
+    backends: &'a Backends,
+    tried: Vec<SocketAddr>,
 }
 
 /// How long an endpoint may take.
@@ -134,16 +137,23 @@ impl Upstream {
         mark: Option<&str>,
         tried: &[SocketAddr],
     ) -> Option<SelectedEndpoint<'_>> {
+        let select = |at: usize, load| SelectedEndpoint {
+            peer: &self.peers[at],
+            load,
+            backends: &self.backends,
+            tried: tried.to_vec(),
+        };
         let marked = mark.and_then(|mark| self.peers.iter().position(|peer| peer.mark == mark));
         if let Some(at) = marked
             && !tried.contains(&self.peers[at].addr)
             && !self.backends.is_out(&self.backends.endpoints[at], switch.now())
+            && !switch.should_leave(&self.backends, self.peers[at].addr, tried)
         {
-            return Some(SelectedEndpoint { peer: &self.peers[at], load: self.backends.endpoints[at].load.begin() });
+            return Some(select(at, self.backends.endpoints[at].load.begin()));
         }
         let pick = switch.pick(&self.backends, client, tried)?;
         let at = self.backends.endpoints.binary_search_by_key(&pick.addr, |endpoint| endpoint.addr).ok()?;
-        Some(SelectedEndpoint { peer: &self.peers[at], load: pick.load.begin() })
+        Some(select(at, pick.load.begin()))
     }
 }
 
@@ -229,7 +239,12 @@ impl SelectedEndpoint<'_> {
     where
         Self: 'a,
     {
-        SelectedEndpoint { peer: peer.unwrap_or(self.peer), load: self.load }
+        SelectedEndpoint {
+            peer: peer.unwrap_or(self.peer),
+            load: self.load,
+            backends: self.backends,
+            tried: self.tried,
+        }
     }
 
     /// Sends a request, by a free connection if there is one.
@@ -239,7 +254,7 @@ impl SelectedEndpoint<'_> {
         mut request: Request<RequestBody>,
         times: AttemptTimeouts,
     ) -> Result<Response<ResponseBody>, UpstreamError> {
-        let SelectedEndpoint { peer, load } = self;
+        let SelectedEndpoint { peer, load, backends, tried } = self;
         if peer.protocol != Protocol::Http2 && peer.shared.is_empty() {
             while let Some(connection) = peer.free() {
                 match over_http1((connection, peer), request, times).await {
@@ -259,7 +274,9 @@ impl SelectedEndpoint<'_> {
         }
         let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
         let host = host.split(':').next().unwrap_or(host).to_owned();
-        let link = match timeout(times.connect, peer.connect(switch, &host)).await {
+        let connect = switch.unless_unreachable((backends, peer.addr, &tried), Box::pin(peer.connect(switch, &host)));
+        let connected = timeout(times.connect, connect).await;
+        let link = match connected.map(|link| link.unwrap_or(Err(NetError::HostUnreachable.into()))) {
             Ok(Ok(link)) => link,
             Ok(Err(ConnectError::Untrusted)) => return Err(UpstreamError::Untrusted),
             Ok(Err(ConnectError::Net(NetError::Denied))) if peer.caller.is_some() => return Err(UpstreamError::Denied),

@@ -6,6 +6,7 @@
 //!
 //! A connection can fail silently. A caller that is waiting for a response detects this and dials a second connection.
 
+mod health;
 pub(crate) mod volumes;
 
 use crate::NODE_PREFIX;
@@ -18,7 +19,7 @@ use crate::relay::packet::NodeAddr;
 use crate::relay::search::search;
 use crate::roster::Roster;
 use bytes::Bytes;
-use dhow_mesh::Workload;
+use dhow_mesh::{Reachability, Workload};
 use dhow_switch::{BoxFuture, Duplex, NetError, Remote, Switch};
 use dhow_types::NodeName;
 use parking_lot::Mutex;
@@ -31,7 +32,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
 /// After a failed dial the peer is left alone for so long, so that a thousand connects to a dead node dial it once.
@@ -85,6 +86,8 @@ struct Inner {
     /// How the peers are linked that are.
     paths: watch::Sender<BTreeMap<NodeName, Path>>,
     slow_datagrams: Arc<Semaphore>,
+    probes: Arc<Semaphore>,
+    is_cautious: AtomicBool,
     runtime: Handle,
     /// The acceptor and one task a connection. A connection's task ends with it and takes its streams' tasks along.
     tasks: Mutex<JoinSet<()>>,
@@ -100,6 +103,10 @@ struct Link {
     /// All that have not ended: older and silent ones may still carry streams.
     served: Vec<Connection>,
     dial: Dial,
+    /// Whether a dial or a link has ever failed. From then on, only a working link makes the node reachable.
+    has_failed: bool,
+    /// When the kept connection was last found silent.
+    silent_at: Option<Instant>,
 }
 
 /// There is one dial at a time.
@@ -107,7 +114,7 @@ struct Link {
 enum Dial {
     #[default]
     None,
-    UnderWay,
+    UnderWay(Instant),
     Failed(Instant, QuicError),
 }
 
@@ -139,11 +146,11 @@ impl Link {
     fn begin_dial(&mut self) -> bool {
         let begins = match &self.dial {
             Dial::None => true,
-            Dial::UnderWay => false,
+            Dial::UnderWay(_) => false,
             Dial::Failed(at, _) => at.elapsed() >= DIAL_REST,
         };
         if begins {
-            self.dial = Dial::UnderWay;
+            self.dial = Dial::UnderWay(Instant::now());
         }
         begins
     }
@@ -171,6 +178,8 @@ impl Fabric {
             roster: Roster::default(),
             paths: watch::Sender::new(BTreeMap::new()),
             slow_datagrams: Arc::new(Semaphore::new(SLOW_DATAGRAMS_MAX)),
+            probes: Arc::new(Semaphore::new(health::PROBES_MAX)),
+            is_cautious: AtomicBool::new(false),
             runtime: Handle::current(),
             tasks: Mutex::default(),
         }));
@@ -182,6 +191,12 @@ impl Fabric {
     /// Serves what comes in on a connection to the control node until it ends, and says why it did.
     pub async fn serve(&self, connection: Connection) -> QuicError {
         serve(self.0.clone(), connection, Trust::Control).await
+    }
+
+    /// Sets whether this node must expect to be cut off. If so, Services prefer the nodes that it has links to, and a
+    /// silent link is closed after 5 s instead of 30 s.
+    pub fn set_cautious(&self, is_cautious: bool) {
+        self.0.is_cautious.store(is_cautious, Ordering::Relaxed);
     }
 
     /// By which path each node is linked that has a link now.
@@ -226,11 +241,11 @@ impl Inner {
             }
             let to = addr.ok_or_else(|| QuicError::Lost(format!("node `{node}` has published no address")))?;
             if peer.send_if_modified(Link::begin_dial) {
-                self.spawn(self.clone().dial(node.clone(), to));
+                self.spawn(self.clone().dial(node.clone(), to, None));
             }
             let mut changes = peer.subscribe();
             // The node may call meanwhile, as one does that cannot be called.
-            let is_settled = |link: &Link| link.usable(addr).is_some() || !matches!(link.dial, Dial::UnderWay);
+            let is_settled = |link: &Link| link.usable(addr).is_some() || !matches!(link.dial, Dial::UnderWay(_));
             let link = changes.wait_for(is_settled).await.expect("the peer's sender is held above");
             match (link.usable(addr), &link.dial) {
                 (Some(connection), _) => return Ok(connection),
@@ -242,27 +257,31 @@ impl Inner {
     }
 
     /// Dials a node, and serves the link to its end. Those who wait hear what became of it.
-    async fn dial(self: Arc<Self>, node: NodeName, addr: SocketAddr) {
+    async fn dial(self: Arc<Self>, node: NodeName, addr: SocketAddr, probe: Option<OwnedSemaphorePermit>) {
         let made = match reach(&self.endpoint, &node, addr).await {
             Ok(connection) if !self.roster.admit(&node, &connection).await => Err(revoked(&node)),
             made => made,
         };
+        let is_probe = probe.is_some();
+        drop(probe);
         let peer = self.peer(&node);
         let has_called = peer.borrow().usable(Some(addr)).is_some();
         match made {
             Ok(connection) => {
+                let kept = Kept::new(connection, Some(addr));
                 // If it has called meanwhile, both stay: it may use this one.
                 if !has_called {
-                    self.keep(&node, Kept::new(connection.clone(), Some(addr)));
+                    self.keep(&node, kept.clone());
                 }
                 peer.send_modify(|link| link.dial = Dial::None);
-                serve_node(self, node, connection).await;
+                serve_node(self, node, kept).await;
             }
             Err(error) => {
-                if !has_called {
+                let is_news = !is_probe || !peer.borrow().has_failed;
+                if !has_called && is_news {
                     tracing::warn!(%node, %addr, %error, "node is unreachable");
                 }
-                peer.send_modify(|link| link.dial = Dial::Failed(Instant::now(), error));
+                peer.send_modify(|link| (link.dial, link.has_failed) = (Dial::Failed(Instant::now(), error), true));
             }
         }
     }
@@ -292,9 +311,15 @@ impl Inner {
     }
 
     /// Uses a connection no more that does not answer. It is not closed: what it carries goes on if its way comes back.
-    fn give_up(&self, node: &NodeName, connection: &Connection) {
-        let is_it = |kept: &mut Kept| kept.connection.is(connection);
-        if self.peer(node).send_if_modified(|link| link.kept.take_if(is_it).is_some()) {
+    fn give_up(&self, node: &NodeName, connection: &Connection, is_silent: bool) {
+        let take = |link: &mut Link| {
+            let was_kept = link.kept.take_if(|kept| kept.connection.is(connection)).is_some();
+            if was_kept && is_silent {
+                link.note_silence(Instant::now());
+            }
+            was_kept
+        };
+        if self.peer(node).send_if_modified(take) {
             tracing::debug!(%node, "link to a node is unresponsive");
         }
     }
@@ -302,7 +327,7 @@ impl Inner {
     /// Gives a connection up if it does not answer now.
     async fn check(self: Arc<Self>, node: NodeName, kept: Kept) {
         if !kept.connection.answers(SILENCE).await {
-            self.give_up(&node, &kept.connection);
+            self.give_up(&node, &kept.connection, true);
         }
         kept.is_checked.store(false, Ordering::Relaxed);
     }
@@ -357,7 +382,7 @@ impl Inner {
                 },
                 () = silence(&first) => true,
             };
-            self.give_up(node, &first);
+            self.give_up(node, &first, is_silent);
             let again = async {
                 question(link().await?).await.map_err(|error| {
                     tracing::debug!(%node, %error, "peer did not respond to a stream request");
@@ -433,6 +458,10 @@ impl Remote for Way {
         Box::pin(async move { inner?.identify(node, ip).await })
     }
 
+    fn reachability(&self, node: &NodeName) -> Reachability {
+        self.0.upgrade().map_or(Reachability::Unreachable, |inner| inner.reachability(node))
+    }
+
     fn tell_changed(&self, ip: IpAddr) {
         let Some(inner) = self.0.upgrade() else { return };
         let peers: Vec<Arc<Peer>> = inner.peers.lock().values().cloned().collect();
@@ -473,8 +502,9 @@ async fn serve_caller(inner: Arc<Inner>, node: NodeName, connection: Connection)
     if inner.roster.admit(&node, &connection).await {
         // A connection that the peer has dialled serves our own connects too: it may be the only way to a peer behind
         // a NAT.
-        inner.keep(&node, Kept::new(connection.clone(), None));
-        serve_node(inner, node, connection).await;
+        let kept = Kept::new(connection, None);
+        inner.keep(&node, kept.clone());
+        serve_node(inner, node, kept).await;
     }
 }
 
@@ -489,7 +519,8 @@ enum Event {
 }
 
 /// Serves a node over a connection until that ends.
-async fn serve_node(inner: Arc<Inner>, node: NodeName, connection: Connection) {
+async fn serve_node(inner: Arc<Inner>, node: NodeName, kept: Kept) {
+    let connection = kept.connection.clone();
     inner.peer(&node).send_modify(|link| link.served.push(connection.clone()));
     let taken = |addr: Option<SocketAddr>| {
         tracing::debug!(%node, ?addr, "path to a node changed");
@@ -501,6 +532,7 @@ async fn serve_node(inner: Arc<Inner>, node: NodeName, connection: Connection) {
         // Before `serve`, so that it hears what the node says at once.
         why = search(&inner.endpoint, &connection, taken) => why,
         why = serve(inner.clone(), connection.clone(), Trust::Node) => why,
+        never = inner.watch_link(&node, &kept) => match never {},
     };
     tracing::debug!(%node, %why, "link to a node closed");
     inner.tidy(&node);

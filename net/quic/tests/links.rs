@@ -341,6 +341,44 @@ async fn a_link_that_was_given_up_still_tells_what_a_pod_is_now() {
     n2.stop().await;
 }
 
+/// The first endpoint is on the other node. Both kinds of flow move to the local one, and an open connection ends.
+#[tokio::test]
+async fn a_cautious_node_leaves_endpoints_behind_a_cut_link() {
+    let ca = Ca::new();
+    let (n1, n2) = two(&ca);
+    let way = Way::to(n2.addr).await;
+    n1.learn(&[("n2", "10.64.64.0/18", way.addr)]);
+    n1.fabric.set_cautious(true);
+    let (client, near, far) = (n1.pod("10.64.0.2"), n1.pod("10.64.0.3"), n2.pod("10.64.64.2"));
+    let [near_listener, _far_listener] = [&near, &far].map(|pod| pod.listen(at("0.0.0.0:80"), 64).unwrap());
+    let (ear, mouth) = (near.udp_bind(at("0.0.0.0:80")).unwrap(), client.udp_bind(at("0.0.0.0:0")).unwrap());
+    let metadata = json!({"name": "web", "namespace": "default", "labels": {"kubernetes.io/service-name": "web"}});
+    let ports = json!([{"name": "t", "port": 80}, {"name": "u", "port": 80, "protocol": "UDP"}]);
+    let service = json!({"metadata": metadata, "spec": {"clusterIP": "10.43.0.7", "ports": ports}});
+    n1.switch.apply(Update::service(&service).unwrap());
+    let set_endpoints = |ips: &[&str]| {
+        let endpoints: Vec<_> = ips.iter().map(|ip| json!({"addresses": [ip]})).collect();
+        n1.switch.apply(Update::slice(&json!({"metadata": metadata, "ports": ports, "endpoints": endpoints})).unwrap());
+    };
+    let to = at("10.43.0.7:80");
+    set_endpoints(&["10.64.64.2"]);
+    let mut open = client.connect(to).await.unwrap();
+    mouth.try_send_to("far".into(), to).unwrap();
+
+    way.is_open.send_replace(false);
+    open.write_all(b"lost").await.unwrap();
+    assert!(tokio::time::timeout(NOTICED * 3, open.read_u8()).await.expect("QUIC alone takes 30 s").is_err());
+    set_endpoints(&["10.64.64.2", "10.64.0.3"]);
+    for _ in 0..20 {
+        let _call = tokio::time::timeout(std::time::Duration::ZERO, client.connect(to)).await.unwrap().unwrap();
+        assert!(near_listener.try_accept().is_some());
+    }
+    mouth.try_send_to("near".into(), to).unwrap();
+    assert_eq!(ear.try_recv().map(|(payload, _)| payload), Some("near".into()));
+    n1.stop().await;
+    n2.stop().await;
+}
+
 #[tokio::test]
 async fn datagrams_leave_a_silent_link() {
     let ca = Ca::new();

@@ -128,10 +128,11 @@ impl Dial {
     fn pick(&self, backends: &Backends) -> Option<Pick> {
         let pick = |tried: &[SocketAddr]| {
             let call = Call { client: self.client, origin: self.origin, now: self.begun, tried };
-            backends.pick(&call, &mut self.switch.rng())
+            self.switch.pick_for(backends, &call)
         };
         let another = (!self.avoided.is_empty()).then(|| pick(&[&self.tried[..], &self.avoided[..]].concat()));
-        another.flatten().or_else(|| pick(&self.tried))
+        let another = another.flatten().filter(|pick| !self.switch.should_leave(backends, pick.addr, &self.tried));
+        another.or_else(|| pick(&self.tried))
     }
 
     /// What to try next, or why there is nothing left to try.
@@ -304,7 +305,10 @@ impl Dial {
                 }
             }
         };
-        tokio::time::timeout(CONNECT_TIMEOUT, connect).await.unwrap_or(Err(NetError::TimedOut))
+        let connect = async { tokio::time::timeout(CONNECT_TIMEOUT, connect).await.unwrap_or(Err(NetError::TimedOut)) };
+        let Way::Service(backends) = &self.way else { return connect.await };
+        let reached = self.switch.unless_unreachable((backends, hop.addr, &self.tried), Box::pin(connect)).await;
+        reached.unwrap_or(Err(NetError::HostUnreachable))
     }
 }
 

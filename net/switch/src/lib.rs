@@ -11,6 +11,7 @@
 //! addresses, or an unassigned cluster address, except for the ports that are opened to it. Locks are held for lookups
 //! and for moving bytes, never across an await or a waker call. The crate knows nothing about WASI, HTTP or QUIC.
 
+mod address;
 mod denials;
 mod dial;
 mod dns;
@@ -30,6 +31,7 @@ mod pod;
 mod pod_dns;
 mod policy;
 mod ports;
+mod reachability;
 mod splice;
 mod stream;
 mod switch;

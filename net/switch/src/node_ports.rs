@@ -12,7 +12,7 @@ use dhow_types::IpPair;
 use service_sockets::{Registration, registered};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
@@ -87,13 +87,15 @@ impl NodePorts {
     /// Begins to keep sockets on the first of these addresses in line with the tables of `switch`, and others on the second, as far
     /// as it has the ports. Call it inside a tokio runtime.
     pub fn start(switch: &Switch, host_ips: impl Into<IpPair>) -> (NodePorts, mpsc::Receiver<NodePortEvent>) {
+        let host_ips = host_ips.into();
         let (events, reader) = mpsc::channel(EVENTS_MAX);
         let (stop, stopped) = watch::channel(false);
         let (numbers, known) = watch::channel(BTreeMap::new());
         let keeper = Keeper {
             requests: switch.port_keeper().connect(),
             switch: switch.clone(),
-            host_ips: host_ips.into(),
+            configured_ips: host_ips,
+            host_ips,
             events,
             open: BTreeMap::new(),
             failed: BTreeMap::new(),
@@ -135,6 +137,8 @@ impl Drop for NodePorts {
 struct Keeper {
     switch: Switch,
     requests: mpsc::Receiver<handover::Request>,
+    configured_ips: IpPair,
+    /// Differs from the configured addresses once the node has moved.
     host_ips: IpPair,
     events: mpsc::Sender<NodePortEvent>,
     /// Each with its number on this host, and a task for each socket.
@@ -155,6 +159,7 @@ impl Keeper {
         let mut changes = self.switch.changes();
         loop {
             changes.borrow_and_update();
+            self.follow_address().await;
             self.adjust();
             let (has_both, has_fronts) = (self.open_second(), self.adjust_fronts());
             tokio::select! {
@@ -181,6 +186,15 @@ impl Keeper {
             }
         }
         self.tasks.shutdown().await;
+    }
+
+    /// Closes all ports if the node has moved, so that they open on its new addresses.
+    async fn follow_address(&mut self) {
+        let current = self.switch.current_ips(self.configured_ips);
+        if std::mem::replace(&mut self.host_ips, current) != current {
+            // One of the two addresses may stay, so the old sockets must be closed first.
+            close(std::mem::take(&mut self.open).into_values().flat_map(|(_, tasks)| tasks).collect()).await;
+        }
     }
 
     /// Opens what is wanted and not open, closes what is open and not wanted.
@@ -270,6 +284,10 @@ impl Keeper {
                 self.failed.remove(&port);
                 self.tell(NodePortEvent::Open { port });
             }
+            // The machine has lost its address, which says nothing about the port.
+            Err(error) if is_address_lost(&self.switch, self.host_ips.first, &error) => {
+                self.failed.insert(port, error.to_string());
+            }
             Err(error) => {
                 let error = error.to_string();
                 if self.failed.get(&port) != Some(&error) {
@@ -315,4 +333,19 @@ impl Keeper {
             tracing::debug!(%error, "dropped a node port event");
         }
     }
+}
+
+/// Ends the tasks of sockets, and waits until the sockets are closed.
+async fn close(tasks: Vec<AbortHandle>) {
+    for task in tasks {
+        task.abort();
+        while !task.is_finished() {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Returns whether binding failed because the machine does not have the node's address at the moment.
+fn is_address_lost(switch: &Switch, ip: IpAddr, error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::AddrNotAvailable && ip == switch.node_ip()
 }

@@ -1,5 +1,6 @@
 //! The switch: the node's Pods, the service network's tables, and the routes to other nodes and external hosts.
 
+use crate::address::NodeAddress;
 use crate::dial::{Dial, Started, Target};
 use crate::dns;
 use crate::egress::{Egress, is_open};
@@ -14,8 +15,8 @@ use crate::policy::{Contact, PolicyCache};
 use crate::stream::{Ends, Stream};
 use bytes::Bytes;
 use dhow_mesh::{
-    Answer, Backends, Call, CallsReading, Exchange, HealthCheck, Origin, Outcome, Pick, Proto, RecordKind, Records,
-    Route, ServiceId, ServicePort, Tables, Update, Workload,
+    Answer, Backends, Call, CallsReading, Exchange, HealthCheck, Origin, Outcome, Pick, Proto, Reachability,
+    RecordKind, Records, Route, ServiceId, ServicePort, Tables, Update, Workload,
 };
 use dhow_outbound::{LookupError, Resolver};
 use dhow_types::{NodeName, Rng, Time, Uid};
@@ -71,6 +72,11 @@ pub trait Remote: Send + Sync {
 
     /// Tells the other nodes that the pod at an address of this one is not what it was.
     fn tell_changed(&self, ip: IpAddr);
+
+    /// Returns the state of the link to `node` without waiting, and may begin to test it.
+    fn reachability(&self, _node: &NodeName) -> Reachability {
+        Reachability::Reachable
+    }
 }
 
 /// What a switch must know beforehand.
@@ -107,7 +113,7 @@ pub struct Switch(Arc<Inner>);
 
 struct Inner {
     node: NodeName,
-    node_ip: IpAddr,
+    address: NodeAddress,
     egress: RwLock<Egress>,
     loopback: Loopback,
     runtime: Handle,
@@ -149,7 +155,7 @@ impl Switch {
         let Config { node, node_ip, mesh, egress, resolver } = config;
         Switch(Arc::new(Inner {
             node,
-            node_ip,
+            address: NodeAddress::new(node_ip),
             egress: RwLock::new(egress),
             loopback: Loopback::default(),
             runtime: Handle::current(),
@@ -220,7 +226,7 @@ impl Switch {
         self.0.tables.write().apply(update);
         match is_policy {
             true => self.policies_changed(),
-            false => self.0.version.send_modify(|version| *version += 1),
+            false => self.announce_change(),
         }
     }
 
@@ -377,7 +383,7 @@ impl Switch {
         let ip = match source {
             Some(_) if to.ip().is_loopback() && dial.stays_in_pod() => to.ip(),
             Some(pod) => pod.identity.ips.towards(to.ip()),
-            None => self.0.node_ip,
+            None => self.node_ip(),
         };
         let from = match (bound, source) {
             (Some(bound), _) if bound.ip().is_unspecified() => SocketAddr::new(ip, bound.port()),
@@ -564,7 +570,7 @@ impl Switch {
     /// Keeps services from having the ports 80 and 443 of the node, or lets them: others may come first.
     pub fn hold_web_ports(&self, held: bool) {
         self.0.holds_web_ports.store(held, Ordering::Relaxed);
-        self.0.version.send_modify(|version| *version += 1);
+        self.announce_change();
     }
 
     pub(crate) fn holds_web_ports(&self) -> bool {
@@ -595,10 +601,6 @@ impl Switch {
         is_of_host.then(|| self.0.open_ports.find(to, proto)).flatten()
     }
 
-    pub(crate) fn is_own_address(&self, ip: IpAddr) -> bool {
-        ip == self.0.node_ip || self.tables().is_own_address(ip)
-    }
-
     /// Whether a client of a host socket can only be a program of this machine. Another node's address also stands for all of
     /// that node's Pods.
     pub(crate) fn is_local_program(&self, ip: IpAddr) -> bool {
@@ -622,7 +624,7 @@ impl Switch {
 
     /// Chooses an endpoint for a client, as a connection to the service does; `tried` have failed.
     pub fn pick(&self, backends: &Backends, client: IpAddr, tried: &[SocketAddr]) -> Option<Pick> {
-        backends.pick(&Call { client, origin: Origin::Inside, now: self.now(), tried }, &mut self.rng())
+        self.pick_for(backends, &Call { client, origin: Origin::Inside, now: self.now(), tried })
     }
 
     /// Notes that an endpoint could not be reached.
@@ -671,8 +673,12 @@ impl Switch {
         self.0.egress.read().check(to)
     }
 
-    pub(crate) fn node_ip(&self) -> IpAddr {
-        self.0.node_ip
+    pub(crate) fn address(&self) -> &NodeAddress {
+        &self.0.address
+    }
+
+    pub(crate) fn announce_change(&self) {
+        self.0.version.send_modify(|version| *version += 1);
     }
 
     pub(crate) fn runtime(&self) -> Handle {
@@ -725,12 +731,12 @@ impl Switch {
     /// The next source address of the node within these ports.
     fn node_source(&self, ports: Range<u16>) -> SocketAddr {
         let port = ports.start + self.0.node_port.fetch_add(1, Ordering::Relaxed) % ports.len() as u16;
-        SocketAddr::new(self.0.node_ip, port)
+        SocketAddr::new(self.node_ip(), port)
     }
 
     /// Whether this is a source address of the Ingress proxy of any node.
     pub(crate) fn is_ingress(&self, from: SocketAddr) -> bool {
-        INGRESS_PORTS.contains(&from.port()) && (from.ip() == self.0.node_ip || self.tables().is_node(from.ip()))
+        INGRESS_PORTS.contains(&from.port()) && (from.ip() == self.node_ip() || self.tables().is_node(from.ip()))
     }
 
     /// The address under which a Pod sees a client of a node port. A client on a node's machine, or behind its NAT, has

@@ -305,14 +305,16 @@ impl Socket {
             },
         };
         let mut flows = self.flows.lock();
-        if let Some(endpoint) = flows.services.get(&to).filter(|known| backends.endpoint(**known).is_some()) {
+        let stays =
+            |known: SocketAddr| backends.endpoint(known).is_some() && !switch.should_leave(&backends, known, &[]);
+        if let Some(endpoint) = flows.services.get(&to).filter(|known| stays(**known)) {
             return Ok(Callee::Endpoint(*endpoint));
         }
         if backends.wakes && backends.endpoints.is_empty() {
             return Ok(Callee::Asleep(backends));
         }
         let call = Call { client: self.net.ip_towards(to.ip()), origin: Origin::Inside, now: switch.now(), tried: &[] };
-        let pick = backends.pick(&call, &mut switch.rng()).ok_or(NetError::Refused)?;
+        let pick = switch.pick_for(&backends, &call).ok_or(NetError::Refused)?;
         if flows.services.len() >= FLOWS_MAX {
             flows.services.clear();
         }

@@ -133,6 +133,17 @@ pub struct Reach {
     pub local: bool,
 }
 
+/// The state of this node's link to the node of an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reachability {
+    /// The link works, or there is no reason to doubt that it will.
+    Reachable,
+    /// There is no link yet, and this node may be cut off. Only sticky clients go there while there is a choice.
+    Untested,
+    /// The link has failed.
+    Unreachable,
+}
+
 /// Where a connection to a service comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -219,18 +230,35 @@ impl Backends {
     /// Chooses an endpoint: the one that a client of a sticky service had before, else the less loaded of two random
     /// ones. Those that have refused lately or are left out are the last resort. `None`: there is nobody left to ask.
     pub fn pick(&self, call: &Call<'_>, rng: &mut Rng) -> Option<Pick> {
+        self.pick_reachable(call, rng, &|_| Reachability::Reachable)
+    }
+
+    /// Like [`Backends::pick`], but prefers reachable endpoints. Of the others a call gets only one, because each may
+    /// cost it seconds.
+    pub fn pick_reachable(
+        &self,
+        call: &Call<'_>,
+        rng: &mut Rng,
+        reachability: &dyn Fn(SocketAddr) -> Reachability,
+    ) -> Option<Pick> {
+        let is_reachable = |addr| match reachability(addr) {
+            Reachability::Reachable => true,
+            Reachability::Untested => self.affinity.is_some(),
+            Reachability::Unreachable => false,
+        };
         let good = |endpoint: &&Endpoint| {
             self.is_near_enough(endpoint, call)
                 && !endpoint.load.has_refused(call.now)
                 && !self.is_out(endpoint, call.now)
                 && !call.tried.contains(&endpoint.addr)
+                && is_reachable(endpoint.addr)
         };
         let endpoint = match &self.affinity {
             None => {
                 // Mostly any two will do; a list is made only if they do not.
                 let quick = least_loaded(self.endpoints.len(), |at| &self.endpoints[at], rng);
                 let quick = quick.map(|at| &self.endpoints[at]).filter(good);
-                quick.or_else(|| self.find(call, |from| least_loaded(from.len(), |at| from[at], rng)))?
+                quick.or_else(|| self.find(call, &is_reachable, |from| least_loaded(from.len(), |at| from[at], rng)))?
             }
             Some(affinity) => {
                 let kept = affinity.endpoint_of(call.client, call.now).and_then(|addr| self.endpoint(addr));
@@ -239,7 +267,7 @@ impl Backends {
                     true => least_loaded(from.len(), |at| from[at], rng),
                     false => highest_draw(from, call.client),
                 };
-                let chosen = kept.filter(good).or_else(|| self.find(call, choose))?;
+                let chosen = kept.filter(good).or_else(|| self.find(call, &is_reachable, choose))?;
                 affinity.remember(call.client, chosen.addr, call.now);
                 chosen
             }
@@ -300,23 +328,33 @@ impl Backends {
     }
 
     /// Chooses among the endpoints that have not failed lately, or, on the first attempts, among the others.
-    fn find(&self, call: &Call<'_>, mut choose: impl FnMut(&[&Endpoint]) -> Option<usize>) -> Option<&Endpoint> {
+    fn find<'a>(
+        &'a self,
+        call: &Call<'_>,
+        is_reachable: &dyn Fn(SocketAddr) -> bool,
+        mut choose: impl FnMut(&[&Endpoint]) -> Option<usize>,
+    ) -> Option<&'a Endpoint> {
         let near: Vec<&Endpoint> =
             self.endpoints.iter().filter(|endpoint| self.is_near_enough(endpoint, call)).collect();
         // There may be fewer endpoints than when these were left out.
         let out = near.iter().filter(|endpoint| self.is_out(endpoint, call.now)).count();
         let counts = is_minority(out, near.len());
-        let (resting, fresh): (Vec<_>, Vec<_>) = near
-            .into_iter()
-            .filter(|endpoint| !call.tried.contains(&endpoint.addr))
-            .partition(|endpoint| endpoint.load.has_refused(call.now) || (counts && self.is_out(endpoint, call.now)));
-        if let Some(at) = choose(&fresh) {
-            return Some(fresh[at]);
-        }
-        if call.tried.len() >= REFUSING_TRIED_MAX {
-            return None;
-        }
-        choose(&resting).map(|at| resting[at])
+        let mut among = |endpoints: Vec<&'a Endpoint>| {
+            let (resting, fresh): (Vec<_>, Vec<_>) = endpoints.into_iter().partition(|endpoint| {
+                endpoint.load.has_refused(call.now) || (counts && self.is_out(endpoint, call.now))
+            });
+            if let Some(at) = choose(&fresh) {
+                return Some(fresh[at]);
+            }
+            if call.tried.len() >= REFUSING_TRIED_MAX {
+                return None;
+            }
+            choose(&resting).map(|at| resting[at])
+        };
+        let untried = near.into_iter().filter(|endpoint| !call.tried.contains(&endpoint.addr));
+        let (reachable, others): (Vec<_>, Vec<_>) = untried.partition(|endpoint| is_reachable(endpoint.addr));
+        among(reachable)
+            .or_else(|| if call.tried.iter().all(|addr| is_reachable(*addr)) { among(others) } else { None })
     }
 }
 

@@ -28,7 +28,7 @@ mod topology;
 mod update;
 mod workload;
 
-pub use backends::{Backends, Call, Endpoint, Exchange, Load, LoadGuard, Origin, Pick, Reach};
+pub use backends::{Backends, Call, Endpoint, Exchange, Load, LoadGuard, Origin, Pick, Reach, Reachability};
 pub use calls::{CallGuard, Calls, CallsReading};
 pub use conversations::{ConversationState, Conversations, Pair};
 pub use dhow_net_types::{

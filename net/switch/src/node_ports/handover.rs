@@ -1,6 +1,6 @@
 //! Takes a port of the host from a Service, for the Ingress proxy.
 
-use super::{Keeper, NodePortEvent};
+use super::{Keeper, NodePortEvent, close};
 use crate::switch::Switch;
 use dhow_mesh::Proto;
 use dhow_types::IpPair;
@@ -61,12 +61,7 @@ impl Keeper {
         if tasks.is_empty() {
             return;
         }
-        for task in tasks {
-            task.abort();
-            while !task.is_finished() {
-                tokio::task::yield_now().await;
-            }
-        }
+        close(tasks).await;
         let (resume, resumed) = oneshot::channel();
         drop(request.closed.send(VacantPort { _resume: resume }));
         let _dropped = resumed.await;

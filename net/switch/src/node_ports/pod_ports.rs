@@ -1,6 +1,6 @@
 //! Host ports of individual Pods (`hostPort`). Each forwards to one Pod and is open for that Pod's lifetime.
 
-use super::{CONNECTIONS_MAX, RETRY, tcp, udp};
+use super::{CONNECTIONS_MAX, RETRY, is_address_lost, tcp, udp};
 use crate::listener::HostIncoming;
 use crate::node_ports::service_sockets::ServiceSockets;
 use crate::pod::PodNet;
@@ -122,20 +122,26 @@ impl Drop for Published {
 }
 
 async fn keep_open(net: &PodNet, port: HostPort, tell: impl Fn(HostPortEvent)) {
-    let (mut at, mut told) = (port.at, None);
+    let (mut at, mut told, mut moves) = (port.at, None, net.switch.moves());
     loop {
-        let error = serve(net, at, port).await;
+        let ip = net.switch.current_ip(port.at.ip());
+        at.set_ip(ip);
+        let moved = async { while moves.changed().await.is_ok() && net.switch.current_ip(port.at.ip()) == ip {} };
+        let error = tokio::select! {
+            error = serve(net, at, port) => error,
+            () = moved => continue,
+        };
         if error.kind() == io::ErrorKind::PermissionDenied && at.port() < PRIVILEGED_END {
             at.set_port(at.port() + UNPRIVILEGED);
             tell(HostPortEvent::Moved(at));
             continue;
         }
-        let error = error.to_string();
-        if told.as_ref() != Some(&error) {
+        let (is_lost, error) = (is_address_lost(&net.switch, ip, &error), error.to_string());
+        if !is_lost && told.as_ref() != Some(&error) {
             tell(HostPortEvent::Failed(error.clone()));
             told = Some(error);
         }
-        tokio::time::sleep(RETRY).await;
+        let _elapsed = tokio::time::timeout(RETRY, moves.changed()).await;
     }
 }
 

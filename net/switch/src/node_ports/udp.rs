@@ -236,6 +236,7 @@ fn flow(switch: &Switch, backends: &Backends, caller: Caller) -> Option<(Flow, T
     let gate = switch.udp_gate();
     if let Some(flow) = gate.with(|flows, now| flows.asked(now, caller)) {
         if backends.endpoint(flow.endpoint).is_some()
+            && !switch.should_leave(backends, flow.endpoint, &[])
             && let Ok(target) = switch.target(flow.endpoint)
         {
             return Some((flow, target));
@@ -246,7 +247,7 @@ fn flow(switch: &Switch, backends: &Backends, caller: Caller) -> Option<(Flow, T
     let now = switch.now();
     loop {
         let call = Call { client: caller.addr.ip(), origin: Origin::Outside, now, tried: &tried };
-        let pick = backends.pick(&call, &mut switch.rng())?;
+        let pick = switch.pick_for(backends, &call)?;
         // An endpoint outside of the cluster would need a socket of the host for each client.
         let target = match switch.target(pick.addr) {
             Ok(target @ (Target::Pod(_) | Target::Node(_))) => target,

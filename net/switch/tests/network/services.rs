@@ -2,8 +2,14 @@
 
 use crate::{at, endpoints_of, pod, service, switch};
 use bytes::Bytes;
-use dhow_switch::NetError;
+use dhow_mesh::{Reachability, Workload};
+use dhow_switch::{BoxFuture, Duplex, NetError, Remote};
+use dhow_types::NodeName;
 use serde_json::json;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 #[tokio::test]
 async fn a_service_spreads_its_calls_and_skips_the_dead() {
@@ -55,4 +61,41 @@ async fn datagrams_find_pods_and_services() {
     let within = client.udp_bind(at("127.0.0.1:0")).unwrap();
     assert_eq!(within.try_send_to(word, at("10.64.0.2:5353")), Err(NetError::HostUnreachable));
     assert_eq!(server.udp_bind(at("0.0.0.0:5353")).err(), Some(NetError::AddrInUse));
+}
+
+/// A node that never answers, and counts as reachable until it is called.
+#[derive(Default)]
+struct Silent(AtomicBool);
+
+impl Remote for Silent {
+    fn connect(&self, _: &NodeName, _: SocketAddr, _: SocketAddr) -> BoxFuture<Result<Box<dyn Duplex>, NetError>> {
+        self.0.store(true, Ordering::Relaxed);
+        Box::pin(std::future::pending())
+    }
+
+    fn send_udp(&self, _: &NodeName, _: SocketAddr, _: SocketAddr, _: Bytes) {}
+
+    fn identify(&self, _: &NodeName, _: IpAddr) -> BoxFuture<Option<Workload>> {
+        Box::pin(async { None })
+    }
+
+    fn tell_changed(&self, _: IpAddr) {}
+
+    fn reachability(&self, _: &NodeName) -> Reachability {
+        if self.0.load(Ordering::Relaxed) { Reachability::Unreachable } else { Reachability::Reachable }
+    }
+}
+
+#[tokio::test]
+async fn a_pending_connect_leaves_a_node_that_turns_out_to_be_unreachable() {
+    let (switch, silent) = (switch(), Arc::new(Silent::default()));
+    switch.set_remote(silent.clone());
+    let (client, _listener) = (pod(&switch, 9), pod(&switch, 2).listen(at("0.0.0.0:8080"), 100).unwrap());
+    let spec = json!({"clusterIP": "10.43.0.7", "ports": [{"port": 80}]});
+    service(&switch, "web", spec, &["10.64.0.2:8080", "10.64.64.2:8080"]);
+    for _ in 0..20 {
+        // Half of the timeout of a connect.
+        tokio::time::timeout(Duration::from_secs(5), client.connect(at("10.43.0.7:80"))).await.unwrap().unwrap();
+    }
+    assert!(silent.0.load(Ordering::Relaxed));
 }

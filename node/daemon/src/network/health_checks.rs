@@ -40,7 +40,7 @@ pub(crate) async fn serve(switch: Switch, host: IpPair, stop: Stop) {
     let mut open: BTreeMap<(ServiceId, SocketAddr), JoinSet<()>> = BTreeMap::new();
     loop {
         changes.borrow_and_update();
-        let checks = switch.health_checks().into_iter();
+        let (checks, host) = (switch.health_checks().into_iter(), switch.current_ips(host));
         let sockets =
             |check: HealthCheck| host.iter().map(move |ip| (check.service.clone(), SocketAddr::new(ip, check.port)));
         let wanted: BTreeSet<_> = checks.flat_map(sockets).collect();

@@ -388,6 +388,36 @@ fn endpoints_that_refuse_are_left_alone_for_a_moment() {
 }
 
 #[test]
+fn reachable_endpoints_come_first_and_only_one_of_the_others_is_tried() {
+    use crate::Reachability::{Reachable, Unreachable, Untested};
+    let all = json!((0..4).map(|i| json!({"addresses": [format!("10.64.0.{i}")]})).collect::<Vec<_>>());
+    // The affinity, the state of each endpoint, those that a first attempt may get, and the number of attempts.
+    for (affinity, states, first, attempts) in [
+        ("None", [Reachable; 4], &[0, 1, 2, 3][..], 4),
+        ("None", [Unreachable, Reachable, Untested, Reachable], &[1, 3], 3),
+        ("None", [Unreachable, Untested, Unreachable, Unreachable], &[0, 1, 2, 3], 1),
+        ("ClientIP", [Unreachable, Reachable, Untested, Unreachable], &[1, 2], 3),
+    ] {
+        let tables = tables([web(json!({"sessionAffinity": affinity})), slice("a", "web", all.clone())]);
+        let backends = tables.node_port(Proto::Tcp, 30080, ip("192.0.2.1")).unwrap();
+        let place = |addr| backends.endpoints.iter().position(|endpoint| endpoint.addr == addr).unwrap();
+        let mut rng = Rng::new(1);
+        let mut pick = |client: u8, tried: &[SocketAddr]| {
+            let call = Call { tried, ..call(IpAddr::from([10, 64, 1, client])) };
+            backends.pick_reachable(&call, &mut rng, &|addr| states[place(addr)]).map(|pick| pick.addr)
+        };
+        let picked: std::collections::BTreeSet<usize> =
+            (0..100).map(|client| place(pick(client, &[]).unwrap())).collect();
+        assert_eq!(Vec::from_iter(picked), first, "{states:?}");
+        let mut tried = Vec::new();
+        while let Some(next) = pick(0, &tried) {
+            tried.push(next);
+        }
+        assert_eq!(tried.len(), attempts, "{states:?}");
+    }
+}
+
+#[test]
 fn endpoints_that_keep_failing_are_left_out_but_never_more_than_half() {
     let all = |count: u8| json!((0..count).map(|i| json!({"addresses": [format!("10.64.0.{i}")]})).collect::<Vec<_>>());
     let annotations = json!({"balancer.linkerd.io/failure-accrual": "consecutive",
