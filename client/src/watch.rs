@@ -11,10 +11,14 @@ use serde_json::Value as Tree;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// The delays after consecutive failures.
 const RETRY: Backoff = Backoff::from_ms(100, 10_000);
+/// A stream that has lasted this long ends a series of failures, even if it had no event.
+const STABLE: Duration = Duration::from_secs(10);
 
 /// What happened to the collection, whose objects are decoded as `T`.
 #[derive(Debug)]
@@ -51,6 +55,11 @@ pub struct Watcher<T = Tree> {
     moved: watch::Receiver<()>,
     ready: VecDeque<Event<T>>,
     backoff: Backoff,
+    is_failing: bool,
+    /// The start of the last stream, unless a failure has followed.
+    opened: Option<Instant>,
+    /// The query parameter that decides on bookmarks and the end of a watch.
+    upkeep: &'static str,
 }
 
 impl<T: DeserializeOwned> Watcher<T> {
@@ -64,7 +73,17 @@ impl<T: DeserializeOwned> Watcher<T> {
             stream: None,
             ready: VecDeque::new(),
             backoff: RETRY,
+            is_failing: false,
+            opened: None,
+            upkeep: "allowWatchBookmarks=true",
         }
+    }
+
+    /// Asks for no bookmarks and no periodic restarts, so that the watch costs no traffic while nothing changes. It is
+    /// more likely to list again after a reconnect, which suits a watch of a single object.
+    #[must_use]
+    pub fn quiet(self) -> Self {
+        Self { upkeep: "timeoutSeconds=31536000", ..self }
     }
 
     /// The next event. Failures are retried with growing pauses, so this returns only with news. Cancel-safe: an
@@ -91,12 +110,21 @@ impl<T: DeserializeOwned> Watcher<T> {
                 if ends(&err) {
                     return None;
                 }
-                tracing::warn!(path = %self.path, err = %dhow_types::Chain(&err), "watch failed, retrying");
+                if self.opened.take().is_some_and(|opened| opened.elapsed() > STABLE) {
+                    self.backoff.reset();
+                    self.is_failing = false;
+                }
+                // Once for each outage, which may last for weeks. A quiet watch is expected to lose its place.
+                if err.is(410) || std::mem::replace(&mut self.is_failing, true) {
+                    tracing::debug!(path = %self.path, err = %dhow_types::Chain(&err), "watch failed, retrying");
+                } else {
+                    tracing::warn!(path = %self.path, err = %dhow_types::Chain(&err), "watch failed, retrying");
+                }
                 self.stream = None;
                 if err.is(410) {
                     self.revision = None;
                 }
-                tokio::time::sleep(self.backoff.next_delay()).await;
+                tokio::time::sleep(crate::jitter(self.backoff.next_delay())).await;
             }
         }
     }
@@ -106,9 +134,10 @@ impl<T: DeserializeOwned> Watcher<T> {
             return self.list().await;
         };
         let Some(lines) = &mut self.stream else {
-            let watch = format!("watch=true&allowWatchBookmarks=true&resourceVersion={revision}");
+            let watch = format!("watch=true&{}&resourceVersion={revision}", self.upkeep);
             self.moved.mark_unchanged();
             self.stream = Some(self.client.watch_lines(&with_query(&self.path, &watch)).await?);
+            self.opened = Some(Instant::now());
             return Ok(());
         };
         let line = tokio::select! {

@@ -1,6 +1,7 @@
 //! Handlers for stored resources: get, list, watch and all writes.
 
 pub(crate) mod components;
+pub(crate) mod feed;
 pub(crate) mod read;
 pub(crate) mod replication;
 pub(crate) mod statuses;

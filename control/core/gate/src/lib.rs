@@ -9,7 +9,7 @@
 //! 4. `dynamic_admission`, [`policies`] and [`webhook`] let CEL policies and webhooks mutate or reject a write.
 //! 5. [`list`](mod@list) and [`watch`] serve reads. [`write`](mod@write) plans a write (defaults, validation, addresses, grace
 //!    periods, finalizers) as one value that the store accepts or rejects atomically. [`bucket`] plans batches of writes.
-//! 6. [`conditions`] derives the status of FlowSchemas and ServiceCIDRs.
+//! 6. [`conditions`] derives the status of FlowSchemas and ServiceCIDRs. [`feed`] selects the objects of a site.
 //!
 //! # Invariants
 //!
@@ -27,6 +27,7 @@ pub mod bucket;
 pub mod conditions;
 mod dynamic_admission;
 pub mod fairness;
+pub mod feed;
 pub mod list;
 pub mod media;
 pub mod options;

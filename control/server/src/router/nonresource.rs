@@ -3,7 +3,7 @@
 use crate::access::auth::ClientCertificate;
 use crate::access::{accounts, token_keys};
 use crate::aggregation::{self, Aggregation};
-use crate::api::{replication, statuses, volumes, workloads, write};
+use crate::api::{feed, replication, statuses, volumes, workloads, write};
 use crate::backup;
 use crate::images::{self, compiled};
 use crate::membership::{agents, encryption, members, renewal, rotation};
@@ -122,6 +122,7 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
         }
         (&Method::GET, "encryption") => encryption::status(&app.membership).await,
         (&Method::POST, "encryption") => encryption::rotate(&app.membership).await,
+        (&Method::POST, "feed") => feed::open(&app.feeds, user, body).await,
         (&Method::POST, "workloads") => workloads::verify(&app.store, body).await,
         (&Method::GET, "images") => images::list(&app.images).await,
         (&Method::GET, "status") => members::handle(&app.membership, user, &head.method, head.uri.path(), body).await,

@@ -117,7 +117,11 @@ impl Guard {
             None => workload.namespace == self.pod.namespace,
             Some(selector) => match self.namespaces.get(workload.namespace.as_str()) {
                 Some(labels) => selector.matches(labels),
-                None => selector.matches(&[(NAMESPACE_NAME.to_owned(), workload.namespace.clone())]),
+                // An unknown namespace may have the label that a selector excludes.
+                None => {
+                    selector.reads_only(NAMESPACE_NAME)
+                        && selector.matches(&[(NAMESPACE_NAME.to_owned(), workload.namespace.clone())])
+                }
             },
         };
         is_there && pods.matches(&workload.labels)

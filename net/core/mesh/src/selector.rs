@@ -57,6 +57,11 @@ impl Selector {
         })
     }
 
+    /// Returns whether no other label decides.
+    pub(crate) fn reads_only(&self, label: &str) -> bool {
+        self.0.iter().all(|requirement| requirement.key == label)
+    }
+
     /// A label that every match has, if there is one: few objects need be looked at then.
     pub(crate) fn label(&self) -> Option<(String, String)> {
         self.0.iter().find_map(|Requirement { key, op }| match op {

@@ -1,22 +1,32 @@
 //! Keeps the switch's tables, and other state derived from the same objects, in sync with the API server.
 
+mod site;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dhow_agent::env::ServiceLink;
-use dhow_api::Tree;
+use dhow_api::feed::Mirror;
+use dhow_api::{Tree, meta};
 use dhow_client::Event;
 use dhow_mesh::{MeshError, Update};
 use dhow_tasks::Stop;
 use dhow_types::{Chain, NodeName};
+use futures_util::future::{join_all, join3};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
+use crate::feed::Source;
 use crate::node::register::{KEY_ANNOTATION, StoredNodeState, pod_cidrs};
 use crate::shared::Shared;
+
+/// The label by which an EndpointSlice names its Service.
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// One kind of object that the tables are made of.
 struct Feed {
@@ -39,110 +49,164 @@ enum Kind {
 
 impl Kind {
     /// How the names begin by which such objects are kept for a start without a control node.
-    fn kept_as(self) -> Option<&'static str> {
+    fn kept_as(self) -> &'static str {
         match self {
-            Kind::Service => Some("service/"),
-            Kind::Slice => Some("slice/"),
-            Kind::Namespace => Some("namespace/"),
-            Kind::Policy => Some("networkpolicy/"),
-            Kind::Node => None,
+            Kind::Service => "service/",
+            Kind::Slice => "slice/",
+            Kind::Namespace => "namespace/",
+            Kind::Policy => "networkpolicy/",
+            Kind::Node => "node/",
         }
     }
 }
 
-const FEEDS: [(&str, Feed); 5] = [
-    (
-        "namespaces",
-        Feed {
-            path: "/api/v1/namespaces",
-            update: Update::namespace,
-            gone: |_, name| Update::namespace_gone(name),
-            kind: Kind::Namespace,
-        },
-    ),
-    (
-        "networkpolicies",
-        Feed {
-            path: "/apis/networking.k8s.io/v1/networkpolicies",
-            update: Update::policy,
-            gone: Update::policy_gone,
-            kind: Kind::Policy,
-        },
-    ),
-    (
-        "services",
-        Feed { path: "/api/v1/services", update: Update::service, gone: Update::service_gone, kind: Kind::Service },
-    ),
-    (
-        "endpointslices",
-        Feed {
-            path: "/apis/discovery.k8s.io/v1/endpointslices",
-            update: Update::slice,
-            gone: Update::slice_gone,
-            kind: Kind::Slice,
-        },
-    ),
-    (
-        "nodes",
-        Feed { path: "/api/v1/nodes", update: Update::node, gone: |_, name| Update::node_gone(name), kind: Kind::Node },
-    ),
+const FEEDS: [Feed; 5] = [
+    Feed {
+        path: "/api/v1/namespaces",
+        update: Update::namespace,
+        gone: |_, name| Update::namespace_gone(name),
+        kind: Kind::Namespace,
+    },
+    Feed {
+        path: "/apis/networking.k8s.io/v1/networkpolicies",
+        update: Update::policy,
+        gone: Update::policy_gone,
+        kind: Kind::Policy,
+    },
+    Feed { path: "/api/v1/nodes", update: Update::node, gone: |_, name| Update::node_gone(name), kind: Kind::Node },
+    Feed { path: "/api/v1/services", update: Update::service, gone: Update::service_gone, kind: Kind::Service },
+    Feed {
+        path: "/apis/discovery.k8s.io/v1/endpointslices",
+        update: Update::slice,
+        gone: Update::slice_gone,
+        kind: Kind::Slice,
+    },
 ];
 
-/// The tasks that feed the tables, each with what tells that its first list is in.
+/// Returns the task that feeds the tables, and a signal for the first list of each.
 pub(crate) fn start(
     shared: &Arc<Shared>,
     stop: &Stop,
-) -> Vec<(&'static str, impl Future<Output = ()> + Send + use<>, oneshot::Receiver<()>)> {
-    FEEDS
-        .into_iter()
-        .map(|(name, feed)| {
-            let (listed, first_list) = oneshot::channel();
-            (name, follow(shared.clone(), feed, listed, stop.clone()), first_list)
-        })
-        .collect()
+) -> (impl Future<Output = ()> + Send + use<>, Vec<oneshot::Receiver<()>>) {
+    let table = |feed| {
+        let (listed, first_list) = oneshot::channel();
+        (Table { feed, known: Mutex::default(), listed: Mutex::new(Some(listed)) }, first_list)
+    };
+    let (tables, lists): (Vec<Table>, _) = FEEDS.into_iter().map(table).unzip();
+    let (shared, stop) = (shared.clone(), stop.clone());
+    let task = async move {
+        let restored = join_all(tables.iter().map(|table| table.restore(&shared)));
+        stop.or(join3(restored, follow(&shared, &tables), follow_readiness(&shared))).await;
+    };
+    (task, lists)
 }
 
-async fn follow(shared: Arc<Shared>, feed: Feed, listed: oneshot::Sender<()>, stop: Stop) {
-    let mut listed = Some(listed);
-    let mut known: BTreeSet<(String, String)> = BTreeSet::new();
-    if let Some(name) = feed.kind.kept_as()
-        && let Some(list) = shared.last_known.all::<Text>(name)
-    {
-        known = list.iter().map(name_of).collect();
-        list.into_iter().for_each(|text| apply(&shared, &feed, &text));
+/// Follows the feed while the node has a site, and watches the whole cluster otherwise.
+async fn follow(shared: &Shared, tables: &[Table]) {
+    if let Some(frames) = site::open(shared, &Mirror::default()).await {
+        site::follow(shared, tables, frames).await;
     }
-    if shared.last_known.is_offline()
-        && let Some(listed) = listed.take()
-    {
-        let _unheard = listed.send(());
+    loop {
+        let unlisted = AtomicUsize::new(tables.len());
+        let frames = tokio::select! {
+            _ = join_all(tables.iter().map(|table| table.watch(shared, &unlisted))) => return,
+            frames = site::joined(shared) => frames,
+        };
+        site::follow(shared, tables, frames).await;
     }
-    let mut objects = shared.client.watch_as(feed.path, revision_of);
-    while let Some(event) = stop.or(objects.next()).await {
-        match event {
-            Event::Restarted(list) => {
-                let present: BTreeSet<_> = list.iter().map(name_of).collect();
-                for name in known.difference(&present) {
-                    remove(&shared, &feed, name);
+}
+
+/// Applies the saved slices again when the readiness of this node's Pods changes while no controller can record it.
+async fn follow_readiness(shared: &Shared) {
+    let mut ready = shared.last_known.ready.subscribe();
+    while ready.changed().await.is_ok() {
+        for text in shared.last_known.all::<Text>(Kind::Slice.kept_as()).into_iter().flatten() {
+            let Ok(slice) = serde_json::from_str::<Tree>(text.get()) else { continue };
+            if has_endpoint_on(shared.node.as_str(), &slice)
+                && let Ok(update) = Update::slice(&shared.last_known.with_ready_endpoints(shared.node.as_str(), &slice))
+            {
+                shared.switch.apply(update);
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// The state that an earlier agent saved.
+    Disk,
+    Watch,
+    Feed,
+}
+
+/// A namespace and a name.
+type Name = (String, String);
+
+/// The objects of one kind that the tables have.
+struct Table {
+    feed: Feed,
+    known: Mutex<BTreeSet<Name>>,
+    /// Taken by the first list.
+    listed: Mutex<Option<oneshot::Sender<()>>>,
+}
+
+impl Table {
+    /// Takes in the saved objects if the node gives up waiting for a control node.
+    async fn restore(&self, shared: &Shared) {
+        let saved: Vec<Text> = shared.last_known.fallback(self.feed.kind.kept_as()).await;
+        if self.listed.lock().is_some() {
+            self.update(shared, Origin::Disk, &saved, |_| true);
+        }
+    }
+
+    /// Watches the kind in the whole cluster. The last of the `unlisted` kinds lets the node's other watches begin.
+    async fn watch(&self, shared: &Shared, unlisted: &AtomicUsize) {
+        let mut objects = shared.client.watch_as(self.feed.path, revision_of);
+        let mut is_listed = false;
+        loop {
+            match objects.next().await {
+                Event::Restarted(list) => {
+                    let present: BTreeSet<_> = list.iter().map(name_of).collect();
+                    self.update(shared, Origin::Watch, &list, |name| present.contains(name));
+                    if !std::mem::replace(&mut is_listed, true) && unlisted.fetch_sub(1, Ordering::Relaxed) == 1 {
+                        shared.feed.publish(Source::Watches);
+                    }
                 }
-                list.into_iter().for_each(|text| apply(&shared, &feed, &text));
-                known = present;
-                if feed.kind == Kind::Node {
-                    shared.roster.enforce();
+                Event::Applied(text) => {
+                    self.known.lock().insert(name_of(&text));
+                    apply(shared, &self.feed, Origin::Watch, &text);
                 }
-                if let Some(listed) = listed.take() {
-                    // Nobody waits any more if the node is being stopped.
-                    let _unheard = listed.send(());
+                Event::Deleted(text) => {
+                    let name = name_of(&text);
+                    remove(shared, &self.feed, &name);
+                    self.known.lock().remove(&name);
                 }
             }
-            Event::Applied(text) => {
-                known.insert(name_of(&text));
-                apply(&shared, &feed, &text);
-            }
-            Event::Deleted(text) => {
-                let name = name_of(&text);
-                remove(&shared, &feed, &name);
-                known.remove(&name);
-            }
+        }
+    }
+
+    /// Applies objects and removes those that do not stay. The table counts as listed afterwards.
+    fn update(&self, shared: &Shared, origin: Origin, changed: &[Text], stays: impl Fn(&Name) -> bool) {
+        let mut known = self.known.lock();
+        let gone: Vec<Name> = known.iter().filter(|name| !stays(name)).cloned().collect();
+        let remove_gone = || gone.iter().for_each(|name| remove(shared, &self.feed, name));
+        // A replaced policy or slice must leave no gap. Other objects first release their addresses.
+        let overlaps = matches!(self.feed.kind, Kind::Policy | Kind::Slice);
+        if !overlaps {
+            remove_gone();
+        }
+        changed.iter().for_each(|text| apply(shared, &self.feed, origin, text));
+        if overlaps {
+            remove_gone();
+        }
+        gone.iter().for_each(|name| _ = known.remove(name));
+        known.extend(changed.iter().map(name_of));
+        if self.feed.kind == Kind::Node && origin != Origin::Disk {
+            shared.roster.enforce();
+        }
+        if let Some(listed) = self.listed.lock().take() {
+            // Nobody waits any more if the node is being stopped.
+            let _unheard = listed.send(());
         }
     }
 }
@@ -183,7 +247,7 @@ fn name_of(text: &Text) -> (String, String) {
     (namespace.into_owned(), name.into_owned())
 }
 
-fn apply(shared: &Shared, feed: &Feed, text: &Text) {
+fn apply(shared: &Shared, feed: &Feed, origin: Origin, text: &Text) {
     let (namespace, name) = name_of(text);
     let tree: Tree = match serde_json::from_str(text.get()) {
         Ok(tree) => tree,
@@ -191,18 +255,23 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
             return tracing::warn!(%namespace, name, %err, "omitting an unreadable object from the network tables");
         }
     };
-    match (feed.update)(&tree) {
+    match (feed.update)(&shared.last_known.with_ready_endpoints(shared.node.as_str(), &tree)) {
         Ok(update) => shared.switch.apply(update),
         Err(err) => tracing::warn!(err = %Chain(&err), "omitting an invalid object from the network tables"),
     }
-    if let Some(kind) = feed.kind.kept_as() {
-        let key = format!("{kind}{namespace}/{name}");
-        // What is elsewhere cannot be reached by a node that is alone.
-        if feed.kind != Kind::Slice || has_endpoint_on(shared.node.as_str(), &tree) {
-            shared.last_known.put_json(key, tree.to_string());
-        } else {
-            shared.last_known.remove(&key);
-        }
+    // The nodes of a site can reach each other offline. Any other node is alone then.
+    let is_kept = match (feed.kind, origin) {
+        (Kind::Node, Origin::Watch) => false,
+        (Kind::Slice, Origin::Watch) => has_endpoint_on(shared.node.as_str(), &tree),
+        // The control nodes have a file of their own.
+        (Kind::Slice, _) => (namespace.as_str(), meta::label(&tree, SERVICE_NAME)) != ("default", Some("kubernetes")),
+        _ => true,
+    };
+    let key = format!("{}{namespace}/{name}", feed.kind.kept_as());
+    if is_kept {
+        shared.last_known.put_json(key, tree.to_string());
+    } else {
+        shared.last_known.remove(&key);
     }
     match feed.kind {
         Kind::Service => {
@@ -214,8 +283,12 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
         }
         Kind::Node if name == shared.node.as_str() => {
             shared.ingress_selection.send_if_modified(|selection| selection.handle_node(&tree));
+            shared.site.handle_node(&tree);
             shared.pod_cidrs.send_if_modified(|known| std::mem::replace(known, pod_cidrs(&tree)) != *known);
-            stand(shared, StoredNodeState::of(&tree));
+            shared.site.handle_node(&tree);
+            if origin != Origin::Disk {
+                stand(shared, StoredNodeState::of(&tree));
+            }
         }
         Kind::Namespace => {
             shared.ingress_selection.send_if_modified(|selection| selection.handle_namespace(&tree));
@@ -233,9 +306,7 @@ fn apply(shared: &Shared, feed: &Feed, text: &Text) {
 
 fn remove(shared: &Shared, feed: &Feed, (namespace, name): &(String, String)) {
     shared.switch.apply((feed.gone)(namespace, name));
-    if let Some(kind) = feed.kind.kept_as() {
-        shared.last_known.remove(&format!("{kind}{namespace}/{name}"));
-    }
+    shared.last_known.remove(&format!("{}{namespace}/{name}", feed.kind.kept_as()));
     match feed.kind {
         Kind::Service => {
             edit_links(shared, |links| links.remove(&format!("{namespace}/{name}")));

@@ -25,7 +25,7 @@ const ORPHANS_NAMED_MAX: usize = 10;
 
 /// Watches volumes until told to stop.
 pub(crate) async fn reclaim_volumes(shared: Arc<Shared>, stop: Stop) {
-    let mut volumes = shared.client.watch_as::<PersistentVolume>("/api/v1/persistentvolumes", |volume| {
+    let mut volumes = shared.feed.watch_as::<PersistentVolume>("/api/v1/persistentvolumes", |volume| {
         volume.metadata.resource_version.as_deref()
     });
     // Those that are still to be let go, by name.

@@ -257,7 +257,7 @@ async fn watch(client: Client, source: Source, news: mpsc::Sender<News>) {
     let (resource, namespace, name) = &source;
     let selected = dhow_client::escape(&format!("metadata.name={name}"));
     let path = format!("/api/v1/namespaces/{namespace}/{resource}?fieldSelector={selected}");
-    let mut changes = client.watch(&path);
+    let mut changes = client.watch(&path).quiet();
     loop {
         let found = changes.next().await.into_object();
         let (immutable, gone) = (found.as_ref().is_some_and(is_immutable), found.is_none());

@@ -87,7 +87,7 @@ struct Drivers {
 
 /// Runs the volumes that this node holds, until told to stop.
 pub(crate) async fn run(shared: Arc<Shared>, fabric: Fabric, stop: Stop) {
-    let mut volumes = shared.client.watch_as::<PersistentVolume>("/api/v1/persistentvolumes", |volume| {
+    let mut volumes = shared.feed.watch_as::<PersistentVolume>("/api/v1/persistentvolumes", |volume| {
         volume.metadata.resource_version.as_deref()
     });
     let (accepted, mut streams) = mpsc::channel(STREAMS_QUEUED_MAX);

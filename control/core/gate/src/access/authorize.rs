@@ -185,7 +185,7 @@ fn nodes(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
         Target::Path(path) if [RENEW_PATH, STATUSES_PATH, VOLUMES_PATH, WORKLOADS_PATH].contains(&path.as_str()) => {
             info.method == "post"
         }
-        Target::Path(path) if path == dhow_replication::ROUTE => info.method == "post",
+        Target::Path(path) if path == dhow_replication::ROUTE || path == dhow_api::feed::PATH => info.method == "post",
         Target::Path(path) if path.starts_with(COMPILED_PATH) => matches!(info.method.as_str(), "get" | "post"),
         Target::Path(path) if bucket::allows_batch(node, &info.method, path, view) => true,
         Target::Path(path) => info.verb == Verb::Get && registry::node_may_pull(node, path, view),

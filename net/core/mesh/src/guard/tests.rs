@@ -253,6 +253,17 @@ fn policies_decide_as_upstream_expects() {
 }
 
 #[test]
+fn an_unknown_namespace_is_selected_by_its_name_alone() {
+    let not = |key: &str| json!({"matchExpressions": [{"key": key, "operator": "NotIn", "values": ["x"]}]});
+    for (selector, is_allowed) in [(json!({}), true), (not("kubernetes.io/metadata.name"), true), (not("ns"), false)] {
+        let mut tables = tables();
+        let spec = json!({"podSelector": {}, "ingress": [{"from": [{"namespaceSelector": selector}]}]});
+        tables.apply(policy("x", "p", &spec));
+        assert_eq!(reaches(&tables, &pod(1, "unknown/a", &[]), &pod(0, "x/a", &[]), TCP80), is_allowed, "{selector}");
+    }
+}
+
+#[test]
 fn changes_count_at_once() {
     let (mut tables, mut pods) = (tables(), pods());
     let updated = json!({"matchLabels": {"ns2": "updated"}});

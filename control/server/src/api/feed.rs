@@ -1,0 +1,203 @@
+//! Serves the feeds of nodes that belong to a site. `dhow_gate::feed` decides their content.
+
+use crate::clock::now;
+use crate::protocol::body::{RequestBody, read_body};
+use crate::protocol::response::{self, ApiResponse};
+use crate::store::Store;
+use bytes::Bytes;
+use dhow_api::feed::{self, Line, Request};
+use dhow_api::site;
+use dhow_api::status::{ApiError, Reason};
+use dhow_gate::User;
+use dhow_gate::feed::Catalog;
+use dhow_gate::write::View;
+use dhow_state::Key;
+use dhow_store::{AllWatch, WatchItem};
+use dhow_types::Revision;
+use futures_util::{StreamExt, stream};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, Notify, Semaphore, watch};
+
+/// The pause between two frames of a feed, in which changes are gathered. They compress better together.
+const GATHER: Duration = Duration::from_millis(50);
+/// Frames that are compressed at a time. Others wait, so that a fleet that reconnects takes few processors.
+const COMPRESSIONS_MAX: usize = 2;
+/// The time that a request waits for the catalog to catch up with the store. After it, the node retries.
+const CATCH_UP_MAX: Duration = Duration::from_secs(30);
+/// The pause before the catalog is rebuilt.
+const REBUILD_REST: Duration = Duration::from_secs(1);
+
+/// The state that all feeds share.
+pub(crate) struct Feeds {
+    store: Arc<Store>,
+    /// Signals the first request. A cluster without sites builds no catalog.
+    wanted: Notify,
+    /// The revision that the catalog has reached; `None` while there is none.
+    applied: watch::Sender<Option<Revision>>,
+    hub: Arc<Mutex<Hub>>,
+    compressions: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct Hub {
+    catalog: Catalog,
+    /// Wakes the feed of each node. Dropping a sender ends its feed, so a node has only one.
+    wakes: BTreeMap<Arc<str>, watch::Sender<()>>,
+}
+
+impl Feeds {
+    pub(crate) fn new(store: Arc<Store>) -> Self {
+        let compressions = Arc::new(Semaphore::new(COMPRESSIONS_MAX));
+        Self { store, wanted: Notify::new(), applied: watch::Sender::new(None), hub: Arc::default(), compressions }
+    }
+
+    /// Works on the hub outside the runtime's threads. Callers take turns in the order of their arrival.
+    async fn with_hub<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Hub) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let mut hub = self.hub.clone().lock_owned().await;
+        tokio::task::spawn_blocking(move || work(&mut hub)).await.map_err(internal)
+    }
+
+    async fn frame(&self, had: Vec<u64>, wanted: Vec<Line>) -> Result<Bytes, ApiError> {
+        let turn = self.compressions.clone().acquire_owned().await.map_err(internal)?;
+        let compress = move || {
+            let _turn = turn;
+            feed::frame(&had, &wanted)
+        };
+        tokio::task::spawn_blocking(compress).await.map_err(internal)?.map_err(internal)
+    }
+
+    /// Builds the catalog and keeps it current, until it has missed changes.
+    async fn index(&self, mut all: AllWatch) -> Result<(), ApiError> {
+        let (objects, kinds) = (std::mem::take(&mut all.objects), self.store.kinds());
+        self.with_hub(move |hub| {
+            *hub = Hub::default();
+            for object in objects.iter().filter(|object| Catalog::uses(&object.key.resource)) {
+                hub.catalog.apply(&kinds, None, Some(object));
+            }
+        })
+        .await?;
+        self.applied.send_replace(Some(all.revision));
+        while let Some(WatchItem::Changes(mut changes)) = all.next().await {
+            let revision = changes.last().map(|change| change.revision);
+            changes.retain(|change| Catalog::uses(&change.key.resource));
+            if !changes.is_empty() {
+                let kinds = self.store.kinds();
+                self.with_hub(move |Hub { catalog, wakes }| {
+                    changes.iter().for_each(|change| catalog.apply(&kinds, change.old.as_ref(), change.new.as_ref()));
+                    for node in catalog.take_affected() {
+                        if wakes.get(&node).is_some_and(|wake| wake.send(()).is_err()) {
+                            wakes.remove(&node);
+                        }
+                    }
+                })
+                .await?;
+            }
+            self.applied.send_replace(revision);
+        }
+        Ok(())
+    }
+}
+
+fn internal(error: impl ToString) -> ApiError {
+    ApiError::internal(error.to_string())
+}
+
+/// Maintains the catalog from the first request on, until told to stop. A rebuild ends all feeds, and their nodes resume.
+pub(crate) async fn follow(feeds: Arc<Feeds>) {
+    let indexing = async {
+        feeds.wanted.notified().await;
+        loop {
+            if let Err(error) = feeds.index(feeds.store.replica.watch_all()).await {
+                tracing::error!(message = error.message, "indexing the objects for the feeds of nodes failed");
+            }
+            feeds.applied.send_replace(None);
+            tokio::time::sleep(REBUILD_REST).await;
+        }
+    };
+    feeds.store.background_stop.or(indexing).await;
+}
+
+/// POST `/dhow/v1/feed`. Responds with 404 if the node has no site, 409 if it has no Node, and 412 to an outdated digest.
+pub(crate) async fn open(feeds: &Arc<Feeds>, user: &User, body: RequestBody) -> Result<ApiResponse, ApiError> {
+    let node: Arc<str> = user.node().ok_or_else(|| ApiError::bad_request("only a node has a feed"))?.into();
+    let malformed = |why: String| ApiError::bad_request(format!("error decoding the request for a feed: {why}"));
+    let request: Request = serde_json::from_slice(&read_body(body).await?).map_err(|e| malformed(e.to_string()))?;
+    let had = request.ids().ok_or_else(|| malformed("`have` must consist of 16-digit hexadecimal IDs".to_owned()))?;
+    let store = &feeds.store;
+    let outage = store.health.outage.subscribe();
+    if let Some(why) = &*outage.borrow() {
+        return Err(ApiError::unavailable(why.clone()));
+    }
+    // A node that comes from another member must not be taken back in time.
+    let revision = store.barrier().await?;
+    let no_site = || ApiError::new(404, Reason::NotFound, format!("node `{node}` belongs to no site"));
+    let stored = store.view().get(&Key::new("nodes", "", node.clone()));
+    let stored =
+        stored.ok_or_else(|| ApiError::new(409, Reason::Conflict, format!("node `{node}` is not registered")))?;
+    let label = stored.index.label(site::LABEL).ok_or_else(no_site)?;
+    store.view().get(&Key::new(site::RESOURCE, "", label)).ok_or_else(no_site)?;
+
+    feeds.wanted.notify_one();
+    let mut applied = feeds.applied.subscribe();
+    let caught_up = async { applied.wait_for(|applied| *applied >= Some(revision)).await.is_ok() };
+    let late = |_| ApiError::timeout("the objects for the feeds of nodes are still being indexed", 1);
+    tokio::time::timeout(CATCH_UP_MAX, caught_up).await.map_err(late)?;
+    let ((wake, woken), name) = (watch::channel(()), node.clone());
+    let Request { digest, volumes, .. } = request;
+    let subscribe = move |hub: &mut Hub| {
+        hub.catalog.hold(&name, volumes);
+        hub.wakes.insert(name.clone(), wake);
+        hub.catalog.lines(&name, now())
+    };
+    let lines = feeds.with_hub(subscribe).await?.ok_or_else(no_site)?;
+    let sent: Vec<u64> = lines.iter().map(|line| line.id).collect();
+    let first = match digest {
+        None => feeds.frame(had, lines).await?,
+        Some(digest) if digest == feed::digest(sent.iter().copied()) => feeds.frame(Vec::new(), Vec::new()).await?,
+        Some(_) => return Err(ApiError::new(412, Reason::Unknown, "the digest is outdated")),
+    };
+    let feed = Feed { feeds: feeds.clone(), node, sent, woken, outage, _counted: store.health.count_watch() };
+    let rest = stream::unfold(feed, |mut feed| async move { Some((feed.next().await?, feed)) });
+    Ok(response::new(200, "application/octet-stream", response::streamed(stream::iter([first]).chain(rest).map(Ok))))
+}
+
+/// One node's open feed. It has no queue: a slow node gets fewer and larger frames.
+struct Feed {
+    feeds: Arc<Feeds>,
+    node: Arc<str>,
+    /// The IDs of the lines that the node has.
+    sent: Vec<u64>,
+    woken: watch::Receiver<()>,
+    outage: watch::Receiver<Option<String>>,
+    _counted: Arc<()>,
+}
+
+impl Feed {
+    /// Waits for the next frame. `None` ends the feed.
+    async fn next(&mut self) -> Option<Bytes> {
+        loop {
+            let changed = async {
+                tokio::time::sleep(GATHER).await;
+                self.woken.changed().await
+            };
+            tokio::select! {
+                () = self.feeds.store.stop.stopped() => return None,
+                _ = self.outage.changed() => return None,
+                changed = changed => changed.ok()?,
+            }
+            let node = self.node.clone();
+            let lines = self.feeds.with_hub(move |hub| hub.catalog.lines(&node, now())).await.ok()??;
+            // A rebuilt catalog does not know the node's volumes.
+            self.woken.has_changed().ok()?;
+            let ids: Vec<u64> = lines.iter().map(|line| line.id).collect();
+            if ids != self.sent {
+                return self.feeds.frame(std::mem::replace(&mut self.sent, ids), lines).await.ok();
+            }
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Reads the feed of a node that belongs to a site, and applies it to the network tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use dhow_api::feed::{Collection, Mirror, PATH, SCOPES, SHARES};
+use dhow_client::{Frames, jitter};
+use dhow_types::{Backoff, Chain};
+use serde_json::value::RawValue;
+use tokio::time::{Instant, sleep};
+
+use super::{Kind, Origin, Table, Text, stand};
+use crate::feed::{Source, plural_of};
+use crate::node::register::StoredNodeState;
+use crate::shared::Shared;
+
+/// The delays between attempts to open the feed.
+const RETRY: Backoff = Backoff::from_ms(100, 10_000);
+/// The delays between requests for a feed while the node has a Site but the control node offers none.
+const REFUSED_RETRY: Backoff = Backoff::from_ms(100, 600_000);
+/// A feed that has lasted this long is resumed without a growing delay.
+const STABLE: Duration = Duration::from_secs(10);
+/// The interval of checks for the end of the Pods in namespaces that have left the feed.
+const RELEASE_EVERY: Duration = Duration::from_secs(5);
+
+/// Waits until the node has a site, and opens its feed.
+pub(super) async fn joined(shared: &Shared) -> Frames {
+    let (mut profile, mut backoff) = (shared.site.profile(), REFUSED_RETRY);
+    loop {
+        // `shared` holds the sender.
+        let _has_site = profile.wait_for(Option::is_some).await.is_ok();
+        if let Some(frames) = open(shared, &Mirror::default()).await {
+            return frames;
+        }
+        sleep(jitter(backoff.next_delay())).await;
+    }
+}
+
+/// Opens or resumes the feed, however long that takes. Returns `None` if the control node has none for this node.
+pub(super) async fn open(shared: &Shared, mirror: &Mirror) -> Option<Frames> {
+    let (mut backoff, mut is_exact, mut has_failed) = (RETRY, false, false);
+    let volumes = volumes(shared).await;
+    loop {
+        match shared.client.frames(PATH, mirror.request(is_exact, &volumes)).await {
+            Ok(frames) => return Some(frames),
+            Err(err) if err.is(412) && !is_exact => {
+                is_exact = true;
+                continue;
+            }
+            // Control nodes of earlier releases refuse the path.
+            Err(err) if err.is(404) || err.is(403) => return None,
+            Err(err) if err.is(409) => stand(shared, StoredNodeState::Unknown),
+            Err(err) if std::mem::replace(&mut has_failed, true) => {
+                tracing::debug!(err = %Chain(&err), "opening the node's feed failed again");
+            }
+            Err(err) => tracing::warn!(err = %Chain(&err), "opening the node's feed failed, retrying"),
+        }
+        sleep(jitter(backoff.next_delay())).await;
+    }
+}
+
+/// Lists the volumes on the disk. The node must hear of one that it was dropped from while it was offline.
+async fn volumes(shared: &Shared) -> Vec<String> {
+    let root = shared.layout.local_volumes();
+    let dirs = [
+        shared.layout.volume_copies(),
+        #[cfg(feature = "replication")]
+        shared.layout.replication_states(),
+        root,
+    ];
+    let list = move || {
+        let entries = dirs.iter().flat_map(std::fs::read_dir).flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect::<BTreeSet<_>>()
+    };
+    let mut handles = tokio::task::spawn_blocking(list).await.unwrap_or_default();
+    handles.extend(shared.shares.features().next().map(|_| SHARES.to_owned()));
+    handles.into_iter().filter(|handle| !handle.starts_with('.')).collect()
+}
+
+/// Follows the feed across reconnects, until the node has no site.
+pub(super) async fn follow(shared: &Shared, tables: &[Table], mut frames: Frames) {
+    tracing::info!("following the feed of this node's site");
+    let (mut mirror, mut applied, mut backoff) = (Mirror::default(), Applied::default(), RETRY);
+    loop {
+        let opened = Instant::now();
+        loop {
+            let frame = tokio::select! {
+                frame = frames.next() => frame,
+                () = sleep(RELEASE_EVERY), if applied.is_holding => {
+                    applied.update(shared, tables, &mirror);
+                    continue;
+                }
+            };
+            match frame.map(|frame| frame.map(|frame| mirror.apply(&frame))) {
+                Ok(Some(Ok(()))) => applied.update(shared, tables, &mirror),
+                Ok(Some(Err(err))) => {
+                    // The mirror is incomplete until the next frame.
+                    applied.is_holding = false;
+                    break tracing::warn!(%err, "reading the node's feed failed, resuming");
+                }
+                Ok(None) => break,
+                Err(err) => break tracing::debug!(err = %Chain(&err), "the node's feed was interrupted"),
+            }
+            // Only now, so that a Pod never starts before its policies and Services are known.
+            shared.feed.publish(Source::Feed(mirror.collections().clone()));
+        }
+        if opened.elapsed() > STABLE {
+            backoff.reset();
+        }
+        sleep(jitter(backoff.next_delay())).await;
+        match open(shared, &mirror).await {
+            Some(resumed) => frames = resumed,
+            None => return tracing::info!("this node has no feed any more, and watches the whole cluster"),
+        }
+    }
+}
+
+/// The state of the feed that the tables have.
+#[derive(Default)]
+struct Applied {
+    collections: BTreeMap<String, Collection>,
+    /// Whether the tables keep objects of a namespace that has left the feed.
+    is_holding: bool,
+}
+
+impl Applied {
+    fn update(&mut self, shared: &Shared, tables: &[Table], mirror: &Mirror) {
+        // A Pod that was deleted by force, or while the node was offline, needs its policies until it has ended.
+        let scopes: BTreeSet<&str> = mirror.objects(SCOPES).map(|(name, _)| name.as_str()).collect();
+        let running = shared.sandboxes.known().into_iter().filter_map(|(_, pod)| pod.metadata.namespace.clone());
+        let held: BTreeSet<String> = running.filter(|namespace| !scopes.contains(namespace.as_str())).collect();
+        self.is_holding = !held.is_empty();
+        for table in tables {
+            let plural = plural_of(table.feed.path);
+            let before = self.collections.get(plural);
+            let changed =
+                mirror.objects(plural).filter(|(key, json)| before.and_then(|all| all.get(*key)) != Some(*json));
+            let changed: Vec<Text> =
+                changed.filter_map(|(_, json)| RawValue::from_string(json.to_string()).ok()).collect();
+            let now = mirror.collections().get(plural);
+            table.update(shared, Origin::Feed, &changed, |(namespace, name)| {
+                held.contains(if table.feed.kind == Kind::Namespace { name } else { namespace })
+                    || now.is_some_and(|now| now.contains_key(&format!("{namespace}/{name}")))
+            });
+        }
+        self.collections = mirror.collections().clone();
+    }
+}
