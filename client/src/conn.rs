@@ -1,6 +1,6 @@
 //! Sends requests over one HTTP/2 connection, and reconnects when it breaks.
 
-use crate::dial::{Windows, connect, timeout_for};
+use crate::dial::{KeepAlive, Windows, connect, timeout_for};
 use crate::error::{http_error, refusal};
 use crate::target::{Server, Target, TargetSnapshot, Tls};
 use crate::{ClientError, Config};
@@ -116,6 +116,25 @@ impl Client {
         let tls = Tls::new(Some(ca_pem), Some(identity))?;
         self.target_mut().set_tls(tls);
         Ok(())
+    }
+
+    /// Sets the keep-alive intervals, or the usual ones with `None`. A change moves watches to a new connection.
+    pub fn set_keep_alive(&self, keep_alive: Option<KeepAlive>) {
+        if self.target_mut().set_keep_alive(keep_alive) {
+            self.inner.moved.send_replace(());
+        }
+    }
+
+    /// Returns whether a connection is open, after any attempt to connect that is under way. Sends nothing.
+    pub async fn is_connected(&self) -> bool {
+        self.inner.connection.lock().await.as_ref().is_some_and(|open| !open.sender.is_closed())
+    }
+
+    /// Drops the connection, which fails the requests on it. The next request opens another.
+    pub async fn disconnect(&self) {
+        if let Some(open) = self.inner.connection.lock().await.take() {
+            open.task.abort();
+        }
     }
 
     pub(crate) fn target_mut(&self) -> std::sync::RwLockWriteGuard<'_, Target> {
@@ -283,7 +302,7 @@ impl Client {
         let mut failure = None;
         for server in &choice.servers {
             // In a box of its own, so that the many requests that find an open connection stay small.
-            match Box::pin(connect(server, choice.tls.clone(), (timeout, windows))).await {
+            match Box::pin(connect(server, choice.tls.clone(), (timeout, windows, choice.keep_alive))).await {
                 Ok((sender, task)) => {
                     self.target_mut().answered(server);
                     let open = Connection { sender, task, server: server.clone(), version: choice.version };

@@ -13,6 +13,7 @@ use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
+use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,25 @@ const UNVERIFIED_BYTES_MAX: usize = 1 << 20;
 
 /// Ping an idle connection this often, so that a dead peer is noticed under a long watch.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// Timeout of a ping on a connection with a [`KeepAlive`], whose link may be slow.
+const SLOW_PING_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Keep-alive intervals for a connection whose traffic is expensive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeepAlive {
+    /// Idle time before a TCP probe.
+    pub tcp: Duration,
+    /// Idle time before an HTTP/2 ping.
+    pub ping: Duration,
+}
+
+/// Returns a random time between half of `delay` and all of it, so that clients do not retry in step.
+pub fn jitter(delay: Duration) -> Duration {
+    // Each `RandomState` has other keys.
+    let permille = 500 + RandomState::new().hash_one(0_u8) % 501;
+    delay.mul_f64(permille as f64 / 1000.0)
+}
 
 /// Flow-control windows of a connection: what servers may send ahead of the reader.
 #[derive(Clone, Copy, Debug)]
@@ -55,18 +75,22 @@ pub(crate) fn timeout_for(choice: &TargetSnapshot) -> Duration {
 pub(crate) async fn connect(
     server: &Arc<Server>,
     tls: Arc<ClientConfig>,
-    (timeout, windows): (Duration, Windows),
+    (timeout, windows, keep_alive): (Duration, Windows, Option<KeepAlive>),
 ) -> Result<(http2::SendRequest<Full<Bytes>>, AbortHandle), ClientError> {
     let lost = |source| ClientError::Connect { server: server.url.clone(), source };
     let tls = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
+    if let Some(keep_alive) = keep_alive {
+        dhow_outbound::keep_alive_after(tls.get_ref().0, keep_alive.tcp);
+    }
+    let (ping, ping_timeout) = keep_alive.map_or((KEEP_ALIVE, KEEP_ALIVE), |slow| (slow.ping, SLOW_PING_TIMEOUT));
     let io = Gather::new(tls);
     let crew = InlineExecutor::default();
     let handshake = http2::Builder::new(crew.clone())
         .timer(hyper_util::rt::TokioTimer::new())
         .initial_stream_window_size(windows.stream_bytes)
         .initial_connection_window_size(windows.connection_bytes)
-        .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
+        .keep_alive_interval(ping)
+        .keep_alive_timeout(ping_timeout)
         .handshake(TokioIo::new(io.clone()));
     let (sender, connection) = handshake.await.map_err(|source| http_error(server, source))?;
     // The connection's task ends by itself when the last sender, kept by the client and by requests, is gone.
@@ -126,4 +150,16 @@ async fn unverified_get(server: &str, path: &str) -> Result<http::Response<Bytes
         dhow_http::Error::Http(source) => ClientError::Http { server: server.to_owned(), source },
         error => ClientError::Body { server: server.to_owned(), what: error.to_string() },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jitter_spreads_delays_over_their_second_half() {
+        let delays: std::collections::BTreeSet<_> = (0..200).map(|_| jitter(Duration::from_secs(10))).collect();
+        assert!(delays.len() > 50, "{delays:?}");
+        assert!(delays.iter().all(|delay| (5_000..=10_000).contains(&delay.as_millis())), "{delays:?}");
+    }
 }

@@ -56,7 +56,7 @@ impl Client {
     pub async fn move_to(&self, url: &str) {
         let choice = self.choice();
         let Some(server) = choice.servers.iter().skip(1).find(|server| server.url == url) else { return };
-        let settings = (timeout_for(&choice), Windows::OF_ONE);
+        let settings = (timeout_for(&choice), Windows::OF_ONE, choice.keep_alive);
         let Ok((sender, task)) = connect(server, choice.tls.clone(), settings).await else { return };
         let trial = Connection { sender, task, server: server.clone(), version: choice.version };
         let ready = tokio::time::timeout(CHECK_TIMEOUT, self.is_ready(trial)).await;

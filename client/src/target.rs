@@ -1,6 +1,7 @@
 //! The addresses of the API servers and the TLS settings for them; both may change while a client runs.
 
 use crate::ClientError;
+use crate::dial::KeepAlive;
 use dhow_pki::{Identity, PkiError};
 use http::Uri;
 use http::uri::Authority;
@@ -52,6 +53,7 @@ pub(crate) struct Target {
     /// The one that is called.
     at: usize,
     tls: Tls,
+    keep_alive: Option<KeepAlive>,
     /// Grows when an open connection is not to be used any more.
     version: u64,
 }
@@ -62,19 +64,20 @@ pub(crate) struct TargetSnapshot {
     /// Whom to call: the first that answers.
     pub(crate) servers: Vec<Arc<Server>>,
     pub(crate) tls: Arc<ClientConfig>,
+    pub(crate) keep_alive: Option<KeepAlive>,
     pub(crate) version: u64,
 }
 
 impl Target {
     pub(crate) fn new(servers: Vec<Server>, tls: Tls) -> Self {
-        Self { servers: servers.into_iter().map(Arc::new).collect(), at: 0, tls, version: 0 }
+        Self { servers: servers.into_iter().map(Arc::new).collect(), at: 0, tls, keep_alive: None, version: 0 }
     }
 
     /// Whom to call now, and who comes next if that one does not answer.
     pub(crate) fn choice(&self) -> TargetSnapshot {
         let (after, before) = (&self.servers[self.at..], &self.servers[..self.at]);
         let servers = after.iter().chain(before).cloned().collect();
-        TargetSnapshot { servers, tls: self.tls.own.clone(), version: self.version }
+        TargetSnapshot { servers, tls: self.tls.own.clone(), keep_alive: self.keep_alive, version: self.version }
     }
 
     /// The same for a connection that shows no certificate.
@@ -122,6 +125,13 @@ impl Target {
         self.at = at.unwrap_or(0);
         self.version += u64::from(at.is_none());
         at.is_none()
+    }
+
+    /// Sets the keep-alive intervals of the next connection. Returns whether that is a change.
+    pub(crate) fn set_keep_alive(&mut self, keep_alive: Option<KeepAlive>) -> bool {
+        let is_new = std::mem::replace(&mut self.keep_alive, keep_alive) != keep_alive;
+        self.version += u64::from(is_new);
+        is_new
     }
 
     /// From now on it is known by these settings.

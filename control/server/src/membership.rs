@@ -6,6 +6,7 @@ pub(crate) mod agents;
 pub(crate) mod encryption;
 pub(crate) mod follow;
 pub(crate) mod health;
+pub(crate) mod heartbeats;
 pub(crate) mod join;
 pub(crate) mod kubeconfig;
 pub(crate) mod links;

@@ -52,6 +52,17 @@ pub fn in_turn(addrs: &[SocketAddr]) -> Vec<SocketAddr> {
     all
 }
 
+/// Probes a connection only after `idle`, and closes it when probes or data stay unacknowledged for a minute more.
+pub fn keep_alive_after(socket: &TcpStream, idle: Duration) {
+    let socket = SockRef::from(socket);
+    let set = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(KEEP_ALIVE / 4));
+    #[cfg(target_os = "linux")]
+    let set = set.and_then(|()| socket.set_tcp_user_timeout(Some(idle + KEEP_ALIVE)));
+    if let Err(error) = set {
+        tracing::debug!(%error, "setting the TCP keep-alive failed");
+    }
+}
+
 /// Keeps an idle connection alive, and finds out when its other end has vanished.
 pub fn keep_alive(socket: &TcpStream) {
     let options = TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE / 4);

@@ -15,7 +15,7 @@ mod resolver;
 mod settings;
 mod stagger;
 
-pub use connect::{HEAD_START, connect, connect_any, in_turn, keep_alive};
+pub use connect::{HEAD_START, connect, connect_any, in_turn, keep_alive, keep_alive_after};
 pub use proxy::{InvalidProxy, Proxies, Proxy};
 pub use resolver::{LookupError, Resolver};
 pub use settings::Settings;

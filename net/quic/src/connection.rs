@@ -3,6 +3,7 @@
 use crate::endpoint::{DATAGRAM_BYTES, STREAMS_START};
 use crate::error::QuicError;
 use crate::header::{HEADER_BYTES_MAX, StreamHeader};
+use crate::heartbeat::Heartbeat;
 use crate::relay::packet::NodeAddr;
 use crate::unread::{Reader, Readers};
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::sync::watch;
 
 /// The most streams that a peer may have open. Beyond it, it waits.
 const STREAMS_MAX: u32 = 65_536;
@@ -46,6 +48,7 @@ struct Inner {
     /// Streams that the peer has opened and that live still, and how many it may.
     accepted: Arc<AtomicU32>,
     allowed: AtomicU32,
+    heartbeat: watch::Sender<Option<Heartbeat>>,
 }
 
 impl Connection {
@@ -60,8 +63,8 @@ impl Connection {
             return Err(QuicError::Identity("peer's certificate must have exactly one common name".to_owned()));
         };
         let allowed = AtomicU32::new(STREAMS_START);
-        let accepted = Arc::default();
-        Ok(Connection(Arc::new(Inner { connection, peer, organizations, key, readers, accepted, allowed })))
+        let (accepted, heartbeat) = Default::default();
+        Ok(Connection(Arc::new(Inner { connection, peer, organizations, key, readers, accepted, allowed, heartbeat })))
     }
 
     /// The common name of the peer's verified certificate, `system:node:n1` for one.
@@ -156,6 +159,26 @@ impl Connection {
     /// How many packets have come from the peer.
     pub fn received(&self) -> u64 {
         self.0.connection.stats().udp_rx.datagrams
+    }
+
+    /// Counts the stream frames, keep-alives and loss probes sent, all of which the peer must acknowledge.
+    pub(crate) fn sent_requests(&self) -> u64 {
+        let frames = self.0.connection.stats().frame_tx;
+        frames.stream + frames.ping + frames.immediate_ack
+    }
+
+    /// Counts the packets that the peer has missed.
+    pub(crate) fn lost(&self) -> u64 {
+        self.0.connection.stats().path.lost_packets
+    }
+
+    /// Subscribes to the peer's heartbeats, which arrive while a [`Relay`](crate::Relay) serves the connection.
+    pub fn heartbeats(&self) -> watch::Receiver<Option<Heartbeat>> {
+        self.0.heartbeat.subscribe()
+    }
+
+    pub(crate) fn heard(&self, heartbeat: Heartbeat) {
+        self.0.heartbeat.send_replace(Some(heartbeat));
     }
 
     /// Bytes of datagrams that have not left yet.

@@ -28,6 +28,10 @@ use tokio::task::{JoinHandle, JoinSet};
 const IDLE: Duration = Duration::from_secs(30);
 /// How often a quiet link says something: several times within [`IDLE`], and often enough for NATs.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// The longest silence that a quiet link may ask for.
+const QUIET_IDLE_MAX: Duration = Duration::from_secs(1200);
+/// Time between searches for a larger packet size on a quiet link. Each sends several full packets that get lost.
+const QUIET_MTU_SEARCH: Duration = Duration::from_secs(86_400);
 /// Streams that a peer may have open at first. quinn sets memory aside for each, so that a link begins small and
 /// [`Connection`] raises the limit as it is needed.
 pub(crate) const STREAMS_START: u32 = 256;
@@ -68,6 +72,8 @@ struct Inner {
     port: RwLock<(SocketAddr, Arc<Socket>)>,
     /// With what it dials: exchanged when the certificate is renewed.
     client: RwLock<Arc<QuicClientConfig>>,
+    /// The settings of accepted connections.
+    accepting: Arc<TransportConfig>,
     accepted: Mutex<mpsc::Receiver<Connection>>,
     strangers: watch::Receiver<u64>,
     readers: Readers,
@@ -80,7 +86,7 @@ impl Endpoint {
     pub fn bind(addr: SocketAddr, tls: &Tls) -> Result<Endpoint, QuicError> {
         let socket = UdpSocket::bind(addr).map_err(|error| QuicError::Bind { addr, reason: error.to_string() })?;
         let here = Handle::current();
-        Endpoint::on(socket, tls, move |_| here.clone())
+        Endpoint::open(socket, tls, transport(IDLE, KEEP_ALIVE), move |_| here.clone())
     }
 
     /// The same for an address that the machine has only when its network is up.
@@ -96,18 +102,28 @@ impl Endpoint {
         };
         let socket = open().map_err(|error| QuicError::Bind { addr, reason: error.to_string() })?;
         let here = Handle::current();
-        Endpoint::on(socket, tls, move |_| here.clone())
+        Endpoint::open(socket, tls, transport(IDLE, KEEP_ALIVE), move |_| here.clone())
     }
 
     /// Takes a port that is open already. Call it inside a tokio runtime, which receives the packets; a connection that
     /// is dialled lives in the runtime of whoever dials, and that of a caller in the one that `place` names for its
-    /// address.
+    /// address. Callers choose the idle timeout and send the keep-alives, so that their links can be quiet.
     pub fn on(
         socket: UdpSocket,
         tls: &Tls,
         place: impl Fn(SocketAddr) -> Handle + Send + 'static,
     ) -> Result<Endpoint, QuicError> {
-        let server = server_config(tls)?;
+        Endpoint::open(socket, tls, quiet_transport(QUIET_IDLE_MAX), place)
+    }
+
+    fn open(
+        socket: UdpSocket,
+        tls: &Tls,
+        accepting: TransportConfig,
+        place: impl Fn(SocketAddr) -> Handle + Send + 'static,
+    ) -> Result<Endpoint, QuicError> {
+        let accepting = Arc::new(accepting);
+        let server = server_config(tls, &accepting)?;
         let client = RwLock::new(Arc::new(tls.client()?));
         let config = endpoint_config(tls);
         let addr = socket.local_addr().unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
@@ -126,7 +142,7 @@ impl Endpoint {
         let sweeper = tokio::spawn(readers.clone().watch());
         let accepted = Mutex::new(accepted);
         let port = RwLock::new((addr, socket));
-        let inner = Inner { endpoint, port, client, accepted, strangers, readers, acceptor, sweeper };
+        let inner = Inner { endpoint, port, client, accepting, accepted, strangers, readers, acceptor, sweeper };
         Ok(Endpoint(Arc::new(inner)))
     }
 
@@ -150,7 +166,7 @@ impl Endpoint {
 
     /// Shows another certificate from now on. Connections that exist go on with the old one.
     pub fn renew(&self, tls: &Tls) -> Result<(), QuicError> {
-        let (server, client) = (server_config(tls)?, Arc::new(tls.client()?));
+        let (server, client) = (server_config(tls, &self.0.accepting)?, Arc::new(tls.client()?));
         self.0.endpoint.set_server_config(Some(server));
         *self.0.client.write() = client;
         Ok(())
@@ -164,6 +180,17 @@ impl Endpoint {
     /// Connects to the peer at `addr`, whose certificate must be good for `server_name`.
     pub async fn connect(&self, addr: SocketAddr, server_name: &str) -> Result<Connection, QuicError> {
         self.dial(addr, server_name, transport(IDLE, KEEP_ALIVE)).await
+    }
+
+    /// Connects to a control node without keep-alives: the caller sends [`Heartbeat`](crate::Heartbeat)s. The link ends
+    /// after a silence of `idle`, but not sooner than other links.
+    pub async fn connect_quiet(
+        &self,
+        addr: SocketAddr,
+        server_name: &str,
+        idle: Duration,
+    ) -> Result<Connection, QuicError> {
+        self.dial(addr, server_name, quiet_transport(idle.clamp(IDLE, QUIET_IDLE_MAX))).await
     }
 
     /// Connects to a node by way of the control nodes that both have a link to.
@@ -287,10 +314,19 @@ impl ConnectionIdGenerator for RandomIds {
     }
 }
 
-fn server_config(tls: &Tls) -> Result<quinn::ServerConfig, QuicError> {
+fn server_config(tls: &Tls, transport: &Arc<TransportConfig>) -> Result<quinn::ServerConfig, QuicError> {
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(tls.server()?));
-    server.transport_config(Arc::new(transport(IDLE, KEEP_ALIVE)));
+    server.transport_config(transport.clone());
     Ok(server)
+}
+
+/// Returns the settings of a side that sends nothing on its own.
+fn quiet_transport(idle: Duration) -> TransportConfig {
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery.upper_bound(PACKET_BYTES_MAX).interval(QUIET_MTU_SEARCH);
+    let mut transport = transport(idle, KEEP_ALIVE);
+    transport.keep_alive_interval(None).mtu_discovery_config(Some(discovery));
+    transport
 }
 
 /// The shorter of both sides' `idle` counts.
@@ -301,7 +337,7 @@ fn transport(idle: Duration, keep_alive: Duration) -> TransportConfig {
     let mut confirmations = AckFrequencyConfig::default();
     confirmations.ack_eliciting_threshold(UNCONFIRMED_MAX.into()).max_ack_delay(Some(CONFIRMED_WITHIN));
     transport
-        .max_idle_timeout(Some(IdleTimeout::try_from(idle).expect("30 seconds is a valid timeout")))
+        .max_idle_timeout(Some(IdleTimeout::try_from(idle).expect("minutes are a valid timeout")))
         .keep_alive_interval(Some(keep_alive))
         .max_concurrent_bidi_streams(STREAMS_START.into())
         .max_concurrent_uni_streams(0u32.into())

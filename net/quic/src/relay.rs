@@ -22,6 +22,7 @@ pub(crate) mod socket;
 use crate::NODE_PREFIX;
 use crate::connection::Connection;
 use crate::error::QuicError;
+use crate::heartbeat::Heartbeat;
 use packet::{AddressDiscovery, NodeAddr, Piece};
 use parking_lot::Mutex;
 use queue::FairQueue;
@@ -97,6 +98,8 @@ impl Relay {
                     Ok(datagram) => {
                         if let Some(piece) = Piece::decode(&datagram) {
                             self.pass_on(from, piece);
+                        } else if let Some(heartbeat) = Heartbeat::decode(&datagram) {
+                            connection.heard(heartbeat);
                         } else if AddressDiscovery::asked(&datagram) {
                             let answer = AddressDiscovery::answer(connection.remote_addr());
                             if let Err(why) = connection.send_datagram(answer) {

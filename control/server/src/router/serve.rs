@@ -7,8 +7,10 @@ use crate::pki::certs::ActiveCa;
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::router::App;
 use crate::streams::upgrade;
+use dhow_api::site::{self, Profile};
 use dhow_api::status::ApiError;
 use dhow_gate::keys::Holder;
+use dhow_state::Key;
 use dhow_tasks::{Stop, Tasks};
 use dhow_write_batching::{Gather, InlineExecutor};
 use futures_util::FutureExt;
@@ -42,6 +44,11 @@ const WINDOW_BYTES: u32 = 1 << 20;
 const SHORT_BYTES_MAX: u64 = 16 << 10;
 /// After an error of `accept` (no more file descriptors) the loop rests for this long instead of spinning.
 const ACCEPT_REST: Duration = Duration::from_millis(50);
+
+/// The idle time before an HTTP/2 ping, and its timeout.
+const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(20));
+/// The same for a node of a Site: a number of its heartbeats, and a timeout for a slow link.
+const SITE_PING: (u64, Duration) = (72, Duration::from_secs(60));
 
 /// Connections at a time. Each may cost some hundred KiB of buffers; beyond this number the next client waits in the
 /// system's own queue.
@@ -88,6 +95,8 @@ async fn connection((socket, peer): (TcpStream, IpAddr), permit: Arc<OwnedSemaph
         app.metrics.requests.count_certificate(shown.not_after.ms_since(crate::clock::now()));
     }
     let closing = closing(&app, certificate.clone(), ca_changes, stop.clone());
+    let (ping, ping_timeout) = site_of(&app, certificate.as_deref())
+        .map_or(PING, |profile| (Duration::from_millis(profile.heartbeat_ms * SITE_PING.0), SITE_PING.1));
     let service = service_fn(move |mut request: Request<Incoming>| {
         if app.audit.is_some() {
             request.extensions_mut().insert(Peer(peer));
@@ -111,8 +120,8 @@ async fn connection((socket, peer): (TcpStream, IpAddr), permit: Arc<OwnedSemaph
             .max_header_list_size(HEAD_BYTES_MAX)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(4 * WINDOW_BYTES)
-            .keep_alive_interval(Duration::from_secs(30))
-            .keep_alive_timeout(Duration::from_secs(20));
+            .keep_alive_interval(ping)
+            .keep_alive_timeout(ping_timeout);
         let mut serving = Box::pin(builder.serve_connection(TokioIo::new(io.clone()), service));
         let served = async move {
             tokio::select! {
@@ -139,6 +148,14 @@ async fn connection((socket, peer): (TcpStream, IpAddr), permit: Arc<OwnedSemaph
     if let Err(error) = result {
         debug!(%error, "connection ended");
     }
+}
+
+/// Returns the profile of the Site whose node has this certificate. An agent reconnects when its heartbeat changes.
+fn site_of(app: &App, certificate: Option<&ClientCertificate>) -> Option<Profile> {
+    let Holder::Node(name) = &certificate?.credential.as_ref()?.holder else { return None };
+    let get = |resource: &str, name: &str| app.store.replica.state().get(&Key::new(resource, "", name)).cloned();
+    let node = get("nodes", name)?.tree();
+    Some(Profile::of(&get(site::RESOURCE, site::of_node(&node)?)?.tree()))
 }
 
 /// Whether it takes no longer to handle a request than to give it to another task: it writes one object, no large one.

@@ -6,6 +6,7 @@ use crate::access::{Access, fairness};
 use crate::acme::Authority;
 use crate::admission::Admission;
 use crate::aggregation::{self, Aggregation};
+use crate::api::feed::{self, Feeds};
 use crate::audit::Audit;
 use crate::backup::restore::unfinished;
 use crate::backup::{self, Backups};
@@ -21,7 +22,7 @@ use crate::membership::links::Links;
 use crate::membership::member::{self, Cluster, ClusterId, FOUNDER, Member, MemberFile};
 use crate::membership::ranges::{Ranges, Wanted};
 use crate::membership::{
-    Membership, addresses, encryption, follow, health, kubeconfig, peers, rebuild, renewal, rotation,
+    Membership, addresses, encryption, follow, health, heartbeats, kubeconfig, peers, rebuild, renewal, rotation,
 };
 use crate::metrics::Metrics;
 use crate::pki::authority::{self, CaRecord};
@@ -203,6 +204,7 @@ async fn serve(
     let images = Arc::new(Images { store: store.clone(), membership: membership.clone(), registry });
     let compiled = Arc::new(compiled);
     let app = Arc::new(App {
+        feeds: Arc::new(Feeds::new(store.clone())),
         store,
         certs,
         holders: holders.clone(),
@@ -224,6 +226,7 @@ async fn serve(
         endpoint.clone(),
         holders,
         on_member,
+        heartbeats::handler(app.membership.clone()),
         link_tasks.clone(),
         link_tasks.stop_token(),
     );
@@ -364,6 +367,7 @@ fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u6
     background.spawn("admission policies", cache::follow::<Policies>(app.store.clone()));
     background.spawn("APIServices", cache::follow::<Remotes>(app.store.clone()));
     background.spawn("aggregated servers", aggregation::discover(app.aggregation.clone()));
+    background.spawn("feeds", feed::follow(app.feeds.clone()));
     background.spawn("expiry sweep", expiry::sweep(app.store.clone()));
     background.spawn("images", images::follow(app.images.clone()));
     background.spawn("image sweep", images::sweep(app.images.clone()));

@@ -2,6 +2,7 @@
 //!
 //! Only the leader probes, with a packet that the node's QUIC stack acknowledges automatically. Links survive half a
 //! minute of silence, so a short network outage ends neither an `exec` nor a connection relayed by a control node.
+//! Links with heartbeats are not probed: their nodes are judged by their Leases alone.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,8 @@ pub(crate) struct LinkActivity {
     pub(crate) packets: u64,
     /// Whether the node is on this machine, and so is heard without a network.
     pub(crate) is_local: bool,
+    /// Whether the node sends heartbeats instead of being probed.
+    pub(crate) is_quiet: bool,
 }
 
 /// The nodes that have had a link since this control node began to ask.
@@ -43,8 +46,10 @@ impl Liveness {
     /// A turn in which no node is heard does not count: then this control node was cut off, or did not run itself. Nor
     /// does one in which several nodes of other machines are silent, and only those of this one are heard.
     pub(crate) fn look(&mut self, signs: &BTreeMap<String, LinkActivity>) -> Vec<String> {
+        self.0.retain(|node, _| signs.get(node).is_none_or(|sign| !sign.is_quiet));
+        let signs: BTreeMap<&String, &LinkActivity> = signs.iter().filter(|(_, sign)| !sign.is_quiet).collect();
         let is_heard =
-            |(node, sign): (&String, &LinkActivity)| self.0.get(node).is_none_or(|life| life.last != Some(*sign));
+            |(node, sign): (&&String, &&LinkActivity)| self.0.get(*node).is_none_or(|life| life.last != Some(**sign));
         let has_witnesses = signs.values().filter(|sign| !sign.is_local).count() > 1;
         if !signs.iter().filter(|(_, sign)| !(has_witnesses && sign.is_local)).any(is_heard) {
             // Links that end now say nothing of their nodes.
@@ -52,7 +57,7 @@ impl Liveness {
             return Vec::new();
         }
         let mut silent = Vec::new();
-        for (node, sign) in signs {
+        for (&node, &sign) in &signs {
             let life = self.0.entry(node.clone()).or_default();
             if life.last != Some(*sign) {
                 *life = Life { last: Some(*sign), missed: 0 };
@@ -83,7 +88,7 @@ mod tests {
     use super::*;
 
     /// Looks once a letter: `a` and `b` say whether anything has come from the node of that name, by the link of the number
-    /// that stands for it; `-` that it has no link. Gives the nodes that are found silent, after how many looks. A node
+    /// that stands for it; `-` that it has no link, `q` that its link has heartbeats. Gives the nodes that are found silent, after how many looks. A node
     /// of this machine is always heard.
     fn watch(a: &str, b: &str, has_local: bool) -> Vec<(usize, String)> {
         let (mut pulse, mut found) = (Liveness::default(), Vec::new());
@@ -95,7 +100,8 @@ mod tests {
                     '-' => drop(signs.remove(node)),
                     '.' => {}
                     link => {
-                        signs.insert(node.to_owned(), LinkActivity { link: u64::from(link), packets, is_local });
+                        let (link, is_quiet) = (u64::from(link), link == 'q');
+                        signs.insert(node.to_owned(), LinkActivity { link, packets, is_local, is_quiet });
                     }
                 }
             }
@@ -119,6 +125,10 @@ mod tests {
             ("11......", "111.....", &[]),
             ("11....11", "11....1.", &[]),
             ("11...-------111", "11....-------11", &[]),
+            // A link with heartbeats may be silent, and is no witness.
+            ("11q.....-----", "1111111111111", &[]),
+            ("11......", "qqqqqqqq", &[]),
+            ("qq22....", "11111111", &[(5, "a")]),
             // An agent is restarted, or it is not.
             ("11---222", "11111111", &[]),
             ("11------", "11111111", &[(5, "a")]),

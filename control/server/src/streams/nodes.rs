@@ -11,6 +11,7 @@ use dhow_gate::keys::{Credential, Holder};
 use dhow_gate::user::{CONTROL_USER_PREFIX, NODE_USER_PREFIX, NODES};
 use dhow_quic::{BiStream, Connection, Endpoint, Relay, RelayFigures, StreamHeader};
 use dhow_tasks::{Stop, Tasks};
+use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -18,6 +19,9 @@ use tracing::{debug, info};
 
 /// How long a stream to a node may take to open: a node that is alive answers within one round trip.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Handles a healthy node's heartbeat, given the node's name and the heartbeat's interval.
+pub(crate) type OnHeartbeat = Arc<dyn Fn(String, Duration) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The connections of all nodes.
 #[derive(Clone, Default)]
@@ -67,6 +71,7 @@ impl Nodes {
         endpoint: Endpoint,
         holders: Arc<Holders>,
         on_member: impl Fn(Connection),
+        on_heartbeat: OnHeartbeat,
         tasks: Tasks,
         stop: Stop,
     ) {
@@ -90,8 +95,9 @@ impl Nodes {
             };
             next_id += 1;
             let (id, nodes, holders, stop) = (next_id, self.clone(), holders.clone(), stop.clone());
+            let on_heartbeat = on_heartbeat.clone();
             tasks.spawn("node connection", async move {
-                stop.or(nodes.serve(&node, id, &connection, &holders)).await;
+                stop.or(nodes.serve(&node, id, &connection, &holders, &on_heartbeat)).await;
                 connection.close();
                 nodes.lock().remove(&node, id);
             });
@@ -99,7 +105,7 @@ impl Nodes {
     }
 
     /// Offers a node's connection for streams and relays its packets, until it ends or its key is revoked.
-    async fn serve(&self, node: &str, id: u64, connection: &Connection, holders: &Holders) {
+    async fn serve(&self, node: &str, id: u64, connection: &Connection, holders: &Holders, on_heartbeat: &OnHeartbeat) {
         let credential = Credential { holder: Holder::Node(node.to_owned()), key: connection.key().clone() };
         let revoked = holders.revocation(credential.clone());
         if let Err(error) = holders.check(&credential).await {
@@ -107,7 +113,19 @@ impl Nodes {
         }
         info!(node, "node connected");
         self.lock().add(node, id, connection.clone());
+        let mut heartbeats = connection.heartbeats();
+        let listen = async {
+            // Those that arrive during a write count as one.
+            while heartbeats.changed().await.is_ok() {
+                let heartbeat = *heartbeats.borrow_and_update();
+                if let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.is_healthy) {
+                    on_heartbeat(node.to_owned(), heartbeat.interval).await;
+                }
+            }
+        };
         tokio::select! {
+            // It ends only with the connection.
+            () = listen => {}
             () = revoked => info!(node, "disconnected a node whose key was revoked"),
             why = self.relay.serve(connection) => info!(node, %why, "node disconnected"),
         }
@@ -117,13 +135,15 @@ impl Nodes {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks every node for a sign of life, and gives those that there were until now.
+    /// Asks every node that sends no heartbeats for a sign of life, and gives those that there were until now.
     pub(crate) fn ping(&self) -> BTreeMap<String, LinkActivity> {
         let connections = self.lock().all();
         let ping = |(node, link, connection): (String, u64, Connection)| {
-            let packets = connection.received();
-            connection.ping();
-            (node, LinkActivity { link, packets, is_local: connection.is_local() })
+            let (packets, is_quiet) = (connection.received(), connection.heartbeats().borrow().is_some());
+            if !is_quiet {
+                connection.ping();
+            }
+            (node, LinkActivity { link, packets, is_local: connection.is_local(), is_quiet })
         };
         connections.into_iter().map(ping).collect()
     }

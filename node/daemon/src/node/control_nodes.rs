@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_api::Tree;
-use dhow_client::Client;
+use dhow_api::site::Profile;
+use dhow_client::{Client, jitter};
 use dhow_files::Access;
-use dhow_quic::{Connection, Endpoint, Fabric};
+use dhow_quic::{Connection, Endpoint, Fabric, Heartbeat};
 use dhow_switch::Switch;
 use dhow_tasks::Stop;
 use dhow_types::{Backoff, Chain, NodeName};
@@ -22,8 +23,16 @@ use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
+use crate::clock::now;
+use crate::node::disconnection::LastDisconnection;
+use crate::node::site::{self, Site};
+
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), RETRY_MAX);
 const RETRY_MAX: Duration = Duration::from_secs(5);
+/// Delays for a node of a Site that has a link to another control node. A failed attempt costs several kilobytes.
+const SPARE_RETRY: Backoff = Backoff::from_ms(1_000, 3_600_000);
+/// How long a heartbeat waits for the API connection, which may just be opened.
+const API_WAIT: Duration = Duration::from_secs(1);
 /// The name in a control node's certificate.
 const CONTROL_NAME: &str = "dhow-control";
 /// The organization in it: who is told so by the cluster's CA is a control node, whatever a slice says.
@@ -251,37 +260,100 @@ pub(crate) struct LinkParts {
     pub(crate) endpoint: Endpoint,
     pub(crate) fabric: Fabric,
     pub(crate) switch: Switch,
+    pub(crate) client: Client,
+    pub(crate) site: Site,
+    pub(crate) disconnection: LastDisconnection,
+}
+
+/// The timing of a link whose node is in a Site.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Quiet {
+    heartbeat: Duration,
+    idle: Duration,
+}
+
+impl Quiet {
+    fn of(profile: Option<&Profile>) -> Option<Self> {
+        profile.map(|profile| Self {
+            heartbeat: site::heartbeat(profile),
+            idle: Duration::from_millis(profile.grace_ms()),
+        })
+    }
 }
 
 impl LinkParts {
     /// Keeps a connection to one control node, for ever.
     async fn stay_connected(self, control: String, up: watch::Sender<usize>) {
-        let mut backoff = RETRY;
+        let (mut profile, mut links) = (self.site.profile(), up.subscribe());
+        let (mut backoff, mut spare_backoff) = (RETRY, SPARE_RETRY);
         loop {
-            match self.dial(&control).await {
-                Ok(connection) => {
-                    tracing::info!(control, "connected to the control node");
-                    let began = tokio::time::Instant::now();
-                    // Pods reach the API by its service, and who answers here is it.
-                    let _open = Opened::to(&self.switch, connection.remote_addr());
-                    let _up = Up::count(&up);
-                    let why = self.fabric.serve(connection).await;
-                    tracing::info!(control, why = %Chain(&why), "the connection to the control node ended");
-                    if began.elapsed() > RETRY_MAX {
-                        backoff.reset();
+            let quiet = Quiet::of(profile.borrow().as_ref());
+            // The idle timeout is fixed by the handshake, so another timing needs another link.
+            let outdated = async { profile.wait_for(|now| Quiet::of(now.as_ref()) != quiet).await.is_ok() };
+            let attempt = async {
+                match self.dial(&control, quiet).await {
+                    Ok(connection) => {
+                        let began = tokio::time::Instant::now();
+                        self.serve(&control, connection, quiet, &up).await;
+                        if began.elapsed() > RETRY_MAX {
+                            (backoff, spare_backoff) = (RETRY, SPARE_RETRY);
+                        }
+                    }
+                    Err(why) => {
+                        tracing::debug!(control, why, "connecting to the control node failed");
+                        if *up.borrow() == 0 {
+                            self.disconnection.dial_failed(now(), why);
+                        }
                     }
                 }
-                Err(why) => tracing::debug!(control, why, "connecting to the control node failed"),
+                if quiet.is_some() && *up.borrow() > 0 {
+                    let alone = async { links.wait_for(|up| *up == 0).await.is_ok() };
+                    let _elapsed = tokio::time::timeout(jitter(spare_backoff.next_delay()), alone).await;
+                } else {
+                    spare_backoff.reset();
+                }
+                tokio::time::sleep(jitter(backoff.next_delay())).await;
+            };
+            tokio::select! {
+                () = attempt => {}
+                true = outdated => {}
             }
-            tokio::time::sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Serves a link until it ends. Dropping the future closes the link.
+    async fn serve(&self, control: &str, connection: Connection, quiet: Option<Quiet>, up: &watch::Sender<usize>) {
+        tracing::info!(control, "connected to the control node");
+        // Pods reach the API by its service, and who answers here is it.
+        let _open = Opened::to(&self.switch, connection.remote_addr());
+        let _up = Up::count(up, connection.clone());
+        let heartbeats = async {
+            let Some(quiet) = quiet else { return std::future::pending().await };
+            loop {
+                // A node that hears nothing of its Pods must not look alive.
+                let is_healthy = tokio::time::timeout(API_WAIT, self.client.is_connected()).await == Ok(true);
+                Heartbeat { interval: quiet.heartbeat, is_healthy }.send(&connection).await;
+            }
+        };
+        let why = tokio::select! {
+            why = self.fabric.serve(connection.clone()) => why,
+            never = heartbeats => never,
+        };
+        tracing::info!(control, why = %Chain(&why), "the connection to the control node ended");
+        if *up.borrow() == 1 {
+            self.disconnection.link_ended(now(), &Chain(&why).to_string());
         }
     }
 
     /// The name is looked up each time: the control node may have moved.
-    async fn dial(&self, control: &str) -> Result<Connection, String> {
+    async fn dial(&self, control: &str, quiet: Option<Quiet>) -> Result<Connection, String> {
         let mut why = format!("`{control}` has no address");
         for addr in tokio::net::lookup_host(control).await.map_err(|err| err.to_string())? {
-            match self.endpoint.connect(addr, CONTROL_NAME).await {
+            let dialed = match quiet {
+                Some(quiet) => self.endpoint.connect_quiet(addr, CONTROL_NAME, quiet.idle).await,
+                None => self.endpoint.connect(addr, CONTROL_NAME).await,
+            };
+            match dialed {
                 Ok(connection) if connection.is_in(CONTROL_NODES) => return Ok(connection),
                 Ok(connection) => {
                     why = format!("`{}` is not a control node", connection.peer());
@@ -294,18 +366,19 @@ impl LinkParts {
     }
 }
 
-/// Counts a link as long as this lives.
-struct Up<'a>(&'a watch::Sender<usize>);
+/// Counts a link as long as this lives, and then closes it.
+struct Up<'a>(&'a watch::Sender<usize>, Connection);
 
 impl<'a> Up<'a> {
-    fn count(links: &'a watch::Sender<usize>) -> Self {
+    fn count(links: &'a watch::Sender<usize>, connection: Connection) -> Self {
         links.send_modify(|up| *up += 1);
-        Self(links)
+        Self(links, connection)
     }
 }
 
 impl Drop for Up<'_> {
     fn drop(&mut self) {
+        self.1.close();
         self.0.send_modify(|up| *up -= 1);
     }
 }

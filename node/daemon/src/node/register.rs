@@ -1,4 +1,6 @@
 //! Registers the Node object, and keeps its status and its heartbeat Lease up to date.
+//!
+//! A node of a Site renews its Lease only with its status, or when its links change: control nodes renew it otherwise.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,7 +11,7 @@ use std::time::Duration;
 use dhow_agent::EventKind;
 use dhow_agent::eviction::Pressure;
 use dhow_api::Tree;
-use dhow_client::{Client, ClientError, Event, Method, PatchType, refusal, resource_path};
+use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, refusal, resource_path};
 use dhow_image::Store;
 use dhow_net_types::{EXTRA_POD_RANGES, extra_ranges};
 use dhow_pki::KeyId;
@@ -22,9 +24,11 @@ use tokio::sync::watch;
 use crate::clock::now;
 use crate::config::both_addresses;
 use crate::kubelet::counters::Counters;
+use crate::node::disconnection::LastDisconnection;
 use crate::node::events::record_node_event;
 use crate::node::gc::node_images;
 use crate::node::host;
+use crate::node::site::Site;
 use crate::volumes::features;
 
 /// As a kubelet: the lease is renewed each 10 s and holds for 40 s.
@@ -41,6 +45,11 @@ const UNLINKED_MAX: Duration = Duration::from_secs(20);
 const AMEND_MIN: Duration = Duration::from_secs(1);
 /// A heartbeat that takes longer has the API server checked. A lease write may wait 3 s for another write's sync.
 const HEARTBEAT_SLOW: Duration = Duration::from_secs(5);
+/// Further time after which a node of a Site drops its API connection, whose keep-alives would take minutes to do so.
+const HEARTBEAT_STUCK: Duration = Duration::from_secs(20);
+/// Asks for a response without the status that was just sent.
+const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 const REGISTER_RETRY: Backoff = Backoff::from_ms(100, 5_000);
 const HEARTBEAT_RETRY: Backoff = Backoff::from_ms(200, 5_000);
 /// More pods than this were never measured on one node.
@@ -79,6 +88,8 @@ pub(crate) struct Capacity {
     pub(crate) memory: u64,
     pub(crate) storage: u64,
     pub(crate) pods: u64,
+    /// The counts of extended resources; `None` removes one from the Node.
+    pub(crate) extended: BTreeMap<String, Option<u16>>,
 }
 
 impl Capacity {
@@ -98,7 +109,8 @@ impl Capacity {
                 "the system's memory mapping limit restricts the number of Pods on this node"
             );
         }
-        Self { cpus, memory, storage: host::file_system(data_dir).map_or(0, |found| found.bytes.capacity), pods }
+        let storage = host::file_system(data_dir).map_or(0, |found| found.bytes.capacity);
+        Self { cpus, memory, storage, pods, extended: BTreeMap::new() }
     }
 
     /// Bytes of memory that pods may have.
@@ -162,6 +174,8 @@ pub(crate) struct Registration {
     pub(crate) ready: watch::Sender<bool>,
     /// Whether the API refuses to know this node.
     pub(crate) refused: watch::Sender<bool>,
+    pub(crate) site: Site,
+    pub(crate) disconnection: LastDisconnection,
 }
 
 impl Registration {
@@ -182,7 +196,7 @@ impl Registration {
         while let Err(err) = self.put_object(cidrs).await {
             self.note(Err(&err));
             tracing::warn!(err = %Chain(&err), "registering the node failed, retrying");
-            tokio::time::sleep(backoff.next_delay()).await;
+            tokio::time::sleep(jitter(backoff.next_delay())).await;
         }
         self.note(Ok(()));
         let path = format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", self.node);
@@ -218,8 +232,17 @@ impl Registration {
         json!({"name": self.node.as_str(), "labels": labels, "annotations": annotations})
     }
 
-    async fn patch_metadata(&self) -> Result<(), ClientError> {
-        self.client.patch(&self.path(), PatchType::Merge, &json!({"metadata": self.metadata()})).await.map(drop)
+    async fn patch_metadata(&self) -> Result<Tree, ClientError> {
+        self.client.patch(&self.path(), PatchType::Merge, &json!({"metadata": self.metadata()})).await
+    }
+
+    /// Records a restart if an earlier agent has written the Node's status.
+    fn note_restart(&self, node: &Tree) {
+        let former_boot = dhow_api::meta::text(node, "status.nodeInfo.bootID");
+        if !former_boot.is_empty() {
+            let boot = std::fs::read_to_string(BOOT_ID).unwrap_or_default();
+            self.disconnection.restarted(now(), former_boot, boot.trim());
+        }
     }
 
     /// Makes the object, or renews what this node says of itself in it. One that is made again keeps its range, since
@@ -233,7 +256,7 @@ impl Registration {
         let spec = ranges.first().map_or(json!({}), |first| json!({"podCIDR": first, "podCIDRs": ranges}));
         let object = json!({"apiVersion": "v1", "kind": "Node", "metadata": meta, "spec": spec});
         match self.client.create(&resource_path("", "v1", "nodes", None, None), &object).await {
-            Err(err) if err.is(409) => self.patch_metadata().await,
+            Err(err) if err.is(409) => self.patch_metadata().await.map(|node| self.note_restart(&node)),
             Err(err) if err.is(422) && cidrs.is_some() => {
                 tracing::warn!(err = %Chain(&err), "the node's former Pod range was refused; asking for a new one");
                 Box::pin(self.put_object(None)).await
@@ -251,6 +274,8 @@ impl Registration {
         let (mut images, mut offset_ms) = (None, 0);
         let mut backoff = HEARTBEAT_RETRY;
         let mut published = *self.quic.borrow();
+        // The links, the profile and the last disconnection at the last successful write.
+        let mut written = (0, None, String::new());
         loop {
             if stop.or(self.wait_while_deleted()).await.is_none() {
                 return;
@@ -262,14 +287,32 @@ impl Registration {
             let disputed = standing != since.standing();
             if disputed && !turned && status_at.is_some() {
                 tracing::info!(?standing, "the stored status of this node differs, rewriting it");
+                if since.reachable {
+                    self.disconnection.disputed(now());
+                }
                 since = since.anew(now());
             }
+            let profile = self.site.profile().borrow().clone();
+            let status_every =
+                profile.as_ref().map_or(STATUS_EVERY, |profile| Duration::from_millis(profile.status_ms));
+            let in_site = profile.is_some();
+            let present = (*self.links.borrow(), profile, self.disconnection.suffix());
             let changes = Some(self.images.changes());
             let status_due = disputed
                 || turned
                 || address != published
                 || images != changes
-                || status_at.is_none_or(|at| at.elapsed() >= STATUS_EVERY);
+                || status_at.is_none_or(|at| at.elapsed() >= status_every)
+                // Elsewhere it waits for the next status: a restart of a control node would have all nodes write theirs.
+                || (in_site && present.0 > 0 && present.2 != written.2);
+            // A change of the links often means that the API connection is dead, which only a request shows soon.
+            if in_site && !status_due && present.0 > 0 && present == written {
+                let (standing, pressure) = ((&mut self.standing, since.standing()), &mut self.pressure);
+                if stop.or(linger(standing, pressure, &mut reach.links, LEASE_EVERY)).await.is_none() {
+                    return;
+                }
+                continue;
+            }
             let work = async {
                 if address != published {
                     self.patch_metadata().await?;
@@ -286,6 +329,7 @@ impl Registration {
                     self.counters.set_clock_offset(offset_ms);
                     self.note(Ok(()));
                     published = address;
+                    written = (present.0, present.1, if status_due { present.2 } else { written.2 });
                     if status_at.is_none() || disputed {
                         self.say_whether_ready(since.reachable).await;
                     }
@@ -301,7 +345,7 @@ impl Registration {
                     self.note(Err(&err));
                     tracing::warn!(err = %Chain(&err), "heartbeat failed, retrying");
                     status_at = None;
-                    backoff.next_delay()
+                    jitter(backoff.next_delay())
                 }
             };
             let news = linger((&mut self.standing, since.standing()), &mut self.pressure, &mut reach.links, wait);
@@ -316,6 +360,10 @@ impl Registration {
         let check = async {
             tokio::time::sleep(HEARTBEAT_SLOW).await;
             self.client.check_server().await;
+            tokio::time::sleep(HEARTBEAT_STUCK).await;
+            if self.site.profile().borrow().is_some() {
+                self.client.disconnect().await;
+            }
             std::future::pending().await
         };
         tokio::select! {
@@ -350,7 +398,9 @@ impl Registration {
     async fn write_status(&self, since: Since) -> Result<(), ClientError> {
         let path = format!("{}/status", self.path());
         let status = self.status(since, now());
-        self.client.patch(&path, PatchType::Strategic, &json!({ "status": status })).await.map(drop)
+        let body = Some(("application/strategic-merge-patch+json", json!({"status": status}).to_string().into()));
+        let response = self.client.request(Method::PATCH, &path, ONLY_METADATA, body).await?;
+        if response.status.is_success() { Ok(()) } else { Err(refusal(response.status.as_u16(), &response.body)) }
     }
 
     fn status(&self, since: Since, now: Time) -> Tree {
@@ -363,15 +413,20 @@ impl Registration {
         };
         let c = &self.capacity;
         let resources = |memory: u64| {
-            json!({
+            let mut resources = json!({
                 "cpu": c.cpus.to_string(),
                 "memory": format!("{}Ki", memory / 1024),
                 "ephemeral-storage": format!("{}Ki", c.storage / 1024),
                 "pods": c.pods.to_string(),
-            })
+            });
+            for (name, count) in &c.extended {
+                resources[name] = json!(count.map(|count| count.to_string()));
+            }
+            resources
         };
         let quic = *self.quic.borrow();
         let (ready, clock) = (ready_words(since.reachable, quic), clock_words(since.skew_ms));
+        let ready = (ready.0, ready.1 + &self.disconnection.suffix());
         let addresses =
             both_addresses(quic.ip()).iter().map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
         // The list merges by type, of which two addresses may have one.
@@ -400,7 +455,7 @@ impl Registration {
             "nodeInfo": {
                 "machineID": read("/etc/machine-id"),
                 "systemUUID": read("/etc/machine-id"),
-                "bootID": read("/proc/sys/kernel/random/boot_id"),
+                "bootID": read(BOOT_ID),
                 "kernelVersion": read("/proc/sys/kernel/osrelease"),
                 "osImage": "Dhow",
                 "containerRuntimeVersion": runtime,
@@ -416,7 +471,9 @@ impl Registration {
     async fn renew_lease(&self) -> Result<Option<Time>, ClientError> {
         let path = |name| resource_path("coordination.k8s.io", "v1", "leases", Some("kube-node-lease"), name);
         let renewed = now().to_rfc3339_micro();
-        let patch = json!({"spec": {"renewTime": renewed}});
+        let grace_s = self.site.profile().borrow().as_ref().map(|profile| profile.grace_ms() / 1000);
+        let duration_s = grace_s.unwrap_or(LEASE_S.into());
+        let patch = json!({"spec": {"renewTime": renewed, "leaseDurationSeconds": duration_s}});
         let body = Some(("application/merge-patch+json", patch.to_string().into()));
         let response =
             self.client.request(Method::PATCH, &path(Some(self.node.as_str())), "application/json", body).await?;
@@ -432,7 +489,7 @@ impl Registration {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
             "metadata": {"name": self.node.as_str(), "namespace": "kube-node-lease", "ownerReferences": [owner]},
-            "spec": {"holderIdentity": self.node.as_str(), "leaseDurationSeconds": LEASE_S, "renewTime": renewed},
+            "spec": {"holderIdentity": self.node.as_str(), "leaseDurationSeconds": duration_s, "renewTime": renewed},
         });
         self.client.create(&path(None), &lease).await.map(|_| None)
     }

@@ -9,12 +9,15 @@ use dhow_tasks::Stop;
 use dhow_types::NodeName;
 
 use crate::node::control_nodes::ControlNodes;
+use crate::node::site::{self, Site};
 
 /// Interval between attempts to move to the preferred control node.
 const REBALANCE_EVERY: Duration = Duration::from_secs(30);
+/// The same in heartbeats for a node of a Site: an attempt may cost a DNS query and a TLS handshake.
+const REBALANCE_HEARTBEATS: u32 = 144;
 
 /// Checks the current server on request, and returns to the preferred one when it is ready.
-pub(crate) async fn run(client: Client, control: ControlNodes, node: NodeName, stop: Stop) {
+pub(crate) async fn run(client: Client, control: ControlNodes, site: Site, node: NodeName, stop: Stop) {
     let checks = async {
         loop {
             control.check_requested().await;
@@ -23,7 +26,9 @@ pub(crate) async fn run(client: Client, control: ControlNodes, node: NodeName, s
     };
     let moves = async {
         loop {
-            tokio::time::sleep(REBALANCE_EVERY).await;
+            let in_site =
+                site.profile().borrow().as_ref().map(|profile| site::heartbeat(profile) * REBALANCE_HEARTBEATS);
+            tokio::time::sleep(in_site.unwrap_or(REBALANCE_EVERY)).await;
             if let Some(preferred) = control.preferred(&node).await {
                 client.move_to(&preferred).await;
             }

@@ -1,0 +1,91 @@
+//! Heartbeats on quiet links: one small datagram that keeps the link and NAT mappings open, and shows that a node lives.
+//!
+//! Layout: the byte 7, two bytes of interval in seconds (big-endian), and one byte that is 1 if the node is healthy.
+//! Control nodes of earlier releases ignore it.
+
+use crate::connection::Connection;
+use bytes::Bytes;
+use std::time::Duration;
+
+/// The first byte, which no other datagram on a link to a control node has.
+const KIND: u8 = 7;
+/// Time in which QUIC notices a lost packet on a slow link. It does not repeat datagrams.
+const LOSS_NOTICED: Duration = Duration::from_secs(3);
+
+/// A node's sign of life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Heartbeat {
+    /// Time until the next one, in whole seconds and at least one.
+    pub interval: Duration,
+    /// Whether the node can also reach the API. If not, the heartbeat only keeps the link open.
+    pub is_healthy: bool,
+}
+
+impl Heartbeat {
+    fn encode(self) -> Bytes {
+        let [high, low] = u16::try_from(self.interval.as_secs()).unwrap_or(u16::MAX).to_be_bytes();
+        Bytes::from(vec![KIND, high, low, self.is_healthy.into()])
+    }
+
+    /// Skips bytes after the known fields, which are for later releases.
+    pub(crate) fn decode(datagram: &[u8]) -> Option<Self> {
+        let [KIND, high, low, health, ..] = *datagram else { return None };
+        let seconds = u16::from_be_bytes([high, low]).max(1);
+        Some(Self { interval: Duration::from_secs(seconds.into()), is_healthy: health == 1 })
+    }
+
+    /// Sends the heartbeat, and returns when the next one is due: after the interval, or soon after a packet was lost.
+    pub async fn send(self, connection: &Connection) {
+        let lost = connection.lost();
+        if let Err(error) = connection.send_datagram(self.encode()) {
+            tracing::trace!(peer = connection.peer(), %error, "sending a heartbeat failed");
+        }
+        tokio::time::sleep(self.interval.min(LOSS_NOTICED)).await;
+        if connection.lost() == lost {
+            tokio::time::sleep(self.interval.saturating_sub(LOSS_NOTICED)).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Endpoint;
+    use crate::unread::tests::identity;
+
+    #[tokio::test]
+    async fn neither_end_of_a_quiet_link_sends_keep_alives() {
+        let (tls, runtime) = (identity(), tokio::runtime::Handle::current());
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let control = Endpoint::on(socket, &tls, move |_| runtime.clone()).unwrap();
+        let node = Endpoint::bind("127.0.0.1:0".parse().unwrap(), &tls).unwrap();
+        let (here, there) =
+            tokio::join!(node.connect_quiet(control.local_addr(), "n", Duration::ZERO), control.accept());
+        let (here, there) = (here.unwrap(), there.unwrap());
+        // The first window also has the end of the handshake. Each is longer than the keep-alive of other links.
+        for _ in 0..3 {
+            let before = (here.received(), there.received());
+            tokio::time::sleep(Duration::from_secs(6)).await;
+            if (here.received(), there.received()) == before {
+                return assert!(!here.is_closed());
+            }
+        }
+        panic!("the link never fell silent");
+    }
+
+    #[test]
+    fn heartbeats_are_told_from_other_datagrams() {
+        let beat = |seconds, is_healthy| Heartbeat { interval: Duration::from_secs(seconds), is_healthy };
+        assert_eq!(beat(300, true).encode(), [7, 1, 44, 1][..]);
+        for (datagram, expected) in [
+            (&[7, 1, 44, 1][..], Some(beat(300, true))),
+            (&[7, 0, 25, 0, 9], Some(beat(25, false))),
+            (&[7, 0, 0, 1], Some(beat(1, true))),
+            (&[7, 0, 25], None),
+            (&[6, 0, 25, 1], None),
+            (&[], None),
+        ] {
+            assert_eq!(Heartbeat::decode(datagram), expected, "{datagram:?}");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Tests that control nodes keep a node of a Site alive by its heartbeats, and that its Node says why it was gone.
+
+use crate::harness::{ON_FULL_DISKS, eventually, own_address, reserve_processors};
+use crate::members::{Member, Process};
+use std::collections::BTreeSet;
+use std::process::Command;
+
+const SITE: &str = "{apiVersion: dhow.dev/v1alpha1, kind: Site, metadata: {name: shop}, spec: {heartbeatInterval: 1s}}";
+
+fn get(member: &Member, object: &[&str], path: &str) -> Result<String, String> {
+    let text = member.try_dhow(&[&["get"], object, &["-o", &format!("jsonpath={{{path}}}")]].concat())?;
+    Ok(text.trim().to_owned())
+}
+
+fn ready(member: &Member, field: &str) -> Result<String, String> {
+    get(member, &["node", "till"], &format!(".status.conditions[?(@.type==\"Ready\")].{field}"))
+}
+
+fn wait_for_ready(member: &Member, field: &str, end: &str) {
+    eventually(|| ready(member, field).and_then(|found| if found.ends_with(end) { Ok(()) } else { Err(found) }));
+}
+
+/// The agent itself renews at most every 10 s, so ten renewals within the time limit are those of control nodes.
+fn wait_for_renewals(member: &Member) {
+    let mut times = BTreeSet::new();
+    eventually(|| {
+        times.insert(get(member, &["lease", "till", "-n", "kube-node-lease"], ".spec.renewTime")?);
+        if times.len() > 10 { Ok(()) } else { Err(format!("{times:?}")) }
+    });
+}
+
+#[test]
+fn heartbeats_outlast_the_leader_and_the_node_says_why_they_stopped() {
+    let _processors = reserve_processors();
+    let dir = tempfile::tempdir().unwrap();
+    let mut first = Member::first(dir.path());
+    let others = ["b", "c"].map(|name| Member::join(dir.path(), name, &first, &[]));
+    let file = dir.path().join("site.yaml");
+    std::fs::write(&file, SITE).unwrap();
+    eventually(|| first.try_dhow(&["apply", "-f", file.to_str().unwrap()]));
+    let (data, token) = (dir.path().join("till"), first.dhow(&["token", "create", "--agent", "--site", "shop"]));
+    let member = &others[0];
+    let start = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
+        command.args(["agent", "--server", &member.url, "--token", token.trim(), "--name", "till"]);
+        command.args(["--node-ip", &own_address(&data).to_string()]).args(ON_FULL_DISKS).arg("--data-dir").arg(&data);
+        Process::start(&mut command).0
+    };
+    let agent = start();
+    wait_for_ready(member, "message", "dhow agent is ready");
+    eventually(|| {
+        let list = first.try_dhow(&["member", "list"])?;
+        if list.matches("voter").count() == 2 { Ok(()) } else { Err(list) }
+    });
+
+    first.kill();
+    wait_for_renewals(member);
+    assert_eq!(ready(member, "status").unwrap(), "True");
+
+    drop(agent);
+    let _agent = start();
+    wait_for_ready(member, "message", ": the agent was restarted");
+}
