@@ -3,7 +3,9 @@
 //! To the control node, a simulated node looks like an agent. It joins with a token, uses its own certificate and
 //! connection, keeps a QUIC link to each control node, renews its Lease, watches what an agent watches, and runs its Pods
 //! through the agent's real state machine. Only the containers are missing: every start succeeds immediately.
+//! A node of a Site follows the feed and sends heartbeats instead.
 
+mod feed;
 mod link;
 pub(crate) mod summary;
 
@@ -14,7 +16,8 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, In, Out, PodEvent, PodRef, PulledImage, Written};
-use dhow_client::{Client, ClientError, Event, Method, PatchType, resource_path};
+use dhow_api::site::Profile;
+use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, resource_path};
 use dhow_pki::{Identity, KeyId};
 use dhow_quic::{Endpoint, Tls};
 use dhow_runtime_contract::{Exit, ExitReason};
@@ -102,7 +105,7 @@ pub(crate) async fn measure(parent: &Path) -> anyhow::Result<()> {
 }
 
 /// The simulated nodes of a cluster. They end when this is dropped.
-pub(crate) struct Nodes(JoinSet<anyhow::Result<()>>);
+pub(crate) struct Nodes(JoinSet<anyhow::Result<()>>, watch::Sender<()>);
 
 impl Nodes {
     /// Lets [`NODES`] nodes join, and waits until all are Ready.
@@ -116,18 +119,28 @@ impl Nodes {
     /// Starts nodes that join in the background, spread evenly over the control nodes.
     pub(crate) fn start(controls: &[Control], count: usize) -> anyhow::Result<Self> {
         let token = controls[0].dhow(&["token", "create", "--agent"])?;
+        Ok(Self::start_with(controls, vec![token; count], None))
+    }
+
+    /// Starts a node for each token. `site` is the profile of the Sites that the tokens name.
+    pub(crate) fn start_with(controls: &[Control], tokens: Vec<String>, site: Option<Profile>) -> Self {
         let turns = Arc::new(Semaphore::new(JOINS_MAX));
-        let mut nodes = JoinSet::new();
-        for number in 0..count {
+        let (mut nodes, reconnect) = (JoinSet::new(), watch::Sender::new(()));
+        for (number, token) in tokens.into_iter().enumerate() {
             let mut urls: Vec<String> = controls.iter().map(|control| control.url().to_owned()).collect();
             urls.rotate_left(number % controls.len());
-            let (token, turns) = (token.clone(), turns.clone());
+            let (site, turns, reconnect) = (site.clone(), turns.clone(), reconnect.subscribe());
             nodes.spawn(async move {
                 let turn = turns.acquire_owned().await?;
-                Node::join(number, urls, &token).await?.run(turn).await
+                Node::join(number, urls, &token, site).await?.run(turn, reconnect).await
             });
         }
-        Ok(Self(nodes))
+        Self(nodes, reconnect)
+    }
+
+    /// Makes all nodes drop their connections and links at once.
+    pub(crate) fn reconnect(&self) {
+        self.1.send_replace(());
     }
 
     /// Runs `work`, but fails as soon as a node ends.
@@ -180,7 +193,7 @@ async fn settle(client: &Client) -> anyhow::Result<u64> {
     }
 }
 
-fn is_ready(object: &Tree) -> bool {
+pub(crate) fn is_ready(object: &Tree) -> bool {
     let conditions = object["status"]["conditions"].as_array();
     conditions.into_iter().flatten().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }
@@ -199,11 +212,12 @@ struct Node {
     urls: Vec<String>,
     client: Client,
     endpoint: Endpoint,
+    site: Option<Profile>,
 }
 
 impl Node {
     /// Gets a certificate from the preferred control node.
-    async fn join(number: usize, urls: Vec<String>, token: &str) -> anyhow::Result<Self> {
+    async fn join(number: usize, urls: Vec<String>, token: &str, site: Option<Profile>) -> anyhow::Result<Self> {
         let name = format!("node-{number:03}");
         let dir = tempfile::tempdir()?;
         let joined = dhow_node::join(&urls[0], Some(token), &name, dir.path()).await?;
@@ -220,39 +234,34 @@ impl Node {
         })?;
         // The address appears only in objects; all traffic stays on loopback.
         let ip = Ipv4Addr::from_bits(Ipv4Addr::new(192, 168, 1, 0).to_bits() + u32::try_from(number)?);
-        Ok(Self { name, ip, key, urls, client, endpoint: Endpoint::bind("127.0.0.1:0".parse()?, &tls)? })
+        Ok(Self { name, ip, key, urls, client, site, endpoint: Endpoint::bind("127.0.0.1:0".parse()?, &tls)? })
     }
 
     /// Runs until it fails, and releases `turn` after its first status.
-    async fn run(self, turn: OwnedSemaphorePermit) -> anyhow::Result<()> {
+    async fn run(self, turn: OwnedSemaphorePermit, mut reconnect: watch::Receiver<()>) -> anyhow::Result<()> {
         let range = self.register().await?;
         // They end with this task.
         let mut tasks = JoinSet::new();
         let suspicion = Arc::new(Notify::new());
         for url in &self.urls {
-            tasks.spawn(link::keep(self.endpoint.clone(), url.clone(), suspicion.clone()));
+            let to = (self.endpoint.clone(), url.clone());
+            tasks.spawn(link::keep(to, self.site.clone(), suspicion.clone(), reconnect.clone()));
         }
         tasks.spawn(self.clone().choose_server(suspicion));
-        let of_proxy = dhow_routes::Kind::ALL.map(|kind| {
-            let (group, plural) = kind.resource();
-            resource_path(group, "v1", plural, None, None)
-        });
-        for path in WATCHED.into_iter().chain(of_proxy.iter().map(String::as_str)) {
-            let mut objects = Summary::watch(&self.client, path);
-            tasks.spawn(async move {
-                loop {
-                    objects.next().await;
-                }
-            });
-        }
-        let (told, is_stored_ready) = watch::channel(true);
-        tasks.spawn(self.clone().watch_nodes(told));
-        let (sender, pods) = mpsc::channel(PODS_QUEUE);
-        let mut watcher = self.client.watch(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.name));
+        let client = self.client.clone();
         tasks.spawn(async move {
-            while sender.send(watcher.next().await).await.is_ok() {}
-            Ok(())
+            loop {
+                reconnect.changed().await?;
+                client.disconnect().await;
+            }
         });
+        let (told, is_stored_ready) = watch::channel(true);
+        let (sender, pods) = mpsc::channel(PODS_QUEUE);
+        if self.site.is_some() {
+            tasks.spawn(feed::follow((self.client.clone(), self.name.clone()), sender, told));
+        } else {
+            self.watch(&mut tasks, sender, told);
+        }
         let (events, news) = mpsc::channel(EVENTS_QUEUE);
         tasks.spawn(tell(self.client.clone(), self.name.clone(), news));
         let runner = Runner {
@@ -271,6 +280,28 @@ impl Node {
         tasks.spawn(runner.run(pods));
         tasks.spawn(self.keep(turn, is_stored_ready));
         tasks.join_next().await.context("there are tasks")??
+    }
+
+    /// Starts the watches of a node without a Site.
+    fn watch(&self, tasks: &mut JoinSet<anyhow::Result<()>>, pods: mpsc::Sender<Event>, told: watch::Sender<bool>) {
+        let of_proxy = dhow_routes::Kind::ALL.map(|kind| {
+            let (group, plural) = kind.resource();
+            resource_path(group, "v1", plural, None, None)
+        });
+        for path in WATCHED.into_iter().chain(of_proxy.iter().map(String::as_str)) {
+            let mut objects = Summary::watch(&self.client, path);
+            tasks.spawn(async move {
+                loop {
+                    objects.next().await;
+                }
+            });
+        }
+        tasks.spawn(self.clone().watch_nodes(told));
+        let mut watcher = self.client.watch(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.name));
+        tasks.spawn(async move {
+            while pods.send(watcher.next().await).await.is_ok() {}
+            Ok(())
+        });
     }
 
     /// Checks the current server when the leader asks for it, and returns to the preferred one.
@@ -322,11 +353,13 @@ impl Node {
     async fn keep(self, turn: OwnedSemaphorePermit, mut is_stored_ready: watch::Receiver<bool>) -> anyhow::Result<()> {
         let (since, mut turn, mut backoff) = (now(), Some(turn), RETRY);
         let mut status_at: Option<Instant> = None;
+        let in_site = self.site.as_ref().map(|site| Duration::from_millis(site.status_ms));
+        let (status_every, lease_every) = in_site.map_or((STATUS_EVERY, LEASE_EVERY), |every| (every, every));
         loop {
-            let is_due = !*is_stored_ready.borrow() || status_at.is_none_or(|at| at.elapsed() >= STATUS_EVERY);
+            let is_due = !*is_stored_ready.borrow() || status_at.is_none_or(|at| at.elapsed() >= status_every);
             if self.heartbeat(is_due.then(|| self.status(since, now()))).await.is_err() {
                 status_at = None;
-                tokio::time::sleep(backoff.next_delay()).await;
+                tokio::time::sleep(jitter(backoff.next_delay())).await;
                 continue;
             }
             drop(turn.take());
@@ -335,7 +368,7 @@ impl Node {
                 status_at = Some(Instant::now());
             }
             tokio::time::sleep(AMEND_MIN).await;
-            drop(tokio::time::timeout(LEASE_EVERY - AMEND_MIN, is_stored_ready.wait_for(|is| !is)).await);
+            drop(tokio::time::timeout(lease_every - AMEND_MIN, is_stored_ready.wait_for(|is| !is)).await);
         }
     }
 

@@ -2,7 +2,9 @@
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use dhow_quic::{Connection, Endpoint};
+use dhow_api::site::Profile;
+use dhow_client::jitter;
+use dhow_quic::{Connection, Endpoint, Heartbeat};
 use dhow_types::Backoff;
 use http::{Request, Response, StatusCode};
 use http_body_util::Empty;
@@ -10,7 +12,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
-use tokio::sync::Notify;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
 
 /// The name in a control node's certificate.
 const CONTROL_NAME: &str = "dhow-control";
@@ -19,15 +22,36 @@ const CONTROL_NAME: &str = "dhow-control";
 const RETRY: Backoff = Backoff::from_ms(100, 5_000);
 
 /// Reconnects forever, and signals `suspicion` when the leader asks the node to check its server.
-pub(super) async fn keep(endpoint: Endpoint, url: String, suspicion: Arc<Notify>) -> anyhow::Result<()> {
+pub(super) async fn keep(
+    (endpoint, url): (Endpoint, String),
+    site: Option<Profile>,
+    suspicion: Arc<Notify>,
+    mut reconnect: watch::Receiver<()>,
+) -> anyhow::Result<()> {
     let address = url.strip_prefix("https://").context("the API is reached by HTTPS")?.parse()?;
     let mut backoff = RETRY;
     loop {
-        if let Ok(connection) = endpoint.connect(address, CONTROL_NAME).await {
+        let dialed = match &site {
+            Some(site) => endpoint.connect_quiet(address, CONTROL_NAME, Duration::from_millis(site.grace_ms())).await,
+            None => endpoint.connect(address, CONTROL_NAME).await,
+        };
+        if let Ok(connection) = dialed {
             backoff.reset();
-            serve(&connection, &suspicion).await;
+            tokio::select! {
+                () = serve(&connection, &suspicion) => {}
+                () = send_heartbeats(&connection, site.as_ref()) => {}
+                Ok(()) = reconnect.changed() => connection.close(),
+            }
         }
-        tokio::time::sleep(backoff.next_delay()).await;
+        tokio::time::sleep(jitter(backoff.next_delay())).await;
+    }
+}
+
+/// Never returns.
+async fn send_heartbeats(connection: &Connection, site: Option<&Profile>) {
+    let Some(site) = site else { return std::future::pending().await };
+    loop {
+        Heartbeat { interval: Duration::from_millis(site.heartbeat_ms), is_healthy: true }.send(connection).await;
     }
 }
 
