@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dhow_switch::Stream;
@@ -34,15 +34,16 @@ pub(super) async fn serve_connection(
 ) {
     let guests = Arc::<Mutex<Guests>>::default();
     let (sends, unread) = (stream.sends().clone(), Unread::new(stream.sends().clone()));
-    // The container is to stop: the next response is the connection's last.
-    let stops = Arc::<AtomicBool>::default();
+    // Each response reads the state itself: this task can go from one request to the next without waiting, and so
+    // without noticing a stop below.
+    let state = Arc::new(desired_state.clone());
     let service = service_fn(|request: Request<Incoming>| {
         let request = unread.watch(request);
-        let (server, guests, unread, stops) = (server.clone(), guests.clone(), unread.clone(), stops.clone());
+        let (server, guests, unread, state) = (server.clone(), guests.clone(), unread.clone(), state.clone());
         let caller = caller.clone();
         async move {
             let mut response = server.answer(request, caller, &guests).await;
-            if unread.ends_connection() || stops.load(Ordering::Relaxed) {
+            if unread.ends_connection() || *state.borrow() != DesiredState::Run {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(response)
@@ -65,7 +66,6 @@ pub(super) async fn serve_connection(
                 result = &mut connection => return result,
                 _ = stop_requested(&mut desired_state) => {}
             }
-            stops.store(true, Ordering::Relaxed);
             tokio::select! {
                 biased;
                 result = &mut connection => return result,

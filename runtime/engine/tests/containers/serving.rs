@@ -452,11 +452,16 @@ async fn a_probe_is_answered_while_clients_hold_all_that_the_container_works_on(
 async fn a_kept_connection_is_good_for_one_more_request_when_the_container_stops() {
     let net = Net::new();
     // A busy machine may take longer to send a request than a container waits for it.
-    let mut pods = 2..5;
-    while !is_answered_after_the_stop(&net, pods.next().unwrap()).await {}
+    for last in 2..12 {
+        let answer = answer_after_the_stop(&net, last).await;
+        if answer.contains("HTTP/1.1") {
+            return assert!(answer.contains("connection: close") && answer.contains("hello\n"), "{answer}");
+        }
+    }
+    panic!("every container closed the connection without an answer");
 }
 
-async fn is_answered_after_the_stop(net: &Net, last: u8) -> bool {
+async fn answer_after_the_stop(net: &Net, last: u8) -> String {
     let (request, at) = ("GET / HTTP/1.1\r\nhost: test\r\n\r\n", format!("10.64.0.{last}:8080").parse().unwrap());
     let container = start(&load("http").await, spec(&[]), net.pod(last));
     container.running().await.unwrap();
@@ -469,7 +474,7 @@ async fn is_answered_after_the_stop(net: &Net, last: u8) -> bool {
     let mut answer = String::new();
     let _too_late = stream.read_to_string(&mut answer).await;
     assert_eq!(container.wait().await.code, 0);
-    answer.contains("connection: close") && answer.contains("hello\n")
+    answer
 }
 
 #[tokio::test]
