@@ -6,7 +6,9 @@ use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Subcommand;
-use dhow_pki::token::{JoinToken, MEMBER_NAME, NODE_NAME, SINGLE_USE};
+use dhow_api::enrollment::Enrollment;
+use dhow_api::site;
+use dhow_pki::token::{JoinToken, MEMBER_NAME, NODE_LABELS, NODE_NAME, NODE_TAINTS, SINGLE_USE, USAGE_ENROLLMENT};
 use http::Method;
 use serde_json::{Value as Tree, json};
 
@@ -45,7 +47,7 @@ struct Create {
     #[arg(long)]
     agent: bool,
     /// Also let control nodes join, which gives full access to the cluster; the default, with a warning
-    #[arg(long, conflicts_with_all = ["agent", "name", "once"])]
+    #[arg(long, conflicts_with_all = ["agent", "name", "once", "site", "node_labels", "node_taints"])]
     control: bool,
     /// Restrict the token to an agent with this name; implies --agent
     #[arg(long, value_parser = parse_name)]
@@ -53,6 +55,15 @@ struct Create {
     /// Delete the token when an agent joins with it; implies --agent
     #[arg(long)]
     once: bool,
+    /// Put the agents that join into this Site, which must exist; implies --agent
+    #[arg(long, value_parser = parse_name)]
+    site: Option<String>,
+    /// Give their Nodes these labels, which the agents cannot change; implies --agent
+    #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',')]
+    node_labels: Vec<String>,
+    /// Give their Nodes these taints, which the agents cannot change; implies --agent
+    #[arg(long, value_name = "KEY[=VALUE]:EFFECT", value_delimiter = ',')]
+    node_taints: Vec<String>,
 }
 
 fn parse_name(name: &str) -> Result<String, String> {
@@ -65,8 +76,15 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         Action::Create(options) => create(&session, options).await?,
         Action::List => {
             let list = session.client.get(&format!("{SECRETS}?fieldSelector=type%3D{}", escape(SECRET_TYPE))).await?;
-            let header = ["ID", "JOINS", "NAME", "USES", "EXPIRES"].map(str::to_owned).to_vec();
-            output::table(&[header].into_iter().chain(items(&list).iter().map(row)).collect::<Vec<_>>());
+            let header = ["ID", "JOINS", "NAME", "USES", "EXPIRES", "LABELS", "TAINTS"].map(str::to_owned).to_vec();
+            let mut rows: Vec<_> = [header].into_iter().chain(items(&list).iter().map(row)).collect();
+            if items(&list)
+                .iter()
+                .all(|secret| [NODE_LABELS, NODE_TAINTS].iter().all(|key| secret["data"][key].is_null()))
+            {
+                rows.iter_mut().for_each(|row| row.truncate(row.len() - 2));
+            }
+            output::table(&rows);
         }
         Action::Delete { tokens } => {
             for token in tokens {
@@ -77,7 +95,15 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn create(session: &Session, Create { hours, agent, control, name, once }: Create) -> anyhow::Result<()> {
+async fn create(session: &Session, options: Create) -> anyhow::Result<()> {
+    let Create { hours, agent, control, name, once, site, node_labels, node_taints } = options;
+    let of_site = site.iter().map(|name| format!("{}={name}", site::LABEL));
+    let (labels, taints) = (of_site.chain(node_labels).collect::<Vec<_>>().join(","), node_taints.join(","));
+    let enrollment = Enrollment::parse(&labels, &taints)?;
+    let enrolls = enrollment != Enrollment::default();
+    if enrolls {
+        check_support(session, enrollment.labels.get(site::LABEL)).await?;
+    }
     let ca = session.client.request(Method::GET, "/cacerts", "*/*", None).await?;
     let ca = std::str::from_utf8(&ca.body).context("the cluster's CA certificate")?;
     let token = JoinToken::random(&dhow_pki::certificate_sha256_hex(ca)?)?;
@@ -85,9 +111,12 @@ async fn create(session: &Session, Create { hours, agent, control, name, once }:
     // A bootstrap token in the form of kubeadm, so that other tools understand it.
     let mut data = json!({
         "token-id": token.id, "token-secret": token.secret, "expiration": expiration.to_rfc3339(),
-        "usage-bootstrap-authentication": "true",
     });
-    let is_for_agents = agent || once || name.is_some();
+    data[if enrolls { USAGE_ENROLLMENT } else { "usage-bootstrap-authentication" }] = "true".into();
+    for (key, list) in [(NODE_LABELS, labels), (NODE_TAINTS, taints)].into_iter().filter(|(_, list)| !list.is_empty()) {
+        data[key] = list.into();
+    }
+    let is_for_agents = agent || once || name.is_some() || enrolls;
     if !is_for_agents {
         data["auth-extra-groups"] = CONTROL_NODES.into();
     }
@@ -111,6 +140,22 @@ async fn create(session: &Session, Create { hours, agent, control, name, once }:
     Ok(())
 }
 
+/// Refuses a cluster that cannot give nodes labels and taints, and a Site that does not exist.
+async fn check_support(session: &Session, name: Option<&String>) -> anyhow::Result<()> {
+    let sites = match session.client.get(&format!("/apis/{}/{}", site::GROUP, site::VERSION)).await {
+        Err(err) if err.is(404) => Tree::Null,
+        found => found?,
+    };
+    if !dhow_api::meta::list(&sites, "resources").iter().any(|resource| resource["name"] == "sites") {
+        bail!("--site, --node-labels and --node-taints need a cluster that serves Sites: upgrade its control nodes");
+    }
+    let Some(name) = name else { return Ok(()) };
+    match session.client.get(&format!("{}/{}", site::PATH, escape(name))).await {
+        Err(err) if err.is(404) => bail!("no Site is named `{name}`: create it first, or see `dhow get sites`"),
+        found => Ok(found.map(drop)?),
+    }
+}
+
 fn row(secret: &Tree) -> Vec<String> {
     let value = |key: &str| String::from_utf8(STANDARD.decode(secret["data"][key].as_str()?).ok()?).ok();
     let is_for_control =
@@ -122,6 +167,8 @@ fn row(secret: &Tree) -> Vec<String> {
         value(NODE_NAME).or_else(|| value(MEMBER_NAME)).unwrap_or_else(|| "<any>".to_owned()),
         if is_once { "once" } else { "unlimited" }.to_owned(),
         value("expiration").unwrap_or_else(|| "<never>".to_owned()),
+        value(NODE_LABELS).unwrap_or_else(|| "<none>".to_owned()),
+        value(NODE_TAINTS).unwrap_or_else(|| "<none>".to_owned()),
     ]
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod bootstrap;
 mod conditions;
 mod definitions;
 mod gateway_api;
+mod site_api;
 mod snapshot_api;
 
 use crate::access::Access;

@@ -18,6 +18,13 @@ const SECRET_LEN: usize = 16;
 pub const NODE_NAME: &str = "dhow-node-name";
 /// The key in a token's Secret that restricts it to one agent. The Secret is deleted when that agent joins.
 pub const SINGLE_USE: &str = "dhow-single-use";
+/// The key in a token's Secret with the labels of its nodes: `key=value,…`.
+pub const NODE_LABELS: &str = "dhow-node-labels";
+/// The key in a token's Secret with the taints of its nodes: `key=value:Effect,…`.
+pub const NODE_TAINTS: &str = "dhow-node-taints";
+/// The key that enables a token with labels or taints, in place of `usage-bootstrap-authentication`. A control node that
+/// would ignore them does not know this key, and so refuses the token.
+pub const USAGE_ENROLLMENT: &str = "usage-dhow-enrollment";
 /// The key in a token's Secret that restricts it to a control node of this name.
 pub const MEMBER_NAME: &str = "dhow-member-name";
 

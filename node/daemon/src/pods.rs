@@ -16,6 +16,7 @@ pub(crate) mod images;
 mod limit_files;
 mod linking;
 mod panics;
+mod prefetch;
 mod prepare;
 mod probes;
 pub(crate) mod runner;

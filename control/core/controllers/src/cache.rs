@@ -3,11 +3,12 @@
 
 use crate::controllers::called_service;
 use crate::views::{
-    Claim, Class, ConditionStatus, Label, Node, Pod, ReplicaSet, View, Viewed, Volume, has_lost_pods, resource,
-    view_after,
+    Claim, Class, ConditionStatus, Label, Node, Pod, ReplicaSet, Site, View, Viewed, Volume, evicts_by_condition,
+    has_lost_pods, resource, view_after,
 };
 use dhow_api::kinds::{DEFINITIONS, Kinds};
 use dhow_api::selector::LabelSelector;
+use dhow_api::site::Profile;
 use dhow_state::{Change, Key, Object};
 use dhow_types::{NodeName, Revision, Time};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -154,6 +155,7 @@ impl Cache {
         let seen = Seen { key: change.key.clone(), old, new };
         self.link(&seen, change.revision);
         self.note_life(now, &seen);
+        self.note_interval(now, &seen);
         self.forget(&seen);
         seen
     }
@@ -295,6 +297,19 @@ impl Cache {
             && self.named::<Node>(node.as_str()).is_none()
         {
             self.missing_nodes.entry(node.as_str().to_owned()).or_insert(now);
+        }
+    }
+
+    /// Restarts the grace period of the nodes whose heartbeat interval may have changed: they have yet to learn of it.
+    fn note_interval(&mut self, now: Time, seen: &Seen) {
+        let interval = |site: Option<&Arc<Site>>| site.map(|site| site.profile.heartbeat_ms);
+        let nodes: Vec<Arc<Node>> = match (seen.views::<Node>(), seen.views::<Site>()) {
+            ((Some(old), Some(new)), _) if old.site() != new.site() => vec![Arc::clone(new)],
+            (_, (old, new)) if interval(old) != interval(new) => self.nodes_of_changed_site(seen).cloned().collect(),
+            _ => return,
+        };
+        for node in nodes.iter().filter(|node| node.ready != Some(ConditionStatus::Unknown)) {
+            self.heartbeats.insert(node.object.key.name.to_string(), now);
         }
     }
 
@@ -526,6 +541,27 @@ impl Cache {
         self.group_revision.get(uid).copied().unwrap_or_default()
     }
 
+    /// Returns the settings of a node's Site, if it has one.
+    pub(crate) fn profile_of(&self, node: &Node) -> Option<&Profile> {
+        Some(&self.named::<Site>(node.site()?)?.profile)
+    }
+
+    /// Returns the nodes whose label names the changed object, if that is a Site.
+    pub(crate) fn nodes_of_changed_site<'a>(&'a self, seen: &'a Seen) -> impl Iterator<Item = &'a Arc<Node>> {
+        let nodes = seen.is(resource::SITES).then(|| self.all::<Node>(""));
+        nodes.into_iter().flatten().filter(|node| node.site() == Some(&*seen.key.name))
+    }
+
+    /// Returns whether a node belongs to a Site and is not ready.
+    pub(crate) fn is_offline_at_site(&self, node: &Node) -> bool {
+        node.ready != Some(ConditionStatus::True) && self.profile_of(node).is_some()
+    }
+
+    /// Returns whether a node is offline, and its Site does not yet allow its Pods to be replaced.
+    pub(crate) fn is_excused(&self, node: &Node) -> bool {
+        self.is_offline_at_site(node) && evicts_by_condition(node).is_none()
+    }
+
     /// When a node was last heard of, by our clock.
     pub(crate) fn heartbeat(&self, node: &str) -> Option<Time> {
         self.heartbeats.get(node).copied()
@@ -535,6 +571,10 @@ impl Cache {
     /// of the node, though not of its object.
     pub(crate) fn presume_lost(&mut self, node: &str, since: Time) -> Option<Seen> {
         let key = Key::new(resource::NODES, "", node);
+        // Seconds of silence are normal at a site.
+        if self.profile_of(self.get::<Node>(&key)?).is_some() {
+            return None;
+        }
         let (object, view) = self.entry(&key)?;
         let side = Side { object: Arc::clone(object), view: view.clone() };
         let heard = self.heartbeats.get_mut(node).filter(|heard| **heard <= since)?;

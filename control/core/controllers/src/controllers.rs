@@ -52,6 +52,7 @@ pub(crate) static CONTROLLERS: &[Controller] = &[
     garbage::CONTROLLER,
     nodes::node_lifecycle::CONTROLLER,
     nodes::eviction_rate::CONTROLLER,
+    nodes::site::CONTROLLER,
     nodes::node_ipam::CONTROLLER,
     workloads::pod_gc::CONTROLLER,
     nodes::taint_eviction::CONTROLLER,

@@ -55,7 +55,13 @@ impl Ctx<'_> {
     /// When a node counts as lost if nothing more is heard of it.
     pub(crate) fn lost_at(&self, node: &Node) -> Time {
         let heard = self.cache.heartbeat(&node.object.key.name).unwrap_or(self.now);
-        heard + self.config.node_grace_s.saturating_mul(1000)
+        heard + self.grace_ms(node)
+    }
+
+    /// Returns a node's grace period. A site never shortens it, because earlier agents ignore its heartbeat interval.
+    fn grace_ms(&self, node: &Node) -> u64 {
+        let of_site = self.cache.profile_of(node).map_or(0, |profile| profile.grace_ms());
+        self.config.node_grace_s.saturating_mul(1000).max(of_site)
     }
 
     /// Whether a node has been silent for its whole grace period.
@@ -65,7 +71,7 @@ impl Ctx<'_> {
 
     /// Whether a node has been heard of lately: one that is well is so several times within its grace period.
     pub(crate) fn has_recent_heartbeat(&self, node: &Node) -> bool {
-        self.lost_at(node).ms_since(self.now) > self.config.node_grace_s.saturating_mul(1000) / 2
+        self.lost_at(node).ms_since(self.now) > self.grace_ms(node) / 2
     }
 
     /// Returns the number of this controller's keys whose writes are under way.

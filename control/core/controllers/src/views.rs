@@ -21,6 +21,7 @@ mod revision;
 mod scale;
 mod secret;
 mod service;
+mod site;
 mod snapshot;
 mod statefulset;
 mod storage;
@@ -42,6 +43,7 @@ pub(crate) use revision::{Revision, revision_data};
 pub(crate) use scale::custom_scale;
 pub(crate) use secret::Secret;
 pub(crate) use service::{FAMILIES, Service, Target, Traffic};
+pub(crate) use site::Site;
 pub use snapshot::SNAPSHOT_GROUP;
 pub(crate) use snapshot::{DataSource, Snapshot, SnapshotContent};
 pub(crate) use statefulset::{DaemonSet, StatefulSet};
@@ -66,6 +68,7 @@ pub(crate) mod resource {
     pub(crate) const PODS: &str = "pods";
     pub(crate) const NODES: &str = "nodes";
     pub(crate) const NAMESPACES: &str = "namespaces";
+    pub(crate) const SITES: &str = dhow_api::site::RESOURCE;
     pub(crate) const SERVICES: &str = "services";
     pub(crate) const EVENTS: &str = "events";
     pub(crate) const ENDPOINTS: &str = "endpoints";
@@ -137,6 +140,7 @@ macro_rules! views {
 views! {
     Pod: PODS,
     Node: NODES,
+    Site: SITES,
     ReplicaSet: REPLICA_SETS,
     ReplicationController: REPLICATION_CONTROLLERS,
     Deployment: DEPLOYMENTS,

@@ -13,6 +13,7 @@ use dhow_gate::request::percent_decode;
 use dhow_gate::token::{self, Holder, ISSUER, TokenError};
 use dhow_gate::user::BOOTSTRAPPERS;
 use dhow_gate::write::View;
+use dhow_pki::token::USAGE_ENROLLMENT;
 use dhow_pki::{CertificateInfo, KeyId, PkiError};
 use dhow_state::Key;
 use dhow_types::Time;
@@ -206,7 +207,9 @@ fn bootstrap_user(token: &str, view: &dyn View, now: Time) -> Option<User> {
         && !meta::is_deleting(&tree)
         && value("token-id")? == id
         && same(&value("token-secret")?, secret)
-        && value("usage-bootstrap-authentication").is_some_and(|usage| usage == "true")
+        && value("usage-bootstrap-authentication")
+            .or_else(|| value(USAGE_ENROLLMENT))
+            .is_some_and(|usage| usage == "true")
         && value("expiration").is_none_or(|at| Time::parse(&at).is_ok_and(|at| now < at));
     let extra = value(EXTRA_GROUPS).unwrap_or_default();
     let mut groups = vec![BOOTSTRAPPERS.to_owned()];

@@ -5,7 +5,7 @@
 use crate::access::token_keys;
 use crate::aggregation;
 use crate::clock::now;
-use crate::leader::{Leader, definitions, gateway_api, snapshot_api};
+use crate::leader::{Leader, definitions, gateway_api, site_api, snapshot_api};
 use crate::membership::encryption;
 use crate::membership::member::Member;
 use dhow_api::kinds::{ENDPOINT_SLICE, Kinds, system_priority_classes};
@@ -280,7 +280,7 @@ fn api_slices(members: &[(Member, bool)]) -> Vec<Tree> {
     slices.collect()
 }
 
-/// Defines the kinds of the Gateway API, of snapshots and SpinApp, unless they exist already.
+/// Defines the kinds of the Gateway API, of snapshots, Site and SpinApp, unless they exist already.
 async fn define_kinds(leader: Arc<Leader>) -> Result<(), ApiError> {
     let name = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     let Some(kind) = Kinds::built_in().by_kind(name.0, name.1) else { return Ok(()) };
@@ -294,7 +294,8 @@ async fn define_kinds(leader: Arc<Leader>) -> Result<(), ApiError> {
     };
     let gateways = definitions::install(&leader, kind, &gateway_api::DEFINITIONS);
     let snapshots = definitions::install(&leader, kind, &snapshot_api::DEFINITIONS);
-    try_join!(gateways, snapshots, define(dhow_controllers::spin_app_definition())).map(drop)
+    let sites = definitions::install(&leader, kind, &[site_api::Definition]);
+    try_join!(gateways, snapshots, sites, define(dhow_controllers::spin_app_definition())).map(drop)
 }
 
 /// The class of Ingresses that nodes serve, and of those that name none. Deleted, it comes back with the next leader.

@@ -7,12 +7,13 @@ use crate::pki::{self, certs};
 use crate::protocol::body::{RequestBody, read_body};
 use crate::protocol::response::{self, ApiResponse, Style};
 use crate::store::Store;
+use dhow_api::enrollment::Enrollment;
 use dhow_api::status::{ApiError, Details, Reason};
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::keys::{self, NODE_KEYS};
 use dhow_gate::write::View;
-use dhow_pki::token::{NODE_NAME, SINGLE_USE};
+use dhow_pki::token::{NODE_LABELS, NODE_NAME, NODE_TAINTS, SINGLE_USE};
 use dhow_pki::{KeyId, PkiError, San};
 use dhow_state::{Expect, Key, Op, Txn};
 use serde_json::json;
@@ -33,7 +34,7 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     }
     membership.store.barrier().await?;
     membership.store.check_clock()?;
-    let spend_token = check_token(&membership.store, user, name)?;
+    let (spend_token, enrollment) = check_token(&membership.store, user, name)?;
     // Its pods' Secrets would be open to the newcomer.
     if membership.store.view().get(&Key::new("nodes", "", name)).is_some() {
         let message = format!(
@@ -45,7 +46,7 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     let names = server_names(membership, name, &[]);
     let certificate = membership.certs.sign_node(name, &names, csr).map_err(|error| invalid_request(&error))?;
     let key = KeyId::of_certificate_pem(&certificate).map_err(|error| invalid_request(&error))?;
-    let ops = spend_token.into_iter().chain([keys::assign(name, &key)]).collect();
+    let ops = spend_token.into_iter().chain([keys::enroll(name, &key, &enrollment)]).collect();
     // Only the token has a precondition: another node has just used it.
     let used = |error: ApiError| if error.code == 409 { ApiError::unauthorized() } else { error };
     membership.store.write_raw(Txn { ops }).await.map_err(used)?;
@@ -54,9 +55,9 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     Ok(response::tree(200, &json!({"certificate": certificate, "ca": membership.certs.ca_pem()}), Style::PLAIN))
 }
 
-/// Refuses a token that is for another name. Returns the deletion of a single-use token.
-fn check_token(store: &Store, user: &User, name: &str) -> Result<Option<Op>, ApiError> {
-    let Some(id) = auth::token_id(user) else { return Ok(None) };
+/// Refuses a token that is for another name. Returns the deletion of a single-use token, and its labels and taints.
+fn check_token(store: &Store, user: &User, name: &str) -> Result<(Option<Op>, Enrollment), ApiError> {
+    let Some(id) = auth::token_id(user) else { return Ok((None, Enrollment::default())) };
     let key = Key::new("secrets", "kube-system", auth::token_secret_name(id));
     let secret = store.view().get(&key).ok_or_else(ApiError::unauthorized)?;
     let tree = secret.tree();
@@ -66,7 +67,10 @@ fn check_token(store: &Store, user: &User, name: &str) -> Result<Option<Op>, Api
         )));
     }
     let delete = Op::Delete { key, expect: Expect::At(secret.revision), last: None };
-    Ok(auth::secret_value(&tree, SINGLE_USE).map(|_| delete))
+    let [labels, taints] = [NODE_LABELS, NODE_TAINTS].map(|key| auth::secret_value(&tree, key).unwrap_or_default());
+    let enrollment = Enrollment::parse(&labels, &taints)
+        .map_err(|error| ApiError::bad_request(format!("the token has an {error}; create another one")))?;
+    Ok((auth::secret_value(&tree, SINGLE_USE).map(|_| delete), enrollment))
 }
 
 pub(crate) fn invalid_request(error: &PkiError) -> ApiError {

@@ -3,4 +3,5 @@
 pub(super) mod eviction_rate;
 pub(super) mod node_ipam;
 pub(super) mod node_lifecycle;
+pub(super) mod site;
 pub(super) mod taint_eviction;

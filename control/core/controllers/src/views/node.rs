@@ -126,6 +126,11 @@ impl Node {
         self.volume_features.split(',').any(|listed| listed == feature)
     }
 
+    /// Returns the name of the Site that its label names. That Site may not exist.
+    pub(crate) fn site(&self) -> Option<&str> {
+        self.object.index.label(dhow_api::site::LABEL).filter(|site| !site.is_empty())
+    }
+
     /// The zone that the node is in, if it has one.
     pub(crate) fn zone(&self) -> Option<&str> {
         self.object.index.label(ZONE).filter(|zone| !zone.is_empty())

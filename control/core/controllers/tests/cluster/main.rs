@@ -24,6 +24,7 @@ mod scheduling;
 mod services;
 mod sets;
 mod shares;
+mod sites;
 mod snapshots;
 mod spin_apps;
 mod stateful;

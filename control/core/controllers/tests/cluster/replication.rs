@@ -569,3 +569,16 @@ fn a_restored_local_volume_and_its_pod_go_to_the_node_that_has_the_data() {
         assert_eq!(record_of(&volume(&world, "disk")).unwrap().generation, generation);
     }
 }
+
+#[test]
+fn a_site_delays_the_failover_of_a_pod() {
+    let mut world = world(40, &["a", "b", "c"], &json!({}));
+    crate::sites::add_site(&mut world, &["a"], json!({"replacePodsAfter": "1m", "heartbeatInterval": "1s"}));
+    start(&mut world, &["data"]);
+    world.lose(&["a"], true);
+    for (seconds, stays) in [(90, true), (30, false)] {
+        run(&mut world, seconds);
+        let is_primary = record_of(&volume(&world, "data")).unwrap().primary.as_str() == "a";
+        assert_eq!((is_primary, world.pods()[0]["spec"]["nodeName"] == "a"), (stays, stays));
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! | record | lists | written |
 //! |---|---|---|
-//! | [`NODE_KEYS`], by node name | the keys that authenticate as the node | when it joins; emptied by `dhow node remove` |
+//! | [`NODE_KEYS`], by node name | the keys that authenticate as the node; the labels and taints of its token | when it joins; emptied by `dhow node remove` |
 //! | [`MEMBERS`], by member ID | the key of the control node | when it joins; deleted with the member |
 //! | [`REVOKED_KEYS`], by key | the administrator key of a removed witness | when the witness is removed |
 //!
@@ -12,6 +12,7 @@
 use super::authorize::MEMBERS;
 use super::user::{MASTERS, User};
 use crate::view::View;
+use dhow_api::enrollment::Enrollment;
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
 use dhow_pki::KeyId;
@@ -118,6 +119,21 @@ pub fn assign(node: &str, key: &KeyId) -> Op {
     put_node(node, &[json!(key)], Expect::Any)
 }
 
+/// Makes `key` the only key of a node that joins, and records the labels and taints of its token.
+pub fn enroll(node: &str, key: &KeyId, enrollment: &Enrollment) -> Op {
+    if *enrollment == Enrollment::default() {
+        return assign(node, key);
+    }
+    let record = json!({"metadata": {"name": node}, "spec": {"keys": [key], "enrollment": enrollment}});
+    put(Key::new(NODE_KEYS, "", node), &record, Expect::Any)
+}
+
+/// Returns the labels and taints of the token that a node joined with.
+pub(crate) fn enrollment(node: &str, view: &dyn View) -> Enrollment {
+    let record = view.get(&Key::new(NODE_KEYS, "", node));
+    record.and_then(|record| serde_json::from_slice(record.text("spec.enrollment")?).ok()).unwrap_or_default()
+}
+
 /// Revokes all keys of a node, including one that is not recorded yet.
 pub fn revoke_node(node: &str) -> Op {
     put_node(node, &[], Expect::Any)
@@ -127,12 +143,14 @@ pub fn revoke_node(node: &str) -> Op {
 /// without a record gets it when it connects.
 pub fn add(node: &str, key: &KeyId, view: &dyn View) -> Option<Op> {
     let record = view.get(&Key::new(NODE_KEYS, "", node))?;
-    let (mut keys, key) = (meta::list(&record.tree(), "spec.keys").to_vec(), json!(key));
+    let mut tree = record.tree();
+    let (mut keys, key) = (meta::list(&tree, "spec.keys").to_vec(), json!(key));
     if keys.is_empty() || keys.contains(&key) {
         return None;
     }
     keys.push(key);
-    Some(put_node(node, &keys[keys.len().saturating_sub(NODE_KEYS_MAX)..], Expect::At(record.revision)))
+    meta::set(&mut tree, "spec.keys", &keys[keys.len().saturating_sub(NODE_KEYS_MAX)..]);
+    Some(put(record.key.clone(), &tree, Expect::At(record.revision)))
 }
 
 /// Revokes the administrator certificates with this key.
@@ -189,6 +207,15 @@ mod tests {
         apply(&mut state, revoke_node("n1"));
         connect(&mut state, &node, 1);
         assert_eq!((current(&state, &node), add("n1", &key(1), &state)), (vec![], None));
+    }
+
+    #[test]
+    fn another_key_keeps_the_enrollment() {
+        let (mut state, joined) = (State::new(HistoryMax::default()), Enrollment::parse("a=1", "b:NoExecute").unwrap());
+        apply(&mut state, enroll("n1", &key(0), &joined));
+        let op = add("n1", &key(1), &state).unwrap();
+        apply(&mut state, op);
+        assert_eq!((enrollment("n1", &state), current(&state, &Holder::Node("n1".to_owned()))), (joined, vec![0, 1]));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::user::User;
 use super::{ingress, rbac};
 use crate::request::{ResourceRequest, Verb};
 use crate::view::{Name, View};
-use dhow_api::{Tree, meta};
+use dhow_api::{Tree, meta, site};
 use dhow_routes::gateway::GROUP as GATEWAY_API;
 use dhow_state::{Key, Object};
 use serde::Deserialize;
@@ -28,6 +28,10 @@ pub(super) fn may_read(node: &str, verb: Verb, request: &ResourceRequest, view: 
         }
         ("", "persistentvolumeclaims" | "serviceaccounts") => is_named(node, resource, object, view),
         ("coordination.k8s.io", "leases") => request.namespace == NODE_LEASES && name == node,
+        (site::GROUP, "sites") => {
+            let own = view.get(&Key::new("nodes", "", node));
+            !name.is_empty() && own.is_some_and(|own| own.index.label(site::LABEL) == Some(name.as_str()))
+        }
         // Agents find the volumes of their own disk by watching all of them.
         ("", "services" | "nodes" | "namespaces" | "persistentvolumes")
         | ("certificates.k8s.io", "certificatesigningrequests")

@@ -69,6 +69,7 @@ const ADMISSION: &[Plugin] = &[
         ..NOTHING
     },
     Plugin { resources: &["priorityclasses.scheduling.k8s.io"], admit: classes::admit_priority_class, ..NOTHING },
+    Plugin { resources: &["nodes"], default: node::enroll, ..NOTHING },
     Plugin { resources: &["nodes"], default: node::timestamp_taints, claim: pod_ranges::claim, ..NOTHING },
     Plugin { resources: &["nodes"], claim: node::restrict_ingress, ..NOTHING },
     Plugin { resources: &["leases.coordination.k8s.io", "nodes"], admit: node::admit_node_restriction, ..NOTHING },

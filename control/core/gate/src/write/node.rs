@@ -2,16 +2,37 @@
 //! nodes have been selected for Ingresses.
 
 use super::admission::Attributes;
+use crate::access::keys;
 use crate::access::user::User;
 use dhow_api::Tree;
+use dhow_api::enrollment::Enrollment;
 use dhow_api::field::quote;
-use dhow_api::meta;
 use dhow_api::status::ApiError;
+use dhow_api::{meta, site};
 use dhow_net_types::{
     EXTRA_POD_RANGES, INGRESS_NODE_LABEL, INGRESS_RESTRICTED_LABEL, INGRESS_RESTRICTED_NAMESPACE, is_ingress_node,
 };
 use dhow_state::{Expect, Key, Op};
 use dhow_types::Rng;
+
+/// Gives the Node that an agent creates the labels and taints of its token. An agent's update leaves those labels as they
+/// are: it sends its `--node-labels` at every start, and a refusal would keep it from running.
+pub(super) fn enroll(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
+    let Some(agent) = attributes.ctx.user.and_then(User::node) else { return Ok(()) };
+    let enrollment = keys::enrollment(agent, attributes.ctx.view);
+    let Some(old) = attributes.old else {
+        enrollment.apply(new);
+        return Ok(());
+    };
+    for key in enrollment.labels.keys() {
+        if let Some(value) = meta::label(old, key) {
+            meta::set_label(new, key, value);
+        } else if let Some(Tree::Object(labels)) = meta::at_mut(new, "metadata.labels") {
+            labels.retain(|other, _| other != key);
+        }
+    }
+    Ok(())
+}
 
 /// Records when each new evicting taint was added. Tolerations count from that time, and clients do not set it.
 pub(super) fn timestamp_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
@@ -55,7 +76,7 @@ pub(super) fn admit_node_restriction(attributes: &Attributes<'_>, new: &Tree) ->
     let why = if attributes.is_create() && agent != meta::name(new) {
         Some(format!("to modify node {}", quote(meta::name(new))))
     } else if resource == "nodes" {
-        overreach(attributes.old, new)
+        overreach(attributes.old, new, &keys::enrollment(agent, attributes.ctx.view))
     } else {
         None
     };
@@ -69,7 +90,7 @@ pub(super) fn admit_node_restriction(attributes: &Attributes<'_>, new: &Tree) ->
 }
 
 /// What an agent would change of its node that others rely on, if anything.
-fn overreach(old: Option<&Tree>, new: &Tree) -> Option<String> {
+fn overreach(old: Option<&Tree>, new: &Tree, enrollment: &Enrollment) -> Option<String> {
     if let Some(old) = old {
         for (path, what) in [("spec.taints", "taints"), ("metadata.ownerReferences", "ownerReferences")] {
             if meta::list(old, path) != meta::list(new, path) {
@@ -83,7 +104,8 @@ fn overreach(old: Option<&Tree>, new: &Tree) -> Option<String> {
     let label = |tree: Option<&Tree>, key: &str| tree.and_then(|tree| meta::label(tree, key)).map(str::to_owned);
     let labels = |tree| meta::texts(tree, "metadata.labels").map(|(key, _)| key);
     let mut forbidden: Vec<&str> = labels(new).chain(old.into_iter().flat_map(labels)).collect();
-    forbidden.retain(|key| is_reserved(key) && label(old, key) != label(Some(new), key));
+    let allowed = |key: &str| if old.is_some() { label(old, key) } else { enrollment.labels.get(key).cloned() };
+    forbidden.retain(|key| is_reserved(key) && allowed(key) != label(Some(new), key));
     forbidden.sort_unstable();
     forbidden.dedup();
     (!forbidden.is_empty()).then(|| format!("to set the following labels: {}", forbidden.join(", ")))
@@ -110,7 +132,7 @@ fn is_reserved(key: &str) -> bool {
     let Some((domain, _)) = key.split_once('/') else { return false };
     let is_below = |root: &str| domain.strip_suffix(root).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     let is_own = is_below("kubelet.kubernetes.io") || is_below("node.kubernetes.io") || OWN_LABELS.contains(&key);
-    (is_below("kubernetes.io") || is_below("k8s.io")) && !is_own
+    key == site::LABEL || ((is_below("kubernetes.io") || is_below("k8s.io")) && !is_own)
 }
 
 #[cfg(test)]
@@ -120,6 +142,7 @@ mod tests {
 
     #[test]
     fn an_agent_draws_no_pods_to_itself() {
+        let overreach = |old: Option<&Tree>, new: &Tree| overreach(old, new, &Enrollment::default());
         let node = |labels: Tree, taints: Tree| json!({"metadata": {"labels": labels}, "spec": {"taints": taints}});
         let old = node(json!({"a": "1", "node-restriction.kubernetes.io/pci": "yes"}), json!([{"key": "a"}]));
         let labels = |more: Tree| {

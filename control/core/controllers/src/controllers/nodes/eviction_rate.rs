@@ -34,15 +34,16 @@ const BURST_MAX: usize = 100;
 /// Its keys are zones.
 pub(crate) const CONTROLLER: Controller = Controller { name: "node-controller", wakes, reconcile };
 
-fn wakes(_: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
+fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     let (old, new) = seen.views::<Node>();
     let is_old = |new: &Arc<Node>| {
         let state = |node: &Arc<Node>| (node.ready, evicts_by_condition(node).is_some());
-        old.is_some_and(|old| zone(old) == zone(new) && state(old) == state(new))
+        old.is_some_and(|old| zone(old) == zone(new) && old.site() == new.site() && state(old) == state(new))
     };
     // A zone with a node that is not ready is looked at again and again anyway.
-    if let Some(new) = new.filter(|new| !is_ready(new) && !is_old(new)) {
-        let [region, zone] = zone(new);
+    let changed = new.filter(|new| !is_old(new)).into_iter().chain(cache.nodes_of_changed_site(seen));
+    for node in changed.filter(|node| !is_ready(node) && cache.profile_of(node).is_none()) {
+        let [region, zone] = zone(node);
         wake(Key::new("zones", region, zone));
     }
 }
@@ -57,16 +58,14 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let own = [&*key.namespace, &*key.name];
     let mut nodes = 0;
     let all = ctx.cache.all::<Node>("").inspect(|_| nodes += 1);
-    let peers: Vec<&Arc<Node>> = all.filter(|node| zone(node) == own).collect();
+    let peers: Vec<&Arc<Node>> = all.filter(|node| zone(node) == own && ctx.cache.profile_of(node).is_none()).collect();
     plan.cost_us = nodes / NODES_PER_US;
     if peers.iter().all(|node| is_ready(node)) {
         return plan;
     }
     plan.again_in(LOOK_AGAIN_MS);
-    // One that says it is ready and has not been heard since is about to be lost as well.
-    let serves = |node: &Node| is_ready(node) && ctx.has_recent_heartbeat(node);
-    // No node of the cluster is. Then no pod is evicted for the condition of its node.
-    if !ctx.cache.all::<Node>("").any(|node| serves(node)) {
+    // No node of the cluster serves. Then no pod is evicted for the condition of its node.
+    if !ctx.cache.all::<Node>("").any(|node| serves(ctx, node)) {
         let evicting = peers.iter().filter(|node| evicts_by_condition(node).is_some());
         evicting.for_each(|node| plan.write(Write::Update { tree: without_eviction(node) }));
         return plan;
@@ -78,13 +77,18 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     waiting.sort_by_key(|node| (node.ready_changed, &node.object.key.name));
     let zone = Zone {
         nodes: peers.len(),
-        not_ready: peers.iter().filter(|node| !serves(node)).count(),
+        not_ready: peers.iter().filter(|node| !serves(ctx, node)).count(),
         last: peers.iter().filter_map(|node| evicts_by_condition(node)?.added).max(),
     };
     for (node, from) in waiting.into_iter().zip(zone.evictions(ctx.now)).take(BURST_MAX) {
         plan.write(Write::Update { tree: with_eviction(node, from) });
     }
     plan
+}
+
+/// Returns whether a node is ready and heard. One that has not been heard lately is about to be lost as well.
+pub(super) fn serves(ctx: &Ctx<'_>, node: &Node) -> bool {
+    is_ready(node) && ctx.has_recent_heartbeat(node)
 }
 
 fn is_ready(node: &Node) -> bool {
@@ -117,7 +121,7 @@ impl Zone {
 }
 
 /// The node with the taint that evicts its pods, by their tolerations from `from` on.
-fn with_eviction(node: &Node, from: Time) -> Tree {
+pub(super) fn with_eviction(node: &Node, from: Time) -> Tree {
     let tree = node.object.tree();
     let mut taints = meta::list(&tree, "spec.taints").to_vec();
     let wanted = taints_of_condition(node).into_iter().filter(|(_, effect)| *effect == "NoExecute");
@@ -126,7 +130,7 @@ fn with_eviction(node: &Node, from: Time) -> Tree {
 }
 
 /// The node without the taint that evicts its pods.
-fn without_eviction(node: &Node) -> Tree {
+pub(super) fn without_eviction(node: &Node) -> Tree {
     let tree = node.object.tree();
     let evicts =
         |taint: &Tree| meta::text(taint, "effect") == "NoExecute" && is_condition_taint(meta::text(taint, "key"));

@@ -22,6 +22,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     if seen.is(resource::NODES) {
         return wake(seen.key.clone());
     }
+    cache.nodes_of_changed_site(seen).for_each(|node| wake(node.object.key.clone()));
     // An agent that cannot reach us cannot say that its pods are not ready, but one that comes back may say they are.
     if let (_, Some(pod)) = seen.views::<Pod>()
         && let Some(node) = pod.node.as_ref().filter(|_| pod.ready())
@@ -72,7 +73,7 @@ fn mark_unknown(ctx: &Ctx<'_>, node: &Node, plan: &mut Plan) {
 }
 
 /// The node with the taints of its condition, if it has others. That which evicts its pods stays as it is: when it comes is
-/// decided by zone.
+/// decided by zone or site.
 fn retainted(node: &Node, now: Time) -> Option<Tree> {
     let mut wanted = taints_of_condition(node);
     wanted.retain(|(_, effect)| *effect != "NoExecute" || evicts_by_condition(node).is_some());

@@ -84,8 +84,10 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
 
 /// Whether so many nodes are not ready that nothing should follow from it.
 fn is_disturbed(cache: &Cache) -> bool {
-    let nodes = cache.all::<Node>("").count();
-    let unready = cache.all::<Node>("").filter(|node| node.ready == Some(ConditionStatus::Unknown)).count();
+    // Nodes of a site are expected to be offline.
+    let all = || cache.all::<Node>("").filter(|node| cache.profile_of(node).is_none());
+    let nodes = all().count();
+    let unready = all().filter(|node| node.ready == Some(ConditionStatus::Unknown)).count();
     unready > UNREADY_MAX && unready * 100 > UNREADY_PERCENT_MAX * nodes
 }
 

@@ -21,6 +21,11 @@ pub(super) trait Controls: Viewed {
     fn is_member(&self, _pod: &Pod) -> bool {
         true
     }
+
+    /// Returns whether a Pod that it controls stays its own without matching the selector.
+    fn keeps(&self, _pod: &Pod) -> bool {
+        false
+    }
 }
 
 /// Whether a pod belongs to an owner by its labels and its name.
@@ -43,7 +48,7 @@ pub(super) fn claim_pods<'a, T: Controls>(ctx: &Ctx<'a>, owner: &T) -> Claimed<'
     if !object.index.deleting {
         let orphans = ctx.cache.orphans(namespace).filter(|pod| pod.active() && selects(owner, pod));
         writes.extend(orphans.map(|pod| Write::Update { tree: adopted(&pod.object, object) }));
-        let strays = pods.iter().filter(|pod| !pod.deleting() && !selects(owner, pod));
+        let strays = pods.iter().filter(|pod| !pod.deleting() && !selects(owner, pod) && !owner.keeps(pod));
         writes.extend(strays.map(|pod| Write::Update { tree: released(&pod.object, uid) }));
         writes.truncate(BURST_MAX);
     }

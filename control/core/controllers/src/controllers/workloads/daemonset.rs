@@ -1,9 +1,10 @@
 //! DaemonSets: one Pod on each node that the scheduler would allow.
 //!
 //! `manage` creates missing Pods and deletes surplus ones, `update` replaces outdated Pods, `template` builds the Pod
-//! for a node, and `status` computes the status.
+//! for a node, `prefetch` has new images fetched first, and `status` computes the status.
 
 mod manage;
+mod prefetch;
 mod status;
 mod template;
 mod update;
@@ -12,14 +13,16 @@ use super::adoption::{Claimed, Controls, claim_pods, wake_owners};
 use super::history::{self, Owner};
 use super::pods::{self, Names};
 use crate::cache::{Cache, Seen};
+use crate::conditions::condition;
 use crate::events::Note;
 use crate::plan::{Controller, Ctx, Plan};
 use crate::scheduler::{Fit, Placement};
-use crate::views::{DaemonSet, Node, Pod, REVISION_HASH, Revision, resource};
+use crate::views::{ConditionStatus, DaemonSet, Node, Pod, REVISION_HASH, Revision, resource};
 use dhow_api::selector::LabelSelector;
+use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Pods that one round starts, and as many that it stops.
@@ -35,17 +38,19 @@ impl Controls for DaemonSet {
     fn selector(&self) -> Option<&LabelSelector> {
         self.selector.as_ref()
     }
+
+    fn keeps(&self, pod: &Pod) -> bool {
+        prefetch::is_request(pod)
+    }
 }
 
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     wake_owners::<DaemonSet>(cache, seen, wake);
     history::wake_owner(cache, seen, resource::DAEMON_SETS, wake);
-    if seen.is(resource::NODES) {
-        let rules = |node: &Arc<Node>| (node.taints.clone(), Arc::clone(&node.object.index.labels));
-        let (old, new) = seen.views::<Node>();
-        if old.map(rules) != new.map(rules) {
-            cache.everywhere::<DaemonSet>().for_each(|set| wake(set.object.key.clone()));
-        }
+    let rules = |node: &Arc<Node>| (node.taints.clone(), Arc::clone(&node.object.index.labels), node.ready);
+    let (old, new) = seen.views::<Node>();
+    if old.map(rules) != new.map(rules) || seen.is(resource::SITES) {
+        cache.everywhere::<DaemonSet>().for_each(|set| wake(set.object.key.clone()));
     }
 }
 
@@ -53,7 +58,11 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
 struct Spot<'a> {
     name: &'a str,
     fit: Fit,
+    /// Whether rollouts pass the node until it returns.
+    is_offline: bool,
     pods: Vec<&'a Arc<Pod>>,
+    /// The Pods that only prefetch images.
+    requests: Vec<&'a Arc<Pod>>,
 }
 
 /// A set, as one round sees it.
@@ -67,6 +76,10 @@ struct Round<'a> {
     spots: Vec<Spot<'a>>,
     /// The number of nodes that are to have a pod.
     desired: i64,
+    /// The images of the present template.
+    images: BTreeSet<String>,
+    /// Whether nodes of a site fetch them before their old Pod is deleted.
+    prefetches: bool,
 }
 
 /// The nodes on which a round starts pods, and the pods that it stops.
@@ -74,6 +87,8 @@ struct Round<'a> {
 struct Changes<'a> {
     start: Vec<&'a str>,
     stop: Vec<&'a Arc<Pod>>,
+    /// The nodes that get a request to prefetch.
+    prefetch: Vec<&'a str>,
 }
 
 fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
@@ -101,6 +116,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     if changes.start.is_empty() && changes.stop.is_empty() && !set.on_delete {
         changes = round.update(&mut plan);
     }
+    round.prefetch(&mut changes, &mut plan);
     round.carry_out(&changes, &template, &mut plan);
     if plan.writes.is_empty() {
         plan.cost_us = pods::cost_us(round.spots.len());
@@ -128,16 +144,29 @@ impl<'a> Round<'a> {
         let mut spots = Vec::new();
         for node in ctx.cache.all::<Node>("") {
             let name = &*node.object.key.name;
-            let mut pods = by_node.remove(name).unwrap_or_default();
+            let (requests, mut pods): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) =
+                by_node.remove(name).unwrap_or_default().into_iter().partition(|pod| prefetch::is_request(pod));
             pods.sort_by_key(|pod| (pod.node.is_none(), pod.created, pod.object.key.name.clone()));
-            spots.push(Spot { name, fit: placement.fit(node), pods });
+            let is_offline = node.ready == Some(ConditionStatus::Unknown) || ctx.cache.is_offline_at_site(node);
+            spots.push(Spot { name, fit: placement.fit(node), is_offline, pods, requests });
         }
         // Of nodes that are gone, the garbage collector for pods deletes those that were bound.
         let lost = by_node.into_values().map(|pods| pods.into_iter().filter(|pod| pod.node.is_none()).collect());
-        spots.extend(lost.map(|pods| Spot { name: "", fit: Fit::Never, pods }));
+        spots.extend(lost.map(|pods| Spot {
+            name: "",
+            fit: Fit::Never,
+            is_offline: false,
+            pods,
+            requests: Vec::new(),
+        }));
         let desired = spots.iter().filter(|spot| spot.fit == Fit::Starts).count();
         let generation = meta::label(template, template::GENERATION.0).map(str::to_owned);
-        Self { ctx, set, hash, generation, spots, desired: i64::try_from(desired).unwrap_or(i64::MAX) }
+        let desired = i64::try_from(desired).unwrap_or(i64::MAX);
+        // With a surge, the old Pod stays until the new one is available anyway.
+        let prefetches = !set.on_delete
+            && set.max_surge(desired) == 0
+            && meta::annotation(&set.object.metadata(), PREFETCH) != Some("false");
+        Self { ctx, set, hash, generation, spots, desired, images: prefetch::images(&template["spec"]), prefetches }
     }
 
     /// Whether a pod has the present template. Its revision may be another one that somebody made of the same template:
@@ -163,6 +192,21 @@ impl<'a> Round<'a> {
             template::bind_to(&mut pod, node);
             pods::create(&self.set.object, pod, plan);
         }
+        for node in changes.prefetch.iter().take(burst) {
+            let mut pod = prefetch::request(&self.set.object, template, (self.hash, node));
+            meta::set_name(&mut pod, &names.next(&format!("{prefix}prefetch-")));
+            pods::create(&self.set.object, pod, plan);
+        }
         changes.stop.iter().take(BURST_MAX).for_each(|pod| pods::remove(&self.set.object, pod, plan));
     }
+}
+
+/// Returns whether a Pod is not ready only because its node was silent. It probably serves, and its node will say so.
+fn is_unconfirmed(pod: &Pod) -> bool {
+    if pod.ready() {
+        return false;
+    }
+    let tree = pod.object.only("status");
+    condition(&tree, "ContainersReady").is_some_and(|it| meta::text(it, "status") == "True")
+        && condition(&tree, "Ready").is_some_and(|it| meta::text(it, "reason").is_empty())
 }

@@ -208,6 +208,10 @@ pub(super) fn pin(ctx: &Ctx<'_>, user: &User<'_>) -> Option<&'static str> {
         Some("may still write to a shared volume that is for one node only")
     } else if pod.deleting() {
         None
+    } else if user.health == Health::Lost
+        && ctx.cache.named::<Node>(user.node.as_str()).is_some_and(|node| ctx.cache.is_excused(node))
+    {
+        Some("is at a Site whose replacePodsAfter has not passed")
     } else if pod.controller.is_none() {
         Some("has no controller that would replace it")
     } else {

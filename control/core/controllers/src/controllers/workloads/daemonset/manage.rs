@@ -1,6 +1,6 @@
 //! Creates Pods on nodes that lack one, and deletes surplus, misplaced and finished Pods.
 
-use super::{Changes, Fit, Round, Spot};
+use super::{Changes, Fit, Round, Spot, is_unconfirmed};
 use crate::controllers::workloads::pods::FAILED_BACKOFF_MS;
 use crate::events::Note;
 use crate::plan::Plan;
@@ -44,14 +44,14 @@ impl<'a> Round<'a> {
             running.into_iter().partition(|pod| self.is_present(pod));
         changes.stop.extend(present.iter().skip(1).chain(former.iter().skip(1)));
         if let (Some(new), Some(old)) = (present.first(), former.first())
-            && (!old.ready() || self.is_available(new))
+            && ((!old.ready() && !is_unconfirmed(old)) || self.is_available(new))
         {
             changes.stop.push(old);
         }
     }
 
     /// Whether a pod that is over may be replaced now.
-    fn may_replace(&self, pod: &Pod, node: &str, plan: &mut Plan) -> bool {
+    pub(super) fn may_replace(&self, pod: &Pod, node: &str, plan: &mut Plan) -> bool {
         let name = format!("{}/{}", pod.object.key.namespace, pod.object.key.name);
         if pod.phase == Phase::Succeeded {
             let words = format!("Found succeeded daemon pod {name} on node {node}, will try to delete it");

@@ -1,7 +1,7 @@
 //! Rolling update: replaces outdated Pods, either by deleting the old Pod first or by starting the new one alongside
-//! it.
+//! it. Offline nodes are passed: they keep their Pod, use up no budget, and follow when they return.
 
-use super::{Changes, Fit, Round, Spot};
+use super::{Changes, Fit, Round, Spot, is_unconfirmed};
 use crate::plan::Plan;
 use crate::views::Pod;
 use std::sync::Arc;
@@ -34,8 +34,11 @@ impl<'a> Round<'a> {
     fn stop_first(&self) -> Changes<'a> {
         let mut unavailable = 0;
         let (mut stop, mut candidates) = (Vec::new(), Vec::new());
-        for spot in self.spots.iter().filter(|spot| !spot.pods.is_empty()) {
+        for spot in self.spots.iter().filter(|spot| !spot.pods.is_empty() && !spot.is_offline) {
             match self.pair(spot) {
+                Pair { new: None, old: Some(old) } if is_unconfirmed(old) || self.awaits_images(spot) => {
+                    unavailable += usize::from(!self.is_available(old));
+                }
                 Pair { new: None, old: Some(old) } if self.is_available(old) => candidates.push(old),
                 Pair { new: None, old: Some(old) } => {
                     stop.push(old);
@@ -47,7 +50,7 @@ impl<'a> Round<'a> {
         }
         let max = usize::try_from(self.set.max_unavailable(self.desired)).unwrap_or(0);
         stop.extend(candidates.into_iter().take(max.saturating_sub(unavailable)));
-        Changes { start: Vec::new(), stop }
+        Changes { stop, ..Changes::default() }
     }
 
     /// Starts new pods beside old ones, on nodes without a serving pod at once. The old one is stopped by `manage`
@@ -55,15 +58,16 @@ impl<'a> Round<'a> {
     fn start_first(&self, surge: usize) -> Changes<'a> {
         let mut under_way = 0;
         let (mut start, mut candidates) = (Vec::new(), Vec::new());
-        for spot in self.spots.iter().filter(|spot| spot.fit == Fit::Starts) {
+        for spot in self.spots.iter().filter(|spot| spot.fit == Fit::Starts && !spot.is_offline) {
             match self.pair(spot) {
                 Pair { new: None, old: Some(old) } if self.is_available(old) => candidates.push(spot.name),
+                Pair { new: None, old: Some(old) } if is_unconfirmed(old) => {}
                 Pair { new: None, old: Some(_) } => start.push(spot.name),
                 Pair { new: Some(new), old: Some(_) } if !self.is_available(new) => under_way += 1,
                 _ => {}
             }
         }
         start.extend(candidates.into_iter().take(surge.saturating_sub(under_way)));
-        Changes { start, stop: Vec::new() }
+        Changes { start, ..Changes::default() }
     }
 }

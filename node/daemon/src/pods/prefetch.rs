@@ -1,0 +1,35 @@
+//! Prepares the containers of a Pod with the label [`PREFETCH`] without running them.
+
+use dhow_agent::k8s::Pod;
+use dhow_agent::{ContainerRef, In, StartFault};
+use dhow_api::site::PREFETCH;
+use dhow_runtime_contract::{Exit, ExitReason};
+use tokio::sync::mpsc;
+
+use crate::clock::now;
+use crate::pods::linking;
+use crate::shared::Shared;
+
+pub(crate) fn is_requested(pod: &Pod) -> bool {
+    pod.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(PREFETCH))
+}
+
+/// Puts the code of a container's pulled image into the node's cache, and returns a successful exit.
+pub(crate) async fn compile(
+    shared: &Shared,
+    answers: &mpsc::Sender<In>,
+    (at, attempt): (&ContainerRef, u32),
+    pod: &Pod,
+) -> Result<Exit, StartFault> {
+    let started_at = now();
+    let gone = || StartFault::Run("the Pod no longer exists".to_owned());
+    let image = shared.sandboxes.with(&at.uid, |sandbox| sandbox.images.get(&at.container).cloned());
+    let image = image.flatten().ok_or_else(gone)?;
+    let private = shared.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
+    linking::program(shared, answers, (pod, at), &image, &private.on_disk).await?;
+    for other in &image.others {
+        shared.images.program_for(at, other, answers).await?;
+    }
+    let message = "fetched and compiled, but not run".to_owned();
+    Ok(Exit { code: 0, reason: ExitReason::Completed, message, started_at, finished_at: now() })
+}
