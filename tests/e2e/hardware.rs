@@ -12,6 +12,25 @@ use std::process::Command;
 
 const RESOURCE: &str = "serial.dhow.dev/sensor";
 
+/// A library whose `check` succeeds if it may open a port.
+const LIBRARY: &str = r#"(component
+    (import "dhow:serial/ports@0.1.0" (instance $ports (export "names" (func (result (list string))))))
+    (core module $heap
+        (memory (export "memory") 1)
+        (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.mul (local.get 2) (i32.const 64))))
+    (core instance $heap (instantiate $heap))
+    (alias core export $heap "memory" (core memory $memory))
+    (alias core export $heap "realloc" (core func $realloc))
+    (core func $names (canon lower (func $ports "names") (memory $memory) (realloc $realloc)))
+    (core module $m
+        (import "" "memory" (memory 1))
+        (import "" "names" (func $names (param i32)))
+        (func (export "check") (result i32) (call $names (i32.const 0)) (i32.eqz (i32.load (i32.const 4)))))
+    (core instance $m (instantiate $m
+        (with "" (instance (export "memory" (memory $memory)) (export "names" (func $names))))))
+    (func $check (result (result)) (canon lift (core func $m "check")))
+    (instance (export "acme:shop/stock@1.0.0") (export "check" (func $check))))"#;
+
 /// Links `path` to a new pseudo-terminal, and returns the sensor's side.
 fn plug(path: &Path) -> File {
     let master = File::options().read(true).write(true).open("/dev/ptmx").unwrap();
@@ -44,16 +63,32 @@ fn only_the_pod_that_holds_a_serial_port_reads_it_and_it_survives_unplugging() {
     let shows = |args: &[&str], part: &str| {
         eventually(|| server.try_dhow(args).and_then(|text| if text.contains(part) { Ok(()) } else { Err(text) }));
     };
-    let create = |name: &str, node: &str, args: &[&str], units: u32| {
-        let resources = json!({"limits": {RESOURCE: units}});
-        let container = json!({"name": "c", "image": "sensor:1.0", "args": args, "resources": resources});
-        let spec = json!({"nodeName": node, "restartPolicy": "Never", "containers": [container]});
+    let apply = |name: &str, spec: Value| {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
         let path = dir.path().join("pod.json");
         fs::write(&path, pod.to_string()).unwrap();
         server.dhow(&["apply", "-f", path.to_str().unwrap()]);
     };
+    let create = |name: &str, node: &str, args: &[&str], units: u32| {
+        let resources = json!({"limits": {RESOURCE: units}});
+        let container = json!({"name": "c", "image": "sensor:1.0", "args": args, "resources": resources});
+        apply(name, json!({"nodeName": node, "restartPolicy": "Never", "containers": [container]}));
+    };
     assert_eq!(get("node", "device")["status"]["allocatable"][RESOURCE], "1");
+
+    // A linked component has the access of its importer. A Pod that has ended releases the port.
+    for (image, text) in [("main:1.0", crate::linking::MAIN), ("library:1.0", LIBRARY)] {
+        let path = dir.path().join("program.wasm");
+        fs::write(&path, wat::parse_str(text).unwrap()).unwrap();
+        server.dhow(&["push", path.to_str().unwrap(), image]);
+    }
+    for (name, of_main, phase) in [("importer-asks", 1, "Succeeded"), ("library-asks", 0, "Failed")] {
+        let main = json!({"name": "main", "image": "main:1.0", "resources": {"limits": {RESOURCE: of_main}}});
+        let library = json!({"name": "library", "image": "library:1.0", "restartPolicy": "Always",
+            "resources": {"limits": {RESOURCE: 1 - of_main}}});
+        apply(name, json!({"restartPolicy": "Never", "initContainers": [library], "containers": [main]}));
+        shows(&["get", "pod", name, "-o", "jsonpath={.status.phase}"], phase);
+    }
 
     // The device is absent at first.
     server.dhow(&["push", "samples/sensor/sensor.wasm", "sensor:1.0"]);

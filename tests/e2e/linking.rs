@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, eventually};
 
 /// A command that succeeds if `check` of another component does.
-const MAIN: &str = r#"(component
+pub(crate) const MAIN: &str = r#"(component
     (import "acme:shop/stock@1.0.0" (instance $stock (export "check" (func (result (result))))))
     (core func $check (canon lower (func $stock "check")))
     (core module $m (import "" "check" (func $check (result i32))) (func (export "run") (result i32) (call $check)))
