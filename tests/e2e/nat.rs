@@ -2,75 +2,12 @@
 //! three sites that each have a router and the same private addresses.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 
-use dhow_testing::{Capability, ChildExt as _, CommandExt as _, skip_unsupported};
 use serde_json::Value as Tree;
 
-use crate::harness::{ON_FULL_DISKS, eventually, has_programs, reserve_processors, text};
+use crate::harness::{ON_FULL_DISKS, eventually, reserve_processors};
 use crate::members::Process;
-
-/// A network namespace. It lives as long as its one process, which ends with its input, and so with this test.
-struct Space(Child);
-
-impl Space {
-    fn new() -> Option<Self> {
-        let mut command = Command::new("unshare");
-        command.args(["--net", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut space = Self(command.stderr(Stdio::null()).spawn().ok()?);
-        let mut said = String::new();
-        BufReader::new(space.0.stdout.take()?).read_line(&mut said).ok()?;
-        // Nothing may ever be changed in the network of the machine.
-        let net = |of: &str| std::fs::read_link(format!("/proc/{of}/ns/net")).ok();
-        let own = net(&space.0.id().to_string())?;
-        (said == "\n" && Some(own) != net("self")).then_some(space)
-    }
-
-    fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
-        let mut command = Command::new("nsenter");
-        command.args(["--target", &self.0.id().to_string(), "--net", "--"]).arg(program);
-        command
-    }
-
-    /// Runs a program of the system, which must succeed.
-    #[track_caller]
-    fn run(&self, line: &str) {
-        let mut words = line.split_whitespace();
-        let output = self.command(words.next().unwrap()).args(words).output_in_time().unwrap();
-        assert!(output.status.success(), "{line}: {}", text(&output.stderr));
-    }
-
-    /// Adds rules to the namespace's firewall.
-    #[track_caller]
-    fn filter(&self, rules: &str) {
-        let mut process = self.command("nft").args(["-f", "-"]).stdin(Stdio::piped()).spawn().unwrap();
-        process.stdin.take().unwrap().write_all(rules.as_bytes()).unwrap();
-        assert!(process.wait_in_time().unwrap().success(), "{rules}");
-    }
-}
-
-impl Drop for Space {
-    fn drop(&mut self) {
-        let _killed = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
-
-/// Returns the capability that this machine lacks for building such networks, if any.
-fn missing_capability() -> Option<Capability> {
-    let Some(space) = Space::new() else {
-        // SAFETY: geteuid(2) takes no arguments and always succeeds.
-        return Some(if unsafe { libc::geteuid() } == 0 { Capability::Namespaces } else { Capability::Root });
-    };
-    let works = |(program, args): (&str, &str)| {
-        let tried = space.command(program).args(args.split(' ')).output_in_time();
-        tried.is_ok_and(|output| output.status.success())
-    };
-    let can_translate = [("ip", "link set lo up"), ("nft", "add table ip nat")].into_iter().all(works);
-    (!can_translate).then_some(Capability::Nftables)
-}
+use crate::namespaces::{Control, Space, is_supported};
 
 /// A router and a node behind it.
 struct Site {
@@ -78,74 +15,21 @@ struct Site {
     node: Space,
 }
 
-/// As home routers are: who was not called cannot call.
-const ROUTER: &str = "
-table ip nat {
-    chain out { type nat hook postrouting priority srcnat;
-        oifname wan masquerade HOW
-    }
-}
-table ip filter {
-    chain here { type filter hook input priority filter;
-        iifname wan ct state new drop
-    }
-    chain through { type filter hook forward priority filter;
-        iifname wan ct state new drop
-    }
-}
-";
-
 impl Site {
     /// The site of this number. Its router masquerades in a certain way.
     fn new(internet: &Space, number: u8, how: &str) -> Self {
-        let site = Self { router: Space::new().unwrap(), node: Space::new().unwrap() };
-        let [router, node] = [&site.router, &site.node].map(|space| space.0.id());
-        internet.run(&format!("ip link add site{number} type veth peer name wan netns {router}"));
-        internet.run(&format!("ip link set site{number} master wire up"));
-        site.router.run(&format!("ip link add lan type veth peer name eth0 netns {node}"));
-        for (space, device, address) in [
-            (&site.router, "wan", format!("198.51.100.{}/24", 10 + number)),
-            (&site.router, "lan", "192.168.1.1/24".to_owned()),
-            (&site.node, "eth0", "192.168.1.2/24".to_owned()),
-        ] {
-            space.run(&format!("ip address add {address} dev {device}"));
-            space.run(&format!("ip link set {device} up"));
-        }
+        let site = Self { router: internet.add_router(number, how), node: Space::new().unwrap() };
+        site.router.run(&format!("ip link add node type veth peer name eth0 netns {}", site.node.id()));
+        site.router.run("ip link set node master lan up");
+        site.node.run("ip address add 192.168.1.2/24 dev eth0");
+        site.node.run("ip link set eth0 up");
         site.node.run("ip link set lo up");
         site.node.run("ip route add default via 192.168.1.1");
-        site.router.run("sysctl -qw net.ipv4.ip_forward=1");
-        site.router.filter(&ROUTER.replace("HOW", how));
         site
     }
 }
 
-/// The control node, and where its clients run.
-struct Control<'a> {
-    internet: &'a Space,
-    data: PathBuf,
-}
-
 impl Control<'_> {
-    fn try_dhow(&self, args: &[&str]) -> Result<String, String> {
-        let mut command = self.internet.command(env!("CARGO_BIN_EXE_dhow"));
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        command.current_dir(root).env("HOME", &self.data).env("KUBECONFIG", self.data.join("dhow.kubeconfig"));
-        let output = command.args(args).output_in_time().unwrap();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
-    }
-
-    #[track_caller]
-    fn dhow(&self, args: &[&str]) -> String {
-        self.try_dhow(args).unwrap_or_else(|error| panic!("{args:?}: {error}"))
-    }
-
-    #[track_caller]
-    fn apply(&self, manifest: &str) {
-        let file = self.data.join("manifest.yaml");
-        std::fs::write(&file, manifest).unwrap();
-        self.dhow(&["apply", "-f", file.to_str().unwrap()]);
-    }
-
     /// A Pod on a node calls the Service and must get its word back.
     #[track_caller]
     fn call_from(&self, node: &str, word: &str) {
@@ -209,27 +93,18 @@ spec:
 
 #[test]
 fn nodes_behind_different_address_translations_meet() {
-    if !has_programs(&["unshare", "nsenter", "ip", "nft"]) {
+    if !is_supported() {
         return;
-    }
-    if let Some(capability) = missing_capability() {
-        return skip_unsupported(capability);
     }
     let _processors = reserve_processors();
     let dir = tempfile::tempdir().unwrap();
-    let internet = Space::new().unwrap();
-    for line in ["ip link set lo up", "ip link add wire type bridge", "ip address add 198.51.100.1/24 dev wire"] {
-        internet.run(line);
-    }
-    internet.run("ip link set wire up");
+    let internet = Space::internet();
     // The third gives each peer another port, which nobody can foresee.
     let sites = ["", "", "fully-random"].iter().zip(1..).map(|(how, number)| Site::new(&internet, number, how));
     let sites: Vec<Site> = sites.collect();
 
     let control = Control { internet: &internet, data: dir.path().join("control") };
-    let mut server = internet.command(env!("CARGO_BIN_EXE_dhow"));
-    server.args(["server", "--bind", "198.51.100.1:0", "--data-dir"]).arg(&control.data);
-    let (_server, url) = Process::start(&mut server);
+    let (_server, url) = control.start();
     control.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     let join = |(site, name): (&Site, &str)| {
         let token = control.dhow(&["token", "create", "--agent"]);

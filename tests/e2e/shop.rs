@@ -1,0 +1,198 @@
+//! Runs `samples/shop` on two devices behind one NAT, in network namespaces, and takes their uplink away.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use dhow_testing::CommandExt as _;
+
+use crate::harness::{ON_FULL_DISKS, eventually, has_programs, reserve_processors, text};
+use crate::members::Process;
+use crate::namespaces::{Control, Space, is_supported};
+
+const INGRESS: u16 = 80;
+const HOST_PORT: u16 = 8081;
+const NODE_PORT: u16 = 30092;
+/// Requests in a row that must all succeed. Random choice would keep them from one of two endpoints once in 4,000 runs.
+const REQUESTS: usize = 12;
+/// The longest that a request may take. Left to QUIC, one on a cut link would take 30 s.
+const REQUEST_SECONDS: &str = "15";
+
+/// A device in the shop. Customers call it from the router's namespace.
+struct Till<'a> {
+    name: &'static str,
+    space: Space,
+    router: &'a Space,
+    address: String,
+    data: PathBuf,
+    agent: Option<Process>,
+}
+
+impl<'a> Till<'a> {
+    fn join(name: &'static str, host: u8, router: &'a Space, (control, url): (&Control<'_>, &str)) -> Self {
+        let space = Space::new().unwrap();
+        router.run(&format!("ip link add {name} type veth peer name eth0 netns {}", space.id()));
+        router.run(&format!("ip link set {name} master lan up"));
+        space.run("ip link set lo up");
+        space.run("ip link set eth0 up");
+        let data = control.data.with_file_name(name);
+        let mut till = Self { name, space, router, address: String::new(), data, agent: None };
+        till.lease(host);
+        let token = control.dhow(&["token", "create", "--agent", "--site", "shop"]);
+        till.agent = Some(Process::start(till.command(url).args(["--token", token.trim()])).0);
+        till
+    }
+
+    fn command(&self, url: &str) -> Command {
+        let mut command = self.space.command(env!("CARGO_BIN_EXE_dhow"));
+        command.args(["agent", "--server", url, "--name", self.name, "--keep-secrets", "--data-dir"]).arg(&self.data);
+        command.args(ON_FULL_DISKS);
+        command
+    }
+
+    /// Starts the agent without waiting for it: offline, it never reports that it is ready.
+    fn boot(&mut self, url: &str) {
+        self.agent = Some(Process(self.command(url).stdout(Stdio::null()).spawn().unwrap()));
+    }
+
+    /// Replaces the device's address, as a DHCP client does.
+    fn lease(&mut self, host: u8) {
+        self.address = format!("192.168.1.{host}");
+        self.space.run("ip -4 address flush dev eth0");
+        self.space.run(&format!("ip address add {}/24 dev eth0", self.address));
+        self.space.run("ip route add default via 192.168.1.1");
+    }
+
+    fn get(&self, port: u16, path: &str, flags: &[&str]) -> Result<String, String> {
+        let mut curl = self.router.command("curl");
+        curl.args(["-q", "-fsS", "--noproxy", "*", "--max-time", REQUEST_SECONDS]).args(flags);
+        let output = curl.arg(format!("http://{}:{port}{path}", self.address)).output_in_time().unwrap();
+        let failure = || format!("{} at {port}{path}: {}", self.name, text(&output.stderr));
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(failure()) }
+    }
+
+    /// Records a sale, and returns all sales of this device.
+    fn sell(&self, number: u32) -> String {
+        let as_clerk = |path: &str| self.get(INGRESS, path, &["--user", "clerk:change-me"]);
+        eventually(|| as_clerk(&format!("/append/{number}")).and_then(|_| as_clerk("/rows")))
+    }
+
+    /// Returns the greetings of the front page's Pods that answer a series of requests. None may fail.
+    fn fronts(&self, port: u16) -> Result<BTreeSet<String>, String> {
+        (0..REQUESTS).map(|_| self.get(port, "/", &[])).collect()
+    }
+
+    #[track_caller]
+    fn wait_for_both_fronts(&self, port: u16) {
+        eventually(|| match self.fronts(port)? {
+            fronts if fronts.len() == 2 => Ok(()),
+            fronts => Err(format!("{} reaches {fronts:?}", self.name)),
+        });
+    }
+
+    /// Checks that the device's own Pod answers every request on every kind of port.
+    #[track_caller]
+    fn serves_alone(&self) {
+        let own = BTreeSet::from([eventually(|| self.get(HOST_PORT, "/", &[]))]);
+        for port in [INGRESS, NODE_PORT] {
+            eventually(|| self.get(port, "/", &[]));
+            assert_eq!(self.fronts(port).unwrap(), own, "port {port}");
+        }
+    }
+
+    #[track_caller]
+    fn wait_until_saved(&self, parts: &[&str]) {
+        eventually(|| {
+            let saved = std::fs::read_to_string(self.data.join("last-known")).unwrap_or_default();
+            let missing = parts.iter().find(|part| !saved.contains(**part));
+            missing.map_or(Ok(()), |part| Err(format!("{} has not saved `{part}`", self.name)))
+        });
+    }
+}
+
+#[test]
+fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
+    if !has_programs(&["curl"]) || !is_supported() {
+        return;
+    }
+    let _processors = reserve_processors();
+    let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
+    let step = |what: &str| println!("{:?}: {what}", Duration::from_secs(began.elapsed().as_secs()));
+    let internet = Space::internet();
+    let router = internet.add_router(1, "");
+    let control = Control { internet: &internet, data: dir.path().join("control") };
+    let (_server, url) = control.start();
+    let show = |what: &str, path: &str| {
+        let shown = control.try_dhow(&["get", what, "-o", &format!("jsonpath={path}")])?;
+        Ok::<_, String>(shown.trim().to_owned())
+    };
+    let wait_for = |what: &str, path: &str, expected: &str| {
+        eventually(|| show(what, path).and_then(|found| if found == expected { Ok(()) } else { Err(found) }));
+    };
+    control.dhow(&["push", "samples/hello-http/hello-http.wasm", "front:1.0"]);
+    control.dhow(&["push", "samples/hello-http/hello-http.wasm", "front:1.1"]);
+    control.dhow(&["push", "tests/guests/ledger.wasm", "ledger:1.0"]);
+    let site = include_str!("../../samples/shop/site.yaml");
+    control.apply(&site.replace("heartbeatInterval: 25s", "heartbeatInterval: 1s"));
+    let mut tills =
+        [("till-1", 11), ("till-2", 12)].map(|(name, host)| Till::join(name, host, &router, (&control, &url)));
+    control.dhow(&["apply", "-f", "samples/shop/shop.yaml"]);
+
+    step("online, each device uses the Pods of both");
+    wait_for("pods", "{.items[*].status.phase}", "Running Running Running Running");
+    wait_for("statefulset/ledger", "{.status.readyReplicas}", "2");
+    let pod_ips = show("pods", "{.items[*].status.podIP}").unwrap();
+    let endpoints: Vec<String> = pod_ips.split(' ').map(|ip| format!("\"addresses\":[\"{ip}\"]")).collect();
+    for (till, sale) in tills.iter().zip([10, 20]) {
+        till.wait_until_saved(&endpoints.iter().map(String::as_str).collect::<Vec<_>>());
+        till.wait_until_saved(&["secret/default/staff", "ingresses.networking.k8s.io/default/ledger"]);
+        assert_eq!(till.sell(sale), sale.to_string());
+        till.wait_for_both_fronts(INGRESS);
+    }
+    let pods = show("pods", "{.items[*].metadata.uid}").unwrap();
+
+    step("the uplink is cut");
+    internet.run("ip link set site1 down");
+    step("after a power cut, the devices find each other at their old addresses");
+    tills.iter_mut().for_each(|till| till.agent = None);
+    tills.iter_mut().for_each(|till| till.boot(&url));
+    tills[1].wait_for_both_fronts(NODE_PORT);
+    tills[0].wait_for_both_fronts(INGRESS);
+
+    step("one device is unplugged while the other has idle connections to it");
+    router.run("ip link set till-2 nomaster");
+    tills[0].fronts(INGRESS).unwrap();
+    tills[0].serves_alone();
+    router.run("ip link set till-2 master lan");
+    assert_eq!(show("pods", "{.items[*].metadata.uid}").unwrap(), pods);
+    control.dhow(&["set", "image", "daemonset/front", "front=front:1.1"]);
+
+    step("both reboot with new addresses");
+    for (till, host) in tills.iter_mut().zip([21, 22]) {
+        till.agent = None;
+        till.lease(host);
+    }
+    tills.iter_mut().for_each(|till| till.boot(&url));
+    for (till, (sale, sales)) in tills.iter().zip([(11, "10 11"), (21, "20 21")]) {
+        assert_eq!(till.sell(sale), sales);
+        assert!(till.get(INGRESS, "/rows", &[]).unwrap_err().contains("401"));
+        till.serves_alone();
+    }
+
+    step("a running device gets a new address");
+    tills[1].lease(32);
+    assert_eq!(tills[1].sell(22), "20 21 22");
+    tills[1].serves_alone();
+
+    step("the uplink returns");
+    internet.run("ip link set site1 up");
+    wait_for("nodes", "{.items[*].status.addresses[0].address}", "192.168.1.21 192.168.1.32");
+    wait_for("pods", "{.items[*].status.containerStatuses[0].image}", "front:1.1 front:1.1 ledger:1.0 ledger:1.0");
+    wait_for("daemonset/front", "{.status.updatedNumberScheduled} {.status.numberReady}", "2 2");
+    step("the rollout is complete");
+    assert_eq!(tills[0].sell(12), "10 11 12");
+    tills[0].wait_for_both_fronts(INGRESS);
+    let reasons = show("events", "{.items[*].reason}").unwrap();
+    assert!(!reasons.contains("PortUnavailable"), "{reasons}");
+}
