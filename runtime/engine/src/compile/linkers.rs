@@ -163,10 +163,15 @@ fn make(
     interfaces: &[HostInterface],
 ) -> wasmtime::Result<Linker<Guest>> {
     let mut config = settings(family.wasi, target)?;
-    if family.entry == EntryPoint::Http {
-        config.allocation_strategy(pool());
-    }
-    let engine = Engine::new(&config)?;
+    let engine = if family.entry == EntryPoint::Http {
+        // Many AArch64 boards give a process only 512 GiB of address space.
+        Engine::new(config.allocation_strategy(pool())).or_else(|error| {
+            tracing::warn!(%error, "no address space for the instance pool; HTTP programs run without it, more slowly");
+            Engine::new(config.allocation_strategy(InstanceAllocationStrategy::OnDemand))
+        })?
+    } else {
+        Engine::new(&config)?
+    };
     ticker.add(engine.weak());
     let mut linker = Linker::new(&engine);
     dhow_host::add_to_linker(&mut linker)?;
