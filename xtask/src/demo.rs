@@ -24,7 +24,7 @@ pub fn run(once: bool, say: impl Fn(&str)) -> anyhow::Result<String> {
     cluster.client(&["rollout", "status", "deployment/hello-http"])?;
     cluster.client(&["get", "pods"])?;
     say(&format!("GET http://{SAMPLE}/demo"));
-    say(answer()?.trim_end());
+    say(answer(SAMPLE)?.trim_end());
     if !once {
         let kubeconfig = cluster.kubeconfig().display();
         say(&format!("the cluster is still running; in another shell:\n  export KUBECONFIG={kubeconfig}"));
@@ -34,11 +34,12 @@ pub fn run(once: bool, say: impl Fn(&str)) -> anyhow::Result<String> {
     Ok("done".to_owned())
 }
 
-fn answer() -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&SAMPLE, ANSWER_TIMEOUT).context("connecting to the sample")?;
+/// Requests a page from the sample at this address.
+pub(crate) fn answer(address: SocketAddr) -> anyhow::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&address, ANSWER_TIMEOUT).context("connecting to the sample")?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     // HTTP/1.0: its answers are not cut into chunks, whose lengths would stand between the lines.
-    write!(stream, "GET /demo HTTP/1.0\r\nhost: {SAMPLE}\r\n\r\n")?;
+    write!(stream, "GET /demo HTTP/1.0\r\nhost: {address}\r\n\r\n")?;
     let mut text = String::new();
     stream.read_to_string(&mut text).context("reading the sample's response")?;
     if text.split(' ').nth(1) == Some("200") { Ok(text) } else { bail!("unexpected response from the sample: {text}") }

@@ -1,7 +1,9 @@
-//! Builds the release packages: an archive, a Debian package and an OCI image, each with one binary.
+//! Builds the release packages: an archive, a Debian package and an OCI image, each with one binary. Also
+//! builds the agent for AArch64 boards.
 //!
 //! The output is reproducible for a given binary: timestamps are zero and the owner is root.
 
+mod agent;
 mod deb;
 mod oci;
 mod pack;
@@ -36,25 +38,46 @@ struct Parts {
     completions: Vec<(&'static str, Vec<u8>)>,
 }
 
-/// Builds the packages into `target/dist`, from the given binary or from a fresh build with the `dist` profile.
-pub fn run(binary: Option<PathBuf>, say: impl Fn(&str)) -> anyhow::Result<String> {
+/// A subset of the release files.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Only {
+    /// The packages for this machine's architecture
+    Packages,
+    /// The agent for AArch64
+    Agent,
+}
+
+/// Builds the release files into `target/dist`, from the given binary or from a fresh build with the `dist` profile.
+pub fn run(binary: Option<PathBuf>, only: Option<Only>, say: impl Fn(&str)) -> anyhow::Result<String> {
+    // `--binary` alone builds nothing.
+    let with_agent = only.map_or(binary.is_none(), |only| only == Only::Agent);
+    if with_agent {
+        agent::check_tools()?;
+    }
     let binary = match binary {
         Some(binary) => binary,
         None => cargo::build("dist")?,
     };
     let out = cargo::target_dir()?.join("dist");
     fs::create_dir_all(&out).with_context(|| format!("creating the directory `{}`", out.display()))?;
-    let parts = Parts::of(&binary, &out)?;
-    let machine = std::env::consts::ARCH;
-    let name = format!("dhow-{VERSION}-{machine}-linux");
-    for (file, bytes) in [
-        (format!("{name}.tar.gz"), gzip(&tar(&archive(&name, &parts))?)?),
-        (format!("dhow_{VERSION}_{}.deb", deb::architecture(machine)), deb::package(&parts, machine)?),
-        (format!("{name}-image.tar"), oci::image(&parts, &binary, machine)?),
-    ] {
+    let write = |(file, bytes): (String, Vec<u8>)| {
         let path = out.join(file);
         fs::write(&path, &bytes).with_context(|| format!("writing `{}`", path.display()))?;
         say(&format!("{} ({} MB)", path.display(), bytes.len() / 1_000_000));
+        anyhow::Ok(())
+    };
+    if only != Some(Only::Agent) {
+        let parts = Parts::of(&binary, &out)?;
+        let machine = std::env::consts::ARCH;
+        let name = format!("dhow-{VERSION}-{machine}-linux");
+        write((format!("{name}.tar.gz"), gzip(&tar(&archive(&name, &parts))?)?))?;
+        write((format!("dhow_{VERSION}_{}.deb", deb::architecture(machine)), deb::package(&parts, machine)?))?;
+        write((format!("{name}-image.tar"), oci::image(&parts, &binary, machine)?))?;
+    }
+    if with_agent {
+        let agent = agent::build()?;
+        agent::test(&agent, &binary, &say).context("testing the agent for AArch64")?;
+        write(agent::archive(&agent)?)?;
     }
     Ok("done".to_owned())
 }

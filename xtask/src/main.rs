@@ -36,11 +36,14 @@ enum Task {
         /// The output directory, which is created if necessary.
         dir: std::path::PathBuf,
     },
-    /// Builds the release packages: an archive, a Debian package and an OCI image, in `target/dist`.
+    /// Builds the release packages: an archive, a Debian package, an OCI image and the agent for AArch64, in `target/dist`.
     Dist {
-        /// Uses this binary instead of building one.
+        /// Uses this binary instead of building one. The agent is then built only with `--only agent`.
         #[arg(long, value_name = "FILE")]
         binary: Option<std::path::PathBuf>,
+        /// Builds only these files.
+        #[arg(long)]
+        only: Option<xtask::dist::Only>,
     },
     /// Runs the Kubernetes conformance tests and compares the results with the recorded ones.
     Conformance(xtask::conformance::Options),
@@ -64,7 +67,7 @@ fn main() -> ExitCode {
         Task::Samples { record: true } => xtask::samples::record(),
         Task::Docs { check } => xtask::docs::reference(check),
         Task::Man { dir } => xtask::docs::manual(&dir),
-        Task::Dist { binary } => xtask::dist::run(binary, say),
+        Task::Dist { binary, only } => xtask::dist::run(binary, only, say),
         Task::Conformance(options) => xtask::conformance::run(&options, say),
         Task::GatewayConformance(options) => xtask::gateway::run(&options, say),
         Task::Chaos(options) => xtask::chaos::run(&options, say),
