@@ -13,14 +13,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// A process that said that it is ready.
-struct Process {
+pub(crate) struct Process {
     child: Child,
     /// What followed `ready: `.
     ready: String,
 }
 
 impl Process {
-    fn start(command: &mut Command) -> anyhow::Result<Self> {
+    pub(crate) fn start(command: &mut Command) -> anyhow::Result<Self> {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().context("starting `dhow`")?;
         let out = BufReader::new(child.stdout.take().context("the output is piped")?);
         let mut process = Self { child, ready: String::new() };
@@ -31,6 +31,10 @@ impl Process {
             }
         }
         bail!("the process exited before it was ready")
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
     }
 }
 
@@ -70,7 +74,10 @@ impl Control {
 
     fn run(dir: PathBuf, flags: &[&OsStr]) -> anyhow::Result<Self> {
         let mut command = Command::new(binary()?);
-        command.args(["server", "--bind", "127.0.0.1:0", "--data-dir"]).arg(&dir).args(flags);
+        command.args(["server", "--data-dir"]).arg(&dir).args(flags);
+        if !flags.contains(&OsStr::new("--bind")) {
+            command.args(["--bind", "127.0.0.1:0"]);
+        }
         let process = Process::start(&mut command)?;
         Ok(Self { process, dir, _made: None })
     }
@@ -80,7 +87,7 @@ impl Control {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.process.child.id()
+        self.process.pid()
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -150,7 +157,7 @@ impl Agent {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.process.child.id()
+        self.process.pid()
     }
 
     pub(crate) fn signal(&self, signal: i32) -> anyhow::Result<()> {

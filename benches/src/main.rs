@@ -9,15 +9,19 @@ mod api;
 mod cluster;
 mod control;
 mod dashboard;
+mod flash;
 mod fleet;
 mod heap;
 mod kubernetes;
 mod network;
+mod offline;
 mod outage;
 mod pods;
 mod runtime;
+mod small_agent;
 mod startup;
 mod store;
+mod traffic;
 mod volumes;
 mod workloads;
 
@@ -32,11 +36,11 @@ struct Args {
     /// The benchmark to run
     #[arg(default_value = "all")]
     what: What,
-    /// Number of single-Pod Deployments for `latency` [default: 100], of rounds per case for `outage` [default: 3], or
-    /// of saves for `reload` [default: 20]
+    /// Number of single-Pod Deployments for `latency` [default: 100], of rounds per case for `outage` [default: 3], of
+    /// starts for `offline` [default: 5], or of saves for `reload` [default: 20]
     #[arg(long)]
     rounds: Option<usize>,
-    /// For `fleet`: number of simulated agents
+    /// For `fleet` and `traffic`: number of simulated agents
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=4000))]
     agents: u16,
     /// Number of replicas in the large Deployment [default: 1000; 10000 for `workloads` and `dashboard`]
@@ -57,9 +61,13 @@ struct Args {
     /// For `store`: compares with etcd only at this many callers, and measures nothing else
     #[arg(long)]
     callers: Option<usize>,
-    /// For `store`: compares with etcd only with this many members, and measures nothing else
+    /// For `store`: compares with etcd only with this many members, and measures nothing else. For `traffic`: number
+    /// of control nodes [default: 3]
     #[arg(long)]
     members: Option<usize>,
+    /// For `traffic`: how long the idle device is observed
+    #[arg(long, default_value_t = 1250, value_parser = clap::value_parser!(u32).range(1..))]
+    idle_seconds: u32,
     /// For `api`: divides the object counts by this, for a quick trial
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     divisor: u32,
@@ -120,12 +128,20 @@ enum What {
     Workloads,
     /// Time until new Pods run when the agents' control node is cut off or out of disk
     Outage,
+    /// Time from an agent's start without a control node to the first answer of its Ingress
+    Offline,
+    /// Bytes that an agent writes to its disk for a rollout, while idle and while offline; takes 11 minutes
+    Flash,
     /// Simulated agents join three control nodes and survive a change of leader; memory and processor time
     Fleet,
     /// The web dashboard in Chromium, with 10,000 Pods and during a rollout
     Dashboard,
     /// Replicated volumes beside `local`: SQLite commits and reads, failover, and the bytes copied after a restart
     Volumes,
+    /// Memory of the agent without a compiler, with ten HTTP Pods in a cgroup of 64 MB
+    SmallAgent,
+    /// Bytes of an idle device among simulated nodes, with and without Sites; API latency while they reconnect
+    Traffic,
 }
 
 #[tokio::main]
@@ -186,6 +202,12 @@ async fn main() -> anyhow::Result<()> {
     if wants(What::Outage) {
         outage::measure(args.rounds.unwrap_or(3))?;
     }
+    if wants(What::Offline) {
+        offline::measure(args.rounds.unwrap_or(5))?;
+    }
+    if wants(What::Flash) {
+        flash::measure()?;
+    }
     if wants(What::Fleet) {
         fleet::measure(args.agents.into()).await?;
     }
@@ -194,6 +216,13 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Volumes) {
         volumes::measure(args.seconds).await?;
+    }
+    if wants(What::Traffic) {
+        let members = args.members.unwrap_or(3);
+        traffic::measure(traffic::Size { agents: args.agents.into(), members, idle_s: args.idle_seconds }).await?;
+    }
+    if wants(What::SmallAgent) {
+        small_agent::measure().await?;
     }
     Ok(())
 }
