@@ -9,7 +9,7 @@ use crate::{output, paths, signals};
 use anyhow::Context as _;
 use dhow_engine::Code;
 use dhow_image::Registries;
-use dhow_node::{Compile, Node, Thresholds};
+use dhow_node::{Compile, KeepSecrets, Node, StartOptions, Thresholds};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -70,6 +70,17 @@ pub(crate) struct Args {
     /// Serve volumes of dhow.dev/shared from this mounted network file system; can be repeated
     #[arg(long = "share", value_name = "NAME=DIR")]
     shares: Vec<String>,
+    /// Offer this serial device to Pods that request the resource serial.dhow.dev/NAME; can be repeated
+    #[arg(long = "serial-port", value_name = "NAME=DEVICE", value_parser = dhow_node::parse_serial_port)]
+    serial_ports: Vec<dhow_node::HostInterface>,
+    /// Keep the Secrets of Pods, Ingresses and Gateways on disk, encrypted, for use while offline; a start without
+    /// this flag removes them
+    #[arg(long)]
+    keep_secrets: bool,
+    /// An existing file with 32 to 4096 random bytes, the key for --keep-secrets [default: a generated key in the data
+    /// directory]
+    #[arg(long, value_name = "FILE", requires = "keep_secrets")]
+    keep_secrets_key_file: Option<PathBuf>,
     /// Memory and disk thresholds that trigger Pod eviction, e.g. memory.available<100Mi,nodefs.available<5%
     #[arg(long, value_name = "THRESHOLDS", value_parser = Thresholds::parse)]
     eviction_hard: Option<Thresholds>,
@@ -154,14 +165,19 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     config.allow_host_paths = args.allow_host_paths;
     config.eviction = args.eviction_hard.unwrap_or_default();
     config.labels = args.node_labels.into_iter().collect();
+    config.interfaces = args.serial_ports;
     config.compile = compile;
     config.spans = spans.tracer.clone();
     config.code = if args.pulley { Code::Pulley } else { Code::Native };
     if let Some(path) = &args.registry_config {
         config.registries = Registries::load(path)?;
     }
-    let node =
-        Node::start_with_shares(config, logs, shares).await.with_context(|| format!("starting node `{name}`"))?;
+    let mut options = StartOptions::default();
+    (options.logs, options.shares) = (logs, shares);
+    if args.keep_secrets {
+        options.keep_secrets = args.keep_secrets_key_file.map_or(KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile);
+    }
+    let node = Node::start_with(config, options).await.with_context(|| format!("starting node `{name}`"))?;
     let stop = signals::stop_requested();
     tokio::pin!(stop);
     let stopped = tokio::select! {

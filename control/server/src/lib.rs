@@ -17,7 +17,7 @@
 //! | 3 | `access` | `Access` | authentication, tokens, access reviews, priority and fairness |
 //! | 3 | `streams` | `Streams` | logs, `exec`, `attach`, port-forwards and proxies, over the connections of agents |
 //! | 4 | `admission` | `Admission` | admission and conversion webhooks, as hooks of the write loop |
-//! | 5 | `api` | | handlers for stored resources |
+//! | 5 | `api` | `Feeds` | handlers for stored resources; the feeds of the nodes of sites |
 //! | 5 | `acme` | `Authority` | certificates for Ingresses |
 //! | 5 | `aggregation` | `Aggregation` | aggregated API servers |
 //! | 5 | `membership` | `Membership` | joining, leaving, links between control nodes, renewal of certificates, rotation of the CA, health |
@@ -40,6 +40,7 @@
 //! | sender, link, snapshot (`links`) | at stop | see `membership/links.rs` |
 //! | controllers, lead | at stop; idle while another member leads | restart from the current state |
 //! | audit log (a thread) | at stop, when its queue is written | logs each lost event; a full queue drops events and logs their number |
+//! | feeds | at stop; idle until a node of a site connects | rebuilds its catalog; the nodes resume |
 //! | expiry sweep | at stop | the next sweep retries |
 //! | members, health, peers, addresses, removal, strangers, images, backups, certificate, CA, encryption, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
 //! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client retries |

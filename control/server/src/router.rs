@@ -9,6 +9,7 @@ use crate::access::auth::{self, ClientCertificate};
 use crate::access::{Access, accounts, reviews};
 use crate::admission::{Admission, webhooks};
 use crate::aggregation::{self, Aggregation};
+use crate::api::feed::Feeds;
 use crate::api::watch_socket::Socket;
 use crate::api::{components, read, watch, write};
 use crate::audit::{self, Audit};
@@ -52,6 +53,7 @@ pub(crate) struct App {
     pub(crate) access: Arc<Access>,
     pub(crate) streams: Arc<Streams>,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) feeds: Arc<Feeds>,
     pub(crate) aggregation: Arc<Aggregation>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) images: Arc<Images>,

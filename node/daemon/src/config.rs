@@ -15,6 +15,7 @@ use dhow_pki::Identity;
 use dhow_spans::Tracer;
 use dhow_types::{IpPair, NodeName};
 
+use crate::node::address::next_address;
 use crate::{JoinError, JoinedIdentity, join};
 
 /// How long the start waits for the address of an API server that has a name.
@@ -159,10 +160,7 @@ impl Config {
 pub async fn address_towards(server: &str) -> IpAddr {
     let mut told = false;
     loop {
-        let mut addresses = addresses_of(server).await;
-        // Pods have addresses of IPv4.
-        addresses.sort_by_key(SocketAddr::is_ipv6);
-        if let Some(ip) = addresses.into_iter().find_map(|to| address_of_route(to).ok()) {
+        if let Some(ip) = address_to_server(server).await {
             return ip;
         }
         if !std::mem::replace(&mut told, true) {
@@ -172,21 +170,32 @@ pub async fn address_towards(server: &str) -> IpAddr {
     }
 }
 
-/// The same for a node that was started before: without a route for a while, the address that it had the last time. A device
-/// that starts without its network runs its pods all the same, and is reached again when the network is back.
+/// Returns the local address of the route to a server, if its name resolves and there is a route.
+pub(crate) async fn address_to_server(server: &str) -> Option<IpAddr> {
+    let mut addresses = addresses_of(server).await;
+    // Pods have addresses of IPv4.
+    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.into_iter().find_map(|to| address_of_route(to).ok())
+}
+
+/// Like [`address_towards`], but a node that was started before needs no route to the server: it takes its last address,
+/// or the one that replaced it. A device that starts without a network runs its Pods, and is reached when it gets one.
 pub async fn address_of_node(server: &str, data_dir: &Path) -> IpAddr {
     let before = saved_address(data_dir);
     let found = match before {
-        Some(before) => tokio::time::timeout(ROUTE_MAX, address_towards(server)).await.unwrap_or(before),
+        Some(before) => tokio::time::timeout(ROUTE_MAX, next_address(server, before)).await.unwrap_or(before),
         None => address_towards(server).await,
     };
-    if before != Some(found)
-        && let Err(error) =
-            dhow_files::write(&data_dir.join(ADDRESS_FILE), format!("{found}\n").as_bytes(), Access::Public)
-    {
-        tracing::debug!(%error, "saving the node's address failed");
+    if before != Some(found) {
+        save_address(data_dir, found);
     }
     found
+}
+
+pub(crate) fn save_address(data_dir: &Path, ip: IpAddr) {
+    if let Err(error) = dhow_files::write(&data_dir.join(ADDRESS_FILE), format!("{ip}\n").as_bytes(), Access::Public) {
+        tracing::debug!(%error, "saving the node's address failed");
+    }
 }
 
 /// Returns the node's address at its last start.
@@ -217,7 +226,7 @@ pub(crate) fn both_addresses(first: IpAddr) -> IpPair {
     IpPair { first, second: second.filter(|ip| UdpSocket::bind((*ip, 0)).is_ok()) }
 }
 
-fn address_of_route(to: SocketAddr) -> io::Result<IpAddr> {
+pub(crate) fn address_of_route(to: SocketAddr) -> io::Result<IpAddr> {
     let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;
     // This asks the system for a route and keeps it; a datagram would be sent later.

@@ -5,7 +5,8 @@
 //! compiled/                                       compiled code
 //! identity/                                       this node's key and certificate, the cluster's CA
 //! lock                                            identifies the agent that owns the directory
-//! last-known                                      the last known cluster state
+//! last-known, last-known.copy                     the last known cluster state
+//! secrets.key                                     the key for the Secrets in it, if the node keeps any
 //! address                                         this node's address at the last start
 //! servers                                         the addresses of the control nodes, one per line
 //! generation                                      the cluster's generation, once it has been restored

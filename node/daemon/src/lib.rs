@@ -28,6 +28,7 @@
 //! | `logs` | retains the logs of deleted Pods, searches logs, exports them by OTLP |
 //! | `network` | feeds Services and endpoints to the Pod network; serves Ingresses, health checks and the local proxy |
 //! | `guests` | shared buckets of `wasi:keyvalue`, and API calls for programs that import `dhow:kubernetes` |
+//! | `hardware` | advertises counted interfaces and serial ports, and allocates them to Pods |
 //! | `compiled` | fetches compiled code from a control node if the agent cannot compile |
 //!
 //! `shared` is the state that all of them use.
@@ -43,7 +44,9 @@ mod api;
 mod clock;
 mod compiled;
 mod config;
+mod feed;
 mod guests;
+mod hardware;
 mod kubelet;
 mod last_known;
 mod layout;
@@ -65,7 +68,10 @@ pub use dhow_ingress::{AccessLog, Hsts, Settings as IngressSettings};
 pub use dhow_logs::Retention as LogRetention;
 pub use dhow_mesh::Cidr;
 pub use dhow_spans::Settings as OtlpSettings;
+pub use hardware::parse_serial_port;
+pub use last_known::secret_key::KeepSecrets;
 pub use logs::{LogConfig, LogExport, parse_size};
 pub use node::join::{JoinError, JoinedIdentity, join};
+pub use node::options::StartOptions;
 pub use node::{Node, NodeError, SHUTDOWN_GRACE};
 pub use volumes::shares::Shares;

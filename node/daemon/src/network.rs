@@ -1,5 +1,6 @@
 //! The node's part of the cluster network: Service tables, Ingress, load balancer health checks and the local proxy.
 
+pub(crate) mod caution;
 pub(crate) mod feeds;
 pub(crate) mod health_checks;
 pub(crate) mod ingress;

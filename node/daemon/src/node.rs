@@ -1,18 +1,21 @@
 //! Starts the parts of the agent in order, and stops them in reverse order.
 
-mod address;
+pub(crate) mod address;
 pub(crate) mod control_nodes;
+pub(crate) mod disconnection;
 pub(crate) mod disk_use;
 pub(crate) mod events;
 pub(crate) mod eviction;
 mod gc;
 pub(crate) mod host;
 pub(crate) mod join;
+pub(crate) mod options;
 pub(crate) mod paths;
 pub(crate) mod register;
 mod renew;
 mod scale_from_zero;
 mod server_choice;
+pub(crate) mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -40,18 +43,19 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::Config;
 use crate::compiled::by_control_node;
-use crate::config::{Compile, addresses_of, both_addresses, own_address, saved_address};
+use crate::config::{Compile, addresses_of, both_addresses, own_address};
 use crate::guests::buckets::Buckets;
 use crate::guests::cluster_api::ApiCalls;
+use crate::hardware::Hardware;
 use crate::kubelet;
 use crate::kubelet::usage::UsageMeters;
 use crate::last_known::{self, LastKnown};
 use crate::layout::Layout;
 use crate::logs::{LogConfig, Logs};
 use crate::network::{self, feeds, health_checks, proxy, workloads};
-use crate::node::address::follow_address;
 use crate::node::control_nodes::{ControlNodes, JoinedServer, LinkParts};
 use crate::node::events::{Recorder, record_node_event};
+use crate::node::options::StartOptions;
 use crate::node::paths::report_paths;
 use crate::node::register::{Capacity, Registration, StoredNodeState};
 use crate::node::renew::Renewal;
@@ -82,9 +86,6 @@ const DRAIN_MAX: Duration = Duration::from_millis(500);
 const PREDECESSOR: Duration = Duration::from_secs(2);
 /// The rest between two attempts to take it.
 const PREDECESSOR_REST: Duration = Duration::from_millis(50);
-/// How long a node waits for a control node before it goes on with what it knew: one that is started with it, or again, answers
-/// earlier.
-const ALONE_AFTER: Duration = Duration::from_secs(10);
 /// Kubelet streams that wait to be served; then QUIC's own flow control holds the control node back.
 const KUBELET_QUEUE_MAX: usize = 64;
 
@@ -139,6 +140,18 @@ pub enum NodeError {
     /// Anybody could get into the cluster by it.
     #[error("the proxy does not authenticate clients: {0} is not a loopback address such as 127.0.0.1:1080")]
     ProxyOpen(SocketAddr),
+    /// The resource of an interface or serial port is invalid.
+    #[error("{0}")]
+    Hardware(String),
+    /// The key for the Secrets on disk could not be read, written or removed.
+    #[error("cannot use `{}` as the key file for kept Secrets", path.display())]
+    SecretsKey {
+        /// The key file.
+        path: PathBuf,
+        /// The cause.
+        #[source]
+        source: std::io::Error,
+    },
     /// The QUIC endpoint could not be made.
     #[error("cannot create the QUIC endpoint")]
     Quic(#[from] QuicError),
@@ -179,22 +192,32 @@ impl Node {
     }
 
     /// Starts the agent as [`start_with_logs`](Self::start_with_logs) does, and lets it mount volumes from shares.
-    // In a box, because the code of a future is made where it is polled: that would be the binary's crate, which is built for
-    // size, and all that runs pods with it.
-    #[inline(never)]
     pub fn start_with_shares(
         config: Config,
         logs: LogConfig,
         shares: Shares,
     ) -> BoxFuture<'static, Result<Node, NodeError>> {
-        Box::pin(Self::begin(config, logs, shares))
+        Self::start_with(config, StartOptions { logs, shares, ..StartOptions::default() })
     }
 
-    async fn begin(config: Config, logs: LogConfig, shares: Shares) -> Result<Node, NodeError> {
+    /// Starts the agent as [`start`](Self::start) does, with further options.
+    // In a box, because the code of a future is made where it is polled: that would be the binary's crate, which is built for
+    // size, and all that runs pods with it.
+    #[inline(never)]
+    pub fn start_with(config: Config, options: StartOptions) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Box::pin(Self::begin(config, options))
+    }
+
+    async fn begin(config: Config, options: StartOptions) -> Result<Node, NodeError> {
+        let StartOptions { logs, shares, keep_secrets } = options;
         let (name, data_dir, node_ip) = (config.name.clone(), config.data_dir.clone(), own_address(config.node_ip));
+        let hardware = Hardware::new(&config.interfaces).map_err(NodeError::Hardware)?;
         let layout = Layout::new(&data_dir);
         layout.create().map_err(|source| NodeError::DataDir { path: data_dir.clone(), source })?;
         let lock = own(&data_dir).await?;
+        let last_known = LastKnown::open(&layout, &keep_secrets)
+            .map(Arc::new)
+            .map_err(|source| NodeError::SecretsKey { path: keep_secrets.path(&data_dir), source })?;
         let metrics_listener = listen_for_metrics(config.metrics_address).await?;
         let proxy_listener = proxy::listen(config.proxy_address).await?;
         let (control, client) = connect_to_control_plane(&config, &layout)?;
@@ -202,12 +225,8 @@ impl Node {
         let trusted = watch::Sender::new(config.ca_pem.clone());
         let engine = start_engine(&config, (&client, &late, trusted.subscribe()), &layout)?;
         let store = Store::open(layout.images()).map_err(NodeError::Images)?;
-        let (any_port, tls) = (SocketAddr::new(node_ip, 0), tls(&config.ca_pem, &config.identity));
-        let endpoint = match Endpoint::bind(any_port, &tls) {
-            // The network is not up yet.
-            Err(_) if saved_address(&data_dir) == Some(node_ip) => Endpoint::bind_ahead(any_port, &tls)?,
-            bound => bound?,
-        };
+        let tls = tls(&config.ca_pem, &config.identity);
+        let endpoint = address::bind(node_ip, &tls, &data_dir)?;
         let key = KeyId::of_certificate_pem(&tls.cert_pem).map_err(|err| QuicError::Identity(err.to_string()))?;
         let switch = Switch::new(switch_config(&name, node_ip, addresses_of(client.server()).await));
         switch.set_verifier(workloads::verifier(client.clone()));
@@ -215,19 +234,19 @@ impl Node {
         let fabric = Fabric::start(endpoint.clone(), switch.clone(), kubelet_streams);
 
         let (pods, serving, background) = (Tasks::new("pods"), Tasks::new("serving"), Tasks::new("background"));
-        let capacity = Capacity::of_host(&data_dir);
+        let capacity = Capacity { extended: hardware.advertise(&data_dir), ..Capacity::of_host(&data_dir) };
         let (standing, stands) = watch::channel(StoredNodeState::default());
         let (refresh, changed) = Refresh::new();
         let (pressure, presses) = watch::channel(Pressure::default());
         let lets_in = config.node_port_ip.is_some();
         let none = [INGRESS_PORTS, SERVICE_PORTS].map(|name| (name, String::new()));
         let (host_ports, known_ports) = watch::channel(none.into_iter().filter(|_| lets_in).collect());
-        let last_known = Arc::new(LastKnown::new(layout.last_known()));
         let shared = Arc::new(Shared {
             node: name.clone(),
             host_ips: both_addresses(node_ip),
             host_port_ips: config.host_port_ip.map(both_addresses),
             client: client.clone(),
+            feed: crate::feed::Feed::new(client.clone()),
             control: control.clone(),
             logs: Logs::start(logs, &layout, &name, &background),
             layout,
@@ -240,7 +259,7 @@ impl Node {
                 (config.registries, ImageAccess::new(config.allow_file_images, config.file_image_dirs)),
             ),
             objects: ObjectReader::new(client.clone(), last_known.clone()),
-            last_known,
+            last_known: last_known.clone(),
             tokens: Tokens::new(client.clone()),
             links: RwLock::new(BTreeMap::new()),
             paths: fabric.paths(),
@@ -256,9 +275,11 @@ impl Node {
             spans: config.spans.clone(),
             host_ports,
             ingress_selection: watch::Sender::default(),
+            site: site::Site::default(),
             pod_cidrs: watch::Sender::default(),
-            events: Recorder::start(&background, client.clone(), name.clone()),
+            events: Recorder::start(&background, client.clone(), name.clone(), last_known.clone()),
             disk: Semaphore::new(DISK_WORK_MAX),
+            hardware,
             host_paths: HostPaths::new(config.allow_host_paths),
             shares,
             volume_sizes: RwLock::default(),
@@ -280,12 +301,30 @@ impl Node {
         }
         let path_news = report_paths(fabric.paths(), client.clone(), name.clone(), background.stop_token());
         background.spawn("path events", path_news);
-        let link_parts = LinkParts { endpoint: endpoint.clone(), fabric: fabric.clone(), switch };
+        background.spawn("site", shared.site.clone().follow(client.clone(), background.stop_token()));
+        let disconnection = disconnection::LastDisconnection::default();
+        let link_parts = LinkParts {
+            endpoint: endpoint.clone(),
+            fabric: fabric.clone(),
+            switch,
+            client: client.clone(),
+            site: shared.site.clone(),
+            disconnection: disconnection.clone(),
+        };
         serving.spawn("control links", control.clone().keep_links(link_parts, serving.stop_token()));
         let links = control.links();
+        let caution =
+            network::caution::run(fabric.clone(), links.clone(), shared.site.profile(), background.stop_token());
+        background.spawn("caution", caution);
         let published = control.clone().publish(client.clone(), shared.layout.servers(), background.stop_token());
         background.spawn("control nodes", published);
-        let choice = server_choice::run(client.clone(), control.clone(), name.clone(), background.stop_token());
+        let choice = server_choice::run(
+            client.clone(),
+            control.clone(),
+            shared.site.clone(),
+            name.clone(),
+            background.stop_token(),
+        );
         background.spawn("server choice", choice);
         let saving =
             server_choice::save_generation(client.clone(), shared.layout.generation(), background.stop_token());
@@ -294,12 +333,17 @@ impl Node {
         let proxy = proxy_listener
             .and_then(|listener| proxy::serve(listener, shared.switch.clone(), &serving, serving.stop_token()));
         let (refused, refusals) = watch::channel(false);
+        let (contact, stop) = (last_known.follow_links(control.links(), refusals.clone()), background.stop_token());
+        background.spawn("contact", async move {
+            stop.or(contact).await;
+        });
         let (showing, kept) = ((client.clone(), endpoint.clone()), join::kept(&data_dir));
         let renewal = Renewal::new(showing, config.identity, (trusted, shared.control.ca_bundle()), kept, refusals);
         background.spawn("certificate", renewal.run(shared.counters.clone(), background.stop_token()));
         let (published, quic) = watch::channel(endpoint.local_addr());
-        let server = client.server().to_owned();
-        background.spawn("address", follow_address(endpoint.clone(), server, published, background.stop_token()));
+        let (server, switch) = (client.server().to_owned(), shared.switch.clone());
+        let follower = address::Follower { endpoint: endpoint.clone(), switch, published, server, data_dir };
+        background.spawn("address", follower.run(background.stop_token()));
         let (says_ready, ready) = watch::channel(false);
         let registration = Registration {
             images: shared.images.store().clone(),
@@ -317,6 +361,8 @@ impl Node {
             links,
             host_ports: known_ports,
             refused,
+            site: shared.site.clone(),
+            disconnection,
         };
         let ingress = Tasks::new("ingress");
         let ips = both_addresses(config.node_port_ip.unwrap_or(std::net::Ipv4Addr::LOCALHOST.into()));
@@ -529,7 +575,7 @@ async fn run(
     let registered = async {
         tokio::select! {
             cidr = registration.register(None) => cidr,
-            cidr = start_offline(&shared, &registration) => cidr,
+            cidr = shared.last_known.fallback_range() => cidr,
         }
     };
     let Some(cidr) = stop.or(registered).await else { return };
@@ -541,11 +587,8 @@ async fn run(
             return;
         }
     };
-    let mut lists = Vec::new();
-    for (name, feed, listed) in feeds::start(&shared, &background.stop_token()) {
-        background.spawn(name, feed);
-        lists.push(listed);
-    }
+    let (feeds, lists) = feeds::start(&shared, &background.stop_token());
+    background.spawn("network tables", feeds);
     // Service links are made when a container starts, and policies hold from its first connection on: both must be known by
     // then.
     for listed in lists {
@@ -569,23 +612,6 @@ async fn run(
         }
         registration.keep(stop).await;
     });
-}
-
-/// Waits a while for a control node, and then goes on with what an earlier agent knew; gives the range of its pods' addresses.
-/// Never ends if it knew nothing, or if the cluster refuses this node.
-async fn start_offline(shared: &Arc<Shared>, registration: &Registration) -> String {
-    tokio::time::sleep(ALONE_AFTER).await;
-    while *registration.refused.borrow() {
-        tokio::time::sleep(ALONE_AFTER).await;
-    }
-    let known = shared.last_known.clone();
-    match tokio::task::spawn_blocking(move || known.start_offline()).await {
-        Ok(Some(cidr)) => {
-            tracing::warn!("no control node is reachable: starting the last known Pods offline");
-            cidr
-        }
-        _ => std::future::pending().await,
-    }
 }
 
 /// Opens the services' ports on the node, and tells of those that cannot be opened.

@@ -46,6 +46,7 @@ pub(crate) struct Shared {
     /// Where the ports of the host open that pods have; `None`: nowhere.
     pub(crate) host_port_ips: Option<IpPair>,
     pub(crate) client: Client,
+    pub(crate) feed: crate::feed::Feed,
     pub(crate) control: ControlNodes,
     pub(crate) layout: Layout,
     pub(crate) logs: Logs,
@@ -65,6 +66,7 @@ pub(crate) struct Shared {
     pub(crate) host_ports: watch::Sender<BTreeMap<&'static str, String>>,
     /// Whether this node serves Ingresses and Gateways.
     pub(crate) ingress_selection: watch::Sender<Selection>,
+    pub(crate) site: crate::node::site::Site,
     /// The Pod ranges of this node's Node, joined by commas; `None` until the watch has shown any.
     pub(crate) pod_cidrs: watch::Sender<Option<String>>,
     pub(crate) events: Recorder,
@@ -81,6 +83,7 @@ pub(crate) struct Shared {
     pub(crate) spans: Tracer,
     /// Held while volumes are written.
     pub(crate) disk: Semaphore,
+    pub(crate) hardware: crate::hardware::Hardware,
     pub(crate) host_paths: HostPaths,
     pub(crate) shares: crate::Shares,
     /// How many bytes the volumes on this node's disk are for, by where they lie.
@@ -98,7 +101,7 @@ impl Shared {
     pub(crate) fn place(&self, pod_ips: IpPair) -> PodLocation {
         PodLocation {
             node_name: self.node.as_str().to_owned(),
-            host_ips: self.host_ips,
+            host_ips: self.switch.current_ips(self.host_ips),
             pod_ips,
             allocatable_cpu_m: self.allocatable_cpu_m,
             allocatable_memory: self.allocatable_memory,
