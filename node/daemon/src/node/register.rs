@@ -119,6 +119,15 @@ impl Capacity {
     }
 }
 
+/// Warns of every refusal, but only once of an outage: it may last for weeks, and the log may be on flash memory.
+fn log_failure(backoff: &Backoff, err: &ClientError, what: &str) {
+    if backoff.last_delay_ms() == 0 || err.status().is_some() {
+        tracing::warn!(err = %Chain(err), "{what} failed, retrying");
+    } else {
+        tracing::debug!(err = %Chain(err), "{what} failed again");
+    }
+}
+
 fn pods_for(max_map_count: u64) -> u64 {
     (max_map_count / MAPPINGS_PER_POD * MAPPINGS_SHARE_PERCENT / 100).clamp(1, PODS_MAX)
 }
@@ -195,7 +204,7 @@ impl Registration {
         let mut backoff = REGISTER_RETRY;
         while let Err(err) = self.put_object(cidrs).await {
             self.note(Err(&err));
-            tracing::warn!(err = %Chain(&err), "registering the node failed, retrying");
+            log_failure(&backoff, &err, "registering the node");
             tokio::time::sleep(jitter(backoff.next_delay())).await;
         }
         self.note(Ok(()));
@@ -343,7 +352,7 @@ impl Registration {
                 }
                 Some(Err(err)) => {
                     self.note(Err(&err));
-                    tracing::warn!(err = %Chain(&err), "heartbeat failed, retrying");
+                    log_failure(&backoff, &err, "heartbeat");
                     status_at = None;
                     jitter(backoff.next_delay())
                 }
