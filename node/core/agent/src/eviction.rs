@@ -80,6 +80,13 @@ enum Least {
     Amount(u64),
     /// Thousandths of the capacity.
     PerMille(u64),
+    /// The [`memory_reserve`].
+    Reserve,
+}
+
+/// Returns the bytes that a node with this much memory keeps free of Pods: 100 MiB, or a fifth on a small device.
+pub fn memory_reserve(capacity: u64) -> u64 {
+    (capacity / 5).min(100 << 20)
 }
 
 impl Least {
@@ -87,6 +94,7 @@ impl Least {
         match self {
             Self::Amount(amount) => amount,
             Self::PerMille(share) => (u128::from(capacity) * u128::from(share) / 1000) as u64,
+            Self::Reserve => memory_reserve(capacity),
         }
     }
 }
@@ -104,7 +112,7 @@ impl Default for Thresholds {
     /// A kubelet's defaults; of the disk's bytes half as much, since a node may well be a machine that does other things too.
     fn default() -> Self {
         Self(BTreeMap::from([
-            (Signal::Memory, Least::Amount(100 << 20)),
+            (Signal::Memory, Least::Reserve),
             (Signal::Disk, Least::PerMille(50)),
             (Signal::Inodes, Least::PerMille(50)),
         ]))

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::In;
-use dhow_agent::eviction::{Availability, ClaimUse, ContainerUse, Evictor, FileUse, Observation, PodUse, Pressure};
+use dhow_agent::eviction::{
+    Availability, ClaimUse, ContainerUse, Evictor, FileUse, Observation, PodUse, Pressure, memory_reserve,
+};
 use dhow_agent::k8s::{Container, Pod, Volume};
 use dhow_agent::volume_health::VolumeHealth;
 use dhow_agent::volumes::{claim_name, in_memory};
@@ -18,7 +20,6 @@ use tokio::sync::mpsc;
 use crate::clock::now;
 use crate::kubelet::usage::LivePod;
 use crate::node::disk_use::{DiskUse, FileTotals, Medium, PodPaths, measure};
-use crate::node::register::RESERVED_MEMORY;
 use crate::node::{disk_use, gc, host};
 use crate::shared::Shared;
 use crate::volumes::VolumeDir;
@@ -71,10 +72,10 @@ pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc
 /// ends its container and not the agent. `own` is what the agent had got before there were guests: of what these hold, they
 /// may have touched little yet.
 fn bound_guests(shared: &Shared, own: u64, memory: Option<Availability>) {
-    let Some(Availability { available, .. }) = memory else { return };
+    let Some(Availability { available, capacity }) = memory else { return };
     let guests = shared.engine.memory();
     let theirs = resident_bytes().saturating_sub(own).min(guests.held());
-    guests.set_max((available + theirs).saturating_sub(RESERVED_MEMORY));
+    guests.set_max((available + theirs).saturating_sub(memory_reserve(capacity)));
 }
 
 async fn observe(shared: &Arc<Shared>, all: bool) -> Observation {

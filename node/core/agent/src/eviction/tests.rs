@@ -275,3 +275,12 @@ fn thresholds_are_read_as_a_kubelet_reads_them() {
         assert_eq!(Thresholds::parse(bad), Err(ThresholdFault(bad.to_owned())), "{bad}");
     }
 }
+
+#[test]
+fn the_default_memory_threshold_leaves_room_on_a_small_device() {
+    for (capacity, available, is_short) in [(60, 12, false), (60, 11, true), (500, 100, false), (500, 99, true)] {
+        let seen = Observation { memory: stock(capacity, available), ..Observation::default() };
+        let decision = Evictor::new(Thresholds::default()).observe(Time::from_ms(0), &seen);
+        assert_eq!(decision.pressure.memory, is_short, "{available} of {capacity} MiB");
+    }
+}
