@@ -1,12 +1,14 @@
-//! Tests `samples/sensor` on an agent whose serial port is a pseudo-terminal.
+//! Tests agents on devices: `samples/sensor` with a pseudo-terminal as its serial port, and a small address space.
 
-use crate::harness::{Lines, eventually};
+use crate::harness::{Lines, ON_FULL_DISKS, TIMEOUT, eventually, get_once, http_get, own_address};
 use crate::members::{Member, Process};
 use serde_json::{Value, json};
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -44,31 +46,81 @@ fn plug(path: &Path) -> File {
     master
 }
 
-fn start_agent(server: &Member, dir: &Path, more: &[&str]) -> Process {
+fn agent_command(server: &Member, dir: &Path) -> Command {
     let token = server.dhow(&["token", "create", "--agent"]);
     let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
     command.args(["agent", "--server", &server.url, "--token", token.trim(), "--name", "device"]);
-    command.args(["--compile", "control-node", "--eviction-hard", "memory.available<1Mi"]);
-    Process::start(command.args(more).arg("--data-dir").arg(dir.join("device"))).0
+    command.args(["--compile", "control-node"]).args(ON_FULL_DISKS).arg("--data-dir").arg(dir.join("device"));
+    command
+}
+
+fn apply_pod(server: &Member, dir: &Path, name: &str, spec: &Value) {
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
+    let path = dir.join("pod.json");
+    fs::write(&path, pod.to_string()).unwrap();
+    server.dhow(&["apply", "-f", path.to_str().unwrap()]);
+}
+
+#[test]
+fn slow_clients_of_one_pod_do_not_exhaust_a_small_address_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let (server, ip) = (Member::first(dir.path()), own_address(dir.path()));
+    let mut command = agent_command(&server, dir.path());
+    let limit = libc::rlimit { rlim_cur: 512 << 30, rlim_max: 512 << 30 };
+    // SAFETY: setrlimit(2) is async-signal-safe, and only reads `limit`.
+    unsafe {
+        command.pre_exec(move || match libc::setrlimit(libc::RLIMIT_AS, &raw const limit) {
+            0 => Ok(()),
+            _ => Err(std::io::Error::last_os_error()),
+        });
+    }
+    let _agent = Process::start(command.args(["--node-ip", &ip.to_string()]));
+    server.dhow(&["push", "tests/guests/http.wasm", "http:1.0"]);
+    let [busy, neighbor] = ["busy", "neighbor"].map(|name| {
+        let at = TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap();
+        let ports = json!([{"containerPort": 8080, "hostPort": at.port()}]);
+        apply_pod(
+            &server,
+            dir.path(),
+            name,
+            &json!({"containers": [{"name": "c", "image": "http:1.0", "ports": ports}]}),
+        );
+        http_get(at, "/");
+        at
+    });
+
+    // Each request holds an instance, because its body never ends. Those that find no slot get 503 after 10 s.
+    let send = |_| {
+        let mut stream = TcpStream::connect(busy).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.write_all(b"POST /echo HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\na").unwrap();
+        stream
+    };
+    let clients: Vec<TcpStream> = (0..128).map(send).collect();
+    let is_served = |mut stream: &TcpStream| {
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        status == *b"HTTP/1.1 200"
+    };
+    let served = clients.iter().filter(|stream| is_served(stream)).count();
+    assert!((1..=40).contains(&served), "{served} instances");
+    let answer = get_once(neighbor, "/").unwrap();
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }
 
 #[test]
 fn only_the_pod_that_holds_a_serial_port_reads_it_and_it_survives_unplugging() {
     let dir = tempfile::tempdir().unwrap();
     let (server, tty) = (Member::first(dir.path()), dir.path().join("tty"));
-    let agent = start_agent(&server, dir.path(), &["--serial-port", &format!("sensor={}", tty.display())]);
+    let start_agent = |more: &[&str]| Process::start(agent_command(&server, dir.path()).args(more)).0;
+    let agent = start_agent(&["--serial-port", &format!("sensor={}", tty.display())]);
     let get = |kind: &str, name: &str| -> Value {
         serde_json::from_str(&server.dhow(&["get", kind, name, "-o", "json"])).unwrap()
     };
     let shows = |args: &[&str], part: &str| {
         eventually(|| server.try_dhow(args).and_then(|text| if text.contains(part) { Ok(()) } else { Err(text) }));
     };
-    let apply = |name: &str, spec: Value| {
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
-        let path = dir.path().join("pod.json");
-        fs::write(&path, pod.to_string()).unwrap();
-        server.dhow(&["apply", "-f", path.to_str().unwrap()]);
-    };
+    let apply = |name: &str, spec: Value| apply_pod(&server, dir.path(), name, &spec);
     let create = |name: &str, node: &str, args: &[&str], units: u32| {
         let resources = json!({"limits": {RESOURCE: units}});
         let container = json!({"name": "c", "image": "sensor:1.0", "args": args, "resources": resources});
@@ -132,7 +184,7 @@ fn only_the_pod_that_holds_a_serial_port_reads_it_and_it_survives_unplugging() {
 
     // Without the flag, the node withdraws the resource.
     drop(agent);
-    let _agent = start_agent(&server, dir.path(), &[]);
+    let _agent = start_agent(&[]);
     let status = &get("node", "device")["status"];
     assert_eq!([&status["capacity"][RESOURCE], &status["allocatable"][RESOURCE]], [&Value::Null; 2]);
     create("late", "device", &[], 1);

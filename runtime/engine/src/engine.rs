@@ -18,7 +18,7 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::mpsc;
 
 use crate::compile::cache::Cache;
-use crate::compile::linkers::{HTTP_INSTANCES_MAX, Linkers};
+use crate::compile::linkers::Linkers;
 use crate::compile::loader::Loader;
 use crate::compile::process::Compiler;
 use crate::compile::program::{LoadError, Program};
@@ -158,6 +158,7 @@ impl Engine {
         let failed = |source: io::Error| EngineError::Io { path: cache_dir.clone(), source };
         let ticker = Ticker::start().map_err(failed)?;
         let linkers = Linkers::new(ticker.clone(), code, interfaces.clone()).map_err(setup)?;
+        let instance_slots = InstanceSlots::new(linkers.http_instances_max(), queue_max);
         let cache = Cache::open(cache_dir.clone(), linkers, compiler, code).map_err(failed)?;
         let workers = workers.or_else(|| thread::available_parallelism().ok().map(|n| n.get())).unwrap_or(1).max(1);
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -174,7 +175,7 @@ impl Engine {
                 loader: Loader::new(cache, runtime.handle().clone()),
                 containers: Mutex::default(),
                 next_id: AtomicU64::new(0),
-                instance_slots: InstanceSlots::new(HTTP_INSTANCES_MAX, queue_max),
+                instance_slots,
                 file_threads: FileThreadsByDirectory::default(),
                 memory: Arc::default(),
                 pods: Pods::default(),

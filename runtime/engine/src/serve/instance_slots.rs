@@ -83,7 +83,8 @@ impl InstanceSlots {
         let semaphore = |permits| Arc::new(Semaphore::new(permits));
         Self {
             all: semaphore(max - NODE_INSTANCES),
-            contested: semaphore(max / 4 * 3),
+            // With few slots, a quarter would not even cover the first instances of one more container.
+            contested: semaphore((max / 4 * 3).min(max - NODE_INSTANCES - 3 * SURE)),
             warm: semaphore(max / 2),
             node: semaphore(NODE_INSTANCES),
             queue_max,
