@@ -17,7 +17,7 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
 /// The file in the data directory that lists every resource that this node has advertised.
 const ADVERTISED_FILE: &str = "advertised-resources";
-/// How long a Pod waits for another to release a resource. Then its start fails, and is retried.
+/// Maximum time that a Pod waits for another to release a resource. Then its start fails, and is retried.
 const RELEASE_MAX: Duration = Duration::from_secs(2);
 
 /// The units that a Pod holds, from the start of its first container until its sandbox is removed.

@@ -52,9 +52,9 @@ pub const SERIAL_RESOURCE_PREFIX: &str = "serial.dhow.dev/";
 const READ_BYTES_MAX: u32 = 4096;
 /// The most that one `write` takes. The program has to pass the rest again.
 const WRITE_BYTES_MAX: usize = 64 << 10;
-/// How long `open` waits for the previous user to close the port. Then it fails with `busy`.
+/// Maximum time that `open` waits for the previous user to close the port. Then it fails with `busy`.
 const BUSY_MAX: Duration = Duration::from_secs(1);
-/// How long a driver may take to open its device.
+/// Timeout for a driver to open its device.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 
 /// A serial port of the node.
@@ -170,7 +170,7 @@ pub struct Port {
     /// `None` after a failure, so that the kernel can give the device its old name when it returns.
     connection: Option<Connection>,
     stop: Arc<StopNotice>,
-    /// Whether the stop notice has ended a wait. Later calls wait again, so that a program can finish its exchange.
+    /// Set once the stop notice has ended a wait. Later calls wait again, so that a program can finish its exchange.
     was_interrupted: bool,
 }
 

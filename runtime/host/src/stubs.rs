@@ -136,3 +136,15 @@ fn trap_async(stubs: &mut LinkerInstance<'_, Guest>, name: &str, reason: Arc<str
         Box::pin(std::future::ready(Err(wasmtime::Error::msg(reason.clone()))))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dependency_reaches_serial_ports_only_if_it_inherits_files() {
+        let denied = |key: &str| denied_name("dhow:serial/ports@0.1.0", &[key.to_owned()]);
+        assert_eq!(denied("variables").as_deref(), Some("dhow-denied:dhow-serial/ports@0.1.0"));
+        assert_eq!(denied("files"), None);
+    }
+}

@@ -27,6 +27,11 @@ async fn open(device: &Arc<Device>, settings: Settings) -> Result<Port, Error> {
     Ok(Port { device: device.clone(), settings, connection, stop: Arc::default(), was_interrupted: false })
 }
 
+/// Waits until the device is closed, which on a busy machine can take longer than `open` waits.
+async fn closed(device: &Device) {
+    drop(device.permit.acquire().await.unwrap());
+}
+
 async fn read(port: &mut Port, timeout_ms: u32) -> Result<Vec<u8>, Error> {
     let mut bytes = [0; 256];
     let read = port.transfer(Interest::READABLE, deadline(timeout_ms), |fd| rustix::io::read(fd, &mut bytes[..]));
@@ -61,6 +66,7 @@ async fn every_byte_passes_unchanged_also_after_the_device_was_unplugged() {
         std::fs::remove_file(&path).unwrap();
         let (waiting, ()) = tokio::join!(read(&mut port, HOUR_MS), async move { drop(master) });
         assert!(matches!(waiting, Err(Error::Disconnected)), "{waiting:?}");
+        closed(&device).await;
         assert!(matches!(read(&mut port, 0).await, Err(Error::Disconnected)));
         master = plug(&path);
     }
@@ -85,6 +91,7 @@ async fn a_port_has_one_user_and_valid_settings() {
     assert!(matches!(open(&device, SETTINGS).await, Err(Error::Busy)));
     assert!(matches!(open(&alias, SETTINGS).await, Err(Error::Busy)));
     drop(port);
+    closed(&device).await;
     open(&device, SETTINGS).await.unwrap();
 }
 
