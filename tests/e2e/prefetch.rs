@@ -14,7 +14,7 @@ metadata: {name: till}
 spec:
   selector: {matchLabels: {app: till}}
   template:
-    metadata: {labels: {app: till}}
+    metadata: {labels: {app: till, dhow.dev/prefetch: 'false'}}
     spec:
       tolerations: [{key: edge, operator: Exists}]
       containers: [{name: c, image: 'IMAGE', ports: [{containerPort: 8080}]}]
@@ -57,7 +57,7 @@ fn a_device_joins_its_site_and_keeps_its_pod_until_it_has_the_new_image() {
     let before = till();
     for (image, reason) in [("till:missing", "ImagePullBackOff"), ("till:bad", "CreateContainerError")] {
         apply(&TILL.replace("IMAGE", image));
-        until(&["get", "pods", "-l", "dhow.dev/prefetch"], reason);
+        until(&["get", "pods", "-l", "dhow.dev/prefetch,!app"], reason);
         assert_eq!(till(), before);
     }
     // No Pod of the node has named this repository before, and the program would never exit if it ran.
@@ -66,6 +66,9 @@ fn a_device_joins_its_site_and_keeps_its_pod_until_it_has_the_new_image() {
     until(&images, "[other:2]");
     until(&["get", "pods", "-l", "app=till", "-o", "jsonpath={.items[*].spec.containers[0].image}"], "other:2");
     let name = server.dhow(&["get", "pods", "-l", "app=till", "-o", "jsonpath={.items[0].metadata.name}"]);
-    let described = until(&["describe", "pod", name.trim()], "Started");
-    assert!(described.contains("already present") && !described.contains("Compiling"), "{described}");
+    // Events arrive later than the status.
+    let describe = ["describe", "pod", name.trim()];
+    until(&describe, "already present");
+    let described = until(&describe, "Started container");
+    assert!(!described.contains("Compiling"), "{described}");
 }

@@ -116,6 +116,7 @@ pub(crate) struct Cache {
     /// Claims that have never been bound.
     unbound_claims: BTreeSet<Key>,
     heartbeats: BTreeMap<String, Time>,
+    ready_seen: BTreeMap<String, Time>,
     absences: BTreeMap<String, Absence>,
     /// Nodes that pods are bound to and that do not exist, since when.
     missing_nodes: BTreeMap<String, Time>,
@@ -274,6 +275,9 @@ impl Cache {
                 // Only the node itself says that it is ready or not; we only ever write that we do not know.
                 let says = |side: &Option<Side>| side.as_ref().and_then(Side::get::<Node>).and_then(|node| node.ready);
                 let (before, after) = (says(&seen.old), says(&seen.new));
+                if before != after || seen.old.is_none() {
+                    self.ready_seen.insert(name.to_owned(), now);
+                }
                 if before != after && matches!(after, Some(ConditionStatus::True | ConditionStatus::False)) {
                     self.heartbeats.insert(name.to_owned(), now);
                 }
@@ -286,6 +290,7 @@ impl Cache {
                 self.note_absence(now, seen);
             } else {
                 self.heartbeats.remove(name);
+                self.ready_seen.remove(name);
                 self.absences.remove(name);
                 if self.pods_by_node.contains_key(name) {
                     self.missing_nodes.insert(name.to_owned(), now);
@@ -560,6 +565,11 @@ impl Cache {
     /// Returns whether a node is offline, and its Site does not yet allow its Pods to be replaced.
     pub(crate) fn is_excused(&self, node: &Node) -> bool {
         self.is_offline_at_site(node) && evicts_by_condition(node).is_none()
+    }
+
+    /// Returns the time at which this leader first saw the present status of a node's `Ready` condition.
+    pub(crate) fn ready_seen(&self, node: &str) -> Option<Time> {
+        self.ready_seen.get(node).copied()
     }
 
     /// When a node was last heard of, by our clock.

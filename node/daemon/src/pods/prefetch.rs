@@ -10,8 +10,9 @@ use crate::clock::now;
 use crate::pods::linking;
 use crate::shared::Shared;
 
+/// Returns whether a Pod has the label. The value `false`, which is meant for the DaemonSet's annotation, does not count.
 pub(crate) fn is_requested(pod: &Pod) -> bool {
-    pod.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(PREFETCH))
+    pod.metadata.labels.as_ref().and_then(|labels| labels.get(PREFETCH)).is_some_and(|value| value != "false")
 }
 
 /// Puts the code of a container's pulled image into the node's cache, and returns a successful exit.

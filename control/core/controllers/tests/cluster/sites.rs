@@ -120,6 +120,33 @@ fn a_replica_that_was_sent_to_an_offline_node_is_replaced() {
     assert_eq!(pods(&world), "a:v1- b:v1 b:v1");
 }
 
+#[test]
+fn a_replica_that_names_an_offline_node_is_kept() {
+    let mut world = World::new(8, &["a", "b"]);
+    add_site(&mut world, &["a"], json!({"replacePodsAfter": "Never"}));
+    world.lose(&["a"], true);
+    let mut pinned = deployment("web", 1, "v1", json!({}));
+    pinned["spec"]["template"]["spec"]["nodeName"] = "a".into();
+    world.create(pinned);
+    world.pass(100_000);
+    assert_eq!((ready(&world, "a").as_str(), pods(&world).as_str()), ("Unknown", "a:v1"));
+}
+
+#[test]
+fn the_clock_of_a_device_does_not_shorten_the_time_of_its_site() {
+    let mut world = World::new(9, &["a", "dc"]);
+    add_site(&mut world, &["a"], json!({"replacePodsAfter": "1m"}));
+    world.settle();
+    let mut node = world.get("nodes", "", "a").unwrap();
+    node["status"]["conditions"] =
+        json!([{"type": "Ready", "status": "False", "lastTransitionTime": "2020-01-01T00:00:00Z"}]);
+    world.update_status(node).unwrap();
+    for (ms, evicts) in [(55_000, false), (10_000, true)] {
+        world.pass(ms);
+        assert_eq!(world.get("nodes", "", "a").unwrap()["spec"]["taints"].to_string().contains("NoExecute"), evicts);
+    }
+}
+
 /// Starts the DaemonSet `till`, whose Pods have the condition `ContainersReady`, as a real agent's do.
 fn start_tills(world: &mut World) {
     world.create(
@@ -160,6 +187,49 @@ fn a_rollout_passes_offline_nodes_which_follow_one_at_a_time() {
 }
 
 #[test]
+fn a_bad_template_does_not_spread_when_its_first_node_goes_offline() {
+    let (stopped, continued) = ("a:bad b:v1 c:v1", "a:bad b:bad c:v1");
+    for (site, restarts, online_ms, wanted) in [
+        (&[][..], 0, 0, stopped),
+        (&["a"], 1, 0, stopped),
+        (&["a"], 0, 310_000, stopped),
+        // It may only have been starting.
+        (&["a"], 0, 0, continued),
+    ] {
+        let mut world = World::new(10, &["a", "b", "c"]);
+        add_site(&mut world, site, json!({"heartbeatInterval": "1s"}));
+        start_tills(&mut world);
+        world.broken_images.insert("bad".to_owned());
+        roll_out(&mut world, "bad");
+        let mut new = world.pods().into_iter().find(|pod| pod["spec"]["nodeName"] == "a").unwrap();
+        new["status"]["startTime"] = world.now.to_rfc3339().into();
+        new["status"]["containerStatuses"] =
+            json!([{"name": new["spec"]["containers"][0]["name"], "restartCount": restarts}]);
+        world.update_status(new).unwrap();
+        world.pass(online_ms);
+        world.lose(&["a"], true);
+        world.pass(70_000);
+        assert_eq!((ready(&world, "a").as_str(), pods(&world).as_str()), ("Unknown", wanted), "{site:?} {restarts}");
+    }
+}
+
+#[test]
+fn a_surge_passes_an_offline_node_and_keeps_its_pod() {
+    let mut world = World::new(11, &["a", "b", "c"]);
+    start_tills(&mut world);
+    world.edit(SETS, "till", |set| {
+        set["spec"]["updateStrategy"]["rollingUpdate"] = json!({"maxSurge": 1, "maxUnavailable": 0});
+    });
+    world.lose(&["a"], true);
+    world.settle();
+    roll_out(&mut world, "v2");
+    assert_eq!(pods(&world), "a:v1 b:v2 c:v2");
+    world.bring_back("a");
+    world.settle();
+    assert_eq!(pods(&world), "a:v2 b:v2 c:v2");
+}
+
+#[test]
 fn the_old_pod_stays_until_its_node_has_the_new_images() {
     let mut world = World::new(7, &["a", "b", "dc", "old"]);
     add_site(&mut world, &["a", "b", "old"], json!({}));
@@ -169,11 +239,15 @@ fn the_old_pod_stays_until_its_node_has_the_new_images() {
     start_tills(&mut world);
     roll_out(&mut world, "v2");
     assert_eq!(pods(&world), "a:v1 a:v2+ b:v1 b:v2+ dc:v2 old:v2");
+    // A quota may require the Pod's resources.
+    let resources = json!({"requests": {"cpu": "100m"}});
+    world.edit(SETS, "till", |set| set["spec"]["template"]["spec"]["resources"] = resources.clone());
     roll_out(&mut world, "v3");
     assert_eq!(pods(&world), "a:v1 a:v3+ b:v1 b:v3+ dc:v3 old:v3");
     let is_request = |pod: &Tree| meta::label(pod, PREFETCH).is_some() && pod["spec"]["nodeName"] == "b";
     let mut request = world.pods().into_iter().find(is_request).unwrap();
     assert_eq!((meta::labels(&request).count(), request["spec"]["containers"][0].get("ports")), (1, None));
+    assert_eq!(request["spec"]["resources"], resources);
     request["status"]["phase"] = "Succeeded".into();
     world.update_status(request).unwrap();
     world.settle();

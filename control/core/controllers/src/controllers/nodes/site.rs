@@ -56,7 +56,9 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     if is_unknown {
         release_unstarted(ctx, node, &mut plan);
     }
-    let left_ms = profile.replace_pods_after_ms.map(|ms| (node.ready_changed + ms).ms_since(ctx.now));
+    // Only `Unknown` has our own timestamp. A device's clock may be years behind.
+    let since = if is_unknown { node.ready_changed } else { ctx.cache.ready_seen(&key.name).unwrap_or(ctx.now) };
+    let left_ms = profile.replace_pods_after_ms.map(|ms| (since + ms).ms_since(ctx.now));
     let is_tainted = evicts_by_condition(node).is_some();
     if left_ms != Some(0) {
         left_ms.into_iter().for_each(|ms| plan.again_in(ms));
@@ -77,9 +79,11 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
 /// Deletes the replicas that were bound to a node which had already fallen silent. They never served the site, and
 /// would otherwise wait for as long as it is offline.
 fn release_unstarted(ctx: &Ctx<'_>, node: &Node, plan: &mut Plan) {
-    let is_replica = |pod: &Pod| {
-        let owner = pod.controller.as_ref().and_then(|uid| ctx.cache.by_uid(uid));
-        owner.is_some_and(|it| matches!(&*it.key.resource, resource::REPLICA_SETS | resource::REPLICATION_CONTROLLERS))
+    let is_movable_replica = |pod: &Pod| {
+        pod.controller.as_ref().and_then(|uid| ctx.cache.by_uid(uid)).is_some_and(|owner| {
+            matches!(&*owner.key.resource, resource::REPLICA_SETS | resource::REPLICATION_CONTROLLERS)
+                && owner.text("spec.template.spec.nodeName").is_none()
+        })
     };
     let is_unstarted = |pod: &&Arc<Pod>| {
         pod.phase == Phase::Pending
@@ -87,7 +91,7 @@ fn release_unstarted(ctx: &Ctx<'_>, node: &Node, plan: &mut Plan) {
             && pod.claims.is_empty()
             // A later one was sent there all the same, and so would be its replacement.
             && pod.created <= node.ready_changed
-            && is_replica(pod)
+            && is_movable_replica(pod)
             && pod.object.text("status.startTime").is_none()
             && !stays_on_lost_node(&tolerations(&pod.object))
     };

@@ -58,7 +58,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
 struct Spot<'a> {
     name: &'a str,
     fit: Fit,
-    /// Whether rollouts pass the node until it returns.
+    /// True if rollouts pass the node until it returns.
     is_offline: bool,
     pods: Vec<&'a Arc<Pod>>,
     /// The Pods that only prefetch images.
@@ -78,7 +78,7 @@ struct Round<'a> {
     desired: i64,
     /// The images of the present template.
     images: BTreeSet<String>,
-    /// Whether nodes of a site fetch them before their old Pod is deleted.
+    /// True if nodes of a site fetch them before their old Pod is deleted.
     prefetches: bool,
 }
 

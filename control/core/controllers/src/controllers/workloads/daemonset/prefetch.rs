@@ -14,8 +14,9 @@ use serde_json::{Map, json};
 use std::collections::BTreeSet;
 
 /// The fields of a Pod's spec that a pull needs, or that admission may require.
-const POD_FIELDS: [&str; 6] = [
+const POD_FIELDS: [&str; 7] = [
     "imagePullSecrets",
+    "resources",
     "serviceAccountName",
     "securityContext",
     "tolerations",
@@ -47,7 +48,8 @@ impl<'a> Round<'a> {
                     changes.stop.push(pod);
                 }
             }
-            if kept.is_none() && !spot.is_offline && !has_new && self.needs_images(spot) {
+            // Pods that run come first: a request could take the quota that an old Pod has just freed.
+            if changes.start.is_empty() && kept.is_none() && !spot.is_offline && !has_new && self.needs_images(spot) {
                 changes.prefetch.push(spot.name);
             }
         }

@@ -1,10 +1,13 @@
 //! Rolling update: replaces outdated Pods, either by deleting the old Pod first or by starting the new one alongside
-//! it. Offline nodes are passed: they keep their Pod, use up no budget, and follow when they return.
+//! it. Offline nodes are passed: they keep their old Pod, which uses up no budget, and follow when they return.
 
 use super::{Changes, Fit, Round, Spot, is_unconfirmed};
 use crate::plan::Plan;
-use crate::views::Pod;
+use crate::views::{Node, Pod};
 use std::sync::Arc;
+
+/// The time after which a Pod that its node reports as not ready counts as failing rather than starting.
+const STARTING_MS: u64 = 300_000;
 
 /// The pods of a node that are not being deleted.
 struct Pair<'a> {
@@ -34,8 +37,11 @@ impl<'a> Round<'a> {
     fn stop_first(&self) -> Changes<'a> {
         let mut unavailable = 0;
         let (mut stop, mut candidates) = (Vec::new(), Vec::new());
-        for spot in self.spots.iter().filter(|spot| !spot.pods.is_empty() && !spot.is_offline) {
+        for spot in self.spots.iter().filter(|spot| !spot.pods.is_empty()) {
             match self.pair(spot) {
+                Pair { new, .. } if spot.is_offline => {
+                    unavailable += usize::from(new.is_some_and(|new| self.suggests_bad_template(new, spot.name)));
+                }
                 Pair { new: None, old: Some(old) } if is_unconfirmed(old) || self.awaits_images(spot) => {
                     unavailable += usize::from(!self.is_available(old));
                 }
@@ -51,6 +57,19 @@ impl<'a> Round<'a> {
         let max = usize::try_from(self.set.max_unavailable(self.desired)).unwrap_or(0);
         stop.extend(candidates.into_iter().take(max.saturating_sub(unavailable)));
         Changes { stop, ..Changes::default() }
+    }
+
+    /// Returns whether the new Pod of an offline node counts as unavailable. If none did, a bad template would reach one
+    /// more node whenever one goes offline.
+    fn suggests_bad_template(&self, new: &Pod, node: &str) -> bool {
+        let Some(node) = self.ctx.cache.named::<Node>(node) else { return true };
+        // Outside a site, an outage is not normal, and the Pod may have caused it.
+        let Some(profile) = self.ctx.cache.profile_of(node) else { return true };
+        let had_time = || {
+            let reported_ms = node.ready_changed.ms_since(new.created).saturating_sub(profile.grace_ms());
+            reported_ms >= STARTING_MS && new.object.text("status.startTime").is_some()
+        };
+        !new.ready() && !is_unconfirmed(new) && (new.restarts > 0 || had_time())
     }
 
     /// Starts new pods beside old ones, on nodes without a serving pod at once. The old one is stopped by `manage`
