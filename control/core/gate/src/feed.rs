@@ -3,6 +3,7 @@
 //! A [`Catalog`] takes in every change once and trims it. It keeps one view for each site, and invalidates only the
 //! views that a change can affect.
 
+mod hosts;
 mod trim;
 mod view;
 
@@ -17,6 +18,7 @@ use dhow_routes::Kind;
 use dhow_state::{Key, Object};
 use dhow_types::Time;
 
+use hosts::{HostIndex, HostUse};
 use trim::{SERVICE_NAME, Slice, Volume};
 use view::View;
 
@@ -45,6 +47,7 @@ type Id = (Arc<str>, Arc<str>);
 pub struct Catalog {
     /// The objects that are the same for all sites.
     objects: BTreeMap<Key, Entry>,
+    hosts: HostIndex,
     sites: BTreeMap<Arc<str>, Site>,
     nodes: BTreeMap<Arc<str>, Node>,
     /// The nodes of each site, and of [`NO_SITE`].
@@ -65,6 +68,13 @@ struct Entry {
     line: Line,
     labels: Labels,
     selectors: Vec<LabelSelector>,
+    host_use: Option<Box<HostUse>>,
+}
+
+impl Entry {
+    fn host_use(entry: Option<&Self>) -> Option<&HostUse> {
+        entry?.host_use.as_deref()
+    }
 }
 
 #[derive(Default)]
@@ -142,23 +152,27 @@ impl Catalog {
             if let Some(kind) = kinds.by_group_resource(&key.resource).filter(|kind| kind.is_custom()) {
                 kind.from_stored(&mut tree);
             }
-            let (line, selectors) = (trim::object(plural, &tree), trim::selectors(plural, &tree));
-            Entry { line, labels: object.index.labels.clone(), selectors }
+            let kept = trim::object(plural, &tree);
+            let (line, selectors) = (trim::line(plural, &kept), trim::selectors(plural, &tree));
+            (Entry { line, labels: object.index.labels.clone(), selectors, host_use: None }, kept)
         });
-        let old = self.objects.remove(key);
-        if old.as_ref().map(|old| (old.line.id, &old.selectors))
-            != new.as_ref().map(|new| (new.line.id, &new.selectors))
+        if self.objects.get(key).map(|old| (old.line.id, &old.selectors))
+            == new.as_ref().map(|(new, _)| (new.line.id, &new.selectors))
         {
-            let id = (key.namespace.clone(), key.name.clone());
-            self.invalidate_where(|site, view| match &*key.resource {
-                SLICES => true,
-                SERVICES => {
-                    let is_needed = || new.as_ref().is_some_and(|new| view.needs(site, key, &new.selectors));
-                    is_api(&id) || view.scope.contains(&id) || is_needed()
-                }
-                _ => key.namespace.is_empty() || view.has_namespace(&key.namespace),
-            });
+            return;
         }
+        let new = new.map(|(entry, kept)| Entry { host_use: HostUse::read(key, &kept).map(Box::new), ..entry });
+        let (old, host_use) = (self.objects.remove(key), Entry::host_use(new.as_ref()));
+        self.hosts.replace(key, Entry::host_use(old.as_ref()), host_use);
+        let id = (key.namespace.clone(), key.name.clone());
+        self.invalidate_where(|site, view| match &*key.resource {
+            SLICES => true,
+            SERVICES => {
+                let is_needed = || new.as_ref().is_some_and(|new| view.needs(site, key, &new.selectors));
+                is_api(&id) || view.scope.contains(&id) || is_needed()
+            }
+            _ => key.namespace.is_empty() || view.has_namespace(&key.namespace) || view.foreign.include(key, host_use),
+        });
         self.objects.extend(new.map(|new| (key.clone(), new)));
     }
 
@@ -244,7 +258,9 @@ impl Catalog {
         match new {
             Some(object) => {
                 let names = site::Profile::of(&object.tree()).shared_services;
-                let shared = names.iter().filter_map(|one| one.split_once('/')).filter(|(space, _)| !space.is_empty());
+                // The definition that validates Sites can be replaced, and a namespace becomes the key of a line.
+                let is_key = |namespace: &str| !namespace.is_empty() && !namespace.contains(char::is_whitespace);
+                let shared = names.iter().filter_map(|one| one.split_once('/')).filter(|(space, _)| is_key(space));
                 self.sites.entry(name.clone()).or_default().shared =
                     shared.map(|(namespace, name)| (namespace.into(), name.into())).collect();
             }

@@ -1,3 +1,5 @@
+mod hosts;
+
 use super::*;
 use dhow_api::Tree;
 use dhow_api::feed::{Mirror, frame};
@@ -167,6 +169,28 @@ fn a_node_hears_of_a_volume_that_it_was_dropped_from() {
     assert_eq!(cluster.keys("a2", "persistentvolumes"), "v");
 }
 
+#[test]
+fn too_many_selectors_or_label_sets_select_everything() {
+    let mut cluster = Cluster::new();
+    let peer = json!({"namespaceSelector": {"matchLabels": {"team": "none"}}});
+    for (count, is_all) in [(view::SELECTORS_MAX, false), (view::SELECTORS_MAX + 1, true)] {
+        cluster.put(POLICIES, "shop/p", json!({"spec": {"ingress": [{"from": vec![&peer; count]}]}}));
+        assert_eq!(cluster.keys("a1", "namespaces").contains("/other"), is_all);
+    }
+    for number in 0..view::LABEL_SETS_MAX {
+        assert!(number % 51 != 0 || !cluster.keys("a2", "services").contains("shop/db"));
+        cluster.put(PODS, &format!("shop/job-{number}"), pod("a1", &number.to_string()));
+    }
+    assert!(cluster.keys("a2", "services").contains("shop/db"));
+}
+
+#[test]
+fn an_unvalidated_site_does_not_break_its_feed() {
+    let mut cluster = Cluster::new();
+    cluster.put(site::RESOURCE, "a", json!({"spec": {"sharedServices": ["x\ny/z", "/", "hq/prices"]}}));
+    assert_eq!(cluster.keys("a1", "scopes"), "hq shop");
+}
+
 /// Compares the cached views, which are read only for affected nodes, with views that are computed again.
 #[test]
 fn every_node_whose_lines_change_is_reported() {
@@ -180,7 +204,9 @@ fn every_node_whose_lines_change_is_reported() {
             let name = format!("{namespace}/{}", one(&["web", "db", "prices"]));
             let resource =
                 one(&[PODS, SLICES, SERVICES, POLICIES, INGRESSES, NAMESPACES, NODES, VOLUMES, site::RESOURCE]);
+            let host = one(&["a.example", "b.example", "*.example", "*.a.example", ""]);
             let (name, tree) = match resource {
+                INGRESSES => (&*name, json!({"spec": {"rules": [{"host": host, "http": {}}]}})),
                 PODS => (&*name, pod(node, app)),
                 SLICES => (&*name, slice(app, &[node, other])),
                 SERVICES => (&*name, json!({"spec": {"selector": {"app": app}, "type": site}})),

@@ -8,6 +8,7 @@ use dhow_api::{Tree, meta};
 use dhow_net_types::EXTRA_POD_RANGES;
 use dhow_replication::{RECORD_ANNOTATION, Record};
 use dhow_routes::gateway::Addresses;
+use dhow_routes::{HOSTS_SINCE, Kind};
 use serde_json::{Map, json};
 
 /// The label by which an EndpointSlice names its Service.
@@ -17,6 +18,14 @@ const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 /// Prefixes of annotations that only tools read. Unknown annotations stay, because one may be a guard.
 const TOOL_ANNOTATIONS: [&str; 4] =
     ["kubectl.kubernetes.io/", "meta.helm.sh/", "argocd.argoproj.io/", "endpoints.kubernetes.io/"];
+/// The annotations that decide which hosts an object claims, since when, and for which namespaces.
+const CLAIM_ANNOTATIONS: [&str; 5] = [
+    HOSTS_SINCE,
+    "dhow.dev/share-hosts-with",
+    "kubernetes.io/ingress.class",
+    "nginx.ingress.kubernetes.io/canary",
+    "nginx.ingress.kubernetes.io/server-alias",
+];
 
 /// Copies the values at these paths.
 fn pick(tree: &Tree, paths: &[&str]) -> Tree {
@@ -38,12 +47,13 @@ fn copy_entries(from: &Tree, to: &mut Tree, path: &str, is_wanted: impl Fn(&str)
     }
 }
 
-fn line(plural: &str, object: &Tree) -> Line {
+/// Creates the line of an object whose key is its namespace and name.
+pub(super) fn line(plural: &str, object: &Tree) -> Line {
     Line::new(plural, &format!("{}/{}", meta::namespace(object), meta::name(object)), object)
 }
 
 /// Trims a Namespace, Service, NetworkPolicy, routing object, or slice of the API's own Service.
-pub(super) fn object(plural: &str, tree: &Tree) -> Line {
+pub(super) fn object(plural: &str, tree: &Tree) -> Tree {
     let fields: &[&str] = match plural {
         // Retained logs are assigned to a namespace by its UID and revision.
         "namespaces" => &["metadata.labels", "metadata.uid", "metadata.resourceVersion"],
@@ -71,7 +81,30 @@ pub(super) fn object(plural: &str, tree: &Tree) -> Line {
         meta::set(&mut kept, "status.conditions", conditions.collect::<Vec<_>>());
         meta::set(&mut kept, "status.addresses", meta::list(tree, "status.addresses"));
     }
-    line(plural, &kept)
+    kept
+}
+
+/// Reduces a trimmed routing object to its claim to hosts, without backends or certificates.
+pub(super) fn claim(kind: Kind, tree: &Tree) -> Line {
+    let mut kept = tree.clone();
+    meta::remove(&mut kept, "metadata.labels");
+    meta::remove(&mut kept, "metadata.annotations");
+    copy_entries(tree, &mut kept, "metadata.annotations", |key| CLAIM_ANNOTATIONS.contains(&key));
+    match kind {
+        Kind::Ingress => {
+            meta::remove(&mut kept, "spec.defaultBackend");
+            for (path, field) in [("spec.rules", "host"), ("spec.tls", "hosts")] {
+                let hosts: Vec<Tree> = meta::list(tree, path).iter().map(|one| pick(one, &[field])).collect();
+                meta::set(&mut kept, path, hosts);
+            }
+        }
+        Kind::Route(_) => _ = meta::remove(&mut kept, "spec.rules"),
+        _ => {
+            let listeners = meta::at_mut(&mut kept, "spec.listeners").and_then(Tree::as_array_mut);
+            listeners.into_iter().flatten().for_each(|listener| _ = meta::remove(listener, "tls.certificateRefs"));
+        }
+    }
+    line(kind.resource().1, &kept)
 }
 
 /// Returns a Service's Pod selector, or a NetworkPolicy's namespace selectors that need more than a namespace's name.

@@ -10,11 +10,16 @@ use dhow_state::Key;
 use dhow_types::Time;
 use serde_json::json;
 
+use super::hosts::Dependencies;
 use super::{API_SERVICE, Catalog, Entry, Labels, NAMESPACES, NO_SITE, POLICIES, SERVICES, SLICES, Site, trim};
 
 /// The time for which a site keeps a namespace or Service after its last Pod, so that a restart or a CronJob does not
 /// close ports and send everything again.
 const LINGER_MS: u64 = 15 * 60 * 1000;
+/// The label sets of a namespace's Pods that a Service is matched against. With more, the site gets all its Services.
+pub(super) const LABEL_SETS_MAX: usize = 256;
+/// The selectors of a site's policies that a Namespace is matched against. With more, the site gets all Namespaces.
+pub(super) const SELECTORS_MAX: usize = 256;
 
 /// The objects that all nodes of a site get.
 pub(super) struct View {
@@ -23,6 +28,7 @@ pub(super) struct View {
     pub(super) scope: BTreeSet<(Arc<str>, Arc<str>)>,
     /// The labels of the site's Pods, with their namespaces.
     pods: BTreeSet<(Arc<str>, Labels)>,
+    pub(super) foreign: Dependencies,
 }
 
 impl View {
@@ -33,8 +39,9 @@ impl View {
     /// Returns whether a Service of a namespace in scope belongs to the site.
     pub(super) fn needs(&self, site: &Site, service: &Key, selectors: &[LabelSelector]) -> bool {
         let pods = self.pods.range((service.namespace.clone(), Labels::default())..);
-        let mut pods = pods.take_while(|(namespace, _)| *namespace == service.namespace);
-        site.shares(service) || pods.any(|(_, labels)| selectors.iter().all(|selector| selector.matches_labels(labels)))
+        let mut pods = pods.take_while(|(namespace, _)| *namespace == service.namespace).enumerate();
+        let selects = |labels: &Labels| selectors.iter().all(|selector| selector.matches_labels(labels));
+        site.shares(service) || pods.any(|(at, (_, labels))| at >= LABEL_SETS_MAX || selects(labels))
     }
 }
 
@@ -58,7 +65,9 @@ impl Site {
 impl Catalog {
     /// Records the handles of the volumes on a node's disk. The node learns about them also if they no longer name it.
     pub fn hold(&mut self, node: &str, handles: Vec<String>) {
-        self.held.insert(node.into(), handles.into_iter().collect());
+        let known =
+            handles.into_iter().filter(|handle| handle == SHARES || self.volumes_by_handle.contains_key(handle));
+        self.held.insert(node.into(), known.collect());
     }
 
     /// Returns the objects that a node needs, ordered by ID, or `None` if it has no site.
@@ -104,7 +113,7 @@ impl Catalog {
     fn view(&mut self, name: &str, now: Time) -> Option<View> {
         let pods = self.members_of(name).filter_map(|node| self.pods.get(node)).flatten();
         let pods = pods.map(|(key, pod)| (key.namespace.clone(), pod.object.index.labels.clone())).collect();
-        let mut view = View { lines: Vec::new(), scope: BTreeSet::new(), pods };
+        let mut view = View { lines: Vec::new(), scope: BTreeSet::new(), pods, foreign: Dependencies::default() };
         let site = self.sites.get(name)?;
         let namespaces = view.pods.iter().map(|pod| &pod.0).chain(site.shared.iter().map(|service| &service.0));
         let mut needed = BTreeSet::new();
@@ -114,6 +123,7 @@ impl Catalog {
             needed.insert((namespace.clone(), Arc::default()));
         }
         view.scope = self.sites.get_mut(name)?.linger(&needed, now);
+        (view.foreign, view.lines) = self.foreign_routes(&view);
 
         let site = self.sites.get(name)?;
         let local: Vec<&str> = self.members_of(name).chain([""]).collect();
@@ -142,7 +152,9 @@ impl Catalog {
             }
         }
         if !peers.is_empty() {
-            let is_peer = |entry: &&Entry| peers.iter().any(|selector| selector.matches_labels(&entry.labels));
+            let is_peer = |entry: &&Entry| {
+                peers.len() > SELECTORS_MAX || peers.iter().any(|selector| selector.matches_labels(&entry.labels))
+            };
             lines.extend(self.list(NAMESPACES, "").map(|(_, entry)| entry).filter(is_peer).map(|one| one.line.clone()));
         }
         lines.sort_by_key(|line| line.id);
@@ -153,7 +165,7 @@ impl Catalog {
         self.members.get(site).into_iter().flatten().map(|node| &**node)
     }
 
-    fn line(&self, resource: &str, namespace: &str, name: &str) -> Option<Line> {
+    pub(super) fn line(&self, resource: &str, namespace: &str, name: &str) -> Option<Line> {
         Some(self.objects.get(&Key::new(resource, namespace, name))?.line.clone())
     }
 
@@ -163,7 +175,7 @@ impl Catalog {
     }
 
     /// Returns the routing objects of a namespace, or the classes for the empty one.
-    fn routes<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Entry> {
+    pub(super) fn routes<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Entry> {
         super::ROUTING.iter().flat_map(move |resource| self.list(resource, namespace)).map(|(_, entry)| entry)
     }
 }
