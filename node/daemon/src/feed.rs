@@ -14,7 +14,7 @@ use tokio::sync::watch;
 /// The origin of the node's objects.
 #[derive(Clone, Default)]
 pub(crate) enum Source {
-    /// No control node has answered yet.
+    /// No control node has answered yet, or the feed is about to replace the watches.
     #[default]
     Unknown,
     /// The node has no site.
@@ -37,6 +37,20 @@ impl Feed {
 
     pub(crate) fn publish(&self, source: Source) {
         self.source.send_replace(source);
+    }
+
+    /// Holds back all events, and returns the source that [`Self::resume`] restores.
+    pub(crate) fn pause(&self) -> Source {
+        self.source.send_replace(Source::Unknown)
+    }
+
+    /// Ends a pause, unless a newer source has been published.
+    pub(crate) fn resume(&self, before: Source) {
+        self.source.send_modify(|source| {
+            if matches!(source, Source::Unknown) {
+                *source = before;
+            }
+        });
     }
 
     /// Like [`Client::watch`].

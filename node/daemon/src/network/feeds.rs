@@ -285,7 +285,6 @@ fn apply(shared: &Shared, feed: &Feed, origin: Origin, text: &Text) {
             shared.ingress_selection.send_if_modified(|selection| selection.handle_node(&tree));
             shared.site.handle_node(&tree);
             shared.pod_cidrs.send_if_modified(|known| std::mem::replace(known, pod_cidrs(&tree)) != *known);
-            shared.site.handle_node(&tree);
             if origin != Origin::Disk {
                 stand(shared, StoredNodeState::of(&tree));
             }

@@ -29,9 +29,12 @@ pub(super) async fn joined(shared: &Shared) -> Frames {
     loop {
         // `shared` holds the sender.
         let _has_site = profile.wait_for(Option::is_some).await.is_ok();
+        // The first frame is as old as this request. If a watch got ahead of it, the frame would stop a new Pod.
+        let source = shared.feed.pause();
         if let Some(frames) = open(shared, &Mirror::default()).await {
             return frames;
         }
+        shared.feed.resume(source);
         sleep(jitter(backoff.next_delay())).await;
     }
 }
@@ -47,9 +50,13 @@ pub(super) async fn open(shared: &Shared, mirror: &Mirror) -> Option<Frames> {
                 is_exact = true;
                 continue;
             }
-            // Control nodes of earlier releases refuse the path.
-            Err(err) if err.is(404) || err.is(403) => return None,
-            Err(err) if err.is(409) => stand(shared, StoredNodeState::Unknown),
+            // Control nodes of earlier releases refuse the path. A mirror with too many IDs is given up.
+            Err(err) if err.is(404) || err.is(403) || err.is(413) => return None,
+            // Only the watches tell a deleted node that its Pods are deleted too.
+            Err(err) if err.is(409) => {
+                stand(shared, StoredNodeState::Unknown);
+                return None;
+            }
             Err(err) if std::mem::replace(&mut has_failed, true) => {
                 tracing::debug!(err = %Chain(&err), "opening the node's feed failed again");
             }
@@ -80,6 +87,8 @@ async fn volumes(shared: &Shared) -> Vec<String> {
 /// Follows the feed across reconnects, until the node has no site.
 pub(super) async fn follow(shared: &Shared, tables: &[Table], mut frames: Frames) {
     tracing::info!("following the feed of this node's site");
+    // Nothing watches the policies any more, so no Pod may arrive before the first frame.
+    shared.feed.pause();
     let (mut mirror, mut applied, mut backoff) = (Mirror::default(), Applied::default(), RETRY);
     loop {
         let opened = Instant::now();
@@ -127,7 +136,9 @@ impl Applied {
     fn update(&mut self, shared: &Shared, tables: &[Table], mirror: &Mirror) {
         // A Pod that was deleted by force, or while the node was offline, needs its policies until it has ended.
         let scopes: BTreeSet<&str> = mirror.objects(SCOPES).map(|(name, _)| name.as_str()).collect();
-        let running = shared.sandboxes.known().into_iter().filter_map(|(_, pod)| pod.metadata.namespace.clone());
+        let pods = shared.sandboxes.known().into_iter().map(|(_, pod)| pod);
+        let pods = pods.chain(shared.sandboxes.set_up().into_iter().map(|(_, pod, _)| pod));
+        let running = pods.filter_map(|pod| pod.metadata.namespace.clone());
         let held: BTreeSet<String> = running.filter(|namespace| !scopes.contains(namespace.as_str())).collect();
         self.is_holding = !held.is_empty();
         for table in tables {
