@@ -35,9 +35,13 @@ spec:
 
 /// Returns the agent's log files whose names contain a text.
 fn logs(data: &Path, of: &str) -> Vec<PathBuf> {
+    log_dir_files(data, of, ".log")
+}
+
+fn log_dir_files(data: &Path, of: &str, extension: &str) -> Vec<PathBuf> {
     let below = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let files = below(&data.join("logs")).flat_map(|dir| below(&dir).collect::<Vec<_>>());
-    files.filter(|file| file.to_str().is_some_and(|name| name.contains(of) && name.contains(".log"))).collect()
+    files.filter(|file| file.to_str().is_some_and(|name| name.contains(of) && name.contains(extension))).collect()
 }
 
 /// How many starts of the pod's container have said it, as the agent's logs have them.
@@ -76,8 +80,10 @@ fn pods_start_with_their_node_though_no_control_node_answers() {
     });
 
     let mut again = agent(&[]);
-    server.kill();
     drop(first);
+    fs::write(&manifest, SPEAKER.replace("a word", "changed offline")).unwrap();
+    server.dhow(&["apply", "-f", manifest.to_str().unwrap()]);
+    server.kill();
     let _second = Process(again.spawn().unwrap());
     is_spoken(&data, 2);
 
@@ -88,6 +94,8 @@ fn pods_start_with_their_node_though_no_control_node_answers() {
         state if state.trim() == "Running 1" => Ok(()),
         state => Err(state),
     });
+    let is_changed = |log: &PathBuf| fs::read_to_string(log).is_ok_and(|said| said.contains("changed offline"));
+    eventually(|| logs(&data, "").into_iter().find(is_changed).ok_or("the volume is outdated".to_owned()));
     server.dhow(&["delete", "pod", "speaker"]);
     let gone = || server.try_dhow(&["get", "pod", "speaker"]).err().filter(|why| why.contains("not found"));
     eventually(|| gone().ok_or_else(|| "it is still there".to_owned()));
@@ -214,6 +222,8 @@ fn routes_policies_secrets_and_finished_work_survive_offline_reboots() {
     // The kinds of the Gateway API appear a moment after the first start.
     eventually(|| server.try_dhow(&["apply", "-f", manifest.to_str().unwrap()]));
     serves();
+    // The mark waits for a sync of the whole file system, which can take longer than an agent may take to stop.
+    eventually(|| saved("last-known.copy").find("initialized/").ok_or("the init container is not marked".to_owned()));
     // An orderly shutdown leaves EndpointSlices in which the Pods are not ready.
     signal(&device.0, libc::SIGTERM);
     assert!(device.0.wait_in_time().unwrap().success());
@@ -223,7 +233,9 @@ fn routes_policies_secrets_and_finished_work_survive_offline_reboots() {
     fs::create_dir(out.join("later")).unwrap();
     let device = boot(&["--keep-secrets"]);
     serves();
-    eventually(|| if out.join("later/work").exists() { Ok(()) } else { Err("no work was done".to_owned()) });
+    let is_written = |exit: &PathBuf| fs::metadata(exit).is_ok_and(|file| file.len() > 0);
+    let exit = || log_dir_files(&data, "_work_", ".exit").into_iter().find(is_written);
+    eventually(|| exit().ok_or("the work has not finished".to_owned()));
     eventually(|| {
         let is_start = |line: &str| line.starts_with("event/work.") && line.contains("Started container");
         if saved("last-known.copy").lines().any(is_start) { Ok(()) } else { Err("no event was saved".to_owned()) }

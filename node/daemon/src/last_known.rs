@@ -34,8 +34,7 @@ use dhow_types::{Chain, Uid};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::sync::{Notify, watch};
 
 use crate::layout::Layout;
 use crate::objects;
@@ -54,11 +53,13 @@ const REST_MAX: Duration = Duration::from_secs(60);
 const RANGE: &str = "range";
 const PODS: &str = "pod/";
 const INITIALIZED: &str = "initialized/";
+/// Only the nodes of a Site save Nodes.
+const NODES: &str = "node/";
 pub(crate) const OBJECTS: &str = "object/";
 pub(crate) const SECRETS: &str = "secret/";
 pub(crate) const ROUTE_SECRETS: &str = "route-secret/";
 /// The kinds that are all listed, or taken from the saved state, by the time that the Pods are listed.
-const LISTED: [&str; 7] = [PODS, INITIALIZED, "service/", "slice/", "namespace/", "networkpolicy/", "node/"];
+const LISTED: [&str; 7] = [PODS, INITIALIZED, "service/", "slice/", "namespace/", "networkpolicy/", NODES];
 
 /// A change that has yet to be written.
 #[derive(Clone)]
@@ -95,11 +96,12 @@ pub(crate) struct LastKnown {
     journal: Journal,
     key: Option<SealKey>,
     changes: Mutex<Changes>,
-    opened: Instant,
+    /// Starts the next write at once.
+    hurry: Notify,
     has_earlier_state: bool,
     contact: watch::Sender<Contact>,
-    /// The addresses of the ready Pods while the node is disconnected, and shortly afterwards; otherwise empty.
-    pub(crate) ready: watch::Sender<BTreeSet<IpAddr>>,
+    /// The namespaces of the ready Pods by address while the node is disconnected, and shortly afterwards; otherwise empty.
+    pub(crate) ready: watch::Sender<BTreeMap<IpAddr, String>>,
 }
 
 /// A snapshot of the saved Pods and Namespaces.
@@ -129,7 +131,7 @@ impl LastKnown {
             journal,
             key,
             changes: Mutex::new(Changes { unconfirmed, ..Changes::default() }),
-            opened: Instant::now(),
+            hurry: Notify::new(),
             contact: watch::Sender::default(),
             ready: watch::Sender::default(),
         };
@@ -147,6 +149,11 @@ impl LastKnown {
     }
 
     // ---- reading ----
+
+    /// Returns whether outages are expected: the node keeps Secrets or belongs to a Site.
+    pub(crate) fn is_edge(&self) -> bool {
+        self.key.is_some() || !self.keys(NODES).is_empty()
+    }
 
     /// Returns the keys that start with `prefix`.
     pub(crate) fn keys(&self, prefix: &str) -> BTreeSet<String> {
@@ -187,7 +194,7 @@ impl LastKnown {
         self.keys(PODS).iter().filter_map(|key| self.object(key)).map(Arc::new).collect()
     }
 
-    /// Whether a Pod's init containers have completed, and what they wrote is on the disk.
+    /// Returns whether a Pod's init containers have completed, and what they wrote is on the disk.
     pub(crate) fn is_initialized(&self, uid: &Uid) -> bool {
         self.text(&format!("{INITIALIZED}{uid}")).is_some()
     }
@@ -244,13 +251,27 @@ impl LastKnown {
 
     pub(crate) fn remove_pod(&self, uid: &Uid) {
         self.remove(&format!("{PODS}{uid}"));
-        self.set_initialized(uid, false);
+        self.remove_initialized(uid);
         self.changes.lock().may_have_unused = true;
     }
 
-    pub(crate) fn set_initialized(&self, uid: &Uid, is_initialized: bool) {
-        let key = format!("{INITIALIZED}{uid}");
-        if is_initialized { self.put_object(key, &Tree::Bool(true)) } else { self.remove(&key) }
+    /// Marks a Pod's init containers as completed, on an edge node only: the mark costs a sync of the file system.
+    pub(crate) fn put_initialized(&self, uid: &Uid) {
+        if self.is_edge() {
+            self.put_object(format!("{INITIALIZED}{uid}"), &Tree::Bool(true));
+        }
+    }
+
+    pub(crate) fn remove_initialized(&self, uid: &Uid) {
+        self.remove(&format!("{INITIALIZED}{uid}"));
+    }
+
+    /// Removes the mark from the disk without delay, because init containers are about to rewrite their files.
+    pub(crate) fn reinitialize(&self, uid: &Uid) {
+        if self.is_initialized(uid) {
+            self.remove_initialized(uid);
+            self.hurry.notify_one();
+        }
     }
 
     /// Saves an object. A Secret is encrypted, or dropped if the node keeps none.
@@ -318,7 +339,7 @@ pub(crate) async fn keep(shared: Arc<Shared>, stop: Stop) {
     let mut rest = WRITE_EVERY;
     let mut stopped = false;
     while !stopped {
-        stopped = stop.or(tokio::time::sleep(rest)).await.is_none();
+        stopped = stop.or(tokio::time::timeout(rest, shared.last_known.hurry.notified())).await.is_none();
         let shared = shared.clone();
         let write = move || {
             // By processor time: a slow disk is no reason to lose more than a few seconds with the power.

@@ -10,7 +10,7 @@ use dhow_agent::env::{self, ClaimedVolume, Entries, Objects, References};
 use dhow_agent::k8s::{PersistentVolumeClaim, Pod};
 use dhow_agent::volumes::{self, api_access};
 use dhow_api::Tree;
-use dhow_client::{Client, resource_path};
+use dhow_client::{Client, ClientError, resource_path};
 use dhow_types::Chain;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
@@ -20,8 +20,9 @@ use crate::singleflight::Singleflight;
 
 /// Requests that are under way at the same time; the others are pods that need other objects, and wait.
 const READS_MAX: usize = 32;
-/// How long a node without control links tries the API server before it uses a saved object.
-const DISCONNECTED_WAIT: Duration = Duration::from_secs(1);
+/// The time that a node without control links tries the API server before it uses a saved object. It covers the delay
+/// between attempts to link, so that a new Pod gets no outdated object when the API connection has returned first.
+const DISCONNECTED_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
@@ -77,7 +78,7 @@ impl ObjectReader {
         self.last_known.is_offline()
     }
 
-    /// Whether the node is offline, or has lost its links to all control nodes.
+    /// Returns whether the node is offline, or has lost its links to all control nodes.
     pub(crate) fn is_disconnected(&self) -> bool {
         self.last_known.is_disconnected()
     }
@@ -139,27 +140,34 @@ impl ObjectReader {
     /// Returns an object from the API server, or the saved one on a disconnected node; `null` if it does not exist.
     async fn read(&self, source: Source, namespace: &str, name: &str) -> Result<Tree, String> {
         let saved = self.is_disconnected().then(|| self.last_known.object(&source.key(namespace, name))).flatten();
-        match saved {
-            Some(saved) if self.is_offline() => Ok(saved),
-            Some(saved) => {
-                let asked = tokio::time::timeout(DISCONNECTED_WAIT, self.ask(source, namespace, name)).await;
-                Ok(asked.ok().and_then(Result::ok).unwrap_or(saved))
+        let mut request = std::pin::pin!(self.ask(source, namespace, name));
+        let response = match saved {
+            Some(saved) if self.is_offline() => return Ok(saved),
+            Some(saved) => match tokio::time::timeout(DISCONNECTED_WAIT, &mut request).await {
+                // A revoked node loses its links too, and must not make up for that with its saved Secrets.
+                Ok(Err(err)) if !err.is(401) && !err.is(403) => return Ok(saved),
+                Ok(response) => response,
+                Err(_) if self.is_disconnected() => return Ok(saved),
+                Err(_) => request.await,
+            },
+            None if source == Source::Secret && self.is_offline() => {
+                return Err(format!(
+                    "secret \"{name}\" is unavailable: no control node has responded since the node started, and the \
+                     node has no saved copy; see the agent's flag --keep-secrets"
+                ));
             }
-            None if source == Source::Secret && self.is_offline() => Err(format!(
-                "secret \"{name}\" is unavailable: no control node has responded since the node started, and the node \
-                 has no saved copy; see the agent's flag --keep-secrets"
-            )),
-            None => self.ask(source, namespace, name).await,
-        }
+            None => request.await,
+        };
+        response.map_err(|err| format!("reading {} \"{name}\": {}", source.plural(), Chain(&err)))
     }
 
-    async fn ask(&self, source: Source, namespace: &str, name: &str) -> Result<Tree, String> {
+    async fn ask(&self, source: Source, namespace: &str, name: &str) -> Result<Tree, ClientError> {
         let _permit = self.reads.acquire().await.expect("the semaphore is never closed");
         let tree = match self.client.get(&source.path(namespace, name)).await {
             Ok(tree) if matches!(source, Source::Claim | Source::Volume) => tree,
             Ok(tree) => content(Some(&tree)),
             Err(err) if err.is(404) => Tree::Null,
-            Err(err) => return Err(format!("reading {} \"{name}\": {}", source.plural(), Chain(&err))),
+            Err(err) => return Err(err),
         };
         if source != Source::PullSecret {
             self.last_known.put_object(source.key(namespace, name), &tree);

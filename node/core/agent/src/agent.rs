@@ -130,11 +130,16 @@ impl Agent {
         }
     }
 
-    /// Returns the addresses of the Pods that are ready, whether or not their statuses have been written.
-    pub fn ready_addresses(&self) -> BTreeSet<IpAddr> {
+    /// Returns the addresses and namespaces of the Pods that are ready, whether or not their statuses have been written.
+    pub fn ready_addresses(&self) -> BTreeMap<IpAddr, String> {
         let runs = self.pods.values().filter(|pod| pod.sandboxed() && !pod.over() && !pod.deleting());
         let ready = runs.filter(|pod| pod.serving().all(ContainerRun::ready) && pod.closed_gate().is_none());
-        ready.filter_map(|pod| pod.ips).flat_map(|ips| [Some(ips.first), ips.second]).flatten().collect()
+        let mut addresses = BTreeMap::new();
+        for run in ready {
+            let ips = run.ips.into_iter().flat_map(|ips| [Some(ips.first), ips.second]).flatten();
+            addresses.extend(ips.map(|ip| (ip, run.pod.metadata.namespace.clone().unwrap_or_default())));
+        }
+        addresses
     }
 
     fn add(&mut self, now: Time, mut pod: PodRun, out: &mut Vec<Out>) {

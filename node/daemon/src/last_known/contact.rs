@@ -7,13 +7,13 @@ use std::time::Duration;
 use dhow_api::Tree;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::{LastKnown, RANGE};
 
-/// How long a starting node waits for the first sign of a control node.
+/// The time that a starting edge node waits for the first sign of a control node.
 const CONTACT_WAIT: Duration = Duration::from_secs(1);
-/// How long it waits for its lists after such a sign, and between looks at a refusal.
+/// The time that it waits after such a sign, and that any other node waits. Also the interval of later checks.
 const LISTS_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,6 +40,8 @@ impl Contact {
 
 impl LastKnown {
     /// Follows the number of control links. A node that the cluster refuses does not start from its saved state.
+    ///
+    /// Saved Pods may have been deleted or replaced, so only an edge node starts them beside a slow control node.
     pub(crate) async fn follow_links(
         self: Arc<Self>,
         mut links: watch::Receiver<usize>,
@@ -47,11 +49,13 @@ impl LastKnown {
     ) {
         let count = links.clone();
         let wait = async {
-            sleep_until(self.opened + CONTACT_WAIT).await;
-            if *count.borrow() > 0 || self.contact.borrow().registered {
-                sleep_until(self.opened + LISTS_WAIT).await;
+            let (is_linked, is_registered) = (|| *count.borrow() > 0, || self.contact.borrow().registered);
+            let is_edge = self.is_edge();
+            sleep(CONTACT_WAIT).await;
+            if !is_edge || is_linked() || is_registered() {
+                sleep(LISTS_WAIT.saturating_sub(CONTACT_WAIT)).await;
             }
-            while *refused.borrow() {
+            while *refused.borrow() || !is_edge && is_linked() && is_registered() {
                 sleep(LISTS_WAIT).await;
             }
             self.contact.send_modify(|contact| contact.waited = self.has_earlier_state);
@@ -74,17 +78,17 @@ impl LastKnown {
         self.contact.subscribe()
     }
 
-    /// Whether the node runs from its saved state, and no control node has listed its Pods since it started.
+    /// Returns whether the node runs from its saved state, and no control node has listed its Pods since it started.
     pub(crate) fn is_offline(&self) -> bool {
         self.contact.borrow().is_offline()
     }
 
-    /// Whether the node started offline, or has lost all its links.
+    /// Returns whether the node started offline, or has lost all its links.
     pub(crate) fn is_disconnected(&self) -> bool {
         self.contact.borrow().is_disconnected()
     }
 
-    /// Whether the saved state stands in for lists that have not arrived.
+    /// Returns whether the saved state stands in for lists that have not arrived.
     pub(crate) fn has_waited(&self) -> bool {
         self.contact.borrow().waited
     }
@@ -115,9 +119,11 @@ impl LastKnown {
         let (ready, mut result) = (self.ready.borrow(), Cow::Borrowed(slice));
         for (at, endpoint) in slice["endpoints"].as_array().into_iter().flatten().enumerate() {
             let address = endpoint["addresses"][0].as_str().and_then(|address| address.parse().ok());
+            // The address in an outdated slice may now belong to a Pod of another namespace.
+            let namespace = address.and_then(|address| ready.get(&address));
             if endpoint["conditions"]["ready"] == false
                 && endpoint["nodeName"] == node
-                && address.is_some_and(|address| ready.contains(&address))
+                && namespace.is_some_and(|namespace| namespace == dhow_api::meta::namespace(slice))
             {
                 result.to_mut()["endpoints"][at]["conditions"] = serde_json::json!({"ready": true, "serving": true});
             }

@@ -12,7 +12,7 @@ const KEY_BYTES_MIN: usize = 32;
 /// A larger file is refused: it is probably not a key.
 const KEY_BYTES_MAX: usize = 4096;
 
-/// Whether a node keeps the Secrets of its Pods, Ingresses and Gateways on disk, encrypted, for use while it is offline.
+/// Controls whether a node keeps the Secrets of its Pods, Ingresses and Gateways on disk, encrypted, for offline use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeepSecrets {

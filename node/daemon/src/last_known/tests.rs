@@ -2,6 +2,7 @@ use std::fs;
 use std::path::Path;
 
 use futures_util::FutureExt as _;
+use tokio::time::Instant;
 
 use super::*;
 
@@ -71,21 +72,50 @@ fn secrets_are_encrypted_and_leave_the_disk_with_their_pod_their_key_or_the_flag
     assert!(known.keys("").is_empty());
 }
 
+#[test]
+fn only_an_edge_node_marks_init_containers_and_their_next_start_hurries_the_write() {
+    for (keep, is_edge) in [(KeepSecrets::No, false), (KeepSecrets::KeyInDataDir, true)] {
+        let (dir, uid) = (tempfile::tempdir().unwrap(), Uid::new("a"));
+        let known = open(dir.path(), &keep);
+        known.put_initialized(&uid);
+        assert_eq!(known.is_initialized(&uid), is_edge);
+        known.reinitialize(&uid);
+        assert!(!known.is_initialized(&uid));
+        assert_eq!(known.hurry.notified().now_or_never().is_some(), is_edge);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_saved_state_is_used_after_a_wait_that_depends_on_the_contact() {
-    // Whether there is saved state, the links, whether the node is refused, and the seconds until the fallback.
-    for (is_saved, links, is_refused, want) in
-        [(true, 0, false, Some(1)), (true, 1, false, Some(10)), (true, 0, true, None), (false, 0, false, None)]
-    {
+    let (plain, site) = ("range\t\"10.64.1.0/24\"\n", "range\t\"10.64.1.0/24\"\nnode//n\t{}\n");
+    // The saved state, the circumstances, and the seconds until the fallback.
+    for (saved, case, want) in [
+        (site, "", Some(1)),
+        (site, "linked", Some(10)),
+        (site, "linked registered", Some(10)),
+        (site, "refused", None),
+        (plain, "secrets", Some(1)),
+        (plain, "", Some(10)),
+        (plain, "linked", Some(10)),
+        (plain, "registered", Some(10)),
+        (plain, "linked registered", None),
+        (plain, "refused", None),
+        ("", "secrets", None),
+    ] {
         let dir = tempfile::tempdir().unwrap();
-        if is_saved {
-            fs::write(dir.path().join("last-known"), "range\t\"10.64.1.0/24\"\n").unwrap();
+        fs::write(dir.path().join("last-known"), saved).unwrap();
+        let keep = if case.contains("secrets") { KeepSecrets::KeyInDataDir } else { KeepSecrets::No };
+        let known = open(dir.path(), &keep);
+        // A slow start of the agent is not time in which a control node could have responded.
+        tokio::time::advance(Duration::from_secs(30)).await;
+        if case.contains("registered") {
+            known.put_range("10.64.1.0/24");
         }
-        let known = open(dir.path(), &KeepSecrets::No);
-        let (links, refused) = (watch::Sender::new(links), watch::Sender::new(is_refused));
+        let links = watch::Sender::new(usize::from(case.contains("linked")));
+        let (refused, began) = (watch::Sender::new(case.contains("refused")), Instant::now());
         let task = tokio::spawn(known.clone().follow_links(links.subscribe(), refused.subscribe()));
-        let waited = known.fallback_range().map(|_| known.opened.elapsed().as_secs());
-        assert_eq!(tokio::time::timeout(Duration::from_secs(60), waited).await.ok(), want);
+        let waited = known.fallback_range().map(|_| began.elapsed().as_secs());
+        assert_eq!(tokio::time::timeout(Duration::from_secs(60), waited).await.ok(), want, "{saved} {case}");
         assert_eq!(known.is_offline(), want.is_some());
         known.answered();
         assert!(!known.is_disconnected());
@@ -100,9 +130,15 @@ async fn the_saved_state_is_used_after_a_wait_that_depends_on_the_contact() {
 fn own_ready_pods_count_as_ready_while_disconnected_and_for_a_while_afterwards() {
     let dir = tempfile::tempdir().unwrap();
     let known = open(dir.path(), &KeepSecrets::No);
-    known.ready.send_replace(BTreeSet::from([IpAddr::from([10, 64, 0, 2])]));
-    for (address, node, want) in [("10.64.0.2", "n", true), ("10.64.0.3", "n", false), ("10.64.0.2", "other", false)] {
-        let slice = json!({"endpoints": [{"addresses": [address], "nodeName": node, "conditions": {"ready": false}}]});
+    known.ready.send_replace(BTreeMap::from([(IpAddr::from([10, 64, 0, 2]), "ns".to_owned())]));
+    for (address, node, namespace, want) in [
+        ("10.64.0.2", "n", "ns", true),
+        ("10.64.0.3", "n", "ns", false),
+        ("10.64.0.2", "other", "ns", false),
+        ("10.64.0.2", "n", "other", false),
+    ] {
+        let endpoint = json!({"addresses": [address], "nodeName": node, "conditions": {"ready": false}});
+        let slice = json!({"metadata": {"namespace": namespace}, "endpoints": [endpoint]});
         assert_eq!(known.with_ready_endpoints("n", &slice)["endpoints"][0]["conditions"]["ready"], want);
     }
     let (mut timer, now) = (contact::ReadyTimer::default(), Instant::now());

@@ -175,8 +175,9 @@ impl Writer {
     }
 }
 
+/// Leaves out 500: a broken webhook returns it for one namespace, whose event would hold up all others indefinitely.
 fn is_transient(err: &ClientError) -> bool {
-    err.status().is_none_or(|status| matches!(status.code, 401 | 429 | 500..))
+    err.status().is_none_or(|status| matches!(status.code, 401 | 429 | 502..=504))
 }
 
 /// What tells an event from the others of its pod. Lists are in the order of names, and clients show the events of a second as
@@ -288,6 +289,13 @@ mod tests {
         for serial in [0, 1, 0x7_ffff, u64::MAX] {
             let mark = mark(at, serial);
             assert!(mark > moment(at) + 0x7_ffff && mark < moment(at + 1), "{serial}");
+        }
+    }
+
+    #[test]
+    fn only_an_unavailable_server_makes_an_event_wait() {
+        for (code, want) in [(401, true), (403, false), (409, false), (429, true), (500, false), (503, true)] {
+            assert_eq!(is_transient(&dhow_client::refusal(code, b"")), want, "{code}");
         }
     }
 

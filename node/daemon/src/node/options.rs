@@ -10,6 +10,9 @@ pub struct StartOptions {
     pub logs: LogConfig,
     /// The network file systems from which volumes are mounted.
     pub shares: Shares,
-    /// Whether Secrets are kept on disk for use while the node is offline.
+    /// The storage of Secrets on disk, for use while the node is offline.
     pub keep_secrets: KeepSecrets,
+    /// Moves the ports on the node's address to the address that replaces it on the same interface, as after a new DHCP
+    /// lease. By default they stay on the configured address.
+    pub move_ports: bool,
 }

@@ -91,7 +91,7 @@ pub(crate) struct Runner {
     news: Vec<(PodRef, String)>,
     clock: PodClock,
     listed: bool,
-    /// Whether the saved Pods have been started.
+    /// Set once the saved Pods have been started.
     has_saved_pods: bool,
     /// The exits that an earlier agent saved, until their Pod is adopted.
     exits: BTreeMap<Uid, Vec<SavedExit>>,
@@ -333,7 +333,7 @@ impl Runner {
 
     /// Publishes the addresses of the ready Pods, or none if the EndpointSlices are to decide.
     fn publish_ready(&self, counts: bool) {
-        let ready = if counts { self.agent.ready_addresses() } else { BTreeSet::new() };
+        let ready = if counts { self.agent.ready_addresses() } else { BTreeMap::new() };
         self.shared.last_known.ready.send_if_modified(|known| std::mem::replace(known, ready) != *known);
     }
 
@@ -477,7 +477,7 @@ impl Runner {
                 self.leave(async move { Some(hooks::run(&shared, hook).await) });
             }
             Out::TearDown { pod, keep } => {
-                shared.last_known.set_initialized(&pod.uid, false);
+                shared.last_known.remove_initialized(&pod.uid);
                 let object = self.agent.object(&pod.uid).cloned();
                 self.leave(async move { Some(tear_down(&shared, pod, object, keep).await) });
             }

@@ -25,10 +25,12 @@ pub(crate) async fn save(shared: &Shared, at: &ContainerRef, attempt: u32, exit:
     let written = tokio::task::spawn_blocking(write).await.ok()?;
     let path = written.inspect_err(|err| tracing::debug!(%err, "saving a container's exit failed")).ok()?;
     if exit.code == 0 && init_containers(&pod).last() == Some(&*at.container) && !volumes::in_memory(&pod) {
-        shared.last_known.set_initialized(&at.uid, true);
+        shared.last_known.put_initialized(&at.uid);
     }
     let policy = pod.spec.as_ref()?.restart_policy.as_deref();
-    (policy == Some("Never") || policy == Some("OnFailure") && exit.code == 0).then_some(path)
+    let is_finished = policy == Some("Never") || policy == Some("OnFailure") && exit.code == 0;
+    // Elsewhere the status records it at once, and three syncs for each Pod would slow down Jobs.
+    (is_finished && (shared.last_known.is_disconnected() || shared.last_known.is_edge())).then_some(path)
 }
 
 /// Makes a saved exit survive a power cut.
@@ -43,7 +45,7 @@ pub(crate) async fn sync(path: PathBuf) {
 /// Forgets that a Pod was initialized if the container that starts is one of its init containers.
 pub(crate) fn note_start(shared: &Shared, at: &ContainerRef, pod: &Pod) {
     if init_containers(pod).any(|name| name == &*at.container) {
-        shared.last_known.set_initialized(&at.uid, false);
+        shared.last_known.reinitialize(&at.uid);
     }
 }
 
