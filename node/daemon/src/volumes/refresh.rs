@@ -113,6 +113,7 @@ pub(crate) async fn refresh_volumes(shared: Arc<Shared>, mut told: mpsc::Receive
     let mut refresher = Refresher { shared, pods, sources, watches, news };
     let mut look = tokio::time::interval(LOOK_EVERY);
     look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut contact = refresher.shared.last_known.contact();
     loop {
         let work = async {
             tokio::select! {
@@ -120,6 +121,11 @@ pub(crate) async fn refresh_volumes(shared: Arc<Shared>, mut told: mpsc::Receive
                 Some(news) = heard.recv() => refresher.source(news).await,
                 Some(_ended) = refresher.watches.join_next() => {}
                 _ = look.tick() => refresher.all().await,
+                Ok(()) = contact.changed() => {
+                    if !refresher.shared.objects.is_disconnected() {
+                        refresher.all().await;
+                    }
+                }
             }
         };
         if stop.or(work).await.is_none() {
@@ -224,9 +230,11 @@ impl Refresher {
         let found = self.shared.sandboxes.with(uid, |s| (s.pod.clone(), s.ips, s.volumes.clone()));
         let Some((pod, ips, volumes)) = found else { return };
         let pod = granted(&pod);
+        // A watch can resume before the node counts as connected, and its change is not in the saved objects.
+        let may_be_outdated = self.shared.objects.is_disconnected();
         let result = set_up::refresh(&self.shared, uid, &pod, ips, volumes).await;
         if let Some(known) = self.pods.get_mut(uid) {
-            known.stale = result.is_err();
+            known.stale = result.is_err() || may_be_outdated;
         }
         if let (Err(message), Fault::Told) = (result, fault) {
             let text = |value: &Option<String>| value.clone().unwrap_or_default();
