@@ -15,8 +15,8 @@ use dhow_state::Key;
 use dhow_store::{AllWatch, WatchItem};
 use dhow_types::Revision;
 use futures_util::{StreamExt, stream};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, Semaphore, watch};
 
@@ -38,6 +38,33 @@ pub(crate) struct Feeds {
     applied: watch::Sender<Option<Revision>>,
     hub: Arc<Mutex<Hub>>,
     compressions: Arc<Semaphore>,
+    opening: Opening,
+}
+
+/// The nodes whose request for a feed is being served. A node has one at a time, so it delays the others by one turn.
+#[derive(Default)]
+struct Opening(std::sync::Mutex<BTreeSet<Arc<str>>>);
+
+/// A node's entry in [`Opening`], until it is dropped.
+struct Turn<'a>(&'a Opening, Arc<str>);
+
+impl Opening {
+    fn enter(&self, node: &Arc<str>) -> Result<Turn<'_>, ApiError> {
+        if !self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node.clone()) {
+            return Err(ApiError::new(
+                429,
+                Reason::TooManyRequests,
+                format!("node `{node}` is already opening a feed"),
+            ));
+        }
+        Ok(Turn(self, node.clone()))
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
+    }
 }
 
 #[derive(Default)]
@@ -50,7 +77,8 @@ struct Hub {
 impl Feeds {
     pub(crate) fn new(store: Arc<Store>) -> Self {
         let compressions = Arc::new(Semaphore::new(COMPRESSIONS_MAX));
-        Self { store, wanted: Notify::new(), applied: watch::Sender::new(None), hub: Arc::default(), compressions }
+        let (wanted, applied) = (Notify::new(), watch::Sender::new(None));
+        Self { store, wanted, applied, hub: Arc::default(), compressions, opening: Opening::default() }
     }
 
     /// Works on the hub outside the runtime's threads. Callers take turns in the order of their arrival.
@@ -75,10 +103,13 @@ impl Feeds {
     async fn index(&self, mut all: AllWatch) -> Result<(), ApiError> {
         let (objects, kinds) = (std::mem::take(&mut all.objects), self.store.kinds());
         self.with_hub(move |hub| {
+            // A panic must leave an empty catalog: a partial one would tell nodes that their Pods are gone.
             *hub = Hub::default();
+            let mut catalog = Catalog::default();
             for object in objects.iter().filter(|object| Catalog::uses(&object.key.resource)) {
-                hub.catalog.apply(&kinds, None, Some(object));
+                catalog.apply(&kinds, None, Some(object));
             }
+            hub.catalog = catalog;
         })
         .await?;
         self.applied.send_replace(Some(all.revision));
@@ -122,11 +153,14 @@ pub(crate) async fn follow(feeds: Arc<Feeds>) {
     feeds.store.background_stop.or(indexing).await;
 }
 
-/// POST `/dhow/v1/feed`. Responds with 404 if the node has no site, 409 if it has no Node, and 412 to an outdated digest.
+/// POST `/dhow/v1/feed`. Responds with 404 if the node has no site, 409 if it has no Node, 412 to an outdated digest, and
+/// 429 while another request of the node is being served.
 pub(crate) async fn open(feeds: &Arc<Feeds>, user: &User, body: RequestBody) -> Result<ApiResponse, ApiError> {
     let node: Arc<str> = user.node().ok_or_else(|| ApiError::bad_request("only a node has a feed"))?.into();
     let malformed = |why: String| ApiError::bad_request(format!("error decoding the request for a feed: {why}"));
-    let request: Request = serde_json::from_slice(&read_body(body).await?).map_err(|e| malformed(e.to_string()))?;
+    let body = read_body(body).await?;
+    let _turn = feeds.opening.enter(&node)?;
+    let request: Request = serde_json::from_slice(&body).map_err(|e| malformed(e.to_string()))?;
     let had = request.ids().ok_or_else(|| malformed("`have` must consist of 16-digit hexadecimal IDs".to_owned()))?;
     let store = &feeds.store;
     let outage = store.health.outage.subscribe();
@@ -199,5 +233,22 @@ impl Feed {
                 return self.feeds.frame(std::mem::replace(&mut self.sent, ids), lines).await.ok();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_opens_one_feed_at_a_time() {
+        let (opening, node) = (Opening::default(), Arc::from("a"));
+        let turn = opening.enter(&node).ok();
+        for _ in 0..2 {
+            assert!(opening.enter(&node).is_err());
+        }
+        assert!(opening.enter(&"b".into()).is_ok());
+        drop(turn);
+        assert!(opening.enter(&node).is_ok());
     }
 }
