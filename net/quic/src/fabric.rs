@@ -103,10 +103,12 @@ struct Link {
     /// All that have not ended: older and silent ones may still carry streams.
     served: Vec<Connection>,
     dial: Dial,
-    /// Whether a dial or a link has ever failed. From then on, only a working link makes the node reachable.
+    /// Set when a dial fails, until there is a link again.
     has_failed: bool,
-    /// When the kept connection was last found silent.
-    silent_at: Option<Instant>,
+    /// The time at which the kept connection was found silent, until there is a link again.
+    silent_since: Option<Instant>,
+    /// The end of the last silence.
+    recovered_at: Option<Instant>,
 }
 
 /// There is one dial at a time.
@@ -193,8 +195,8 @@ impl Fabric {
         serve(self.0.clone(), connection, Trust::Control).await
     }
 
-    /// Sets whether this node must expect to be cut off. If so, Services prefer the nodes that it has links to, and a
-    /// silent link is closed after 5 s instead of 30 s.
+    /// Sets whether this node must expect to be cut off. If so, Services prefer the nodes that it has steady links to,
+    /// and a silent link is closed after about 6 s instead of 30 s.
     pub fn set_cautious(&self, is_cautious: bool) {
         self.0.is_cautious.store(is_cautious, Ordering::Relaxed);
     }
@@ -281,16 +283,27 @@ impl Inner {
                 if !has_called && is_news {
                     tracing::warn!(%node, %addr, %error, "node is unreachable");
                 }
-                peer.send_modify(|link| (link.dial, link.has_failed) = (Dial::Failed(Instant::now(), error), true));
+                peer.send_modify(|link| {
+                    link.dial = Dial::Failed(Instant::now(), error);
+                    link.has_failed = !has_called;
+                });
             }
         }
     }
 
     fn keep(&self, node: &NodeName, kept: Kept) {
-        let path = if kept.connection.is_relayed() { Path::Relayed } else { Path::Direct };
         // What the node has said over a link that died never came.
         self.switch.forget_far_workloads(node);
-        self.peer(node).send_modify(|link| link.kept = Some(kept));
+        self.resume(node, kept);
+    }
+
+    /// Uses a connection over which no news of the node's Pods were missed.
+    fn resume(&self, node: &NodeName, kept: Kept) {
+        let path = if kept.connection.is_relayed() { Path::Relayed } else { Path::Direct };
+        self.peer(node).send_modify(|link| {
+            link.kept = Some(kept);
+            link.note_success(Instant::now());
+        });
         self.note(node, path);
     }
 
@@ -315,7 +328,7 @@ impl Inner {
         let take = |link: &mut Link| {
             let was_kept = link.kept.take_if(|kept| kept.connection.is(connection)).is_some();
             if was_kept && is_silent {
-                link.note_silence(Instant::now());
+                link.silent_since = Some(Instant::now());
             }
             was_kept
         };
@@ -326,7 +339,7 @@ impl Inner {
 
     /// Gives a connection up if it does not answer now.
     async fn check(self: Arc<Self>, node: NodeName, kept: Kept) {
-        if !kept.connection.answers(SILENCE).await {
+        if health::is_silent(&kept.connection).await {
             self.give_up(&node, &kept.connection, true);
         }
         kept.is_checked.store(false, Ordering::Relaxed);
@@ -482,7 +495,7 @@ impl Remote for Way {
 /// Ends when a connection on which an answer is waited for does not say anything.
 async fn silence(connection: &Connection) {
     tokio::time::sleep(PATIENCE).await;
-    while connection.answers(SILENCE).await {}
+    while !health::is_silent(connection).await {}
 }
 
 /// The task that accepts connections. Ends when the endpoint is closed.

@@ -5,7 +5,7 @@ use dhow_mesh::{Backends, Call, Pick, Reachability};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How often a pending connect checks whether another endpoint would be better.
+/// The interval at which a pending connect checks whether another endpoint would be better.
 const RECHECK: Duration = Duration::from_millis(250);
 
 impl Switch {
@@ -31,11 +31,11 @@ impl Switch {
         backends.pick_reachable(call, &mut self.rng(), &|endpoint| self.reachability(endpoint))
     }
 
-    /// Returns whether an endpoint is unreachable while another one, which is not in `tried`, is reachable.
+    /// Returns whether an endpoint is unreachable while another one, which is not in `tried`, may be reachable.
     pub fn should_leave(&self, backends: &Backends, endpoint: SocketAddr, tried: &[SocketAddr]) -> bool {
         let mut others = backends.endpoints.iter().filter(|other| other.reach.cluster && !tried.contains(&other.addr));
         self.reachability(endpoint) == Reachability::Unreachable
-            && others.any(|other| self.reachability(other.addr) == Reachability::Reachable)
+            && others.any(|other| self.reachability(other.addr) != Reachability::Unreachable)
     }
 
     /// Waits for a connect to an endpoint. Returns `None` as soon as [`Switch::should_leave`] holds.

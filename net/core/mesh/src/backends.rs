@@ -138,8 +138,8 @@ pub struct Reach {
 pub enum Reachability {
     /// The link works, or there is no reason to doubt that it will.
     Reachable,
-    /// There is no link yet, and this node may be cut off. Only sticky clients go there while there is a choice.
-    Untested,
+    /// The link is untested or unsteady. Only sticky clients go there while there is a choice, and flows stay.
+    Doubtful,
     /// The link has failed.
     Unreachable,
 }
@@ -233,32 +233,31 @@ impl Backends {
         self.pick_reachable(call, rng, &|_| Reachability::Reachable)
     }
 
-    /// Like [`Backends::pick`], but prefers reachable endpoints. Of the others a call gets only one, because each may
-    /// cost it seconds.
+    /// Like [`Backends::pick`], but prefers reachable endpoints, and then doubtful ones. A call gets at most two that are
+    /// not reachable, because each may cost it seconds.
     pub fn pick_reachable(
         &self,
         call: &Call<'_>,
         rng: &mut Rng,
         reachability: &dyn Fn(SocketAddr) -> Reachability,
     ) -> Option<Pick> {
-        let is_reachable = |addr| match reachability(addr) {
-            Reachability::Reachable => true,
-            Reachability::Untested => self.affinity.is_some(),
-            Reachability::Unreachable => false,
+        let reachability = |addr| match reachability(addr) {
+            Reachability::Doubtful if self.affinity.is_some() => Reachability::Reachable,
+            state => state,
         };
         let good = |endpoint: &&Endpoint| {
             self.is_near_enough(endpoint, call)
                 && !endpoint.load.has_refused(call.now)
                 && !self.is_out(endpoint, call.now)
                 && !call.tried.contains(&endpoint.addr)
-                && is_reachable(endpoint.addr)
+                && reachability(endpoint.addr) == Reachability::Reachable
         };
         let endpoint = match &self.affinity {
             None => {
                 // Mostly any two will do; a list is made only if they do not.
                 let quick = least_loaded(self.endpoints.len(), |at| &self.endpoints[at], rng);
                 let quick = quick.map(|at| &self.endpoints[at]).filter(good);
-                quick.or_else(|| self.find(call, &is_reachable, |from| least_loaded(from.len(), |at| from[at], rng)))?
+                quick.or_else(|| self.find(call, &reachability, |from| least_loaded(from.len(), |at| from[at], rng)))?
             }
             Some(affinity) => {
                 let kept = affinity.endpoint_of(call.client, call.now).and_then(|addr| self.endpoint(addr));
@@ -267,7 +266,7 @@ impl Backends {
                     true => least_loaded(from.len(), |at| from[at], rng),
                     false => highest_draw(from, call.client),
                 };
-                let chosen = kept.filter(good).or_else(|| self.find(call, &is_reachable, choose))?;
+                let chosen = kept.filter(good).or_else(|| self.find(call, &reachability, choose))?;
                 affinity.remember(call.client, chosen.addr, call.now);
                 chosen
             }
@@ -331,7 +330,7 @@ impl Backends {
     fn find<'a>(
         &'a self,
         call: &Call<'_>,
-        is_reachable: &dyn Fn(SocketAddr) -> bool,
+        reachability: &dyn Fn(SocketAddr) -> Reachability,
         mut choose: impl FnMut(&[&Endpoint]) -> Option<usize>,
     ) -> Option<&'a Endpoint> {
         let near: Vec<&Endpoint> =
@@ -351,10 +350,21 @@ impl Backends {
             }
             choose(&resting).map(|at| resting[at])
         };
-        let untried = near.into_iter().filter(|endpoint| !call.tried.contains(&endpoint.addr));
-        let (reachable, others): (Vec<_>, Vec<_>) = untried.partition(|endpoint| is_reachable(endpoint.addr));
-        among(reachable)
-            .or_else(|| if call.tried.iter().all(|addr| is_reachable(*addr)) { among(others) } else { None })
+        let (mut reachable, mut doubtful, mut unreachable) = (Vec::new(), Vec::new(), Vec::new());
+        for endpoint in near.into_iter().filter(|endpoint| !call.tried.contains(&endpoint.addr)) {
+            match reachability(endpoint.addr) {
+                Reachability::Reachable => reachable.push(endpoint),
+                Reachability::Doubtful => doubtful.push(endpoint),
+                Reachability::Unreachable => unreachable.push(endpoint),
+            }
+        }
+        among(reachable).or_else(|| {
+            match call.tried.iter().filter(|addr| reachability(**addr) != Reachability::Reachable).count() {
+                0 => among(doubtful).or_else(|| among(unreachable)),
+                1 => among(doubtful),
+                _ => None,
+            }
+        })
     }
 }
 

@@ -388,15 +388,17 @@ fn endpoints_that_refuse_are_left_alone_for_a_moment() {
 }
 
 #[test]
-fn reachable_endpoints_come_first_and_only_one_of_the_others_is_tried() {
-    use crate::Reachability::{Reachable, Unreachable, Untested};
+fn reachable_endpoints_come_first_and_few_of_the_others_are_tried() {
+    use crate::Reachability::{Doubtful, Reachable, Unreachable};
     let all = json!((0..4).map(|i| json!({"addresses": [format!("10.64.0.{i}")]})).collect::<Vec<_>>());
     // The affinity, the state of each endpoint, those that a first attempt may get, and the number of attempts.
     for (affinity, states, first, attempts) in [
         ("None", [Reachable; 4], &[0, 1, 2, 3][..], 4),
-        ("None", [Unreachable, Reachable, Untested, Reachable], &[1, 3], 3),
-        ("None", [Unreachable, Untested, Unreachable, Unreachable], &[0, 1, 2, 3], 1),
-        ("ClientIP", [Unreachable, Reachable, Untested, Unreachable], &[1, 2], 3),
+        ("None", [Unreachable, Reachable, Doubtful, Reachable], &[1, 3], 3),
+        ("None", [Unreachable, Doubtful, Unreachable, Unreachable], &[1], 1),
+        ("None", [Unreachable; 4], &[0, 1, 2, 3], 1),
+        ("None", [Doubtful; 4], &[0, 1, 2, 3], 2),
+        ("ClientIP", [Unreachable, Reachable, Doubtful, Unreachable], &[1, 2], 3),
     ] {
         let tables = tables([web(json!({"sessionAffinity": affinity})), slice("a", "web", all.clone())]);
         let backends = tables.node_port(Proto::Tcp, 30080, ip("192.0.2.1")).unwrap();
