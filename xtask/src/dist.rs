@@ -55,7 +55,7 @@ pub fn run(binary: Option<PathBuf>, only: Option<Only>, say: impl Fn(&str)) -> a
         agent::check_tools()?;
     }
     let binary = match binary {
-        Some(binary) => binary,
+        Some(binary) => std::path::absolute(binary).context("resolving `--binary`")?,
         None => cargo::build("dist")?,
     };
     let out = cargo::target_dir()?.join("dist");

@@ -16,7 +16,9 @@ use crate::cpu::ticker::Ticker;
 use crate::trap::FRAMES_FOUND_MAX;
 
 /// Instances that all HTTP containers have at a time; further requests wait.
-pub(crate) const HTTP_INSTANCES_MAX: u32 = 512;
+const HTTP_INSTANCES_MAX: u32 = 512;
+/// The same limit without the pool: half of an address space of 512 GiB, so that commands can still start.
+const HTTP_INSTANCES_UNPOOLED_MAX: u32 = 64;
 /// A component is several core instances (the program and its adapters), with a table each.
 const CORE_INSTANCES_MAX: u32 = 4 * HTTP_INSTANCES_MAX;
 /// Most components have one memory, and a second for the heap if they use garbage collection or exceptions. Each slot
@@ -101,6 +103,13 @@ impl Linkers {
         Ok(linkers)
     }
 
+    /// Returns the number of HTTP instances that the address space has room for.
+    pub(crate) fn http_instances_max(&self) -> u32 {
+        let linker = self.get(EngineFamily { entry: EntryPoint::Http, wasi: Wasi::P2, code: self.code });
+        let has_pool = linker.is_ok_and(|linker| linker.engine().pooling_allocator_metrics().is_some());
+        if has_pool { HTTP_INSTANCES_MAX } else { HTTP_INSTANCES_UNPOOLED_MAX }
+    }
+
     /// Whether the engine is created on first use.
     pub(crate) fn is_lazy(&self, family: EngineFamily) -> bool {
         family.wasi != Wasi::P2 || family.code != self.code
@@ -166,7 +175,7 @@ fn make(
     let engine = if family.entry == EntryPoint::Http {
         // Many AArch64 boards give a process only 512 GiB of address space.
         Engine::new(config.allocation_strategy(pool())).or_else(|error| {
-            tracing::warn!(%error, "no address space for the instance pool; HTTP programs run without it, more slowly");
+            tracing::warn!(%error, "no address space for the instance pool; HTTP programs get fewer, slower instances");
             Engine::new(config.allocation_strategy(InstanceAllocationStrategy::OnDemand))
         })?
     } else {
