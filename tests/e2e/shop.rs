@@ -64,6 +64,19 @@ impl<'a> Till<'a> {
         self.space.run("ip route add default via 192.168.1.1");
     }
 
+    /// Lists the device's listening sockets of one protocol.
+    fn sockets(&self, protocol: &str) -> String {
+        text(&self.space.command("ss").args(["--listening", "--numeric", protocol]).output_in_time().unwrap().stdout)
+    }
+
+    #[track_caller]
+    fn wait_for_links_at(&self, address: &str) {
+        eventually(|| match self.sockets("--udp") {
+            sockets if sockets.contains(&format!("{address}:")) => Ok(()),
+            sockets => Err(sockets),
+        });
+    }
+
     fn get(&self, port: u16, path: &str, flags: &[&str]) -> Result<String, String> {
         let mut curl = self.router.command("curl");
         curl.args(["-q", "-fsS", "--noproxy", "*", "--max-time", REQUEST_SECONDS]).args(flags);
@@ -113,7 +126,7 @@ impl<'a> Till<'a> {
 
 #[test]
 fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
-    if !has_programs(&["curl"]) || !is_supported() {
+    if !has_programs(&["curl", "ss"]) || !is_supported() {
         return;
     }
     let _processors = reserve_processors();
@@ -180,12 +193,24 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
         till.serves_alone();
     }
 
-    step("a running device gets a new address");
+    step("a running device loses its address, and its ports stay away from its other network");
+    tills[1].space.run("ip link add modem type veth peer name far");
+    tills[1].space.run("ip address add 203.0.113.2/24 dev modem");
+    tills[1].space.run("ip link set modem up");
+    tills[1].space.run("ip link set far up");
+    tills[1].space.run("ip route add default via 203.0.113.1 metric 100");
+    tills[1].space.run("ip -4 address flush dev eth0");
+    tills[1].wait_for_links_at("203.0.113.2");
+
+    step("it gets a new lease");
     tills[1].lease(32);
     assert_eq!(tills[1].sell(22), "20 21 22");
     tills[1].serves_alone();
+    assert!(!tills[1].sockets("--tcp").contains("203.0.113.2:"));
+    tills[1].wait_for_links_at("192.168.1.32");
 
     step("the uplink returns");
+    assert!(!show("pods", "{.items[*].status.containerStatuses[0].image}").unwrap().contains("front:1.1"));
     internet.run("ip link set site1 up");
     wait_for("nodes", "{.items[*].status.addresses[0].address}", "192.168.1.21 192.168.1.32");
     wait_for("pods", "{.items[*].status.containerStatuses[0].image}", "front:1.1 front:1.1 ledger:1.0 ledger:1.0");

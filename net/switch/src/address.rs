@@ -1,7 +1,8 @@
-//! Tracks the node's address, which its host sockets follow when it changes.
+//! Tracks the node's address, and the addresses of its host sockets.
 
 use crate::switch::Switch;
 use dhow_types::IpPair;
+use parking_lot::RwLock;
 use std::net::IpAddr;
 use tokio::sync::watch;
 
@@ -13,20 +14,25 @@ pub(crate) struct Move {
 }
 
 pub(crate) struct NodeAddress {
-    initial: IpAddr,
+    ip: RwLock<IpAddr>,
     moved: watch::Sender<Option<Move>>,
 }
 
 impl NodeAddress {
     pub(crate) fn new(initial: IpAddr) -> Self {
-        Self { initial, moved: watch::Sender::new(None) }
+        Self { ip: RwLock::new(initial), moved: watch::Sender::new(None) }
     }
 }
 
 impl Switch {
+    /// Sets the address by which the cluster knows this node. Its sockets stay where they are.
+    pub fn set_node_ip(&self, ip: IpAddr) {
+        *self.address().ip.write() = ip;
+    }
+
     /// Moves the sockets on `initial`, the addresses that the node started with, to `current`. Ports that could not be
     /// opened are tried again at once.
-    pub fn move_to(&self, initial: IpPair, current: IpPair) {
+    pub fn move_ports(&self, initial: IpPair, current: IpPair) {
         self.address().moved.send_replace(Some(Move { from: initial, to: current }));
         self.announce_change();
     }
@@ -53,7 +59,7 @@ impl Switch {
     }
 
     pub(crate) fn node_ip(&self) -> IpAddr {
-        self.current_ip(self.address().initial)
+        *self.address().ip.read()
     }
 
     pub(crate) fn is_own_address(&self, ip: IpAddr) -> bool {

@@ -1,5 +1,6 @@
 //! Finds the node's address and QUIC port, and follows changes of the address, such as a new DHCP lease.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,14 +10,15 @@ use dhow_quic::{Endpoint, QuicError, Tls};
 use dhow_switch::Switch;
 use dhow_tasks::Stop;
 use dhow_types::Chain;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{address_of_route, address_to_server, both_addresses, save_address, saved_address};
 
-/// How often the node checks that the machine still has its address.
+/// The interval at which the node checks that the machine still has its address.
 const CHECK: Duration = Duration::from_secs(1);
-/// How long a node that still has its last address waits for the server's name to resolve.
+/// The time for which a node that still has its last address waits for the server's name to resolve.
 const LOOKUP_PATIENCE: Duration = Duration::from_millis(300);
 /// The file in the data directory that holds the QUIC port.
 const PORT_FILE: &str = "quic-port";
@@ -28,16 +30,21 @@ pub(crate) fn bind(ip: IpAddr, tls: &Tls, data_dir: &Path) -> Result<Endpoint, Q
         Err(_) if saved_address(data_dir) == Some(ip) => Endpoint::bind_ahead(SocketAddr::new(ip, port), tls),
         bound => bound,
     };
-    let file = data_dir.join(PORT_FILE);
-    let saved = std::fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
-    let endpoint = bind(saved).or_else(|_| bind(0))?;
-    let port = endpoint.local_addr().port();
-    if port != saved
-        && let Err(error) = dhow_files::write(&file, format!("{port}\n").as_bytes(), Access::Public)
+    let endpoint = bind(saved_port(data_dir).unwrap_or(0)).or_else(|_| bind(0))?;
+    save_port(data_dir, endpoint.local_addr().port());
+    Ok(endpoint)
+}
+
+fn saved_port(data_dir: &Path) -> Option<u16> {
+    std::fs::read_to_string(data_dir.join(PORT_FILE)).ok()?.trim().parse().ok()
+}
+
+fn save_port(data_dir: &Path, port: u16) {
+    if saved_port(data_dir) != Some(port)
+        && let Err(error) = dhow_files::write(&data_dir.join(PORT_FILE), format!("{port}\n").as_bytes(), Access::Public)
     {
         tracing::debug!(%error, "saving the QUIC port failed");
     }
-    Ok(endpoint)
 }
 
 /// Waits until a machine that had the address `before` has a usable one. It needs neither DNS nor a route to `server`.
@@ -64,44 +71,138 @@ pub(crate) struct Follower {
     pub(crate) published: watch::Sender<SocketAddr>,
     pub(crate) server: String,
     pub(crate) data_dir: PathBuf,
+    /// False if the operator has chosen the address of the ports.
+    pub(crate) move_ports: bool,
 }
 
 impl Follower {
-    /// Moves the links and all ports whenever the machine has lost the address that they are on.
     pub(crate) async fn run(self, stop: Stop) {
-        let initial = both_addresses(self.endpoint.local_addr().ip());
+        let of_ports = Mutex::new(self.endpoint.local_addr().ip());
+        stop.or(async { tokio::join!(self.follow_with_links(&of_ports), self.follow_with_ports(&of_ports)) }).await;
+    }
+
+    /// Moves the links whenever the machine has lost the address that they are on. They are authenticated, so any
+    /// interface will do until they can return to the address of the ports.
+    async fn follow_with_links(&self, of_ports: &Mutex<IpAddr>) {
+        // The route to the server is checked ever more rarely, because a DNS query may cost metered traffic.
+        let mut checks_apart = 0u32;
         loop {
-            let before = self.endpoint.local_addr().ip();
+            let (before, home) = (self.endpoint.local_addr().ip(), *of_ports.lock());
+            checks_apart = if home != before && is_here(home) { checks_apart.wrapping_add(1) } else { 0 };
             if !is_here(before) {
-                let Some(now) = stop.or(next_address(&self.server, before)).await else { return };
+                let now = next_address(&self.server, before).await;
                 // The address may have come back, and a link cannot change from IPv4 to IPv6.
-                if now == before || (now.is_ipv4() == before.is_ipv4() && self.move_links(before, now)) {
-                    self.switch.move_to(initial, both_addresses(now));
+                if now != before && now.is_ipv4() == before.is_ipv4() {
+                    self.move_links(before, now);
                 }
+            } else if checks_apart.is_power_of_two()
+                && (!self.move_ports || address_to_server(&self.server).await == Some(home))
+            {
+                self.move_links(before, home);
             }
-            if stop.or(sleep(CHECK)).await.is_none() {
-                return;
-            }
+            sleep(CHECK).await;
         }
     }
 
-    fn move_links(&self, before: IpAddr, now: IpAddr) -> bool {
+    fn move_links(&self, before: IpAddr, now: IpAddr) {
         match self.endpoint.move_to(now) {
             Ok(address) => {
                 tracing::info!(%before, %address, "this machine's address changed");
+                self.switch.set_node_ip(now);
+                save_port(&self.data_dir, address.port());
                 self.published.send_replace(address);
-                save_address(&self.data_dir, now);
-                true
             }
-            Err(err) => {
-                tracing::warn!(%before, %now, err = %Chain(&err), "moving the links to the new address failed");
-                false
+            Err(err) => tracing::warn!(%before, %now, err = %Chain(&err), "moving the links to the new address failed"),
+        }
+    }
+
+    /// Moves the ports to the address that replaces theirs. They never change the interface, because the loss of a private
+    /// network must not open them to a public one.
+    async fn follow_with_ports(&self, of_ports: &Mutex<IpAddr>) {
+        let mut ip = *of_ports.lock();
+        let (configured, mut home) = (both_addresses(ip), Home::of(ip, &host_addresses()));
+        loop {
+            while is_here(ip) {
+                sleep(CHECK).await;
             }
+            tracing::warn!(%ip, "this machine lacks the address of the node's ports");
+            let before = ip;
+            while !is_here(ip) {
+                let (linked, addresses) = (self.endpoint.local_addr().ip(), host_addresses());
+                let next = match &home {
+                    _ if !self.move_ports => None,
+                    Some(home) => home.successor(ip, linked, &addresses),
+                    // The agent has started without a network.
+                    None => Some(linked),
+                };
+                match next.filter(|next| is_here(*next)) {
+                    Some(next) => ip = next,
+                    None => sleep(CHECK).await,
+                }
+            }
+            if ip != before {
+                tracing::info!(%before, %ip, "moving the node's ports to the new address");
+                save_address(&self.data_dir, ip);
+                *of_ports.lock() = ip;
+            }
+            home = Home::of(ip, &host_addresses()).or(home);
+            self.switch.move_ports(configured, if self.move_ports { both_addresses(ip) } else { configured });
         }
     }
 }
 
-/// Whether the machine has an address.
+/// The network interface that the node's ports are on.
+struct Home {
+    interface: String,
+    /// The addresses that it had beside that of the ports, and which therefore do not replace it.
+    others: Vec<IpAddr>,
+}
+
+impl Home {
+    fn of(ip: IpAddr, addresses: &[(String, IpAddr)]) -> Option<Self> {
+        let (interface, _) = addresses.iter().find(|(_, own)| *own == ip)?;
+        let others = addresses.iter().filter(|(name, other)| name == interface && *other != ip);
+        Some(Self { interface: interface.clone(), others: others.map(|(_, other)| *other).collect() })
+    }
+
+    /// Returns the new address of the interface that replaces `lost`, preferably the one of the links.
+    fn successor(&self, lost: IpAddr, linked: IpAddr, addresses: &[(String, IpAddr)]) -> Option<IpAddr> {
+        let own = addresses.iter().filter(|(name, _)| *name == self.interface).map(|(_, ip)| *ip);
+        own.filter(|ip| ip.is_ipv4() == lost.is_ipv4() && !self.others.contains(ip)).min_by_key(|ip| *ip != linked)
+    }
+}
+
+/// Lists the machine's addresses with the names of their interfaces. A link-local one only stands in for a missing lease.
+fn host_addresses() -> Vec<(String, IpAddr)> {
+    let all = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
+    all.filter(|own| !own.is_link_local()).map(|own| (own.name, own.addr.ip())).collect()
+}
+
+/// Returns false if the machine lacks an address. Other errors, such as a lack of file descriptors, say nothing about it.
 fn is_here(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
+    !UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_move_only_to_a_new_address_of_their_interface() {
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+        let list = |text: &str| -> Vec<_> {
+            let pairs = text.split(' ').map(|pair| pair.split_once('=').unwrap());
+            pairs.map(|(name, address)| (name.to_owned(), ip(address))).collect()
+        };
+        let home = Home::of(ip("10.0.0.2"), &list("wan=203.0.113.1 lan=10.0.0.2 lan=203.0.113.2")).unwrap();
+        // The machine's addresses, that of the links, and the new one of the ports.
+        for (addresses, linked, expected) in [
+            ("wan=203.0.113.1", "203.0.113.1", None),
+            ("lan=203.0.113.2 lan=fd00::2", "203.0.113.2", None),
+            ("wan=203.0.113.1 lan=203.0.113.2 lan=10.0.0.3", "203.0.113.1", Some("10.0.0.3")),
+            ("lan=10.0.0.3 lan=10.1.0.4", "10.1.0.4", Some("10.1.0.4")),
+        ] {
+            assert_eq!(home.successor(ip("10.0.0.2"), ip(linked), &list(addresses)), expected.map(ip), "{addresses}");
+        }
+    }
 }
