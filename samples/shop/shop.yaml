@@ -80,7 +80,7 @@ kind: Service
 metadata: {name: ledger}
 spec:
   # Each device records its own sales.
-  trafficDistribution: PreferSameNode
+  internalTrafficPolicy: Local
   selector: {app: ledger}
   ports:
     - {port: 80, targetPort: 8080}
