@@ -47,7 +47,8 @@ impl<'a> Till<'a> {
     fn command(&self, url: &str) -> Command {
         let mut command = self.space.command(env!("CARGO_BIN_EXE_dhow"));
         command.args(["agent", "--server", url, "--name", self.name, "--keep-secrets", "--data-dir"]).arg(&self.data);
-        command.args(ON_FULL_DISKS);
+        // As on small devices. It also compiles each program once instead of twice.
+        command.args(["--compile", "control-node"]).args(ON_FULL_DISKS);
         command
     }
 
@@ -153,6 +154,8 @@ fn a_shop_sells_without_its_uplink_and_catches_up_afterwards() {
     control.dhow(&["apply", "-f", "samples/shop/shop.yaml"]);
 
     step("online, each device uses the Pods of both");
+    // One program at a time: on a busy machine, compiling both can take as long as one wait may.
+    wait_for("daemonset/front", "{.status.numberReady}", "2");
     wait_for("pods", "{.items[*].status.phase}", "Running Running Running Running");
     wait_for("statefulset/ledger", "{.status.readyReplicas}", "2");
     let pod_ips = show("pods", "{.items[*].status.podIP}").unwrap();
