@@ -128,6 +128,8 @@ async fn run(size: Size, has_sites: bool) -> anyhow::Result<()> {
     figure("  latency of a write, at rest", nodes.during(latency(&client)).await??);
     nodes.reconnect();
     figure("  latency of a write, while all nodes reconnect", nodes.during(latency(&client)).await??);
+    // A node that has not come back stays Ready for its grace period.
+    nodes.during(sleep(Duration::from_millis(Profile::default().grace_ms()))).await?;
     let listed = client.get("/api/v1/nodes").await?;
     let ready = listed["items"].as_array().into_iter().flatten().filter(|node| is_ready(node)).count();
     figure("  Nodes that are Ready afterwards", format!("{ready} of {all}"));

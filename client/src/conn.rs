@@ -1,6 +1,6 @@
 //! Sends requests over one HTTP/2 connection, and reconnects when it breaks.
 
-use crate::dial::{KeepAlive, Windows, connect, timeout_for};
+use crate::dial::{KeepAlive, Windows, connect};
 use crate::error::{http_error, refusal};
 use crate::target::{Server, Target, TargetSnapshot, Tls};
 use crate::{ClientError, Config};
@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http2;
 use serde::Deserialize;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, PoisonError, RwLock};
 use tokio::sync::{Mutex, watch};
 use tokio::task::AbortHandle;
@@ -58,6 +59,8 @@ pub(crate) struct Connection {
     pub(crate) server: Arc<Server>,
     /// The [`Target::version`] that it was made for.
     pub(crate) version: u64,
+    /// The bytes received so far, which wrap around.
+    pub(crate) received: Arc<AtomicUsize>,
 }
 
 /// A whole answer.
@@ -115,6 +118,10 @@ impl Client {
     pub fn set_identity(&self, ca_pem: &str, identity: &Identity) -> Result<(), ClientError> {
         let tls = Tls::new(Some(ca_pem), Some(identity))?;
         self.target_mut().set_tls(tls);
+        // Quiet watches never end by themselves, and would keep a second connection that no check covers.
+        if self.choice().keep_alive.is_some() {
+            self.inner.moved.send_replace(());
+        }
         Ok(())
     }
 
@@ -298,14 +305,12 @@ impl Client {
             return Ok(open.clone());
         }
         let choice = self.choice();
-        let timeout = timeout_for(&choice);
         let mut failure = None;
         for server in &choice.servers {
             // In a box of its own, so that the many requests that find an open connection stay small.
-            match Box::pin(connect(server, choice.tls.clone(), (timeout, windows, choice.keep_alive))).await {
-                Ok((sender, task)) => {
+            match Box::pin(connect(server, &choice, windows)).await {
+                Ok(open) => {
                     self.target_mut().answered(server);
-                    let open = Connection { sender, task, server: server.clone(), version: choice.version };
                     *slot = Some(open.clone());
                     return Ok(open);
                 }

@@ -1,7 +1,7 @@
 //! Opens connections to API servers: TCP, TLS and the HTTP/2 handshake.
 
 use crate::ClientError;
-use crate::conn::date_of;
+use crate::conn::{Connection, date_of};
 use crate::error::{http_error, refusal};
 use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
@@ -15,10 +15,13 @@ use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::task::AbortHandle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -44,6 +47,8 @@ pub struct KeepAlive {
     pub tcp: Duration,
     /// Idle time before an HTTP/2 ping.
     pub ping: Duration,
+    /// Time without any received data after which [`Client::check_server`](crate::Client::check_server) gives up.
+    pub silence: Duration,
 }
 
 /// Returns a random time between half of `delay` and all of it, so that clients do not retry in step.
@@ -67,23 +72,36 @@ impl Windows {
     pub(crate) const OF_MANY: Self = Self { stream_bytes: 256 << 10, connection_bytes: 256 << 20 };
 }
 
-/// How long dialling one of these servers may take.
+/// Returns the timeout of dialing one of these servers.
 pub(crate) fn timeout_for(choice: &TargetSnapshot) -> Duration {
     if choice.servers.len() > 1 { CONNECT_TIMEOUT_OF_SEVERAL } else { CONNECT_TIMEOUT }
 }
 
+/// A reader that counts its bytes.
+struct Counted<R>(R, Arc<AtomicUsize>);
+
+impl<R: AsyncRead + Unpin> AsyncRead for Counted<R> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
+        let before = buf.filled().len();
+        let polled = Pin::new(&mut self.0).poll_read(cx, buf);
+        self.1.fetch_add(buf.filled().len() - before, Ordering::Relaxed);
+        polled
+    }
+}
+
 pub(crate) async fn connect(
     server: &Arc<Server>,
-    tls: Arc<ClientConfig>,
-    (timeout, windows, keep_alive): (Duration, Windows, Option<KeepAlive>),
-) -> Result<(http2::SendRequest<Full<Bytes>>, AbortHandle), ClientError> {
+    choice: &TargetSnapshot,
+    windows: Windows,
+) -> Result<Connection, ClientError> {
+    let (tls, timeout, keep_alive) = (choice.tls.clone(), timeout_for(choice), choice.keep_alive);
     let lost = |source| ClientError::Connect { server: server.url.clone(), source };
     let tls = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
     if let Some(keep_alive) = keep_alive {
         dhow_outbound::keep_alive_after(tls.get_ref().0, keep_alive.tcp);
     }
     let (ping, ping_timeout) = keep_alive.map_or((KEEP_ALIVE, KEEP_ALIVE), |slow| (slow.ping, SLOW_PING_TIMEOUT));
-    let io = Gather::new(tls);
+    let (io, received) = (Gather::new(tls), Arc::<AtomicUsize>::default());
     let crew = InlineExecutor::default();
     let handshake = http2::Builder::new(crew.clone())
         .timer(hyper_util::rt::TokioTimer::new())
@@ -91,16 +109,16 @@ pub(crate) async fn connect(
         .initial_connection_window_size(windows.connection_bytes)
         .keep_alive_interval(ping)
         .keep_alive_timeout(ping_timeout)
-        .handshake(TokioIo::new(io.clone()));
+        .handshake(TokioIo::new(tokio::io::join(Counted(io.clone(), received.clone()), io.clone())));
     let (sender, connection) = handshake.await.map_err(|source| http_error(server, source))?;
     // The connection's task ends by itself when the last sender, kept by the client and by requests, is gone.
-    let server = server.url.clone();
+    let url = server.url.clone();
     let task = tokio::spawn(async move {
         if let Err(err) = io.driving(crew.driving(connection)).await {
-            tracing::debug!(%server, %err, "the connection to the API server ended");
+            tracing::debug!(server = url, %err, "the connection to the API server ended");
         }
     });
-    Ok((sender, task.abort_handle()))
+    Ok(Connection { sender, task: task.abort_handle(), server: server.clone(), version: choice.version, received })
 }
 
 pub(crate) async fn dial(

@@ -2,9 +2,11 @@
 
 use crate::ClientError;
 use crate::conn::{Client, Connection};
-use crate::dial::{Windows, connect, timeout_for};
+use crate::dial::{Windows, connect};
 use crate::target::Server;
 use http::{HeaderMap, Method};
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -37,17 +39,25 @@ impl Client {
     }
 
     /// Leaves the current server unless it is ready. If it does not respond, the requests that wait for it fail.
+    ///
+    /// A client with a [`KeepAlive`](crate::KeepAlive) also checks its only server, because its pings would take minutes
+    /// to reveal a dead connection. It waits while data arrives: on a slow link, the response may follow an image.
     pub async fn check_server(&self) {
-        if self.server_count() < 2 {
+        let (silence, has_choice) = (self.choice().keep_alive.map(|slow| slow.silence), self.server_count() > 1);
+        if !has_choice && silence.is_none() {
             return;
         }
         let Ok(connection) = self.connection().await else { return };
-        let ready = tokio::time::timeout(CHECK_TIMEOUT, self.is_ready(connection.clone())).await;
-        if ready != Ok(true) {
+        let check = self.is_ready(connection.clone());
+        let ready = match silence {
+            Some(silence) => unless_silent(check, &connection.received, silence).await,
+            None => tokio::time::timeout(CHECK_TIMEOUT, check).await.ok(),
+        };
+        if has_choice && ready != Some(true) {
             tracing::warn!(server = connection.server.url, "leaving a control node that is not ready");
             self.leave(&connection.server);
         }
-        if ready.is_err() {
+        if ready.is_none() {
             connection.task.abort();
         }
     }
@@ -56,9 +66,7 @@ impl Client {
     pub async fn move_to(&self, url: &str) {
         let choice = self.choice();
         let Some(server) = choice.servers.iter().skip(1).find(|server| server.url == url) else { return };
-        let settings = (timeout_for(&choice), Windows::OF_ONE, choice.keep_alive);
-        let Ok((sender, task)) = connect(server, choice.tls.clone(), settings).await else { return };
-        let trial = Connection { sender, task, server: server.clone(), version: choice.version };
+        let Ok(trial) = connect(server, &choice, Windows::OF_ONE).await else { return };
         let ready = tokio::time::timeout(CHECK_TIMEOUT, self.is_ready(trial)).await;
         if ready == Ok(true) && self.target_mut().switch_to(server) {
             self.inner.moved.send_replace(());
@@ -96,5 +104,36 @@ impl Client {
             self.require_generation(reported);
         }
         Ok(())
+    }
+}
+
+/// Runs `work`, but gives up when `received` has not changed in a period of `silence`.
+async fn unless_silent<T>(work: impl Future<Output = T>, received: &AtomicUsize, silence: Duration) -> Option<T> {
+    let mut work = pin!(work);
+    loop {
+        let before = received.load(Ordering::Relaxed);
+        let done = tokio::time::timeout(silence, &mut work).await.ok();
+        if done.is_some() || received.load(Ordering::Relaxed) == before {
+            return done;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_check_outlasts_a_download_but_not_a_silence() {
+        for (download_s, expected) in [(100, Some(())), (50, None), (0, None)] {
+            let received = AtomicUsize::new(0);
+            let response = async {
+                for second in 0..100 {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    received.fetch_add(usize::from(second < download_s), Ordering::Relaxed);
+                }
+            };
+            assert_eq!(unless_silent(response, &received, Duration::from_secs(15)).await, expected, "{download_s}");
+        }
     }
 }

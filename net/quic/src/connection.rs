@@ -172,6 +172,11 @@ impl Connection {
         self.0.connection.stats().path.lost_packets
     }
 
+    /// Counts the peer's validations of a path, which it makes when this side's address or NAT mapping has changed.
+    pub(crate) fn path_challenges(&self) -> u64 {
+        self.0.connection.stats().frame_rx.path_challenge
+    }
+
     /// Subscribes to the peer's heartbeats, which arrive while a [`Relay`](crate::Relay) serves the connection.
     pub fn heartbeats(&self) -> watch::Receiver<Option<Heartbeat>> {
         self.0.heartbeat.subscribe()

@@ -11,6 +11,10 @@ use std::time::Duration;
 const KIND: u8 = 7;
 /// Time in which QUIC notices a lost packet on a slow link. It does not repeat datagrams.
 const LOSS_NOTICED: Duration = Duration::from_secs(3);
+/// Lost packets that suggest an outage: a heartbeat, and a probe that followed it.
+const OUTAGE_PACKETS: u64 = 2;
+/// The interval of looks at a link's counters, which cost no traffic.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// A node's sign of life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,21 +51,53 @@ impl Heartbeat {
     }
 }
 
+impl Connection {
+    /// Waits until the link has survived an outage or a change of this side's address, counted from this call. A TCP
+    /// connection over the same network may not have.
+    pub fn interruption(&self) -> impl Future<Output = ()> + Send + '_ {
+        let (lost, challenges) = (self.lost(), self.path_challenges());
+        async move {
+            while self.lost() < lost + OUTAGE_PACKETS && self.path_challenges() == challenges {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::Endpoint;
     use crate::unread::tests::identity;
 
-    #[tokio::test]
-    async fn neither_end_of_a_quiet_link_sends_keep_alives() {
+    /// Returns the endpoints of a node and a control node, and their ends of a link.
+    async fn quiet_link() -> ([Endpoint; 2], [Connection; 2]) {
         let (tls, runtime) = (identity(), tokio::runtime::Handle::current());
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         let control = Endpoint::on(socket, &tls, move |_| runtime.clone()).unwrap();
         let node = Endpoint::bind("127.0.0.1:0".parse().unwrap(), &tls).unwrap();
         let (here, there) =
             tokio::join!(node.connect_quiet(control.local_addr(), "n", Duration::ZERO), control.accept());
-        let (here, there) = (here.unwrap(), there.unwrap());
+        ([node, control], [here.unwrap(), there.unwrap()])
+    }
+
+    #[tokio::test]
+    async fn a_new_address_is_an_interruption() {
+        let ([node, _control], [here, there]) = quiet_link().await;
+        // An address can change only after the handshake, which a datagram in each direction confirms.
+        for (from, to) in [(&here, &there), (&there, &here)] {
+            from.ping();
+            to.recv_datagram().await.unwrap();
+        }
+        let interruption = here.interruption();
+        node.move_to([127, 0, 0, 2].into()).unwrap();
+        tokio::time::timeout(Duration::from_secs(25), interruption).await.unwrap();
+        assert!(here.path_challenges() > 0);
+    }
+
+    #[tokio::test]
+    async fn neither_end_of_a_quiet_link_sends_keep_alives() {
+        let (_endpoints, [here, there]) = quiet_link().await;
         // The first window also has the end of the handshake. Each is longer than the keep-alive of other links.
         for _ in 0..3 {
             let before = (here.received(), there.received());

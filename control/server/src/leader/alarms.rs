@@ -47,6 +47,8 @@ async fn watch_members(leader: &Leader, suspicion: &Notify) {
             };
             if progress.active {
                 if silent.remove(&member.id).is_some_and(|looks| looks >= SILENT_LOOKS) {
+                    // Nodes of a Site then dial it, which they would otherwise put off for up to an hour.
+                    suspicion.notify_one();
                     report(leader, &member, ("Normal", "ControlNodeRecovered"), "is replicating again").await;
                 }
                 continue;

@@ -19,6 +19,8 @@ use tracing::{debug, info};
 
 /// How long a stream to a node may take to open: a node that is alive answers within one round trip.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after a heartbeat. It limits what a flood of them costs, which the API's fair queuing does not see.
+const HEARTBEAT_REST: Duration = Duration::from_millis(500);
 
 /// Handles a healthy node's heartbeat, given the node's name and the heartbeat's interval.
 pub(crate) type OnHeartbeat = Arc<dyn Fn(String, Duration) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -115,11 +117,12 @@ impl Nodes {
         self.lock().add(node, id, connection.clone());
         let mut heartbeats = connection.heartbeats();
         let listen = async {
-            // Those that arrive during a write count as one.
+            // Those that arrive during a write or a pause count as one.
             while heartbeats.changed().await.is_ok() {
                 let heartbeat = *heartbeats.borrow_and_update();
                 if let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.is_healthy) {
                     on_heartbeat(node.to_owned(), heartbeat.interval).await;
+                    tokio::time::sleep(HEARTBEAT_REST).await;
                 }
             }
         };

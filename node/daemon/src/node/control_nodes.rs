@@ -31,8 +31,10 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(100), RETRY_MAX);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Delays for a node of a Site that has a link to another control node. A failed attempt costs several kilobytes.
 const SPARE_RETRY: Backoff = Backoff::from_ms(1_000, 3_600_000);
-/// How long a heartbeat waits for the API connection, which may just be opened.
+/// The time that a heartbeat waits for an API connection that is being opened.
 const API_WAIT: Duration = Duration::from_secs(1);
+/// The pause after a link has had the API connection checked, unless heartbeats are more frequent.
+const CHECK_GAP_MAX: Duration = Duration::from_secs(25);
 /// The name in a control node's certificate.
 const CONTROL_NAME: &str = "dhow-control";
 /// The organization in it: who is told so by the cluster's CA is a control node, whatever a slice says.
@@ -106,6 +108,8 @@ pub(crate) struct ControlNodes {
     ca_bundle: watch::Sender<Option<String>>,
     /// Signals that the API server in use may have failed.
     suspicion: Arc<Notify>,
+    /// Signals that a control node was lost or has returned, which ends the long delays between dials.
+    members_changed: watch::Sender<()>,
 }
 
 impl ControlNodes {
@@ -113,7 +117,8 @@ impl ControlNodes {
     pub(crate) fn new(joined: JoinedServer, file: &Path) -> Self {
         let remembered = remembered(file);
         let known = watch::Sender::new(Known { joined, remembered, slices: BTreeMap::new() });
-        Self { known, links: watch::Sender::new(0), ca_bundle: watch::Sender::new(None), suspicion: Arc::default() }
+        let (links, ca_bundle, suspicion, members_changed) = Default::default();
+        Self { known, links, ca_bundle, suspicion, members_changed }
     }
 
     /// Their addresses for an API client, as URLs, the first one to be tried first.
@@ -130,9 +135,10 @@ impl ControlNodes {
         known.preferred(node, &resolve(&known.joined.quic).await)
     }
 
-    /// Has the API server in use checked.
+    /// Has the API server in use checked, and missing links dialed.
     pub(crate) fn request_check(&self) {
         self.suspicion.notify_one();
+        self.members_changed.send_replace(());
     }
 
     /// Waits for [`ControlNodes::request_check`].
@@ -209,8 +215,8 @@ impl ControlNodes {
                 keep
             });
             for control in wanted {
-                let up = self.links.clone();
-                kept.entry(control.clone()).or_insert_with(|| tasks.spawn(links.clone().stay_connected(control, up)));
+                let link = links.clone().stay_connected(control.clone(), self.clone());
+                kept.entry(control).or_insert_with(|| tasks.spawn(link));
             }
             while tasks.try_join_next().is_some() {}
             if !matches!(stop.or(known.changed()).await, Some(Ok(()))) {
@@ -283,8 +289,10 @@ impl Quiet {
 
 impl LinkParts {
     /// Keeps a connection to one control node, for ever.
-    async fn stay_connected(self, control: String, up: watch::Sender<usize>) {
+    async fn stay_connected(self, control: String, nodes: ControlNodes) {
+        let up = &nodes.links;
         let (mut profile, mut links) = (self.site.profile(), up.subscribe());
+        let mut members_changed = nodes.members_changed.subscribe();
         let (mut backoff, mut spare_backoff) = (RETRY, SPARE_RETRY);
         loop {
             let quiet = Quiet::of(profile.borrow().as_ref());
@@ -294,7 +302,7 @@ impl LinkParts {
                 match self.dial(&control, quiet).await {
                     Ok(connection) => {
                         let began = tokio::time::Instant::now();
-                        self.serve(&control, connection, quiet, &up).await;
+                        self.serve(&control, connection, quiet, &nodes).await;
                         if began.elapsed() > RETRY_MAX {
                             (backoff, spare_backoff) = (RETRY, SPARE_RETRY);
                         }
@@ -308,7 +316,11 @@ impl LinkParts {
                 }
                 if quiet.is_some() && *up.borrow() > 0 {
                     let alone = async { links.wait_for(|up| *up == 0).await.is_ok() };
-                    let _elapsed = tokio::time::timeout(jitter(spare_backoff.next_delay()), alone).await;
+                    tokio::select! {
+                        () = tokio::time::sleep(jitter(spare_backoff.next_delay())) => {}
+                        true = alone => {}
+                        Ok(()) = members_changed.changed() => spare_backoff.reset(),
+                    }
                 } else {
                     spare_backoff.reset();
                 }
@@ -322,11 +334,11 @@ impl LinkParts {
     }
 
     /// Serves a link until it ends. Dropping the future closes the link.
-    async fn serve(&self, control: &str, connection: Connection, quiet: Option<Quiet>, up: &watch::Sender<usize>) {
+    async fn serve(&self, control: &str, connection: Connection, quiet: Option<Quiet>, nodes: &ControlNodes) {
         tracing::info!(control, "connected to the control node");
         // Pods reach the API by its service, and who answers here is it.
         let _open = Opened::to(&self.switch, connection.remote_addr());
-        let _up = Up::count(up, connection.clone());
+        let up = Up::count(&nodes.links, connection.clone());
         let heartbeats = async {
             let Some(quiet) = quiet else { return std::future::pending().await };
             loop {
@@ -335,12 +347,23 @@ impl LinkParts {
                 Heartbeat { interval: quiet.heartbeat, is_healthy }.send(&connection).await;
             }
         };
+        // A dead API connection is silent like an idle one, while heartbeats keep the node Ready.
+        let checks = async {
+            let Some(quiet) = quiet else { return std::future::pending().await };
+            loop {
+                let interruption = connection.interruption();
+                nodes.suspicion.notify_one();
+                tokio::join!(interruption, tokio::time::sleep(quiet.heartbeat.min(CHECK_GAP_MAX)));
+            }
+        };
         let why = tokio::select! {
             why = self.fabric.serve(connection.clone()) => why,
             never = heartbeats => never,
+            never = checks => never,
         };
         tracing::info!(control, why = %Chain(&why), "the connection to the control node ended");
-        if *up.borrow() == 1 {
+        drop(up);
+        if *nodes.links.borrow() == 0 {
             self.disconnection.link_ended(now(), &Chain(&why).to_string());
         }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::EventKind;
-use dhow_agent::eviction::Pressure;
+use dhow_agent::eviction::{Pressure, memory_reserve};
 use dhow_api::Tree;
 use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, refusal, resource_path};
 use dhow_image::Store;
@@ -45,8 +45,6 @@ const UNLINKED_MAX: Duration = Duration::from_secs(20);
 const AMEND_MIN: Duration = Duration::from_secs(1);
 /// A heartbeat that takes longer has the API server checked. A lease write may wait 3 s for another write's sync.
 const HEARTBEAT_SLOW: Duration = Duration::from_secs(5);
-/// Further time after which a node of a Site drops its API connection, whose keep-alives would take minutes to do so.
-const HEARTBEAT_STUCK: Duration = Duration::from_secs(20);
 /// Asks for a response without the status that was just sent.
 const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -60,8 +58,6 @@ const MAPPINGS_PER_POD: u64 = 6;
 const MAPPINGS_SHARE_PERCENT: u64 = 80;
 /// Linux' default for `vm.max_map_count`, where it cannot be read.
 const MAX_MAP_COUNT_DEFAULT: u64 = 65_530;
-/// Memory that is kept for the agent itself.
-pub(crate) const RESERVED_MEMORY: u64 = 100 * 1024 * 1024;
 
 /// What nodes of this kind call themselves, so that charts which ask for `kubernetes.io/os: linux` find a place. What
 /// a pod finds in its container is Wasm whatever the host is: that is told by the label `dhow.dev/runtime`.
@@ -115,7 +111,7 @@ impl Capacity {
 
     /// Bytes of memory that pods may have.
     pub(crate) fn allocatable_memory(&self) -> u64 {
-        self.memory.saturating_sub(RESERVED_MEMORY)
+        self.memory - memory_reserve(self.memory)
     }
 }
 
@@ -285,6 +281,7 @@ impl Registration {
         let mut published = *self.quic.borrow();
         // The links, the profile and the last disconnection at the last successful write.
         let mut written = (0, None, String::new());
+        let mut former_standing = StoredNodeState::NotReady;
         loop {
             if stop.or(self.wait_while_deleted()).await.is_none() {
                 return;
@@ -294,9 +291,11 @@ impl Registration {
             let turned = since.turn_clock(offset_ms, now()) || turned;
             let standing = *self.standing.borrow_and_update();
             let disputed = standing != since.standing();
+            // A Node that has not been seen as ready was not lost: its watch lags.
+            let was_ready = std::mem::replace(&mut former_standing, standing) == StoredNodeState::Ready;
             if disputed && !turned && status_at.is_some() {
                 tracing::info!(?standing, "the stored status of this node differs, rewriting it");
-                if since.reachable {
+                if since.reachable && was_ready {
                     self.disconnection.disputed(now());
                 }
                 since = since.anew(now());
@@ -367,13 +366,14 @@ impl Registration {
     /// Runs `work`, and leaves an API server that has stopped responding to it.
     async fn checking_server<T>(&self, work: impl Future<Output = T>) -> T {
         let check = async {
-            tokio::time::sleep(HEARTBEAT_SLOW).await;
-            self.client.check_server().await;
-            tokio::time::sleep(HEARTBEAT_STUCK).await;
-            if self.site.profile().borrow().is_some() {
-                self.client.disconnect().await;
+            loop {
+                tokio::time::sleep(HEARTBEAT_SLOW).await;
+                self.client.check_server().await;
+                // Without a Site, pings reveal a connection that dies later.
+                if self.site.profile().borrow().is_none() {
+                    return std::future::pending().await;
+                }
             }
-            std::future::pending().await
         };
         tokio::select! {
             done = work => done,

@@ -11,6 +11,8 @@ use tokio::sync::watch;
 
 /// Delays between attempts while the control node does not serve Sites, as those of earlier releases do not.
 const UNSERVED_RETRY: Backoff = Backoff::from_ms(1_000, 600_000);
+/// Time without data after which a check drops the API connection. A TLS record takes as long at 9 kbit/s.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// This node's Site. Cheap to clone.
 #[derive(Clone, Default)]
@@ -85,5 +87,5 @@ pub(crate) fn heartbeat(profile: &Profile) -> Duration {
 
 /// NATs keep TCP mappings much longer than UDP ones. A TCP probe costs half as much as a ping, but ends at a proxy.
 fn keep_alive(heartbeat: Duration) -> KeepAlive {
-    KeepAlive { tcp: (heartbeat * 5).max(Duration::from_secs(60)), ping: heartbeat * 24 }
+    KeepAlive { tcp: (heartbeat * 5).max(Duration::from_secs(60)), ping: heartbeat * 24, silence: SILENCE_MAX }
 }
