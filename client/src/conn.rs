@@ -114,7 +114,8 @@ impl Client {
         Ok(())
     }
 
-    /// From now on it shows this certificate, and believes this CA. What is under way goes on as it began.
+    /// Uses this certificate and CA for new connections. Requests that are under way continue, but a client with a
+    /// [`KeepAlive`] moves its watches to a new connection.
     pub fn set_identity(&self, ca_pem: &str, identity: &Identity) -> Result<(), ClientError> {
         let tls = Tls::new(Some(ca_pem), Some(identity))?;
         self.target_mut().set_tls(tls);

@@ -174,6 +174,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     }
     let mut options = StartOptions::default();
     (options.logs, options.shares) = (logs, shares);
+    options.move_ports = args.node_ip.is_none();
     if args.keep_secrets {
         options.keep_secrets = args.keep_secrets_key_file.map_or(KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile);
     }

@@ -209,7 +209,7 @@ impl Node {
     }
 
     async fn begin(config: Config, options: StartOptions) -> Result<Node, NodeError> {
-        let StartOptions { logs, shares, keep_secrets } = options;
+        let StartOptions { logs, shares, keep_secrets, move_ports } = options;
         let (name, data_dir, node_ip) = (config.name.clone(), config.data_dir.clone(), own_address(config.node_ip));
         let hardware = Hardware::new(&config.interfaces).map_err(NodeError::Hardware)?;
         let layout = Layout::new(&data_dir);
@@ -342,7 +342,8 @@ impl Node {
         background.spawn("certificate", renewal.run(shared.counters.clone(), background.stop_token()));
         let (published, quic) = watch::channel(endpoint.local_addr());
         let (server, switch) = (client.server().to_owned(), shared.switch.clone());
-        let follower = address::Follower { endpoint: endpoint.clone(), switch, published, server, data_dir };
+        let follower =
+            address::Follower { endpoint: endpoint.clone(), switch, published, server, data_dir, move_ports };
         background.spawn("address", follower.run(background.stop_token()));
         let (says_ready, ready) = watch::channel(false);
         let registration = Registration {

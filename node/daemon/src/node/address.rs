@@ -130,7 +130,8 @@ impl Follower {
             while !is_here(ip) {
                 let (linked, addresses) = (self.endpoint.local_addr().ip(), host_addresses());
                 let next = match &home {
-                    _ if !self.move_ports => None,
+                    // Without a list, as when netlink sockets are denied, the interface is unknown.
+                    _ if !self.move_ports || addresses.is_empty() => None,
                     Some(home) => home.successor(ip, linked, &addresses),
                     // The agent has started without a network.
                     None => Some(linked),
@@ -145,8 +146,13 @@ impl Follower {
                 save_address(&self.data_dir, ip);
                 *of_ports.lock() = ip;
             }
-            home = Home::of(ip, &host_addresses()).or(home);
-            self.switch.move_ports(configured, if self.move_ports { both_addresses(ip) } else { configured });
+            let addresses = host_addresses();
+            home = Home::of(ip, &addresses).or(home);
+            let mut current = if self.move_ports { both_addresses(ip) } else { configured };
+            // The IPv6 address is that of the default route, which may now use another interface.
+            let is_at_home = |ip| home.as_ref().is_some_and(|home| addresses.contains(&(home.interface.clone(), ip)));
+            current.second = current.second.filter(|second| configured.second == Some(*second) || is_at_home(*second));
+            self.switch.move_ports(configured, current);
         }
     }
 }
