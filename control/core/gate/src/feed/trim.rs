@@ -98,7 +98,11 @@ pub(super) fn claim(kind: Kind, tree: &Tree) -> Line {
                 meta::set(&mut kept, path, hosts);
             }
         }
-        Kind::Route(_) => _ = meta::remove(&mut kept, "spec.rules"),
+        Kind::Route(_) => {
+            // A route without matches would take all requests for its hosts, also those for the site's own routes.
+            let rules: Vec<Tree> = meta::list(tree, "spec.rules").iter().map(|one| pick(one, &["matches"])).collect();
+            meta::set(&mut kept, "spec.rules", rules);
+        }
         _ => {
             let listeners = meta::at_mut(&mut kept, "spec.listeners").and_then(Tree::as_array_mut);
             listeners.into_iter().flatten().for_each(|listener| _ = meta::remove(listener, "tls.certificateRefs"));

@@ -97,3 +97,19 @@ fn a_site_hears_nothing_of_unrelated_hosts_and_nothing_but_claims_of_overlapping
         json!({"ingressClassName": "dhow", "rules": [{"host": "*.example"}], "tls": [{"hosts": ["*.example"]}]});
     assert_eq!(cluster.objects("a1", "ingresses")[0].1["spec"], claim);
 }
+
+#[test]
+fn the_claim_of_a_route_takes_only_the_paths_that_it_matches() {
+    let mut cluster = cluster();
+    let all = json!({"namespaces": {"from": "All"}});
+    let open = json!({"name": "http", "port": 80, "protocol": "HTTP", "hostname": "a.example", "allowedRoutes": all});
+    put(&mut cluster, Kind::Gateway, "shop/g", json!({"gatewayClassName": "dhow", "listeners": [open]}));
+    for (name, host, path) in [("shop/r", "a.example", "/"), ("other/r", "*.example", "/api")] {
+        let matches = json!([{"path": {"type": "PathPrefix", "value": path}}]);
+        let rules = json!([{"matches": matches, "backendRefs": [{"name": "web", "port": 80}]}]);
+        let route = json!({"hostnames": [host], "parentRefs": [{"namespace": "shop", "name": "g"}], "rules": rules});
+        put(&mut cluster, Kind::Route(RouteKind::Http), name, route);
+    }
+    assert_eq!(receiver(&mut cluster, "a.example", "/"), "shop");
+    assert_eq!(receiver(&mut cluster, "a.example", "/api"), "other");
+}
