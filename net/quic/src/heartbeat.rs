@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 pub struct Heartbeat {
     /// Time until the next one, in whole seconds and at least one.
     pub interval: Duration,
-    /// Whether the node can also reach the API. If not, the heartbeat only keeps the link open.
+    /// True if the node can also reach the API. If not, the heartbeat only keeps the link open.
     pub is_healthy: bool,
 }
 

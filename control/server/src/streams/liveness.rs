@@ -25,7 +25,7 @@ pub(crate) struct LinkActivity {
     pub(crate) packets: u64,
     /// Whether the node is on this machine, and so is heard without a network.
     pub(crate) is_local: bool,
-    /// Whether the node sends heartbeats instead of being probed.
+    /// True if the node sends heartbeats instead of being probed.
     pub(crate) is_quiet: bool,
 }
 

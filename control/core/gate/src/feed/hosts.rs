@@ -21,7 +21,7 @@ type Reversed = String;
 /// The use that an Ingress, Gateway, ListenerSet or route makes of hosts.
 pub(super) struct HostUse {
     hosts: BTreeSet<Reversed>,
-    /// Whether it receives the requests for the names below its wildcards. A listener leaves them to routes.
+    /// True if it receives the requests for the names below its wildcards. A listener leaves them to routes.
     has_rules: bool,
     /// The Gateways and ListenerSets on which its claims depend.
     parents: Vec<Key>,

@@ -128,7 +128,7 @@ pub(super) async fn follow(shared: &Shared, tables: &[Table], mut frames: Frames
 #[derive(Default)]
 struct Applied {
     collections: BTreeMap<String, Collection>,
-    /// Whether the tables keep objects of a namespace that has left the feed.
+    /// True if the tables keep objects of a namespace that has left the feed.
     is_holding: bool,
 }
 
