@@ -1,7 +1,7 @@
 //! Opens connections to API servers: TCP, TLS and the HTTP/2 handshake.
 
 use crate::ClientError;
-use crate::conn::date_of;
+use crate::conn::{Connection, date_of};
 use crate::error::{http_error, refusal};
 use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
@@ -13,11 +13,15 @@ use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
+use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::task::AbortHandle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -33,6 +37,27 @@ const UNVERIFIED_BYTES_MAX: usize = 1 << 20;
 /// Ping an idle connection this often, so that a dead peer is noticed under a long watch.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
+/// Timeout of a ping on a connection with a [`KeepAlive`], whose link may be slow.
+const SLOW_PING_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Keep-alive intervals for a connection whose traffic is expensive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeepAlive {
+    /// Idle time before a TCP probe.
+    pub tcp: Duration,
+    /// Idle time before an HTTP/2 ping.
+    pub ping: Duration,
+    /// Time without any received data after which [`Client::check_server`](crate::Client::check_server) gives up.
+    pub silence: Duration,
+}
+
+/// Returns a random time between half of `delay` and all of it, so that clients do not retry in step.
+pub fn jitter(delay: Duration) -> Duration {
+    // Each `RandomState` has other keys.
+    let permille = 500 + RandomState::new().hash_one(0_u8) % 501;
+    delay.mul_f64(permille as f64 / 1000.0)
+}
+
 /// Flow-control windows of a connection: what servers may send ahead of the reader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Windows {
@@ -47,36 +72,53 @@ impl Windows {
     pub(crate) const OF_MANY: Self = Self { stream_bytes: 256 << 10, connection_bytes: 256 << 20 };
 }
 
-/// How long dialling one of these servers may take.
+/// Returns the timeout of dialing one of these servers.
 pub(crate) fn timeout_for(choice: &TargetSnapshot) -> Duration {
     if choice.servers.len() > 1 { CONNECT_TIMEOUT_OF_SEVERAL } else { CONNECT_TIMEOUT }
 }
 
+/// A reader that counts its bytes.
+struct Counted<R>(R, Arc<AtomicUsize>);
+
+impl<R: AsyncRead + Unpin> AsyncRead for Counted<R> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
+        let before = buf.filled().len();
+        let polled = Pin::new(&mut self.0).poll_read(cx, buf);
+        self.1.fetch_add(buf.filled().len() - before, Ordering::Relaxed);
+        polled
+    }
+}
+
 pub(crate) async fn connect(
     server: &Arc<Server>,
-    tls: Arc<ClientConfig>,
-    (timeout, windows): (Duration, Windows),
-) -> Result<(http2::SendRequest<Full<Bytes>>, AbortHandle), ClientError> {
+    choice: &TargetSnapshot,
+    windows: Windows,
+) -> Result<Connection, ClientError> {
+    let (tls, timeout, keep_alive) = (choice.tls.clone(), timeout_for(choice), choice.keep_alive);
     let lost = |source| ClientError::Connect { server: server.url.clone(), source };
     let tls = dial(&server.host, server.port, tls, timeout).await.map_err(lost)?;
-    let io = Gather::new(tls);
+    if let Some(keep_alive) = keep_alive {
+        dhow_outbound::keep_alive_after(tls.get_ref().0, keep_alive.tcp);
+    }
+    let (ping, ping_timeout) = keep_alive.map_or((KEEP_ALIVE, KEEP_ALIVE), |slow| (slow.ping, SLOW_PING_TIMEOUT));
+    let (io, received) = (Gather::new(tls), Arc::<AtomicUsize>::default());
     let crew = InlineExecutor::default();
     let handshake = http2::Builder::new(crew.clone())
         .timer(hyper_util::rt::TokioTimer::new())
         .initial_stream_window_size(windows.stream_bytes)
         .initial_connection_window_size(windows.connection_bytes)
-        .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
-        .handshake(TokioIo::new(io.clone()));
+        .keep_alive_interval(ping)
+        .keep_alive_timeout(ping_timeout)
+        .handshake(TokioIo::new(tokio::io::join(Counted(io.clone(), received.clone()), io.clone())));
     let (sender, connection) = handshake.await.map_err(|source| http_error(server, source))?;
     // The connection's task ends by itself when the last sender, kept by the client and by requests, is gone.
-    let server = server.url.clone();
+    let url = server.url.clone();
     let task = tokio::spawn(async move {
         if let Err(err) = io.driving(crew.driving(connection)).await {
-            tracing::debug!(%server, %err, "the connection to the API server ended");
+            tracing::debug!(server = url, %err, "the connection to the API server ended");
         }
     });
-    Ok((sender, task.abort_handle()))
+    Ok(Connection { sender, task: task.abort_handle(), server: server.clone(), version: choice.version, received })
 }
 
 pub(crate) async fn dial(
@@ -126,4 +168,16 @@ async fn unverified_get(server: &str, path: &str) -> Result<http::Response<Bytes
         dhow_http::Error::Http(source) => ClientError::Http { server: server.to_owned(), source },
         error => ClientError::Body { server: server.to_owned(), what: error.to_string() },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn jitter_spreads_delays_over_their_second_half() {
+        let delays: std::collections::BTreeSet<_> = (0..200).map(|_| jitter(Duration::from_secs(10))).collect();
+        assert!(delays.len() > 50, "{delays:?}");
+        assert!(delays.iter().all(|delay| (5_000..=10_000).contains(&delay.as_millis())), "{delays:?}");
+    }
 }

@@ -18,7 +18,7 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::mpsc;
 
 use crate::compile::cache::Cache;
-use crate::compile::linkers::{HTTP_INSTANCES_MAX, Linkers};
+use crate::compile::linkers::Linkers;
 use crate::compile::loader::Loader;
 use crate::compile::process::Compiler;
 use crate::compile::program::{LoadError, Program};
@@ -129,6 +129,7 @@ struct Inner {
     buckets: Option<Arc<dyn ClusterBuckets>>,
     api_access: Option<Arc<dyn ApiAccess>>,
     cluster_api: Option<Arc<dyn ClusterApi>>,
+    interfaces: Vec<HostInterface>,
     spans: Tracer,
     ticker: Arc<Ticker>,
     lane: Arc<Lane>,
@@ -156,7 +157,8 @@ impl Engine {
         let setup = |error: wasmtime::Error| EngineError::Setup { detail: format!("{error:#}") };
         let failed = |source: io::Error| EngineError::Io { path: cache_dir.clone(), source };
         let ticker = Ticker::start().map_err(failed)?;
-        let linkers = Linkers::new(ticker.clone(), code, interfaces).map_err(setup)?;
+        let linkers = Linkers::new(ticker.clone(), code, interfaces.clone()).map_err(setup)?;
+        let instance_slots = InstanceSlots::new(linkers.http_instances_max(), queue_max);
         let cache = Cache::open(cache_dir.clone(), linkers, compiler, code).map_err(failed)?;
         let workers = workers.or_else(|| thread::available_parallelism().ok().map(|n| n.get())).unwrap_or(1).max(1);
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -173,7 +175,7 @@ impl Engine {
                 loader: Loader::new(cache, runtime.handle().clone()),
                 containers: Mutex::default(),
                 next_id: AtomicU64::new(0),
-                instance_slots: InstanceSlots::new(HTTP_INSTANCES_MAX, queue_max),
+                instance_slots,
                 file_threads: FileThreadsByDirectory::default(),
                 memory: Arc::default(),
                 pods: Pods::default(),
@@ -183,6 +185,7 @@ impl Engine {
                 buckets,
                 api_access,
                 cluster_api,
+                interfaces,
                 spans,
                 ticker,
                 lane: Lane::start(workers, runtime.handle()).map_err(failed)?,
@@ -300,6 +303,17 @@ impl Engine {
 
     pub(crate) fn cluster_api(&self) -> Option<&Arc<dyn ClusterApi>> {
         self.inner.cluster_api.as_ref()
+    }
+
+    /// Returns the interfaces that are counted as one of these extended resources.
+    pub(crate) fn hardware(&self, resources: &[String]) -> Vec<HostInterface> {
+        let is_requested = |(name, _): (&str, u16)| resources.iter().any(|resource| resource == name);
+        self.inner
+            .interfaces
+            .iter()
+            .filter(|interface| interface.counted_as().is_some_and(is_requested))
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn buckets(&self) -> Option<&Arc<dyn ClusterBuckets>> {

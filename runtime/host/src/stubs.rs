@@ -39,7 +39,10 @@ const GRANTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("environment", &["wasi:cli/environment"]),
-    ("files", &["wasi:filesystem/preopens", "wasi:blobstore/", "wasmcloud:blobstore/", "dhow:pod/files"]),
+    (
+        "files",
+        &["wasi:filesystem/preopens", "wasi:blobstore/", "wasmcloud:blobstore/", "dhow:pod/files", "dhow:serial/"],
+    ),
     ("key_value_stores", &["fermyon:spin/key-value", "spin:key-value/", "wasi:keyvalue/", "wasmcloud:keyvalue/"]),
     ("sqlite_databases", &["fermyon:spin/sqlite", "spin:sqlite/"]),
     (
@@ -132,4 +135,16 @@ fn trap_async(stubs: &mut LinkerInstance<'_, Guest>, name: &str, reason: Arc<str
     stubs.func_new_concurrent(name, move |_, _, _, _| {
         Box::pin(std::future::ready(Err(wasmtime::Error::msg(reason.clone()))))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dependency_reaches_serial_ports_only_if_it_inherits_files() {
+        let denied = |key: &str| denied_name("dhow:serial/ports@0.1.0", &[key.to_owned()]);
+        assert_eq!(denied("variables").as_deref(), Some("dhow-denied:dhow-serial/ports@0.1.0"));
+        assert_eq!(denied("files"), None);
+    }
 }

@@ -1,10 +1,13 @@
 //! Rolling update: replaces outdated Pods, either by deleting the old Pod first or by starting the new one alongside
-//! it.
+//! it. Offline nodes are passed: they keep their old Pod, which uses up no budget, and follow when they return.
 
-use super::{Changes, Fit, Round, Spot};
+use super::{Changes, Fit, Round, Spot, is_unconfirmed};
 use crate::plan::Plan;
-use crate::views::Pod;
+use crate::views::{Node, Pod};
 use std::sync::Arc;
+
+/// The time after which a Pod that its node reports as not ready counts as failing rather than starting.
+const STARTING_MS: u64 = 300_000;
 
 /// The pods of a node that are not being deleted.
 struct Pair<'a> {
@@ -36,6 +39,12 @@ impl<'a> Round<'a> {
         let (mut stop, mut candidates) = (Vec::new(), Vec::new());
         for spot in self.spots.iter().filter(|spot| !spot.pods.is_empty()) {
             match self.pair(spot) {
+                Pair { new, .. } if spot.is_offline => {
+                    unavailable += usize::from(new.is_some_and(|new| self.suggests_bad_template(new, spot.name)));
+                }
+                Pair { new: None, old: Some(old) } if is_unconfirmed(old) || self.awaits_images(spot) => {
+                    unavailable += usize::from(!self.is_available(old));
+                }
                 Pair { new: None, old: Some(old) } if self.is_available(old) => candidates.push(old),
                 Pair { new: None, old: Some(old) } => {
                     stop.push(old);
@@ -47,7 +56,20 @@ impl<'a> Round<'a> {
         }
         let max = usize::try_from(self.set.max_unavailable(self.desired)).unwrap_or(0);
         stop.extend(candidates.into_iter().take(max.saturating_sub(unavailable)));
-        Changes { start: Vec::new(), stop }
+        Changes { stop, ..Changes::default() }
+    }
+
+    /// Returns whether the new Pod of an offline node counts as unavailable. If none did, a bad template would reach one
+    /// more node whenever one goes offline.
+    fn suggests_bad_template(&self, new: &Pod, node: &str) -> bool {
+        let Some(node) = self.ctx.cache.named::<Node>(node) else { return true };
+        // Outside a site, an outage is not normal, and the Pod may have caused it.
+        let Some(profile) = self.ctx.cache.profile_of(node) else { return true };
+        let had_time = || {
+            let reported_ms = node.ready_changed.ms_since(new.created).saturating_sub(profile.grace_ms());
+            reported_ms >= STARTING_MS && new.object.text("status.startTime").is_some()
+        };
+        !new.ready() && !is_unconfirmed(new) && (new.restarts > 0 || had_time())
     }
 
     /// Starts new pods beside old ones, on nodes without a serving pod at once. The old one is stopped by `manage`
@@ -55,15 +77,16 @@ impl<'a> Round<'a> {
     fn start_first(&self, surge: usize) -> Changes<'a> {
         let mut under_way = 0;
         let (mut start, mut candidates) = (Vec::new(), Vec::new());
-        for spot in self.spots.iter().filter(|spot| spot.fit == Fit::Starts) {
+        for spot in self.spots.iter().filter(|spot| spot.fit == Fit::Starts && !spot.is_offline) {
             match self.pair(spot) {
                 Pair { new: None, old: Some(old) } if self.is_available(old) => candidates.push(spot.name),
+                Pair { new: None, old: Some(old) } if is_unconfirmed(old) => {}
                 Pair { new: None, old: Some(_) } => start.push(spot.name),
                 Pair { new: Some(new), old: Some(_) } if !self.is_available(new) => under_way += 1,
                 _ => {}
             }
         }
         start.extend(candidates.into_iter().take(surge.saturating_sub(under_way)));
-        Changes { start, stop: Vec::new() }
+        Changes { start, ..Changes::default() }
     }
 }
