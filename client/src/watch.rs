@@ -60,6 +60,8 @@ pub struct Watcher<T = Tree> {
     opened: Option<Instant>,
     /// The query parameter that decides on bookmarks and the end of a watch.
     upkeep: &'static str,
+    /// The number of objects in a page of a list.
+    page: Option<usize>,
 }
 
 impl<T: DeserializeOwned> Watcher<T> {
@@ -76,6 +78,7 @@ impl<T: DeserializeOwned> Watcher<T> {
             is_failing: false,
             opened: None,
             upkeep: "allowWatchBookmarks=true",
+            page: None,
         }
     }
 
@@ -84,6 +87,12 @@ impl<T: DeserializeOwned> Watcher<T> {
     #[must_use]
     pub fn quiet(self) -> Self {
         Self { upkeep: "timeoutSeconds=31536000", ..self }
+    }
+
+    /// Lists in pages of this many objects, if any, for a collection that may be too large for one response.
+    #[must_use]
+    pub fn paged(self, page: Option<usize>) -> Self {
+        Self { page, ..self }
     }
 
     /// The next event. Failures are retried with growing pauses, so this returns only with news. Cancel-safe: an
@@ -153,13 +162,43 @@ impl<T: DeserializeOwned> Watcher<T> {
     }
 
     async fn list(&mut self) -> Result<(), ClientError> {
-        let body = self.client.read(&self.path, "application/json").await?;
-        self.restart(&body)
+        let Some(limit) = self.page else {
+            let body = self.client.read(&self.path, "application/json").await?;
+            return self.restart(&body);
+        };
+        let (mut objects, mut query) = (Vec::new(), format!("limit={limit}"));
+        loop {
+            let page = self.client.read(&with_query(&self.path, &query), "application/json").await;
+            // A busy server may forget the state of the first page before the last is read. Larger pages take less time.
+            if page.as_ref().is_err_and(|err| err.is(410)) {
+                self.page = Some(limit.saturating_mul(2));
+            }
+            let metadata = self.decode_list(&page?, &mut objects)?;
+            match metadata.next_page.as_deref().filter(|token| !token.is_empty()) {
+                Some(token) => query = format!("limit={limit}&continue={}", crate::escape(token)),
+                None => {
+                    self.listed(objects, metadata);
+                    return Ok(());
+                }
+            }
+        }
     }
 
     fn restart(&mut self, list: &[u8]) -> Result<(), ClientError> {
-        let List { api_version, kind, metadata, items } = self.client.decode(list)?;
         let mut objects = Vec::new();
+        let metadata = self.decode_list(list, &mut objects)?;
+        self.listed(objects, metadata);
+        Ok(())
+    }
+
+    fn listed(&mut self, objects: Vec<T>, metadata: Metadata) {
+        self.revision = metadata.resource_version;
+        self.ready.push_back(Event::Restarted(objects));
+        self.backoff.reset();
+    }
+
+    fn decode_list(&self, list: &[u8], objects: &mut Vec<T>) -> Result<Metadata, ClientError> {
+        let List { api_version, kind, metadata, items } = self.client.decode(list)?;
         for item in items.unwrap_or_default() {
             let Head { kind: own_kind, metadata } = serde_json::from_str(item.get()).unwrap_or_default();
             // Items of a typed list may leave out what the list says of all of them.
@@ -175,10 +214,7 @@ impl<T: DeserializeOwned> Watcher<T> {
                 Err(err) => self.leave_out(metadata.name, &err),
             }
         }
-        self.revision = metadata.resource_version;
-        self.ready.push_back(Event::Restarted(objects));
-        self.backoff.reset();
-        Ok(())
+        Ok(metadata)
     }
 
     fn take(&mut self, line: &[u8]) -> Result<(), ClientError> {
@@ -199,7 +235,8 @@ impl<T: DeserializeOwned> Watcher<T> {
             self.ready.push_back(event(object));
             return Ok(());
         }
-        let Head { metadata: Metadata { name, resource_version }, .. } = self.client.decode(object.get().as_bytes())?;
+        let Head { metadata: Metadata { name, resource_version, .. }, .. } =
+            self.client.decode(object.get().as_bytes())?;
         self.revision = resource_version.or(self.revision.take());
         if let Some(Err(err)) = decoded {
             self.leave_out(name, &err);
@@ -252,6 +289,8 @@ struct Head {
 struct Metadata {
     name: Option<String>,
     resource_version: Option<String>,
+    #[serde(rename = "continue")]
+    next_page: Option<String>,
 }
 
 /// What it needs of a `Status`.

@@ -241,24 +241,25 @@ impl<'a> Json<'a> {
 
     /// A text without its quotes and escapes.
     fn string(&mut self) -> Option<Cow<'a, [u8]>> {
-        let quoted = self.quoted()?;
-        let inner = &quoted[1..quoted.len() - 1];
-        if !inner.contains(&b'\\') {
-            return Some(Cow::Borrowed(inner));
+        let (quoted, has_escapes) = self.quoted()?;
+        if !has_escapes {
+            return Some(Cow::Borrowed(&quoted[1..quoted.len() - 1]));
         }
         serde_json::from_slice::<String>(quoted).ok().map(|text| Cow::Owned(text.into_bytes()))
     }
 
-    fn quoted(&mut self) -> Option<&'a [u8]> {
+    /// Returns a string with its quotes, and whether it has escapes.
+    fn quoted(&mut self) -> Option<(&'a [u8], bool)> {
         self.expect(b'"')?;
-        let start = self.at - 1;
+        let (start, mut has_escapes) = (self.at - 1, false);
         loop {
             let rest = &self.text[self.at..];
-            let found = rest.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
+            let found = memchr::memchr2(b'"', b'\\', rest)?;
             self.at += found + 1;
             if rest[found] == b'"' {
-                return self.text.get(start..self.at);
+                return Some((&self.text[start..self.at], has_escapes));
             }
+            has_escapes = true;
             self.at += 1;
             self.text.get(self.at)?;
         }
@@ -356,12 +357,11 @@ impl Writer {
             self.0[start - 1] = short;
             return;
         }
-        let mut prefix = Writer::default();
-        prefix.raw_varint(len as u64);
-        let more = prefix.0.len() - 1;
-        self.0.resize(start + len + more, 0);
-        self.0.copy_within(start..start + len, start + more);
-        self.0[start - 1..start + more].copy_from_slice(&prefix.0);
+        let end = self.0.len();
+        self.raw_varint(len as u64);
+        self.0[start - 1] = self.0.remove(end);
+        let more = self.0.len() - end;
+        self.0[start..].rotate_right(more);
     }
 
     fn raw_varint(&mut self, mut value: u64) {

@@ -4,6 +4,7 @@ mod adapters;
 pub(crate) mod autoscaling;
 pub(crate) mod prometheus;
 pub(crate) mod requests;
+mod summary;
 pub(crate) mod usage;
 
 use crate::pki::certs::Certs;

@@ -25,7 +25,7 @@ use dhow_types::Revision;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use view::{CachedPolicy, ReplicaView};
+use view::{CachedPolicy, PodHints, ReplicaView};
 
 /// The resource of what the cluster as a whole has: who it is, and the key of its CA.
 pub(crate) const CLUSTERS: &str = "clusters.dhow.dev";
@@ -45,6 +45,7 @@ pub(crate) struct Store {
     pub(crate) role: watch::Receiver<RoleStatus>,
     pub(crate) services: ServiceRanges,
     policy: CachedPolicy,
+    hints: PodHints,
     turns: turns::Turns,
     /// The registered admission webhooks.
     pub(crate) webhooks: Cache<Webhooks>,
@@ -72,6 +73,7 @@ impl Store {
             replica,
             services,
             policy: CachedPolicy::default(),
+            hints: PodHints::default(),
             turns: turns::Turns::default(),
             webhooks: Cache::default(),
             policies: Cache::default(),
@@ -85,7 +87,7 @@ impl Store {
 
     /// The present state, looked at shortly for each question.
     pub(crate) fn view(&self) -> ReplicaView<'_> {
-        ReplicaView { replica: &self.replica, policy: &self.policy }
+        ReplicaView { replica: &self.replica, policy: &self.policy, hints: &self.hints }
     }
 
     /// The kinds that are served now.

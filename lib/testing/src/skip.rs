@@ -21,6 +21,8 @@ pub enum Capability {
     Nftables,
     /// A writable file system in memory, such as `/dev/shm`.
     Tmpfs,
+    /// The `PAGEMAP_SCAN` request of Linux 6.7.
+    PagemapScan,
 }
 
 /// Reports that the calling test is skipped because a tool is missing. The caller then returns.
@@ -44,6 +46,7 @@ pub fn skip_unsupported(capability: Capability) {
         Capability::Ipv6 => "this machine has no IPv6",
         Capability::Nftables => "this kernel does not support nftables",
         Capability::Tmpfs => "this machine has no writable tmpfs",
+        Capability::PagemapScan => "this kernel does not support PAGEMAP_SCAN",
     });
 }
 

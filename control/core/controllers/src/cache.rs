@@ -109,6 +109,8 @@ pub(crate) struct Cache {
     pods_by_label: BTreeMap<String, BTreeSet<Key>>,
     /// Pods that have ended, the oldest first.
     finished_pods: BTreeSet<(Time, Key)>,
+    /// The same by their node.
+    finished_by_node: BTreeMap<String, BTreeSet<Key>>,
     /// Pods that mount a claim, by the claim, whether it exists or not.
     pods_by_claim: BTreeMap<String, BTreeSet<Key>>,
     /// Volumes that are for a claim, by the claim, whether it exists or not.
@@ -247,6 +249,8 @@ impl Cache {
             self.finished_pods.insert((new.created, key.clone()));
         }
         shift(&mut self.pods_by_node, key, node(old).into_iter(), node(new).into_iter());
+        let (was, is) = (node(old.filter(finished)), node(new.filter(finished)));
+        shift(&mut self.finished_by_node, key, was.into_iter(), is.into_iter());
     }
 
     fn link_storage(&mut self, key: &Key, old: Option<&Side>, new: Option<&Side>) {
@@ -510,11 +514,21 @@ impl Cache {
     /// them.
     pub(crate) fn pods_selected(&self, namespace: &str, selector: &LabelSelector) -> Vec<&Arc<Pod>> {
         let is_selected = |pod: &&Arc<Pod>| selector.matches_labels(&pod.object.index.labels);
-        let by_label = |(key, value)| self.pods_by_label.get(&labelled(namespace, key, value));
-        match selector.required().map(by_label).min_by_key(|keys| keys.map_or(0, BTreeSet::len)) {
+        match selector.required().next() {
             None => self.all::<Pod>(namespace).filter(is_selected).collect(),
-            Some(keys) => keys.into_iter().flatten().filter_map(|key| self.get(key)).filter(is_selected).collect(),
+            Some(_) => self.pods_with_rarest(namespace, selector.required()).filter(is_selected).collect(),
         }
+    }
+
+    /// Returns the Pods of a namespace that have the rarest of these labels, by name.
+    pub(crate) fn pods_with_rarest<'a, 'b, L: Iterator<Item = (&'b str, &'b str)>>(
+        &'a self,
+        namespace: &str,
+        labels: L,
+    ) -> impl Iterator<Item = &'a Arc<Pod>> + use<'a, L> {
+        let by_label = labels.map(|(key, value)| self.pods_by_label.get(&labelled(namespace, key, value)));
+        let keys = by_label.min_by_key(|keys| keys.map_or(0, BTreeSet::len)).flatten();
+        keys.into_iter().flatten().filter_map(|key| self.get(key))
     }
 
     /// The pods bound to a node.
@@ -522,9 +536,10 @@ impl Cache {
         self.pods_by_node.get(node).into_iter().flatten().filter_map(|key| self.get(key))
     }
 
-    /// The number of Pods bound to a node, including those that have ended.
-    pub(crate) fn pod_count_on(&self, node: &str) -> usize {
-        self.pods_by_node.get(node).map_or(0, |pods| pods.len())
+    /// Returns the number of Pods that are bound to a node and have not ended.
+    pub(crate) fn live_count_on(&self, node: &str) -> usize {
+        let count = |index: &BTreeMap<String, BTreeSet<Key>>| index.get(node).map_or(0, BTreeSet::len);
+        count(&self.pods_by_node) - count(&self.finished_by_node)
     }
 
     /// The pods that have ended beyond so many, the oldest first.
@@ -649,6 +664,7 @@ impl Cache {
             ("pods by node", format!("{:?}", self.pods_by_node)),
             ("pods by label", format!("{:?}", self.pods_by_label)),
             ("finished pods", format!("{:?}", self.finished_pods)),
+            ("finished pods by node", format!("{:?}", self.finished_by_node)),
             ("pods by claim", format!("{:?}", self.pods_by_claim)),
             ("volumes by claim", format!("{:?}", self.volumes_by_claim)),
             ("unbound claims", format!("{:?}", self.unbound_claims)),

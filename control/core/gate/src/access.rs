@@ -8,6 +8,7 @@ mod ingress;
 pub mod keys;
 pub mod node;
 pub mod oidc;
+mod pods;
 pub mod rbac;
 pub(crate) mod registry;
 pub mod review;

@@ -19,6 +19,12 @@ pub trait View {
     fn policy(&self) -> Arc<Policy>;
     /// The kinds that are currently served.
     fn kinds(&self) -> Kinds;
+    /// Returns the Pod that last answered a question about a node's access, if this view remembers such Pods.
+    fn pod_hint(&self, _question: u64) -> Option<Key> {
+        None
+    }
+    /// Remembers a Pod for [`View::pod_hint`].
+    fn set_pod_hint(&self, _question: u64, _pod: &Key) {}
 }
 
 impl View for State {

@@ -60,11 +60,7 @@ async fn of_pods(
     let said = metrics.usage.all(metrics, nodes).await;
     let mut values = Vec::new();
     for pod in &pods {
-        let Some(summary) = said.get(&node(pod)) else { continue };
-        let uid = &pod.index.uid;
-        let Some(said) = meta::list(summary, "pods").iter().find(|said| meta::text(said, "podRef.uid") == uid) else {
-            continue;
-        };
+        let Some(said) = &said.get(&node(pod)).and_then(|summary| summary.pod(&pod.index.uid)) else { continue };
         let at = Time::parse(meta::text(said, "cpu.time")).unwrap_or_default();
         let of_pod = read(meta::list(said, "containers")).into_iter().flatten();
         values.extend(of_pod.map(|Value { container, milli, window_ms }| Measurement {

@@ -5,6 +5,7 @@
 
 use crate::clock::now;
 use crate::metrics::Metrics;
+use crate::metrics::summary::Summary;
 use crate::protocol::request::{header, style};
 use crate::protocol::response::{self, ApiResponse};
 use crate::streams::kubelet;
@@ -25,16 +26,19 @@ use serde_json::{Map, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// How long what a node said may be told again.
 const FRESH: Duration = Duration::from_secs(5);
 /// How long a node may take to say it. One that takes longer is left out: the others' figures are worth having.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// The same for a node with more than [`DENSE_PODS`] allocatable. An agent needs 4 s of processor time for 100,000 Pods.
+const DENSE_ANSWER_MAX: Duration = Duration::from_secs(20);
+const DENSE_PODS: i128 = 20_000;
 /// Nodes that are asked at the same time.
 const NODES_AT_ONCE: usize = 16;
-/// The most that one node may say: ten thousand pods are some six MiB.
-const SUMMARY_BYTES_MAX: usize = 64 << 20;
+/// Maximum size of a node's summary: 100,000 HTTP Pods take about 75 MiB. A node with a larger one is left out.
+const SUMMARY_BYTES_MAX: usize = 128 << 20;
 /// What nodes are asked.
 const PATH: &str = "/stats/summary?only_cpu_and_memory=true";
 
@@ -45,7 +49,7 @@ pub(crate) struct NodeSummaries {
 }
 
 /// Held while a node is asked: who asks meanwhile gets the same answer.
-type Slot = Arc<tokio::sync::Mutex<Option<(Instant, Arc<Tree>)>>>;
+type Slot = Arc<tokio::sync::Mutex<Option<(Instant, Arc<Summary>)>>>;
 
 impl NodeSummaries {
     /// Forgets nodes that are not there any more.
@@ -59,7 +63,7 @@ impl NodeSummaries {
     }
 
     /// What a node says; `None` if it does not answer.
-    async fn of(&self, metrics: &Metrics, node: &str) -> Option<Arc<Tree>> {
+    async fn of(&self, metrics: &Metrics, node: &str) -> Option<Arc<Summary>> {
         let slot = self.slot(node);
         let mut kept = slot.lock().await;
         if let Some((at, summary)) = &*kept
@@ -67,7 +71,7 @@ impl NodeSummaries {
         {
             return Some(summary.clone());
         }
-        let summary = match timeout(ANSWER_MAX, ask(metrics, node)).await {
+        let summary = match timeout(answer_max(metrics, node), ask(metrics, node)).await {
             Ok(Ok(summary)) => Arc::new(summary),
             Ok(Err(error)) => {
                 tracing::debug!(node, error = error.message, "fetching a node's resource usage failed");
@@ -79,25 +83,41 @@ impl NodeSummaries {
             }
         };
         *kept = Some((Instant::now(), summary.clone()));
+        drop(tokio::spawn(release_when_stale(slot.clone())));
         Some(summary)
     }
 
     /// What these nodes say, by name.
-    pub(crate) async fn all(&self, metrics: &Metrics, nodes: BTreeSet<String>) -> BTreeMap<String, Arc<Tree>> {
+    pub(crate) async fn all(&self, metrics: &Metrics, nodes: BTreeSet<String>) -> BTreeMap<String, Arc<Summary>> {
         let asked =
             stream::iter(nodes).map(|node| async move { self.of(metrics, &node).await.map(|said| (node, said)) });
         asked.buffer_unordered(NODES_AT_ONCE).filter_map(std::future::ready).collect().await
     }
 }
 
-async fn ask(metrics: &Metrics, node: &str) -> Result<Tree, ApiError> {
+/// Frees a summary once it is too old to be served, unless a newer one has replaced it.
+async fn release_when_stale(slot: Slot) {
+    sleep(FRESH).await;
+    slot.lock().await.take_if(|(at, _)| at.elapsed() >= FRESH);
+}
+
+fn answer_max(metrics: &Metrics, node: &str) -> Duration {
+    let node = metrics.store.replica.state().get(&key_of(&NODE, Name { namespace: "", name: node })).cloned();
+    let pods = node.and_then(|node| Quantity::parse(node.part("status.allocatable.pods").as_str()?).ok());
+    if pods.is_some_and(|pods| pods.value() > DENSE_PODS) { DENSE_ANSWER_MAX } else { ANSWER_MAX }
+}
+
+async fn ask(metrics: &Metrics, node: &str) -> Result<Summary, ApiError> {
     let answer = kubelet::get(&metrics.streams, node, PATH, None).await?;
     if !answer.status().is_success() {
         return Err(kubelet::error_from(answer).await);
     }
     let body = Limited::new(answer.into_body(), SUMMARY_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| ApiError::internal(error.to_string()))?.to_bytes();
-    serde_json::from_slice(&body).map_err(|error| ApiError::internal(error.to_string()))
+    let body = body.map_err(|error| ApiError::internal(error.to_string()))?;
+    let parsed = tokio::task::spawn_blocking(move || Summary::parse(&body.to_bytes())).await;
+    parsed
+        .map_err(|error| ApiError::internal(error.to_string()))?
+        .map_err(|error| ApiError::internal(error.to_string()))
 }
 
 /// Answers a request of this group.
@@ -133,12 +153,11 @@ pub(crate) async fn handle(
     let said = metrics.usage.all(metrics, nodes).await;
     let word = if of_nodes { "Node" } else { "Pod" };
     let api_version = format!("{}/{}", discovery::METRICS_GROUP, discovery::METRICS_VERSION);
-    let pods = by_uid(&said);
     let mut items = Vec::new();
     for object in &found {
         let Some(summary) = said.get(&node_of(object)) else { continue };
-        let tree = object.tree();
-        items.extend(if of_nodes { node_metrics(&tree, summary) } else { pod_metrics(&tree, &pods) });
+        let tree = object.metadata();
+        items.extend(if of_nodes { node_metrics(&tree, summary) } else { pod_metrics(&tree, summary) });
     }
     if single {
         let resource = if of_nodes { "nodemetrics" } else { "podmetrics" };
@@ -179,26 +198,16 @@ async fn select(
     page.map(|page| page.items).map_err(|error| error.error)
 }
 
-fn node_metrics(node: &Tree, summary: &Tree) -> Option<Tree> {
-    let said = summary.get("node")?;
+fn node_metrics(node: &Tree, summary: &Summary) -> Option<Tree> {
+    let said = summary.node();
     let usage = usage_of(said)?;
     let mut metrics = head(node, said)?;
     metrics.insert("usage".to_owned(), usage);
     Some(Tree::Object(metrics))
 }
 
-/// Indexes the Pods of the nodes' summaries by node and UID.
-fn by_uid(summaries: &BTreeMap<String, Arc<Tree>>) -> BTreeMap<(&str, &str), &Tree> {
-    let mut pods = BTreeMap::new();
-    for (node, summary) in summaries {
-        let own = meta::list(summary, "pods").iter();
-        pods.extend(own.map(|pod| ((node.as_str(), meta::text(pod, "podRef.uid")), pod)));
-    }
-    pods
-}
-
-fn pod_metrics(pod: &Tree, pods: &BTreeMap<(&str, &str), &Tree>) -> Option<Tree> {
-    let said = *pods.get(&(meta::text(pod, "spec.nodeName"), meta::uid(pod)))?;
+fn pod_metrics(pod: &Tree, summary: &Summary) -> Option<Tree> {
+    let said = &summary.pod(meta::uid(pod))?;
     let containers: Option<Vec<Tree>> = meta::list(said, "containers")
         .iter()
         .map(|container| Some(json!({"name": meta::text(container, "name"), "usage": usage_of(container)?})))
@@ -264,20 +273,30 @@ mod tests {
         said["containers"] = json!([container]);
         let summary = json!({"node": part(1_500_000_000, 1000), "pods": [said]});
         let object = json!({"metadata": {"name": "web", "namespace": "shop", "uid": "u1", "labels": {"app": "web"}}});
-        let pod_metrics = |pod: &Tree, summary: &Tree| {
-            pod_metrics(pod, &by_uid(&BTreeMap::from([(String::new(), Arc::new(summary.clone()))])))
-        };
+        let parse = |summary: &Tree| Summary::parse(&summary.to_string().into()).unwrap();
+        let pod_metrics = |pod: &Tree, summary: &Tree| pod_metrics(pod, &parse(summary));
         assert_eq!(
             pod_metrics(&object, &summary).unwrap().to_string(),
             r#"{"metadata":{"name":"web","namespace":"shop","creationTimestamp":"2026-01-02T03:04:05Z","labels":{"app":"web"}},"timestamp":"2026-01-02T03:04:05Z","window":"15.02s","containers":[{"name":"c","usage":{"cpu":"12345678n","memory":"3Mi"}}]}"#
         );
-        let node = node_metrics(&json!({"metadata": {"name": "n1"}}), &summary).unwrap();
+        let node = node_metrics(&json!({"metadata": {"name": "n1"}}), &parse(&summary)).unwrap();
         // As Go has it: what is less than 1 Ki is written in decimal units.
         assert_eq!(node["usage"], json!({"cpu": "1500m", "memory": "1k"}));
         let mut young = summary.clone();
         young["pods"][0]["containers"][0]["cpu"].as_object_mut().unwrap().remove("usageNanoCores");
         assert_eq!(pod_metrics(&object, &young), None);
         assert_eq!(pod_metrics(&json!({"metadata": {"uid": "other"}}), &summary), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_summary_is_released_once_it_is_stale() {
+        let summary = Arc::new(Summary::parse(&"{}".into()).unwrap());
+        for (fetched_after, is_kept) in [(Duration::ZERO, false), (FRESH / 2, true)] {
+            let slot = Slot::default();
+            *slot.lock().await = Some((Instant::now() + fetched_after, summary.clone()));
+            release_when_stale(slot.clone()).await;
+            assert_eq!(slot.lock().await.is_some(), is_kept);
+        }
     }
 
     #[test]

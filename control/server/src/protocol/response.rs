@@ -1,13 +1,12 @@
 //! Builds HTTP responses: bodies, encodings, and the headers that all of them share.
 
+use super::gzip;
 use bytes::{BufMut, Bytes, BytesMut};
 use dhow_api::kinds::Kind;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, protobuf, schema};
 use dhow_gate::media::Encoding;
 use dhow_state::Object;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use futures_util::{Stream, StreamExt};
 use http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, RETRY_AFTER, VARY, WARNING,
@@ -16,7 +15,6 @@ use http::{HeaderMap, Response, StatusCode};
 use http_body::{Body as _, Frame};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full, StreamBody};
-use std::io::Write;
 use std::sync::Arc;
 
 /// What ends a body early.
@@ -159,10 +157,20 @@ pub(crate) fn json_bytes(code: u16, bytes: Bytes, style: Style) -> ApiResponse {
     if !style.gzip || bytes.len() < GZIP_BYTES_MIN {
         return new(code, style.encoding.content_type(), full(bytes));
     }
-    let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 8), Compression::fast());
-    let zipped = encoder.write_all(&bytes).and_then(|()| encoder.finish());
-    let Ok(zipped) = zipped else { return new(code, style.encoding.content_type(), full(bytes)) };
-    let mut answer = new(code, style.encoding.content_type(), full(zipped));
+    in_pieces(code, bytes.len(), futures_util::stream::iter([Ok(bytes)]), style)
+}
+
+/// Streams about `size` bytes in the client's encoding, compressed if the client accepts that and they are many.
+fn in_pieces(
+    code: u16,
+    size: usize,
+    pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static,
+    style: Style,
+) -> ApiResponse {
+    if !style.gzip || size < GZIP_BYTES_MIN {
+        return new(code, style.encoding.content_type(), streamed(pieces));
+    }
+    let mut answer = new(code, style.encoding.content_type(), streamed(gzip::compress(pieces)));
     answer.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     answer.headers_mut().insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     answer
@@ -226,8 +234,8 @@ pub(crate) enum Items {
 
 /// Streams `head`, the objects' bytes with commas between, and `]}`.
 pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, form: Items, style: Style) -> ApiResponse {
-    if style.gzip || items.len() < 64 {
-        let size = head.len() + items.iter().map(|item| item.json().len() + 1).sum::<usize>() + 2;
+    let size = head.len() + items.iter().map(|item| item.json().len() + 1).sum::<usize>() + 2;
+    if items.len() < 64 {
         let mut bytes = BytesMut::with_capacity(size);
         bytes.put(head);
         put_items(&mut bytes, &mut items.iter(), form, 0, usize::MAX);
@@ -249,7 +257,7 @@ pub(crate) fn stored_list(code: u16, head: Bytes, items: Vec<Arc<Object>>, form:
         }
         Some((Ok(piece.freeze()), (head, items, at)))
     });
-    new(code, style.encoding.content_type(), streamed(pieces))
+    in_pieces(code, size, pieces, style)
 }
 
 /// Up to this size a list is transcoded once and kept until it is sent; a longer one is transcoded twice, first to learn
@@ -274,12 +282,9 @@ pub(crate) fn protobuf_list(
     if size <= PROTOBUF_LIST_BYTES_MAX {
         let mut bytes = Vec::with_capacity(size);
         items.iter().try_for_each(|item| put(&mut bytes, item))?;
-        let head = head(bytes.len())?;
-        if style.gzip && bytes.len() >= GZIP_BYTES_MIN {
-            return Ok(json_bytes(200, [head, bytes].concat().into(), style));
-        }
-        let pieces = [head, bytes].map(|piece| Ok(Bytes::from(piece)));
-        return Ok(new(200, style.encoding.content_type(), streamed(futures_util::stream::iter(pieces))));
+        let len = bytes.len();
+        let pieces = [head(len)?, bytes].map(|piece| Ok(Bytes::from(piece)));
+        return Ok(in_pieces(200, len, futures_util::stream::iter(pieces), style));
     }
     let (mut scratch, mut len) = (Vec::new(), 0);
     for item in &items {
@@ -298,7 +303,7 @@ pub(crate) fn protobuf_list(
         }
         (!piece.is_empty()).then(|| (Ok(Bytes::from(piece)), (items, kind)))
     });
-    Ok(new(200, style.encoding.content_type(), streamed(head.chain(pieces))))
+    Ok(in_pieces(200, len, head.chain(pieces), style))
 }
 
 /// Appends objects until the buffer is `full`; answers the index of the first that is not in it.

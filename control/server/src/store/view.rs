@@ -1,4 +1,4 @@
-//! The replica as the gate's read-only `View`, with the cached RBAC policy.
+//! The replica as the gate's read-only `View`, with the cached RBAC policy and the hints for node authorization.
 
 use dhow_api::kinds::Kinds;
 use dhow_gate::rbac::Policy;
@@ -6,7 +6,7 @@ use dhow_gate::write::View;
 use dhow_state::{Key, Object};
 use dhow_store::Replica;
 use dhow_types::Revision;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// What roles allow, and the revision up to which nothing has changed that.
@@ -16,10 +16,18 @@ pub(crate) struct CachedPolicy(Mutex<Option<(Revision, Arc<Policy>)>>);
 /// Reading all roles anew costs less than to look through more changes than this for one of a role.
 const CHANGES_MAX: u64 = 10_000;
 
+/// The Pods that last answered questions about the access of nodes, by the hash of the question.
+#[derive(Default)]
+pub(crate) struct PodHints(Mutex<HashMap<u64, Key>>);
+
+/// Maximum hints, of about 100 bytes each. One more discards them all, which costs one search for each question.
+const HINTS_MAX: usize = 16_384;
+
 /// The replica as the gate looks at it: the lock is held for one look-up at a time.
 pub(crate) struct ReplicaView<'a> {
     pub(super) replica: &'a Replica,
     pub(super) policy: &'a CachedPolicy,
+    pub(super) hints: &'a PodHints,
 }
 
 impl View for ReplicaView<'_> {
@@ -63,5 +71,17 @@ impl View for ReplicaView<'_> {
 
     fn kinds(&self) -> Kinds {
         self.replica.state().kinds().clone()
+    }
+
+    fn pod_hint(&self, question: u64) -> Option<Key> {
+        self.hints.0.lock().unwrap_or_else(PoisonError::into_inner).get(&question).cloned()
+    }
+
+    fn set_pod_hint(&self, question: u64, pod: &Key) {
+        let mut hints = self.hints.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if hints.len() >= HINTS_MAX {
+            hints.clear();
+        }
+        hints.insert(question, pod.clone());
     }
 }

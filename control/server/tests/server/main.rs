@@ -8,6 +8,7 @@ mod api;
 mod backups;
 mod certificates;
 mod compiled;
+mod compression;
 mod contention;
 mod conversion;
 mod feeds;

@@ -52,6 +52,8 @@ pub(crate) struct Node {
     pub(crate) object: Arc<Object>,
     pub(crate) allocatable: Resources,
     pub(crate) pods_max: i64,
+    /// `status.capacity.pods`. A node can report fewer as allocatable until it has addresses for them.
+    pub(crate) pods_capacity: i64,
     pub(crate) taints: Vec<Taint>,
     /// Those that keep pods off which do not tolerate them, with what its condition asks for. Whether it is cordoned stands
     /// in `unschedulable`.
@@ -178,6 +180,7 @@ impl Node {
             blocking_taints: Vec::new(),
             allocatable: Resources::parse(&amounts),
             pods_max: amounts.get("pods").map_or(0, whole),
+            pods_capacity: meta::at(&tree, "status.capacity.pods").map_or(0, whole),
             taints: meta::list(&tree, "spec.taints").iter().map(taint).collect(),
             unschedulable: meta::truth(&tree, "spec.unschedulable"),
             ready: says("Ready"),

@@ -68,6 +68,27 @@ fn a_crowded_node_gets_extra_ranges_until_none_is_left() {
 }
 
 #[test]
+fn pods_that_have_ended_do_not_count_for_extra_ranges() {
+    let mut world = World::with(Config { node_mask: Some(28), ..Config::default() }, &["n1"]);
+    let bind = |world: &mut World, numbers: std::ops::Range<usize>| {
+        for number in numbers {
+            world.create(pod(&format!("p{number}"), "p", json!({"nodeName": "n1"})));
+        }
+        world.settle();
+        meta::annotation(&world.get("nodes", "", "n1").unwrap(), "dhow.dev/extra-pod-cidrs").is_some()
+    };
+    assert!(!bind(&mut world, 0..12));
+    world.dead.insert("n1".into());
+    for mut pod in world.pods() {
+        meta::set(&mut pod, "status.phase", "Succeeded");
+        world.update_status(pod).unwrap();
+    }
+    world.settle();
+    assert!(!bind(&mut world, 12..24));
+    assert!(bind(&mut world, 24..25));
+}
+
+#[test]
 fn no_range_is_allocated_that_overlaps_another() {
     let mut world = World::new(1, &[]);
     for (name, range) in [("wide", "10.64.0.0/17"), ("narrow", "10.64.128.4/30")] {

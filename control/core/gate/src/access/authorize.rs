@@ -250,7 +250,11 @@ fn expired_nodes(user: &User, info: &RequestInfo, view: &dyn View) -> bool {
 }
 
 pub(crate) fn contains(text: &[u8], part: &[u8]) -> bool {
-    text.windows(part.len()).any(|window| window == part)
+    // Only the search in a `str` is vectorized.
+    match (str::from_utf8(text), str::from_utf8(part)) {
+        (Ok(text), Ok(part)) => text.contains(part),
+        _ => text.windows(part.len()).any(|window| window == part),
+    }
 }
 
 fn node_may(node: &str, verb: Verb, request: &ResourceRequest) -> bool {

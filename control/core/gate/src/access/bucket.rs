@@ -2,6 +2,7 @@
 //! where one of its Pods uses them.
 
 use super::authorize::contains;
+use super::pods;
 use crate::request::{ResourceRequest, Verb};
 use crate::view::View;
 use dhow_api::bucket::{BUCKET, CHANGES_PATH, NAME_PREFIX};
@@ -30,10 +31,8 @@ pub(super) fn allows_batch(node: &str, method: &str, path: &str, view: &dyn View
 }
 
 fn has_sharing_pod(node: &str, namespace: &str, view: &dyn View) -> bool {
-    view.list_in("pods", namespace).iter().any(|pod| {
-        pod.index.field("spec.nodeName") == Some(node)
-            // Most pods do not have the word anywhere and need not be parsed.
-            && contains(pod.json(), KEYVALUE.as_bytes())
-            && meta::annotation(&pod.metadata(), KEYVALUE) == Some(OF_CLUSTER)
+    pods::any_on(node, Some(namespace), KEYVALUE, view, |pod| {
+        // Most pods do not have the word anywhere and need not be parsed.
+        contains(pod.json(), KEYVALUE.as_bytes()) && meta::annotation(&pod.metadata(), KEYVALUE) == Some(OF_CLUSTER)
     })
 }

@@ -2,7 +2,7 @@
 
 use super::authorize::{NODE_LEASES, contains};
 use super::user::User;
-use super::{ingress, rbac};
+use super::{ingress, pods, rbac};
 use crate::request::{ResourceRequest, Verb};
 use crate::view::{Name, View};
 use dhow_api::{Tree, meta, site};
@@ -69,9 +69,8 @@ impl WorkloadClaim {
     /// Whether a Pod with this namespace, account and labels is bound to the node. Its address is not compared, because
     /// a Pod can connect before its status is written, and the node writes that status anyway.
     pub fn is_true(&self, view: &dyn View) -> bool {
-        view.list_in("pods", &self.namespace).iter().any(|pod| {
-            runs(&self.node, pod)
-                && pod.index.field("spec.serviceAccountName").unwrap_or_default() == self.service_account
+        pods::any_on(&self.node, Some(&self.namespace), (&self.service_account, &self.labels), view, |pod| {
+            pod.index.field("spec.serviceAccountName").unwrap_or_default() == self.service_account
                 && pod.index.labels.len() == self.labels.len()
                 && pod.index.labels.iter().all(|(key, value)| self.labels.get(key) == Some(value))
         })
@@ -89,10 +88,9 @@ fn is_named(node: &str, resource: &str, Name { namespace, name }: Name<'_>, view
         return false;
     }
     let quoted = Tree::from(name).to_string();
-    view.list_in("pods", namespace).iter().any(|pod| {
-        runs(node, pod)
-            // The text is searched first: most pods do not have the name anywhere and need not be parsed.
-            && (contains(pod.json(), quoted.as_bytes()) || contains(pod.json(), b"\"ephemeral\""))
+    pods::any_on(node, Some(namespace), (resource, name), view, |pod| {
+        // The text is searched first: most pods do not have the name anywhere and need not be parsed.
+        (contains(pod.json(), quoted.as_bytes()) || contains(pod.json(), b"\"ephemeral\""))
             && pod_names(&pod.tree(), resource, name)
     })
 }

@@ -3,7 +3,7 @@
 
 use super::authorize::{MEMBERS, contains};
 use super::user::{AUTHENTICATED, User};
-use super::{node, rbac};
+use super::{pods, rbac};
 use crate::request::{RequestInfo, Target, Verb};
 use crate::view::View;
 use dhow_api::{Tree, meta};
@@ -28,14 +28,9 @@ pub(super) fn roles_allow(user: &User, info: &RequestInfo, view: &dyn View) -> b
 /// manifests and signatures that the Pod does not name.
 pub(super) fn node_may_pull(node: &str, path: &str, view: &dyn View) -> bool {
     let Some((repository, part)) = parse(path) else { return matches!(path, "/v2" | "/v2/") };
-    let pods = match owner(&repository, view) {
-        Some(namespace) => view.list_in("pods", namespace),
-        None => view.list("pods"),
-    };
     part == Part::Content
-        && pods.iter().any(|pod| {
-            node::runs(node, pod)
-                && contains(pod.json(), repository.as_bytes())
+        && pods::any_on(node, owner(&repository, view), ("image", &repository), view, |pod| {
+            contains(pod.json(), repository.as_bytes())
                 && images(&pod.only("spec")).any(|image| repository_of(image, view) == Some(&repository))
         })
 }

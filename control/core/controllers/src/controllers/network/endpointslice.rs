@@ -94,7 +94,8 @@ pub(super) struct Backend<'a> {
 
 /// The pods that a service leads to and that have an address of the family, by name.
 pub(super) fn backends<'a>(cache: &'a Cache, service: &Service, family: &str) -> Vec<Backend<'a>> {
-    let pods = cache.all::<Pod>(&service.object.key.namespace);
+    let labels = service.selector.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    let pods = cache.pods_with_rarest(&service.object.key.namespace, labels);
     pods.filter(|pod| !pod.phase.is_terminal() && service.selects(pod))
         .filter_map(|pod| Some(Backend { pod, ip: pod.ip_of(family)?, ports: ports(service, pod) }))
         .collect()

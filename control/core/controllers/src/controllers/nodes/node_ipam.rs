@@ -1,9 +1,12 @@
 //! Pod address ranges: allocates parts of the cluster's ranges to nodes.
 //!
-//! By default, a node gets a range for all the Pods that it can run while less than a quarter of the addresses are
+//! By default, a node gets a `/18`, enough for 10,000 Pods, while less than a quarter of the addresses are
 //! taken, and a `/24` after that. A node whose Pods fill its ranges gets an extra one, in an annotation, because
 //! `spec.podCIDRs` cannot change. With an IPv6 range, a node also gets the parts whose addresses end in its IPv4
 //! addresses.
+//!
+//! Ranges for more than 10,000 Pods are added only up to the node's capacity, and only while half of the cluster's
+//! addresses stay free for other nodes.
 //!
 //! All nodes share one key, so that a range is never allocated twice while a write is in flight.
 
@@ -21,14 +24,17 @@ use std::net::SocketAddr;
 /// Between two complaints that no range is left.
 const COMPLAIN_MS: u64 = 60_000;
 
-/// The prefix length of a range with more addresses than a node can run Pods.
+/// The prefix length of the largest range that is allocated at once.
 const LARGE: u8 = *NODE_PREFIXES.start();
 
 /// The prefix length of a node's range in a large cluster, as in Kubernetes.
 const SMALL: u8 = 24;
 
-/// A node with this many addresses gets no more: they are enough for 10,000 Pods and their replacements.
-const ADDRESSES_MAX: u64 = 13_000;
+/// Every node can get addresses for this many Pods while the cluster has any left.
+const BASE_PODS: i64 = 10_000;
+
+/// A node that reports a higher capacity gets no more addresses than for this many Pods.
+const PODS_MAX: i64 = 100_000;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "cidrAllocator", wakes, reconcile };
 
@@ -47,14 +53,25 @@ fn ipv4(ranges: &BTreeSet<Cidr>) -> impl Iterator<Item = &Cidr> {
     ranges.iter().filter(|range| range.first().is_ipv4())
 }
 
+fn addresses(ranges: &BTreeSet<Cidr>) -> u64 {
+    ipv4(ranges).map(Cidr::size).sum()
+}
+
+/// Returns the addresses that are enough for so many Pods and their replacements.
+fn addresses_for(pods: i64) -> u64 {
+    pods.clamp(BASE_PODS, PODS_MAX).unsigned_abs() * 13 / 10
+}
+
 /// Whether a node's Pods use more than three quarters of its addresses, and it can get more.
 fn is_crowded(cache: &Cache, node: &Node) -> bool {
-    let (name, addresses) = (&*node.object.key.name, ipv4(&node.pod_ranges).map(Cidr::size).sum::<u64>());
-    let exceeds = |pods: usize| pods as u64 * 4 > addresses * 3;
+    needs_more(node, cache.live_count_on(&node.object.key.name))
+}
+
+fn needs_more(node: &Node, pods: usize) -> bool {
+    let addresses = addresses(&node.pod_ranges);
     !node.has_one_range
-        && (1..ADDRESSES_MAX).contains(&addresses)
-        && exceeds(cache.pod_count_on(name))
-        && exceeds(cache.pods_on(name).filter(|pod| !pod.phase.is_terminal()).count())
+        && (1..addresses_for(node.pods_capacity)).contains(&addresses)
+        && pods as u64 * 4 > addresses * 3
 }
 
 fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
@@ -70,9 +87,10 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
         if let Some(tree) = allocated {
             plan.write(Write::Update { tree });
         } else {
+            let reserve = if has_base_addresses(node) { " (half of them are kept for other nodes)" } else { "" };
             let message = format!(
-                "no Pod addresses are left in {} for node {}: delete unused Nodes, or add a range to --cluster-cidr \
-                 on every control node",
+                "no Pod addresses are left in {} for node {}{reserve}: delete unused Nodes, or add a range to \
+                 --cluster-cidr on every control node",
                 pool.cluster, node.object.key.name
             );
             plan.notes.push(Note::warning(&node.object, "CIDRNotAvailable", message));
@@ -104,17 +122,25 @@ fn with_first_range(node: &Node, pool: &mut Pool, mask: Option<u8>, plan: &mut P
     Some(tree)
 }
 
-/// Adds a range of four times the size of the node's largest, or the largest smaller one that is free.
+/// Adds a range of four times the size of the node's largest, or the largest smaller one that is free. A node that has
+/// enough for [`BASE_PODS`] gets a large one, if the cluster can spare it.
 fn with_extra_range(node: &Node, pool: &mut Pool) -> Option<Tree> {
     let largest = ipv4(&node.pod_ranges).map(Cidr::prefix).min()?;
     let wanted = largest.saturating_sub(2).max(LARGE + 1);
-    let added = (wanted..=wanted.max(SMALL)).find_map(|prefix| pool.take(prefix))?;
+    let added = match has_base_addresses(node) {
+        true => pool.can_spare(LARGE).then(|| pool.take(LARGE))??,
+        false => (wanted..=wanted.max(SMALL)).find_map(|prefix| pool.take(prefix))?,
+    };
     let mut tree = node.object.tree();
     let all: Vec<&str> =
         extra_ranges(meta::annotation(&tree, EXTRA_POD_RANGES)).chain(added.iter().map(String::as_str)).collect();
     let all = all.join(",");
     meta::set_annotation(&mut tree, EXTRA_POD_RANGES, &all);
     Some(tree)
+}
+
+fn has_base_addresses(node: &Node) -> bool {
+    addresses(&node.pod_ranges) >= addresses_for(BASE_PODS)
 }
 
 /// The cluster's ranges, and the parts of them that are taken.
@@ -139,7 +165,16 @@ impl Pool {
     }
 
     fn is_mostly_free(&self) -> bool {
-        ipv4(&self.taken).map(Cidr::size).sum::<u64>() * 4 < self.cluster.ipv4.iter().map(Cidr::size).sum()
+        addresses(&self.taken) * 4 < self.size()
+    }
+
+    /// Returns whether half of the addresses would be free without one more range of this size.
+    fn can_spare(&self, prefix: u8) -> bool {
+        (addresses(&self.taken) + (1 << (32 - prefix))) * 2 <= self.size()
+    }
+
+    fn size(&self) -> u64 {
+        self.cluster.ipv4.iter().map(Cidr::size).sum()
     }
 
     fn is_free(&self, range: Cidr) -> bool {
@@ -183,6 +218,11 @@ fn taken_ranges(cache: &Cache, plan: &mut Plan) -> BTreeSet<Cidr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::views::{Viewed as _, view};
+    use dhow_state::Object;
+    use dhow_types::Revision;
+    use serde_json::json;
+    use std::sync::Arc;
 
     fn pool(cluster: &str, taken: &[&str]) -> Pool {
         Pool::new(cluster.parse().unwrap(), taken.iter().map(|range| range.parse().unwrap()).collect())
@@ -194,6 +234,35 @@ mod tests {
         let large = std::iter::from_fn(|| pool.is_mostly_free().then(|| pool.take(LARGE))).count();
         let small = std::iter::from_fn(|| pool.take(SMALL)).take(4_000).count();
         assert_eq!((large, small), (64, 4_000));
+    }
+
+    #[test]
+    fn a_node_gets_addresses_for_its_pods_up_to_its_capacity_and_half_of_the_cluster() {
+        let view = |tree: &Tree| {
+            let object = Object::restore(Key::new(resource::NODES, "", "n"), Revision(1), tree.to_string().into());
+            Arc::clone(Node::of(&view(&Arc::new(object.unwrap()))).unwrap())
+        };
+        for (cluster, first, capacity, pods, want) in [
+            ("10.64.0.0/10", "10.64.0.0/18", "100k", 12_288, 16_384),
+            ("10.64.0.0/10", "10.64.0.0/18", "100k", 12_289, 32_768),
+            ("10.64.0.0/10", "10.64.0.0/18", "100k", 100_000, 131_072),
+            ("10.64.0.0/10", "10.64.0.0/24", "100k", 0, 256),
+            ("10.64.0.0/10", "10.64.0.0/24", "100k", 100_000, 144_640),
+            ("10.64.0.0/10", "10.64.0.0/18", "10k", 100_000, 16_384),
+            ("10.64.0.0/10", "10.64.0.0/24", "110", 100_000, 13_568),
+            ("10.64.0.0/10", "10.64.0.0/18", "1G", 5_000_000, 131_072),
+            ("10.64.0.0/16", "10.64.0.0/18", "100k", 100_000, 32_768),
+        ] {
+            let mut pool = pool(cluster, &[first]);
+            let status = json!({"capacity": {"pods": capacity}});
+            let mut node = view(&json!({"metadata": {"name": "n"}, "spec": {"podCIDR": first}, "status": status}));
+            while needs_more(&node, pods)
+                && let Some(tree) = with_extra_range(&node, &mut pool)
+            {
+                node = view(&tree);
+            }
+            assert_eq!(addresses(&node.pod_ranges), want, "{cluster} {first} {capacity} {pods}");
+        }
     }
 
     #[test]

@@ -110,7 +110,7 @@ pub(super) fn least_needed<'a>(now: Time, pods: &[&'a Arc<Pod>], count: usize) -
             *crowd.entry(node.as_str()).or_default() += 1;
         }
     }
-    let rank = |pod: &&Arc<Pod>| {
+    let rank = |pod: &'a Arc<Pod>| {
         let phase = match pod.phase {
             Phase::Pending => 0,
             Phase::Unknown => 1,
@@ -121,13 +121,16 @@ pub(super) fn least_needed<'a>(now: Time, pods: &[&'a Arc<Pod>], count: usize) -
         (
             (pod.node.is_some(), phase, pod.ready(), pod.deletion_cost, Reverse(neighbours)),
             (magnitude(ready_ms), Reverse(pod.restarts), magnitude(now.ms_since(pod.created))),
-            pod.object.key.name.clone(),
+            &*pod.object.key.name,
         )
     };
-    let mut ranked: Vec<&Arc<Pod>> = pods.to_vec();
-    ranked.sort_by_cached_key(rank);
-    ranked.truncate(count);
-    ranked
+    let mut ranked: Vec<_> = pods.iter().map(|pod| (rank(pod), *pod)).collect();
+    if count < ranked.len() {
+        ranked.select_nth_unstable_by(count, |one, other| one.0.cmp(&other.0));
+        ranked.truncate(count);
+    }
+    ranked.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+    ranked.into_iter().map(|(_, pod)| pod).collect()
 }
 
 /// Ages are compared by their order of magnitude, so that the choice among pods of one rollout is not always the same.
@@ -186,8 +189,10 @@ mod tests {
         ];
         let all: Vec<&Arc<Pod>> = pods.iter().collect();
         let now = Time::parse("2026-01-01T01:00:00Z").unwrap();
-        let order: Vec<&str> = least_needed(now, &all, 7).into_iter().map(|pod| &*pod.object.key.name).collect();
         let wanted = ["a-unassigned", "b-pending", "c-running", "d-cheap", "e-restarted", "f-long-ready", "g-lone"];
-        assert_eq!(order, wanted);
+        for count in 0..=wanted.len() {
+            let order = least_needed(now, &all, count).into_iter().map(|pod| &*pod.object.key.name);
+            assert_eq!(order.collect::<Vec<_>>(), wanted[..count]);
+        }
     }
 }

@@ -17,6 +17,9 @@ use std::sync::Arc;
 /// Pods that one round creates or deletes. Large enough that a thousand replicas take a few rounds, small enough that
 /// other keys get their turn in between.
 const BURST_MAX: usize = 500;
+/// A round walks through all Pods of its set. A very large set may therefore create or delete one for every so many
+/// that it has, which keeps the total work linear.
+const PODS_PER_WRITE: usize = 32;
 /// Between two status writes of a set while its numbers are on the move: a thousand pods that become ready one by one
 /// are told in a few writes. A status that says "done" is never held back.
 const STATUS_INTERVAL_MS: u64 = 200;
@@ -68,6 +71,8 @@ fn reconcile<T: Viewed + AsRef<ReplicaSet>>(ctx: &Ctx<'_>, key: &Key) -> Plan {
     if returns {
         plan.again_in(RETURNING_MS);
     }
+    // Terminating Pods are walked through as well, and each one that ends wakes the set.
+    let cost_us = pods::cost_us(pods.len() + spare.len() + usize::try_from(terminating).unwrap_or(0));
     // The status of a ReplicationController does not have this number.
     let terminating = (T::RESOURCE == resource::REPLICA_SETS).then_some(terminating);
     if !set.deleting() {
@@ -76,7 +81,7 @@ fn reconcile<T: Viewed + AsRef<ReplicaSet>>(ctx: &Ctx<'_>, key: &Key) -> Plan {
             return plan;
         }
         if pods.len() < wanted {
-            create(ctx, set, wanted - pods.len(), &mut plan);
+            create(ctx, set, (wanted - pods.len()).min(burst(&pods)), &mut plan);
         } else if pods.len() > wanted {
             shrink(ctx, set, &pods, pods.len() - wanted, &mut plan);
         }
@@ -86,7 +91,7 @@ fn reconcile<T: Viewed + AsRef<ReplicaSet>>(ctx: &Ctx<'_>, key: &Key) -> Plan {
         }
     }
     if plan.writes.is_empty() {
-        plan.cost_us = pods::cost_us(pods.len());
+        plan.cost_us = cost_us;
     }
     write_status(ctx, set, &pods, terminating, &mut plan);
     plan
@@ -147,15 +152,19 @@ fn adopt_and_release(ctx: &Ctx<'_>, set: &ReplicaSet, strays: &[&Arc<Pod>], plan
     plan.writes.truncate(BURST_MAX);
 }
 
+fn burst(pods: &[&Arc<Pod>]) -> usize {
+    BURST_MAX.max(pods.len() / PODS_PER_WRITE)
+}
+
 fn create(ctx: &Ctx<'_>, set: &ReplicaSet, missing: usize, plan: &mut Plan) {
     // After a refusal one pod tries the way for the others.
-    let burst = if ctx.history.failures > 0 { 1 } else { BURST_MAX };
+    let count = if ctx.history.failures > 0 { 1 } else { missing };
     let pod = pods::from_template(&set.object, &set.object.part("spec.template"));
-    pods::create_many(ctx, &set.object, pod, missing.min(burst), plan);
+    pods::create_many(ctx, &set.object, pod, count, plan);
 }
 
 fn shrink(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], surplus: usize, plan: &mut Plan) {
-    let (absent, surplus) = (Absent::of(ctx, set), surplus.min(BURST_MAX));
+    let (absent, surplus) = (Absent::of(ctx, set), surplus.min(burst(pods)));
     let is_back = |pod: &&Arc<Pod>| absent.standing(pod) == Presence::Back;
     let (back, others): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) = pods.iter().copied().partition(is_back);
     let mut victims = pods::least_needed(ctx.now, &others, surplus);
@@ -184,7 +193,9 @@ fn write_status(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], terminating
         && available == set.replicas
         && !(only_ending && terminating.is_some_and(|count| count > 0));
     let is_first = set.status.observed != set.generation;
-    if !settled && failure.is_none() && plan.defers_status(ctx, is_first, STATUS_INTERVAL_MS) {
+    // A very large set writes Pods in every round for minutes, so its status would never have its turn.
+    let is_long = plan.writes.len() > BURST_MAX;
+    if !settled && !is_long && failure.is_none() && plan.defers_status(ctx, is_first, STATUS_INTERVAL_MS) {
         return;
     }
     if counts.ready > counts.available {
