@@ -9,6 +9,7 @@ mod client;
 mod compiled;
 mod compose;
 mod development;
+mod dormant;
 mod embedded;
 mod families;
 mod feeds;

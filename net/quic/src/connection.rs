@@ -1,5 +1,6 @@
 //! A QUIC connection to one peer, and its streams.
 
+use crate::driver::Driver;
 use crate::endpoint::{DATAGRAM_BYTES, STREAMS_START};
 use crate::error::QuicError;
 use crate::header::{HEADER_BYTES_MAX, StreamHeader};
@@ -10,14 +11,14 @@ use bytes::Bytes;
 use dhow_pki::{KeyId, Subject, subject_of};
 use quinn::{SendStream, VarInt};
 use rustls_pki_types::CertificateDer;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::watch;
 
 /// The most streams that a peer may have open. Beyond it, it waits.
@@ -30,6 +31,8 @@ const HEADER: Duration = Duration::from_secs(10);
 pub(crate) const UNSENT_BYTES_MAX: usize = 128 * 1024;
 /// How soon a full link is looked at again. quinn tells when there is any place at all, which is too late.
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
+/// Maximum bytes of one vectored write. They are copied before it is known how many flow control allows.
+const JOINED_BYTES_MAX: usize = 64 * 1024;
 /// A datagram that nobody reads: no other begins with this byte.
 const PING: Bytes = Bytes::from_static(&[6]);
 /// The code with which a stream is broken off. There is nothing to tell: the other side sees a reset.
@@ -41,6 +44,7 @@ pub struct Connection(Arc<Inner>);
 
 struct Inner {
     connection: quinn::Connection,
+    driver: Option<Arc<Driver>>,
     peer: String,
     organizations: Vec<String>,
     key: KeyId,
@@ -52,7 +56,11 @@ struct Inner {
 }
 
 impl Connection {
-    pub(crate) fn new(connection: quinn::Connection, readers: Readers) -> Result<Connection, QuicError> {
+    pub(crate) fn new(
+        connection: quinn::Connection,
+        driver: Option<Arc<Driver>>,
+        readers: Readers,
+    ) -> Result<Connection, QuicError> {
         let peer = connection
             .peer_identity()
             .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok())
@@ -64,7 +72,17 @@ impl Connection {
         };
         let allowed = AtomicU32::new(STREAMS_START);
         let (accepted, heartbeat) = Default::default();
-        Ok(Connection(Arc::new(Inner { connection, peer, organizations, key, readers, accepted, allowed, heartbeat })))
+        Ok(Connection(Arc::new(Inner {
+            connection,
+            driver,
+            peer,
+            organizations,
+            key,
+            readers,
+            accepted,
+            allowed,
+            heartbeat,
+        })))
     }
 
     /// The common name of the peer's verified certificate, `system:node:n1` for one.
@@ -102,8 +120,10 @@ impl Connection {
     pub async fn open(&self, header: &StreamHeader) -> Result<BiStream, QuicError> {
         let opened = tokio::time::timeout(OPEN, self.0.connection.open_bi()).await;
         let (send, recv) = opened.map_err(|_| QuicError::TimedOut)?.map_err(lost)?;
-        let mut stream = BiStream { send, recv: self.0.readers.add(recv), ended: false, _count: None };
-        stream.send.write_all(&header.encode()).await.map_err(lost)?;
+        let (recv, driver) = (self.0.readers.add(recv), self.0.driver.clone());
+        let mut stream = BiStream { send, recv, driver, is_of_pod: false, ended: false, _count: None };
+        stream.classify(header);
+        stream.write_all(&header.encode()).await.map_err(lost)?;
         Ok(stream)
     }
 
@@ -127,12 +147,15 @@ impl Connection {
             self.0.allowed.store(allowed * 2, Ordering::Relaxed);
             self.0.connection.set_max_concurrent_bi_streams((allowed * 2).into());
         }
-        Ok(Opened(BiStream { send, recv: self.0.readers.add(recv), ended: false, _count: Some(count) }))
+        let (recv, driver) = (self.0.readers.add(recv), self.0.driver.clone());
+        Ok(Opened(BiStream { send, recv, driver, is_of_pod: false, ended: false, _count: Some(count) }))
     }
 
     /// Sends one datagram; it may get lost.
     pub fn send_datagram(&self, payload: Bytes) -> Result<(), QuicError> {
-        match self.0.connection.send_datagram(payload) {
+        let send = || self.0.connection.send_datagram(payload);
+        let sent = if let Some(driver) = &self.0.driver { driver.write_now(send) } else { send() };
+        match sent {
             Ok(()) => Ok(()),
             Err(quinn::SendDatagramError::ConnectionLost(error)) => Err(lost(error)),
             Err(_) => Err(QuicError::TooLarge),
@@ -261,7 +284,9 @@ impl Opened {
     pub async fn header(self) -> Result<(StreamHeader, BiStream), QuicError> {
         let Opened(mut stream) = self;
         let header = tokio::time::timeout(HEADER, read_header(&mut stream)).await;
-        Ok((header.map_err(|_| QuicError::TimedOut)??, stream))
+        let header = header.map_err(|_| QuicError::TimedOut)??;
+        stream.classify(&header);
+        Ok((header, stream))
     }
 }
 
@@ -279,8 +304,28 @@ async fn read_header(stream: &mut BiStream) -> Result<StreamHeader, QuicError> {
 pub struct BiStream {
     send: SendStream,
     pub(crate) recv: Reader,
+    driver: Option<Arc<Driver>>,
+    /// Set if the stream carries a Pod's connection. Writes to others, such as those of Raft, are never deferred.
+    is_of_pod: bool,
     ended: bool,
     _count: Option<Count>,
+}
+
+impl BiStream {
+    fn classify(&mut self, header: &StreamHeader) {
+        self.is_of_pod = matches!(header, StreamHeader::Tcp { .. });
+        if let (Some(driver), true) = (&self.driver, self.is_of_pod) {
+            driver.share();
+        }
+    }
+
+    fn send<T>(&mut self, len: usize, write: impl FnOnce(&mut SendStream) -> T) -> T {
+        match &self.driver {
+            Some(driver) if self.is_of_pod => driver.write(len, || write(&mut self.send)),
+            Some(driver) => driver.write_now(|| write(&mut self.send)),
+            None => write(&mut self.send),
+        }
+    }
 }
 
 impl Drop for BiStream {
@@ -288,6 +333,9 @@ impl Drop for BiStream {
         // The other direction is stopped by quinn. An error means that the stream has ended before.
         if !self.ended && self.send.reset(RESET).is_err() {
             tracing::trace!("stream was already closed");
+        }
+        if let (Some(driver), true) = (&self.driver, self.is_of_pod) {
+            driver.write(0, || self.recv.stop());
         }
     }
 }
@@ -300,7 +348,24 @@ impl AsyncRead for BiStream {
 
 impl AsyncWrite for BiStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes)
+        self.send(bytes.len(), |send| AsyncWrite::poll_write(Pin::new(send), cx, bytes))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut joined =
+            Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum::<usize>().min(JOINED_BYTES_MAX));
+        for slice in slices {
+            joined.extend_from_slice(&slice[..slice.len().min(JOINED_BYTES_MAX - joined.len())]);
+        }
+        self.send(joined.len(), |send| {
+            let mut chunks = [Bytes::from(joined)];
+            let written = pin!(send.write_chunks(&mut chunks)).poll(cx)?;
+            written.map(|written| Ok(written.bytes))
+        })
     }
 
     fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -311,7 +376,7 @@ impl AsyncWrite for BiStream {
         if !self.ended {
             self.ended = true;
             // An error means that the peer wants no more: then it has all that it wants.
-            if self.send.finish().is_err() {
+            if self.send(0, SendStream::finish).is_err() {
                 tracing::trace!("peer had already stopped the stream");
             }
         }

@@ -2,17 +2,18 @@
 
 use crate::connection::Connection;
 use crate::error::QuicError;
+use crate::host_socket::HostSocket;
 use crate::relay::detours::Detour;
 use crate::relay::packet::NodeAddr;
 use crate::relay::socket::Socket;
-use crate::runtime::BatchingRuntime;
+use crate::runtime::{BatchingRuntime, with_driver};
 use crate::tls::Tls;
 use crate::unread::{Readers, STREAM_WINDOW};
 use parking_lot::RwLock;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{
     AckFrequencyConfig, AsyncUdpSocket, ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout,
-    MtuDiscoveryConfig, Runtime, TransportConfig, VarInt,
+    MtuDiscoveryConfig, TransportConfig, VarInt,
 };
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
@@ -130,8 +131,10 @@ impl Endpoint {
         let open = || -> io::Result<(quinn::Endpoint, Arc<Socket>)> {
             let socket = Arc::new(Socket::new(host_socket(socket)?)?);
             let (server, runtime) = (Some(server), Arc::new(BatchingRuntime));
-            let endpoint = quinn::Endpoint::new_with_abstract_socket(config, server, socket.clone(), runtime)?;
-            Ok((endpoint, socket))
+            let (endpoint, driver) =
+                with_driver(|| quinn::Endpoint::new_with_abstract_socket(config, server, socket.clone(), runtime));
+            driver.inspect(|driver| driver.share());
+            Ok((endpoint?, socket))
         };
         let (endpoint, socket) = open().map_err(|error| QuicError::Bind { addr, reason: error.to_string() })?;
         let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
@@ -228,10 +231,11 @@ impl Endpoint {
         let crypto = self.0.client.read().clone();
         let mut config = quinn::ClientConfig::new(crypto);
         config.transport_config(Arc::new(transport));
-        let connecting = self.0.endpoint.connect_with(config, addr, server_name).map_err(|error| failed(&error))?;
+        let (connecting, driver) = with_driver(|| self.0.endpoint.connect_with(config, addr, server_name));
+        let connecting = connecting.map_err(|error| failed(&error))?;
         match tokio::time::timeout(HANDSHAKE, connecting).await {
             Err(_) => Err(QuicError::TimedOut),
-            Ok(made) => Connection::new(made.map_err(|error| failed(&error))?, self.0.readers.clone()),
+            Ok(made) => Connection::new(made.map_err(|error| failed(&error))?, driver, self.0.readers.clone()),
         }
     }
 
@@ -277,7 +281,7 @@ fn host_socket(socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
     let options = socket2::SockRef::from(&socket);
     options.set_recv_buffer_size(SOCKET_BYTES)?;
     options.set_send_buffer_size(SOCKET_BYTES)?;
-    quinn::TokioRuntime.wrap_udp_socket(socket)
+    Ok(HostSocket::new(socket)?)
 }
 
 /// What lets an endpoint that has come back on its old port tell its peers that their links are dead: the same reset
@@ -387,15 +391,16 @@ async fn accept(endpoint: quinn::Endpoint, place: impl Fn(SocketAddr) -> Handle,
 async fn handshake(incoming: quinn::Incoming, callers: Callers) {
     let Callers { accepted, strangers, readers } = callers;
     let from = incoming.remote_address();
-    let made = match tokio::time::timeout(HANDSHAKE, incoming).await {
+    let (connecting, driver) = with_driver(|| incoming.accept());
+    let made = match tokio::time::timeout(HANDSHAKE, async { connecting?.await }).await {
         Ok(Err(error)) if is_strange(&error) => {
             strangers.send_modify(|count| *count += 1);
             // They call again and again; the owner of the endpoint says it once, in words.
             return tracing::debug!(%from, %error, "rejected a connection from another cluster");
         }
-        Ok(made) => {
-            made.map_err(|error| QuicError::Lost(error.to_string())).and_then(|made| Connection::new(made, readers))
-        }
+        Ok(made) => made
+            .map_err(|error| QuicError::Lost(error.to_string()))
+            .and_then(|made| Connection::new(made, driver, readers)),
         Err(_) => Err(QuicError::TimedOut),
     };
     match made {

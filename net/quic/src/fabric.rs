@@ -591,7 +591,7 @@ fn deliver(inner: &Inner, node: &NodeName, datagram: Bytes) {
     }
 }
 
-/// Serves one stream to its end.
+/// Serves one stream, or hands it to its owner.
 async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Opened) {
     let (header, mut stream) = match opened.header().await {
         Ok(accepted) => accepted,
@@ -600,23 +600,15 @@ async fn serve_stream(inner: Arc<Inner>, peer: String, trust: Trust, opened: Ope
     match header {
         StreamHeader::Tcp { from, to } => {
             let accepted = inner.switch.accept_remote(&node_of(&peer), from, to).await;
-            // The stream outlives neither the connection nor the pod, whatever the fabric does.
-            drop(inner);
-            let carried = match accepted {
-                Ok(pod) => match stream.write_u8(0).await {
-                    Ok(()) => dhow_switch::splice(pod, stream).await,
-                    Err(error) => {
-                        // The caller has given up: the pod must not take that for an orderly end.
-                        pod.reset();
-                        Err(error)
-                    }
-                },
+            let answered = match accepted {
+                // If the caller has given up, the Pod sees a reset.
+                Ok(pod) => stream.write_u8(0).await.map(|()| pod.attach(Box::new(stream))),
                 Err(refusal) => match stream.write_u8(code_of(refusal)).await {
                     Ok(()) => stream.shutdown().await,
                     Err(error) => Err(error),
                 },
             };
-            if let Err(error) = carried {
+            if let Err(error) = answered {
                 tracing::trace!(peer, %error, "stream failed");
             }
         }

@@ -13,11 +13,13 @@
 
 pub mod channels;
 mod connection;
+mod driver;
 mod endpoint;
 mod error;
 mod fabric;
 mod header;
 mod heartbeat;
+mod host_socket;
 mod reach;
 mod relay;
 mod roster;

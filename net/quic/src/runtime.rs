@@ -1,21 +1,27 @@
-//! A Tokio runtime adapter for quinn whose connection tasks yield to other ready tasks first.
-//!
-//! Every stream write wakes the connection's task. If that task ran immediately, each small write would be sent in its
-//! own packet, with its own system call, encryption and acknowledgment. Yielding lets the writes of all ready tasks
-//! share a packet.
+//! A Tokio runtime adapter for quinn that runs its futures as [`Driver`]s.
 
+use crate::driver::{Driver, Task};
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
+use std::cell::Cell;
 use std::io;
-use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::time::Instant;
-use tokio::task::yield_now;
+use tokio::runtime::Handle;
 
 #[derive(Debug)]
 pub(crate) struct BatchingRuntime;
 
-type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+thread_local! {
+    /// The last future that quinn has spawned on this thread. quinn has no other way to tell which one is a connection's.
+    static SPAWNED: Cell<Weak<Driver>> = const { Cell::new(Weak::new()) };
+}
+
+/// Calls `start`, which starts one endpoint or connection, and returns its driver with the result.
+pub(crate) fn with_driver<T>(start: impl FnOnce() -> T) -> (T, Option<Arc<Driver>>) {
+    SPAWNED.take();
+    (start(), SPAWNED.take().upgrade())
+}
 
 impl Runtime for BatchingRuntime {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
@@ -23,7 +29,7 @@ impl Runtime for BatchingRuntime {
     }
 
     fn spawn(&self, task: Task) {
-        TokioRuntime.spawn(Box::pin(YieldFirst { task, has_waited: false }));
+        SPAWNED.set(Arc::downgrade(&Driver::spawn(task, Handle::current())));
     }
 
     fn wrap_udp_socket(&self, socket: std::net::UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
@@ -32,25 +38,6 @@ impl Runtime for BatchingRuntime {
 
     fn now(&self) -> Instant {
         TokioRuntime.now()
-    }
-}
-
-/// A task that goes to the end of the queue each time that it is woken.
-struct YieldFirst {
-    task: Task,
-    has_waited: bool,
-}
-
-impl Future for YieldFirst {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        self.has_waited = !self.has_waited;
-        if self.has_waited {
-            // Not by waking itself: so it would pass the tasks that other threads have woken, as those of pods do.
-            ready!(pin!(yield_now()).poll(cx));
-        }
-        self.task.as_mut().poll(cx)
     }
 }
 
@@ -66,7 +53,8 @@ mod tests {
             let said = said.clone();
             async move { said.send(word).unwrap() }
         };
-        BatchingRuntime.spawn(Box::pin(say("connection")));
+        let ((), driver) = with_driver(|| BatchingRuntime.spawn(Box::pin(say("connection"))));
+        driver.unwrap().write_now(|| ());
         tokio::spawn(say("stream"));
         let here = tokio::runtime::Handle::current();
         let pod = say("pod's stream");

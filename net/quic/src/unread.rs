@@ -5,8 +5,9 @@
 //! those that have stalled longest are reset.
 
 use crate::connection::RESET;
+use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
-use quinn::RecvStream;
+use quinn::{RecvStream, VarInt};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -22,6 +23,9 @@ use tokio::sync::Notify;
 pub(crate) const STREAM_WINDOW: u32 = 1024 * 1024;
 /// Limit for stalled streams of an endpoint, 256 MiB if all are full. Beyond it the oldest ones are reset.
 const STALLED_MAX: usize = 256;
+/// Unread bytes that a stream may hold without counting as stalled, as many as a connection within a node. Idle
+/// connections often hold a few, such as a TLS session ticket.
+const HARMLESS_BYTES: usize = 64 * 1024;
 /// The time between two looks at the streams, while there are enough of them.
 const SWEEP: Duration = Duration::from_secs(1);
 /// Looks at which a stream must have stood still before it is reset: a program that computes pauses too.
@@ -53,6 +57,8 @@ pub(crate) struct Reader {
 
 struct Half {
     recv: RecvStream,
+    /// Bytes that a look has taken out of quinn to count them.
+    ahead: BytesMut,
     /// Of the task that waits for bytes.
     waker: Option<Waker>,
     /// Whether somebody has tried to read since the last look.
@@ -65,7 +71,7 @@ struct Half {
 
 impl Readers {
     pub(crate) fn add(&self, recv: RecvStream) -> Reader {
-        let half = Half { recv, waker: None, moved: true, still: 0, broken: false };
+        let half = Half { recv, ahead: BytesMut::new(), waker: None, moved: true, still: 0, broken: false };
         let half = Arc::new(Mutex::new(half));
         let mut streams = self.0.streams.lock();
         let id = streams.next;
@@ -115,23 +121,27 @@ impl Half {
         self.still
     }
 
-    /// Whether bytes are there. Takes none.
+    /// Returns whether more than [`HARMLESS_BYTES`] are there.
     fn has_unread(&mut self) -> bool {
         // The waker is the one that is registered already: asking must not take a waiting reader's place.
         let waker = self.waker.clone().unwrap_or_else(|| Waker::noop().clone());
-        match pin!(self.recv.read_chunk(0, true)).poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(Ok(Some(_))) => true,
-            Poll::Ready(Ok(None)) | Poll::Pending => false,
-            Poll::Ready(Err(_)) => {
-                // quinn tells a reset once only, and takes the stream for ended afterwards.
-                self.broken = true;
-                false
+        loop {
+            let room = HARMLESS_BYTES - self.ahead.len();
+            match pin!(self.recv.read_chunk(room, true)).poll(&mut Context::from_waker(&waker)) {
+                Poll::Ready(Ok(Some(_))) if room == 0 => return true,
+                Poll::Ready(Ok(Some(chunk))) => self.ahead.extend_from_slice(&chunk.bytes),
+                Poll::Ready(Ok(None)) | Poll::Pending => return false,
+                Poll::Ready(Err(_)) => {
+                    // quinn tells a reset once only, and takes the stream for ended afterwards.
+                    self.broken = true;
+                    return false;
+                }
             }
         }
     }
 
     fn reset(&mut self) {
-        self.broken = true;
+        (self.broken, self.ahead) = (true, BytesMut::new());
         if self.recv.stop(RESET).is_err() {
             tracing::trace!("stream was already closed");
         }
@@ -148,11 +158,27 @@ impl Reader {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
         half.moved = true;
+        if !half.ahead.is_empty() {
+            let len = half.ahead.len().min(buf.remaining());
+            buf.put_slice(&half.ahead[..len]);
+            half.ahead.advance(len);
+            if half.ahead.is_empty() {
+                half.ahead = BytesMut::new();
+            }
+            return Poll::Ready(Ok(()));
+        }
         let read = AsyncRead::poll_read(Pin::new(&mut half.recv), cx, buf);
         if read.is_pending() && half.waker.as_ref().is_none_or(|waker| !waker.will_wake(cx.waker())) {
             half.waker = Some(cx.waker().clone());
         }
         read
+    }
+
+    /// Tells the peer that nothing more is read, as dropping does.
+    pub(crate) fn stop(&self) {
+        if self.half.lock().recv.stop(VarInt::from_u32(0)).is_err() {
+            tracing::trace!("stream was already closed");
+        }
     }
 }
 
@@ -188,16 +214,21 @@ pub(crate) mod tests {
         let (here, there) = tokio::join!(a.connect(b.local_addr(), "n"), b.accept());
         let (here, there) = (here.unwrap(), there.unwrap());
         let (mut sent, mut received): (Vec<BiStream>, Vec<BiStream>) = (Vec::new(), Vec::new());
-        for _ in 0..3 {
+        for len in [HARMLESS_BYTES + 1, HARMLESS_BYTES + 1, HARMLESS_BYTES] {
             let mut stream = here.open(&StreamHeader::Kubelet).await.unwrap();
-            stream.write_all(b"ab").await.unwrap();
+            stream.write_all(b"a").await.unwrap();
+            stream.write_all(&vec![b'b'; len]).await.unwrap();
             let (_, mut other) = there.accept().await.unwrap();
             assert_eq!(other.read_u8().await.unwrap(), b'a');
             sent.push(stream);
             received.push(other);
         }
-        // The last one has nothing unread: it waits, which is no stalling.
-        assert_eq!(received[2].read_u8().await.unwrap(), b'b');
+        // The last one holds too little to count as stalled.
+        for stream in &received[..2] {
+            while !stream.recv.half.lock().has_unread() {
+                tokio::task::yield_now().await;
+            }
+        }
         let readers = there.readers();
         // The first look forgives the reads above.
         for _ in 0..STILL_MIN {
@@ -207,8 +238,12 @@ pub(crate) mod tests {
         readers.sweep(1);
         let error = received[0].read_u8().await.err().map(|error| error.kind());
         assert_eq!(error, Some(io::ErrorKind::ConnectionReset), "the one that has stalled longest");
-        assert_eq!(received[1].read_u8().await.unwrap(), b'b');
+        assert_eq!(received[2].recv.half.lock().still, 0);
+        let mut bytes = vec![0; HARMLESS_BYTES + 1];
+        received[1].read_exact(&mut bytes).await.unwrap();
+        assert!(bytes.iter().all(|byte| *byte == b'b'));
         sent[2].write_all(b"c").await.unwrap();
+        received[2].read_exact(&mut bytes[..HARMLESS_BYTES]).await.unwrap();
         assert_eq!(received[2].read_u8().await.unwrap(), b'c');
         drop(received);
         assert!(readers.0.streams.lock().by_id.is_empty(), "what is gone is forgotten");

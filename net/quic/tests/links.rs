@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "links/pod_streams.rs"]
+mod pod_streams;
+
 use bytes::Bytes;
 use dhow_mesh::{Update, Workload};
 use dhow_quic::{Endpoint, Fabric, KubeletStream, Path, QuicError, Relay, StreamHeader, Tls};

@@ -6,9 +6,10 @@ use crate::dns;
 use crate::error::NetError;
 use crate::held::ServiceWatch;
 use crate::host_stream::HostStream;
+use crate::idle;
 use crate::pod::{Pod, caller_of};
 use crate::policy::Contact;
-use crate::splice::splice;
+use crate::remote_stream::RemoteStream;
 use crate::stream::{Ends, Stream};
 use crate::switch::{Duplex, Switch};
 use dhow_mesh::{Backends, Call, Exchange, HOST_IP, LoadGuard, Origin, Pick, Proto, Route};
@@ -16,6 +17,7 @@ use dhow_types::{NodeName, Time};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 /// What failed attempts of one connect may cost. A pod of this node refuses at once, which is free, so that pods that
@@ -336,9 +338,6 @@ pub(crate) enum Reached {
     Socket(tokio::net::TcpStream),
 }
 
-/// The caller's end, and, for a stream to another node, the two that are left to be carried.
-type Made = (Stream, Option<(Stream, Box<dyn Duplex>)>);
-
 /// A connect that has to wait for another machine, or for a pod.
 pub(crate) struct Waiting {
     dial: Dial,
@@ -348,33 +347,29 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
-    /// Carries the connect on, gives the stream to `done`, and then carries the bytes of a stream to another node until
-    /// it ends. Ends early when nobody waits for the result any more.
+    /// Returns the runtime for [`Waiting::run`]. A connect to another node stays on the caller's, so that no other thread
+    /// has to wake up for it.
+    pub(crate) fn runtime(&self) -> Handle {
+        let is_to_node = matches!(self.hop, Some(Hop { target: Target::Node(_), .. }));
+        is_to_node.then(idle::runtime).flatten().unwrap_or_else(|| self.dial.switch.runtime())
+    }
+
+    /// Carries the connect on and gives the stream to `done`. Ends early when nobody waits for the result any more.
     pub(crate) async fn run(self, mut done: oneshot::Sender<Result<Stream, NetError>>) {
-        let made = tokio::select! {
-            made = self.connect() => made,
-            () = done.closed() => return,
-        };
-        let (result, carried) = match made {
-            Ok((stream, carried)) => (Ok(stream), carried),
-            Err(error) => (Err(error), None),
-        };
-        // Whoever has gone meanwhile drops the stream, which ends the carrying too.
-        drop(done.send(result));
-        if let Some((inner, duplex)) = carried
-            && let Err(error) = splice(inner, duplex).await
-        {
-            tracing::trace!(%error, "stream to another node failed");
+        tokio::select! {
+            // Whoever has gone meanwhile drops the stream.
+            made = self.connect() => drop(done.send(made)),
+            () = done.closed() => {}
         }
     }
 
-    async fn connect(self) -> Result<Made, NetError> {
+    async fn connect(self) -> Result<Stream, NetError> {
         let Waiting { mut dial, mut hop, from } = self;
         loop {
             let mut elsewhere = match hop.take() {
                 Some(hop) => hop,
                 None => match dial.next_in_time().await.map(|next| dial.try_here(next, from))? {
-                    Tried::Done(stream) => return Ok((stream, None)),
+                    Tried::Done(stream) => return Ok(stream),
                     Tried::Elsewhere(hop) => hop,
                     Tried::Failed(addr, error) => {
                         dial.refused_here(addr, error);
@@ -386,7 +381,9 @@ impl Waiting {
             let version = dial.switch.policy_version();
             match dial.reach(&elsewhere, from).await.and_then(|reached| dial.join(reached, load, from, addr)) {
                 // The policies may have changed since they were asked, when the connection was not there to be looked at.
-                Ok(made) if version != dial.switch.policy_version() => return dial.settle(addr).await.map(|()| made),
+                Ok(made) if version != dial.switch.policy_version() => {
+                    return dial.settle(addr).await.inspect_err(|_| made.reset()).map(|()| made);
+                }
                 Ok(made) => {
                     dial.accepted(addr);
                     return Ok(made);
@@ -398,27 +395,28 @@ impl Waiting {
 }
 
 impl Dial {
-    /// Gives the caller its end of what was reached, and what is left to carry.
+    /// Gives the caller its end of what was reached.
     fn join(
         &self,
         reached: Reached,
         load: Option<LoadGuard>,
         from: SocketAddr,
         to: SocketAddr,
-    ) -> Result<Made, NetError> {
-        let (stream, carried) = match reached {
+    ) -> Result<Stream, NetError> {
+        let stream = match reached {
             Reached::Duplex(duplex) => {
-                let (caller, inner) = Stream::pair(Ends { from, called: self.to, to });
-                (caller, Some((inner, duplex)))
+                let remote = RemoteStream::new(self.switch.runtime());
+                remote.attach(duplex);
+                Stream::remote(remote, from, self.to)
             }
             Reached::Socket(socket) => {
                 if let Err(error) = socket.set_nodelay(true) {
                     tracing::debug!(%error, "setting TCP_NODELAY failed");
                 }
                 dhow_outbound::keep_alive(&socket);
-                (Stream::host(HostStream::new(socket, self.switch.runtime()), from, self.to), None)
+                Stream::host(HostStream::new(socket, self.switch.runtime()), from, self.to)
             }
         };
-        Ok((caller_of(self.source.as_ref(), stream, load, to)?, carried))
+        caller_of(self.source.as_ref(), stream, load, to)
     }
 }

@@ -9,7 +9,9 @@
 //! Invariants: every buffer, queue and list is bounded. A node-local stream has no task. Removing a Pod resets all its
 //! connections and wakes all tasks that wait on them. A Pod can never reach the host's loopback or link-local
 //! addresses, or an unassigned cluster address, except for the ports that are opened to it. Locks are held for lookups
-//! and for moving bytes, never across an await or a waker call. The crate knows nothing about WASI, HTTP or QUIC.
+//! and for moving bytes, never across an await. Only a stream to another node calls wakers under a lock, its own or the
+//! link's, so a waker that is given to a [`Stream`] must not use or drop any stream. The crate knows nothing about WASI,
+//! HTTP or QUIC.
 
 mod address;
 mod denials;
@@ -20,6 +22,7 @@ mod egress;
 mod error;
 mod held;
 mod host_stream;
+pub mod idle;
 mod intercept;
 mod listener;
 mod loopback;
@@ -32,6 +35,7 @@ mod pod_dns;
 mod policy;
 mod ports;
 mod reachability;
+mod remote_stream;
 mod splice;
 mod stream;
 mod switch;
@@ -51,6 +55,7 @@ pub use node_ports::{
 pub use pod::{Bound, PodIdentity, PodNet, Traffic};
 pub use pod_dns::{DnsPolicy, PodDns};
 pub use policy::Verifier;
+pub use remote_stream::Accepted;
 pub use splice::splice;
 pub use stream::{KeepAlive, Stream};
 pub use switch::{BoxFuture, Config, Connecting, Duplex, Remote, Resolving, Switch};

@@ -100,6 +100,17 @@ impl Queue {
         !state.open
     }
 
+    fn park(&self, waker: &Waker) -> bool {
+        let _unused = {
+            let mut state = self.state.lock();
+            if !state.waiting.is_empty() || !state.open {
+                return false;
+            }
+            (std::mem::take(&mut state.waiting), std::mem::replace(&mut state.wakers, vec![waker.clone()]))
+        };
+        true
+    }
+
     fn take(&self) -> Option<Result<Incoming, NetError>> {
         let mut state = self.state.lock();
         match state.waiting.pop_front() {
@@ -166,6 +177,13 @@ impl Listener {
         self.queue.close_if_empty()
     }
 
+    /// Prepares for a long wait without a task: frees the buffers of past connections, and makes `waker` the only one that
+    /// the next connection or the Pod's removal wakes. Returns `false`, and wakes nothing, if either has happened already.
+    pub fn park(&self, waker: &Waker) -> bool {
+        self.bound.net().pod.shrink();
+        self.queue.park(waker)
+    }
+
     /// Ready when [`Listener::try_accept`] has something to say; takes nothing.
     pub fn poll_acceptable(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.queue.poll_ready(cx)
@@ -228,6 +246,29 @@ mod tests {
     use serde_json::json;
     use std::io::{ErrorKind, Read};
     use std::net::IpAddr;
+
+    #[test]
+    fn parking_misses_no_connection_and_forgets_earlier_wakers() {
+        #[derive(Default)]
+        struct Flag(std::sync::atomic::AtomicBool);
+        impl std::task::Wake for Flag {
+            fn wake(self: Arc<Self>) {
+                self.0.store(true, std::sync::atomic::Ordering::Relaxed);
+            }
+        }
+        let (queue, [earlier, parked]) = (Queue::new(8), [(); 2].map(|()| Arc::new(Flag::default())));
+        assert!(queue.poll_ready(&mut Context::from_waker(&earlier.clone().into())).is_pending());
+        assert!(queue.park(&parked.clone().into()));
+        assert_eq!(Arc::strong_count(&earlier), 1);
+        let (from, to) = ("10.64.0.3:4000".parse().unwrap(), "10.64.0.2:80".parse().unwrap());
+        let (_caller, callee) = Stream::pair(crate::stream::Ends { from, called: to, to });
+        assert!(queue.offer(Incoming::Ready(callee)).is_none());
+        assert!(parked.0.load(std::sync::atomic::Ordering::Relaxed));
+        assert!(!queue.park(Waker::noop()), "a connection waits");
+        assert!(matches!(queue.take(), Some(Ok(_))) && queue.park(Waker::noop()));
+        queue.close();
+        assert!(!queue.park(Waker::noop()), "the Pod is gone");
+    }
 
     /// Clients outside take their connections for made while they wait to be accepted.
     #[tokio::test]

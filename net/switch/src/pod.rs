@@ -198,6 +198,20 @@ impl Pod {
         self.sockets.lock().connections.iter().map(|(id, (_, contact))| (*id, *contact)).collect()
     }
 
+    /// Whether a connection has ever been registered.
+    pub(crate) fn has_had_connections(&self) -> bool {
+        self.sockets.lock().next_connection > 0
+    }
+
+    /// Frees what past connections have left behind. An emptied map keeps its last node.
+    pub(crate) fn shrink(&self) {
+        *self.callers.lock() = Vec::new();
+        let connections = &mut self.sockets.lock().connections;
+        if connections.is_empty() {
+            *connections = BTreeMap::new();
+        }
+    }
+
     pub(crate) fn has_connection(&self, id: u64) -> bool {
         self.sockets.lock().connections.contains_key(&id)
     }
@@ -232,13 +246,18 @@ impl Pod {
 
     /// Connects to whoever listens on `ends.to`, and gives the caller's end.
     pub(crate) fn connect(self: &Arc<Self>, ends: Ends) -> Result<Stream, NetError> {
-        let queue = self.queue(ends.to)?;
         let (caller, callee) = Stream::pair(ends);
-        let registration =
-            self.register(callee.breaker(), Contact::from(ends.from.ip(), ends.to.port(), Proto::Tcp))?;
+        self.offer(callee).map(|()| caller)
+    }
+
+    /// Gives the callee's end of a connection to whoever listens on its local address.
+    pub(crate) fn offer(self: &Arc<Self>, callee: Stream) -> Result<(), NetError> {
+        let (from, to) = (callee.peer_addr(), callee.local_addr());
+        let queue = self.queue(to)?;
+        let registration = self.register(callee.breaker(), Contact::from(from.ip(), to.port(), Proto::Tcp))?;
         let callee = callee.with_registration(registration);
         match queue.offer(Incoming::Ready(callee)) {
-            None => Ok(caller),
+            None => Ok(()),
             Some(_) => Err(NetError::Refused),
         }
     }

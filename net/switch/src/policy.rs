@@ -176,7 +176,11 @@ impl Switch {
             return;
         }
         let is_known_afar = pod.pod.set_workload(self.known().share(workload, self.pod_count()));
-        self.policies_changed();
+        self.known().version.fetch_add(1, Ordering::Relaxed);
+        // A sweep visits all Pods, and a new one has no connection to review. One that it gets later sees the new version.
+        if pod.pod.has_had_connections() {
+            self.policies_changed();
+        }
         if let Some(remote) = self.remote().filter(|_| is_known_afar) {
             pod.identity().ips.iter().for_each(|ip| remote.tell_changed(ip));
         }

@@ -34,6 +34,9 @@ impl<T> Ports<T> {
             _ => addr,
         };
         let at = self.taken.partition_point(|(other, _)| other.port() <= addr.port());
+        if self.taken.is_empty() {
+            self.taken.reserve_exact(1);
+        }
         self.taken.insert(at, (addr, value));
         Ok(addr)
     }

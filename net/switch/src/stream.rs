@@ -2,13 +2,15 @@
 //!
 //! Two Pods on one node communicate through one [`Half`] per direction. A connection that arrives on a node port or
 //! leaves the cluster is a host socket that the Pod uses directly, with no task or copy between the Pod and the kernel.
-//! Both kinds offer `AsyncRead + AsyncWrite` and non-blocking byte-level calls.
+//! In the same way, a Pod uses the stream of a link to another node directly. All kinds offer `AsyncRead + AsyncWrite`
+//! and non-blocking byte-level calls.
 
 use crate::edges::Edge;
 use crate::error::{ReadError, Reset};
 use crate::host_stream::HostStream;
 use crate::pipe::Half;
 use crate::pod::Registration;
+use crate::remote_stream::RemoteStream;
 use crate::switch::BoxFuture;
 use bytes::Bytes;
 use dhow_mesh::LoadGuard;
@@ -61,6 +63,7 @@ enum End {
         side: usize,
     },
     Host(HostStream),
+    Remote(Arc<RemoteStream>),
 }
 
 /// A connection in memory: `halves[0]` is what side 0 reads, `halves[1]` is what side 1 reads.
@@ -99,6 +102,11 @@ impl Stream {
     /// A connection that the host's kernel carries.
     pub(crate) fn host(stream: HostStream, local: SocketAddr, peer: SocketAddr) -> Stream {
         Stream::new(End::Host(stream), local, peer)
+    }
+
+    /// A connection that a link to another node carries.
+    pub(crate) fn remote(stream: Arc<RemoteStream>, local: SocketAddr, peer: SocketAddr) -> Stream {
+        Stream::new(End::Remote(stream), local, peer)
     }
 
     fn new(end: End, local: SocketAddr, peer: SocketAddr) -> Stream {
@@ -143,6 +151,7 @@ impl Stream {
         match &self.end {
             End::Pipe { pipe, .. } => Breaker::Pipe(Arc::downgrade(pipe)),
             End::Host(host) => host.breaker(),
+            End::Remote(remote) => Breaker::Remote(Arc::downgrade(remote)),
         }
     }
 
@@ -166,6 +175,7 @@ impl Stream {
         let read = match &self.end {
             End::Pipe { pipe, side } => pipe.halves[*side].try_read(max),
             End::Host(host) => host.try_read(max),
+            End::Remote(remote) => remote.try_read(max),
         };
         if let (Some(registration), Ok(Some(bytes))) = (&self.registration, &read) {
             registration.count_received(bytes.len());
@@ -178,6 +188,7 @@ impl Stream {
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[*side].poll_readable(cx),
             End::Host(host) => host.poll_readable(cx),
+            End::Remote(remote) => remote.poll_readable(cx),
         }
     }
 
@@ -197,6 +208,10 @@ impl Stream {
                 let socket = host.socket().clone();
                 Box::pin(async move { socket.ended().await })
             }
+            End::Remote(remote) => {
+                let remote = remote.clone();
+                Box::pin(poll_fn(move |cx| remote.poll_ended(cx)))
+            }
         }
     }
 
@@ -205,6 +220,7 @@ impl Stream {
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].writable_bytes(),
             End::Host(host) => host.writable_bytes(),
+            End::Remote(remote) => remote.writable_bytes(),
         }
     }
 
@@ -217,6 +233,7 @@ impl Stream {
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].try_write(bytes),
             End::Host(host) => host.try_write(bytes),
+            End::Remote(remote) => remote.try_write(&bytes),
         }
     }
 
@@ -225,6 +242,7 @@ impl Stream {
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].poll_writable(cx),
             End::Host(host) => host.poll_writable(cx),
+            End::Remote(remote) => remote.poll_writable(cx),
         }
     }
 
@@ -233,6 +251,7 @@ impl Stream {
         match &self.end {
             End::Pipe { .. } => true,
             End::Host(host) => host.is_flushed(),
+            End::Remote(remote) => remote.is_flushed(),
         }
     }
 
@@ -241,6 +260,7 @@ impl Stream {
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].finish(),
             End::Host(host) => host.shutdown_write(),
+            End::Remote(remote) => remote.shutdown_write(),
         }
     }
 
@@ -249,6 +269,7 @@ impl Stream {
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[*side].discard(),
             End::Host(host) => host.shutdown_read(),
+            End::Remote(remote) => remote.shutdown_read(),
         }
     }
 
@@ -257,6 +278,7 @@ impl Stream {
         match &self.end {
             End::Pipe { pipe, .. } => pipe.reset(),
             End::Host(host) => host.reset(),
+            End::Remote(remote) => remote.reset(),
         }
     }
 
@@ -275,28 +297,28 @@ impl Stream {
         written
     }
 
-    /// Whether the other end is in this process. Clients of node ports are not, though they may be on this machine.
+    /// Whether the other end is a Pod or a node of the cluster. A host socket's peer is not, whatever its address.
     pub(crate) fn is_in_memory(&self) -> bool {
-        matches!(self.end, End::Pipe { .. })
+        !matches!(self.end, End::Host(_))
     }
 
-    /// Whether nobody is left at the other end (known only in memory).
+    /// Whether nobody is left at the other end (never known of a host socket).
     pub(crate) fn is_left(&self) -> bool {
         match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].is_left(),
             End::Host(_) => false,
+            End::Remote(remote) => remote.is_left(),
         }
     }
 }
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        if let End::Pipe { pipe, side } = &self.end {
-            if pipe.halves[*side].leave() {
-                pipe.halves[1 - side].abort();
-            } else {
-                pipe.halves[1 - side].finish();
-            }
+        match &self.end {
+            End::Pipe { pipe, side } if pipe.halves[*side].leave() => pipe.halves[1 - side].abort(),
+            End::Pipe { pipe, side } => pipe.halves[1 - side].finish(),
+            End::Remote(remote) => remote.leave(),
+            End::Host(_) => {}
         }
     }
 }
@@ -316,6 +338,7 @@ impl AsyncRead for Stream {
                 read.map_err(|Reset| io::ErrorKind::ConnectionReset.into())
             }
             End::Host(host) => host.poll_read(cx, buf),
+            End::Remote(remote) => remote.poll_read(cx, buf).map_err(|Reset| io::ErrorKind::ConnectionReset.into()),
         };
         if let Some(registration) = &self.registration {
             registration.count_received(buf.filled().len() - before);
@@ -329,6 +352,7 @@ impl AsyncWrite for Stream {
         let written = match &self.end {
             End::Pipe { pipe, side } => pipe.halves[1 - side].poll_write(cx, bytes).map_err(io::Error::from),
             End::Host(host) => host.poll_write_vectored(cx, &[io::IoSlice::new(bytes)]),
+            End::Remote(remote) => remote.poll_write(cx, &[io::IoSlice::new(bytes)]).map_err(io::Error::from),
         };
         self.sent(written)
     }
@@ -347,16 +371,17 @@ impl AsyncWrite for Stream {
                 let written = host.poll_write_vectored(cx, bufs);
                 self.sent(written)
             }
+            End::Remote(remote) => self.sent(remote.poll_write(cx, bufs).map_err(io::Error::from)),
         }
     }
 
     fn is_write_vectored(&self) -> bool {
-        matches!(self.end, End::Host(_))
+        !matches!(self.end, End::Pipe { .. })
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &self.end {
-            End::Pipe { .. } => Poll::Ready(Ok(())),
+            End::Pipe { .. } | End::Remote(_) => Poll::Ready(Ok(())),
             End::Host(host) => host.poll_flush(cx),
         }
     }
@@ -371,6 +396,7 @@ impl AsyncWrite for Stream {
 pub(crate) enum Breaker {
     Pipe(std::sync::Weak<Pipe>),
     Host(std::sync::Weak<crate::host_stream::Socket>),
+    Remote(std::sync::Weak<RemoteStream>),
 }
 
 impl Breaker {
@@ -384,6 +410,11 @@ impl Breaker {
             Breaker::Host(socket) => {
                 if let Some(socket) = socket.upgrade() {
                     socket.reset();
+                }
+            }
+            Breaker::Remote(remote) => {
+                if let Some(remote) = remote.upgrade() {
+                    remote.reset();
                 }
             }
         }

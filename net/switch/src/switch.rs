@@ -12,6 +12,7 @@ use crate::node_ports::{NodePort, OpenPorts, PortKeeper, UdpGate};
 use crate::pod::{Pod, PodIdentity, PodNet};
 use crate::pod_dns::Question;
 use crate::policy::{Contact, PolicyCache};
+use crate::remote_stream::{Accepted, RemoteStream};
 use crate::stream::{Ends, Stream};
 use bytes::Bytes;
 use dhow_mesh::{
@@ -130,7 +131,7 @@ struct Inner {
     udp_gate: UdpGate,
     open_ports: OpenPorts,
     resolver: Resolver,
-    /// Connects under way and streams to other nodes. Each ends with the pod's end of the stream, or with the switch.
+    /// Connects and lookups under way. They end with the switch at the latest.
     tasks: Mutex<JoinSet<()>>,
     /// Grows with every change of the tables.
     version: watch::Sender<u64>,
@@ -306,21 +307,20 @@ impl Switch {
 
     /// Connects a caller on another node with a pod here. `peer` is the node that the caller's address is believed to
     /// be on: it may not speak for the pods of other nodes.
-    pub async fn accept_remote(&self, peer: &NodeName, from: SocketAddr, to: SocketAddr) -> Result<Stream, NetError> {
+    pub async fn accept_remote(&self, peer: &NodeName, from: SocketAddr, to: SocketAddr) -> Result<Accepted, NetError> {
         self.check_claim(peer, from.ip())?;
         let pod = self.pod_at(to.ip()).ok_or(NetError::HostUnreachable)?;
         self.meet(peer, from.ip()).await;
         let (contact, version) = (Contact::from(from.ip(), to.port(), Proto::Tcp), self.policy_version());
         self.settle(&pod, &contact).await?;
-        let stream = pod.connect(Ends { from, called: to, to })?;
+        let stream = RemoteStream::new(self.runtime());
+        let accepted = Accepted::new(stream.clone());
+        pod.offer(Stream::remote(stream, to, from))?;
         // The policies may have changed since they were asked, when the connection was not there to be looked at.
-        if version != self.policy_version()
-            && let Err(error) = self.settle(&pod, &contact).await
-        {
-            stream.reset();
-            return Err(error);
+        if version != self.policy_version() {
+            self.settle(&pod, &contact).await?;
         }
-        Ok(stream)
+        Ok(accepted)
     }
 
     /// Takes a datagram from another node in; one that nobody wants is dropped.
@@ -398,7 +398,8 @@ impl Switch {
             Started::Done(result) => Connecting(State::Done(Some(result))),
             Started::Waits(waiting) => {
                 let (done, result) = oneshot::channel();
-                self.spawn(waiting.run(done));
+                let runtime = waiting.runtime();
+                self.spawn_on(waiting.run(done), &runtime);
                 Connecting(State::Waits(result))
             }
         }
@@ -488,9 +489,13 @@ impl Switch {
 
     /// Runs a task that ends with the switch at the latest.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_on(task, &self.0.runtime);
+    }
+
+    fn spawn_on(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {
         let mut tasks = self.0.tasks.lock();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn_on(task, &self.0.runtime);
+        tasks.spawn_on(task, runtime);
     }
 
     /// Where an address of a pod, or outside, is.

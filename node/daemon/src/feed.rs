@@ -61,7 +61,7 @@ impl Feed {
     /// Like [`Client::watch_as`]. The feed ignores the selectors of `path`.
     pub(crate) fn watch_as<T>(&self, path: &str, revision_of: fn(&T) -> Option<&str>) -> Watch<T> {
         let (feed, source, path) = (self.clone(), self.source.subscribe(), path.to_owned());
-        Watch { feed, source, path, revision_of, watcher: None, shown: None, ready: VecDeque::new() }
+        Watch { feed, source, path, revision_of, page: None, watcher: None, shown: None, ready: VecDeque::new() }
     }
 }
 
@@ -71,6 +71,7 @@ pub(crate) struct Watch<T> {
     source: watch::Receiver<Source>,
     path: String,
     revision_of: fn(&T) -> Option<&str>,
+    page: Option<usize>,
     watcher: Option<Watcher<T>>,
     /// The state of the feed that the events so far have led to.
     shown: Option<Collection>,
@@ -78,6 +79,11 @@ pub(crate) struct Watch<T> {
 }
 
 impl<T: DeserializeOwned> Watch<T> {
+    /// Like [`Watcher::paged`].
+    pub(crate) fn paged(self, objects: usize) -> Self {
+        Self { page: Some(objects), ..self }
+    }
+
     /// Like [`Watcher::next`].
     pub(crate) async fn next(&mut self) -> Event<T> {
         loop {
@@ -105,7 +111,7 @@ impl<T: DeserializeOwned> Watch<T> {
                 }
                 Source::Watches => {
                     self.shown = None;
-                    let start = || self.feed.client.watch_as(&self.path, self.revision_of);
+                    let start = || self.feed.client.watch_as(&self.path, self.revision_of).paged(self.page);
                     let watcher = self.watcher.get_or_insert_with(start);
                     let next =
                         async { if if_served { watcher.next_if_served().await } else { Some(watcher.next().await) } };

@@ -171,8 +171,21 @@ async fn answer(
     let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
     let result = match (method, parts.as_slice()) {
         (&Method::GET, ["healthz"]) => Ok(Response::new(full("ok"))),
-        (&Method::GET, ["stats", "summary"]) => stats_summary(&shared, request.uri().query().unwrap_or_default()),
-        (&Method::GET, ["metrics", which @ ..]) => metrics_page(&shared, which, &request),
+        (&Method::GET, ["stats", "summary"]) => {
+            let extent = stats::SummaryScope::of(request.uri().query().unwrap_or_default());
+            report(shared, move |shared| {
+                Ok(typed("application/json", &stats::summary(&shared.node, &usage::read(shared), extent)))
+            })
+            .await
+        }
+        (&Method::GET, ["metrics", which @ ..]) => {
+            let (which, headers) =
+                (which.iter().map(|part| (*part).to_owned()).collect::<Vec<_>>(), request.headers().clone());
+            report(shared, move |shared| {
+                metrics_page(shared, &which.iter().map(String::as_str).collect::<Vec<_>>(), &headers)
+            })
+            .await
+        }
         (method, parts) => match (&scope, method, parts) {
             (Scope::Figures, ..) => {
                 let there = "/metrics, /metrics/{cadvisor,probes,resource,slis}, /stats/summary and /healthz";
@@ -250,12 +263,20 @@ fn full(text: &str) -> Body {
     Full::new(Bytes::copy_from_slice(text.as_bytes())).map_err(|never| match never {}).boxed_unsync()
 }
 
-fn stats_summary(shared: &Shared, query: &str) -> Result<Response<Body>, Refusal> {
-    let summary = stats::summary(&shared.node, &usage::read(shared), stats::SummaryScope::of(query));
-    Ok(typed("application/json", &summary.to_string()))
+/// Makes a report on all Pods on a blocking thread, because that of a full node takes seconds.
+async fn report(
+    shared: Arc<Shared>,
+    make: impl FnOnce(&Shared) -> Result<Response<Body>, Refusal> + Send + 'static,
+) -> Result<Response<Body>, Refusal> {
+    let turn = shared.meters.reporting.clone().lock_owned().await;
+    let made = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        make(&shared)
+    });
+    made.await.map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, err.to_string()))?
 }
 
-fn metrics_page(shared: &Shared, which: &[&str], request: &Request<Incoming>) -> Result<Response<Body>, Refusal> {
+fn metrics_page(shared: &Shared, which: &[&str], headers: &header::HeaderMap) -> Result<Response<Body>, Refusal> {
     let (reading, data_dir) = (usage::read(shared), shared.layout.root());
     let page = match which {
         [] => {
@@ -280,7 +301,7 @@ fn metrics_page(shared: &Shared, which: &[&str], request: &Request<Incoming>) ->
         _ => return Err(Refusal(StatusCode::NOT_FOUND, format!("no such metrics: {}", which.join("/")))),
     };
     let page = page.map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, err.to_string()))?;
-    let accept = request.headers().get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let accept = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let (kind, text) = dhow_metrics::in_accepted_format(page, &accept.collect::<Vec<_>>().join(","));
     Ok(typed(kind, &text))
 }

@@ -38,6 +38,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::layout::Layout;
 use crate::objects;
+use crate::pods::compact_pod::compact;
 use crate::shared::Shared;
 use contact::Contact;
 use journal::{Journal, with_prefix};
@@ -191,7 +192,11 @@ impl LastKnown {
     }
 
     pub(crate) fn pods(&self) -> Vec<Arc<Pod>> {
-        self.keys(PODS).iter().filter_map(|key| self.object(key)).map(Arc::new).collect()
+        self.keys(PODS).iter().filter_map(|key| self.object(key)).map(compact).collect()
+    }
+
+    pub(crate) fn pod_count(&self) -> usize {
+        self.journal.keys(PODS).len()
     }
 
     /// Returns whether a Pod's init containers have completed, and what they wrote is on the disk.

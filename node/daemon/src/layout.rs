@@ -130,6 +130,11 @@ impl ContainerLogs {
         self
     }
 
+    /// Returns their directory and the beginning of their names.
+    pub(crate) fn place(&self) -> (&Path, &str) {
+        (&self.dir, &self.of)
+    }
+
     /// The log file of an attempt.
     pub(crate) fn file(&self, attempt: u32) -> PathBuf {
         self.dir.join(format!("{}{attempt}.log", self.of))
@@ -362,6 +367,12 @@ impl Layout {
         files.filter(|path| path.extension().is_some_and(|extension| extension == "exit"))
     }
 
+    /// Returns the Pods that have any file or directory.
+    pub(crate) fn pods_with_files(&self) -> BTreeSet<Uid> {
+        let all = self.orphans(&BTreeSet::new());
+        all.iter().filter_map(|path| Some(Uid::new(owner_of(path.file_name()?.to_str()?)))).collect()
+    }
+
     /// What pods left that are not in `known`.
     pub(crate) fn orphans(&self, known: &BTreeSet<String>) -> Vec<PathBuf> {
         let mut orphans = Vec::new();
@@ -370,8 +381,7 @@ impl Layout {
             let Ok(entries) = std::fs::read_dir(dir) else { continue };
             for entry in entries.flatten() {
                 let name = entry.file_name();
-                // `<uid>`, and `<namespace>_<name>_<uid>_<container>.<n>.log`.
-                let uid = name.to_str().map(|name| name.split('_').nth(2).unwrap_or(name));
+                let uid = name.to_str().map(owner_of);
                 if uid.is_some_and(|uid| !known.contains(uid)) {
                     orphans.push(entry.path());
                 }
@@ -383,6 +393,11 @@ impl Layout {
         orphans.extend(entries.filter(|entry| unknown(&entry.file_name())).map(|entry| entry.path()));
         orphans
     }
+}
+
+/// Returns the UID in a name of the form `<uid>` or `<namespace>_<name>_<uid>_<container>.<n>.log`.
+fn owner_of(name: &str) -> &str {
+    name.split('_').nth(2).unwrap_or(name)
 }
 
 /// What is to go of a pod.

@@ -47,6 +47,7 @@ mod config;
 mod feed;
 mod guests;
 mod hardware;
+mod interner;
 mod kubelet;
 mod last_known;
 mod layout;

@@ -64,6 +64,7 @@ use crate::pods::image_access::ImageAccess;
 use crate::pods::images::Images;
 use crate::pods::runner::{Drain, keep_running};
 use crate::pods::sandbox::Sandboxes;
+use crate::pods::slots::Slots;
 use crate::shared::{DISK_WORK_MAX, LateShared, Shared};
 use crate::volumes::api_access::AccessFiles;
 use crate::volumes::host_path::HostPaths;
@@ -235,6 +236,8 @@ impl Node {
 
         let (pods, serving, background) = (Tasks::new("pods"), Tasks::new("serving"), Tasks::new("background"));
         let capacity = Capacity { extended: hardware.advertise(&data_dir), ..Capacity::of_host(&data_dir) };
+        // A node that had more Pods than that must not look overfull before it has listed them.
+        let first_pods = Some(capacity.pods.command_pods).filter(|pods| last_known.pod_count() as u64 <= *pods);
         let (standing, stands) = watch::channel(StoredNodeState::default());
         let (refresh, changed) = Refresh::new();
         let (pressure, presses) = watch::channel(Pressure::default());
@@ -265,6 +268,8 @@ impl Node {
             paths: fabric.paths(),
             roster: fabric.roster(),
             sandboxes: Sandboxes::default(),
+            slots: Arc::new(Slots::new(capacity.pods, capacity.mappings)),
+            allocatable_pods: watch::Sender::new(first_pods),
             standing,
             meters: UsageMeters::default(),
             counters: Arc::default(),
@@ -359,6 +364,7 @@ impl Node {
             key,
             quic,
             capacity,
+            allocatable_pods: shared.allocatable_pods.subscribe(),
             links,
             host_ports: known_ports,
             refused,

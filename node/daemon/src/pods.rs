@@ -23,6 +23,8 @@ pub(crate) mod runner;
 pub(crate) mod sandbox;
 mod saved_exits;
 mod set_up;
+mod set_up_queue;
+pub(crate) mod slots;
 mod start;
 mod termination_message;
 pub(crate) mod toolbox;

@@ -31,6 +31,7 @@ use crate::objects::ObjectReader;
 use crate::pods::images::Images;
 use crate::pods::runner::Drain;
 use crate::pods::sandbox::Sandboxes;
+use crate::pods::slots::Slots;
 use crate::volumes::gates::Gates;
 use crate::volumes::host_path::HostPaths;
 use crate::volumes::refresh::Refresh;
@@ -60,6 +61,9 @@ pub(crate) struct Shared {
     pub(crate) paths: watch::Receiver<Paths>,
     pub(crate) roster: Roster,
     pub(crate) sandboxes: Sandboxes,
+    pub(crate) slots: Arc<Slots>,
+    /// The Node's `allocatable.pods`; `None` keeps the stored value.
+    pub(crate) allocatable_pods: watch::Sender<Option<u64>>,
     /// What the watch of nodes shows of this one.
     pub(crate) standing: watch::Sender<StoredNodeState>,
     /// The annotations of the node that say by which ports the world comes in; none if by none.

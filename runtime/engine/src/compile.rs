@@ -9,6 +9,7 @@ pub(crate) mod cache;
 mod candidates;
 #[cfg(feature = "compiler")]
 mod compose;
+pub(crate) mod dedicated_pool;
 pub(crate) mod features;
 pub(crate) mod inspect;
 mod interfaces;

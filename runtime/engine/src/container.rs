@@ -1,17 +1,21 @@
 //! Handle to one container: its state, requests to stop it, its usage, and its exit status.
 
 mod connect;
+mod dormancy;
 mod end;
+mod guest_spec;
+mod packed;
 
 use std::convert::Infallible;
 use std::io;
 use std::iter;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dhow_host::{Accounts, FileAccount, MemoryBounds, PodInfo, Setup, SetupError, Template};
+use dhow_host::{Accounts, FileAccount, MemoryBounds, Setup, SetupError, Template};
 use dhow_runtime_contract::{
     Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, HttpServing, MemoryInUse, PodLimits,
     RequestFault, SpinComponent, Usage,
@@ -21,7 +25,8 @@ use dhow_types::Time;
 use parking_lot::Mutex;
 use tokio::io::{AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::compile::program::{Pre, Program};
@@ -35,10 +40,14 @@ use crate::io::tee::Tee;
 use crate::serve::client_requests::ClientMeter;
 use crate::{command, serve, triggers};
 use connect::{InputSource, StdioEnds, connect};
+use dormancy::{Activity, Record, SavedProgram};
 use end::CODE_KILLED;
+use guest_spec::GuestSpec;
+use packed::{PackedEnv, PackedSpec};
 
 pub use connect::Io;
 pub(crate) use end::End;
+pub(crate) use packed::EnvBlocks;
 
 /// How long the last lines of a container may take to reach their log before its end is reported all the same.
 const FLUSH_MAX: Duration = Duration::from_secs(5);
@@ -56,11 +65,23 @@ pub(crate) enum DesiredState {
     Kill,
 }
 
-#[derive(Clone, Debug)]
 enum Phase {
-    Starting,
-    Running,
-    Ended { exit: Exit, ran: bool },
+    /// It has not ended. `ran` is set once its instance runs or its ports listen.
+    Live {
+        ran: bool,
+        on_exit: Option<Box<dyn FnOnce(Exit) + Send>>,
+    },
+    Ended {
+        exit: Box<Exit>,
+        ran: bool,
+    },
+}
+
+/// The environment that a container was started with.
+enum Env {
+    /// Shared with its template.
+    Whole(Arc<[(String, String)]>),
+    Packed(PackedEnv),
 }
 
 /// A container. Handles are cheap to clone; dropping them does not stop it.
@@ -71,10 +92,15 @@ pub struct Container {
 
 pub(crate) struct Shared {
     entry: EntryPoint,
-    env: Arc<[(String, String)]>,
+    env: Env,
     started_at: Time,
-    phase: watch::Sender<Phase>,
-    desired: watch::Sender<DesiredState>,
+    /// Not a watch channel, which would take a tenth of a dormant container's memory.
+    phase: Mutex<Phase>,
+    phase_changed: Notify,
+    activity: Mutex<Activity>,
+    on_wake: Mutex<Option<Box<dyn Fn() + Send + Sync>>>,
+    /// Commands of `exec` that run in it.
+    commands: AtomicU32,
     cpu: Arc<Cpu>,
     accounts: Accounts,
     /// Threads of its own, while it runs.
@@ -122,23 +148,59 @@ impl Container {
     }
 
     /// The environment that it was started with.
-    pub fn env(&self) -> &Arc<[(String, String)]> {
-        &self.shared.env
+    pub fn env(&self) -> Arc<[(String, String)]> {
+        match &self.shared.env {
+            Env::Whole(env) => env.clone(),
+            Env::Packed(env) => env.unpack(),
+        }
+    }
+
+    /// Whether it has no task and no open file, and waits for a connection. Only HTTP containers go dormant.
+    pub fn is_dormant(&self) -> bool {
+        matches!(*self.shared.activity.lock(), Activity::Dormant(_))
+    }
+
+    /// Calls `notify` from its new task each time it is woken, until it ends. `notify` must not block or use this container, and
+    /// replaces an earlier one.
+    pub fn on_wake(&self, notify: impl Fn() + Send + Sync + 'static) {
+        let mut on_wake = self.shared.on_wake.lock();
+        if matches!(*self.shared.phase.lock(), Phase::Live { .. }) {
+            *on_wake = Some(Box::new(notify));
+        }
+    }
+
+    /// Calls `notify` when it has ended, or now if it already has. Unlike [`wait`](Self::wait), this needs no task. `notify`
+    /// must not block, and replaces an earlier one.
+    pub fn on_exit(&self, notify: impl FnOnce(Exit) + Send + 'static) {
+        let exit = match &mut *self.shared.phase.lock() {
+            Phase::Live { on_exit, .. } => return *on_exit = Some(Box::new(notify)),
+            Phase::Ended { exit, .. } => Exit::clone(exit),
+        };
+        notify(exit);
+    }
+
+    /// Wakes it, and keeps it awake until the guard is dropped. Its task then watches the memory that a command shares.
+    pub(crate) fn keep_awake(&self) -> KeepAwake {
+        self.shared.commands.fetch_add(1, Ordering::Relaxed);
+        self.shared.wake_with(|_| false);
+        KeepAwake(self.shared.clone())
     }
 
     /// Waits until its instance runs, or its HTTP ports listen. `Err` if it ended without ever getting there.
     pub async fn running(&self) -> Result<(), Exit> {
-        match self.shared.phase_that(|phase| !matches!(phase, Phase::Starting)).await {
-            Phase::Ended { exit, ran: false } => Err(exit),
-            _ => Ok(()),
-        }
+        let outcome = |phase: &Phase| match phase {
+            Phase::Live { ran: false, .. } => None,
+            Phase::Ended { exit, ran: false } => Some(Err(Exit::clone(exit))),
+            _ => Some(Ok(())),
+        };
+        self.shared.wait_for_phase(outcome).await
     }
 
     /// Ends it in order. An HTTP container takes no more connections and has `grace` to answer what it has begun, as has a
     /// command that imports `dhow:pod/lifecycle` to end by itself. Any other has no way to hear of it and ends at once.
     pub fn stop(&self, grace: Duration) {
         let deadline = Instant::now() + grace;
-        self.shared.desired.send_if_modified(|desired| match *desired {
+        self.shared.wake_with(|desired| match *desired {
             DesiredState::Kill => false,
             DesiredState::Stop(earlier) if earlier <= deadline => false,
             _ => {
@@ -155,11 +217,11 @@ impl Container {
 
     /// Waits for its end.
     pub async fn wait(&self) -> Exit {
-        loop {
-            if let Phase::Ended { exit, .. } = self.shared.phase_that(|p| matches!(p, Phase::Ended { .. })).await {
-                return exit;
-            }
-        }
+        let exit = |phase: &Phase| match phase {
+            Phase::Live { .. } => None,
+            Phase::Ended { exit, .. } => Some(Exit::clone(exit)),
+        };
+        self.shared.wait_for_phase(exit).await
     }
 
     /// When it was started.
@@ -255,15 +317,20 @@ impl Container {
 }
 
 impl Shared {
-    async fn phase_that(&self, holds: impl FnMut(&Phase) -> bool) -> Phase {
-        let mut phases = self.phase.subscribe();
-        let phase = phases.wait_for(holds).await.map(|phase| phase.clone());
-        // The sender lives in `self`, so the wait cannot fail.
-        phase.unwrap_or(Phase::Starting)
+    async fn wait_for_phase<T>(&self, outcome: impl Fn(&Phase) -> Option<T>) -> T {
+        loop {
+            let mut changed = pin!(self.phase_changed.notified());
+            changed.as_mut().enable();
+            let outcome = outcome(&self.phase.lock());
+            match outcome {
+                Some(outcome) => return outcome,
+                None => changed.await,
+            }
+        }
     }
 
     fn kill(&self) {
-        self.desired.send_if_modified(|desired| std::mem::replace(desired, DesiredState::Kill) != DesiredState::Kill);
+        self.wake_with(|desired| std::mem::replace(desired, DesiredState::Kill) != DesiredState::Kill);
     }
 
     /// Ends the container at once if its node runs out of memory and it is the one to go.
@@ -273,12 +340,33 @@ impl Shared {
         std::future::pending().await
     }
 
-    pub(crate) fn set_running(&self) {
-        self.phase.send_replace(Phase::Running);
+    /// Names the node's memory as the cause of a kill, if it was.
+    fn with_oom_kill(&self, end: End) -> End {
+        match self.accounts.memory.oom_kill() {
+            Some(oom_kill) if end.reason == ExitReason::Killed => {
+                End { code: CODE_KILLED, reason: ExitReason::OomKilled, message: oom_kill.to_string() }
+            }
+            _ => end,
+        }
     }
 
+    pub(crate) fn set_running(&self) {
+        if let Phase::Live { ran, .. } = &mut *self.phase.lock() {
+            *ran = true;
+        }
+        self.phase_changed.notify_waiters();
+    }
+
+    /// Subscribes the container's own tasks to its desired state.
     pub(crate) fn desired_state(&self) -> watch::Receiver<DesiredState> {
-        self.desired.subscribe()
+        match &*self.activity.lock() {
+            Activity::Awake(desired) => desired.subscribe(),
+            Activity::Dormant(_) => unreachable!("a dormant container has no task"),
+        }
+    }
+
+    pub(crate) fn has_commands(&self) -> bool {
+        self.commands.load(Ordering::Relaxed) > 0
     }
 
     pub(crate) fn requests(&self) -> &Requests {
@@ -294,18 +382,27 @@ impl Shared {
         &self.cpu
     }
 
-    fn end(&self, end: End) {
-        self.phase.send_if_modified(|phase| {
-            let ran = match phase {
-                Phase::Starting => false,
-                Phase::Running => true,
-                Phase::Ended { .. } => return false,
-            };
-            let End { code, reason, message } = end;
-            let exit = Exit { code, reason, message, started_at: self.started_at, finished_at: now() };
-            *phase = Phase::Ended { exit, ran };
-            true
-        });
+    fn end(&self, End { code, reason, message }: End) {
+        let mut phase = self.phase.lock();
+        let Phase::Live { ran, on_exit } = &mut *phase else { return };
+        let (ran, on_exit) = (*ran, on_exit.take());
+        let exit = Exit { code, reason, message, started_at: self.started_at, finished_at: now() };
+        *phase = Phase::Ended { exit: Box::new(exit.clone()), ran };
+        drop(phase);
+        self.phase_changed.notify_waiters();
+        self.on_wake.lock().take();
+        if let Some(notify) = on_exit {
+            notify(exit);
+        }
+    }
+}
+
+/// Keeps a container from going dormant.
+pub(crate) struct KeepAwake(Arc<Shared>);
+
+impl Drop for KeepAwake {
+    fn drop(&mut self) {
+        self.0.commands.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -356,12 +453,28 @@ pub(crate) fn start(
             (Cpu::new((spec.bounds.cpu_request_m, spec.bounds.cpu_limit_m), pod, handle), accounts)
         }
     };
+    let (ports, serving, core_dump) = (spec.http_ports.clone(), spec.http, spec.core_dump.clone());
+    let count = 1 + others.len();
+    let (mut programs, mut specs) = (Vec::with_capacity(count), Vec::with_capacity(count));
+    for (program, spec) in iter::once((program.clone(), spec)).chain(others) {
+        programs.push(Routed { program, spin: spec.spin.clone() });
+        specs.push(GuestSpec::from(spec));
+    }
+    let has_own_tasks = within.is_some() || !pumps.is_empty() || !matches!(aside, Ok(None));
+    let saved: Option<Box<[_]>> = (!has_own_tasks && dormancy::has_only_http_handlers(&programs))
+        .then(|| specs.iter().map(|spec| SavedProgram::new(PackedSpec::new(spec, engine.env_blocks()))).collect());
     let shared = Arc::new(Shared {
         entry: program.entry(),
-        env: spec.env.clone(),
+        env: match &saved {
+            Some(saved) => Env::Packed(saved[0].spec.env().clone()),
+            None => Env::Whole(specs[0].env.clone()),
+        },
         started_at: now(),
-        phase: watch::Sender::new(Phase::Starting),
-        desired: watch::Sender::new(DesiredState::Run),
+        phase: Mutex::new(Phase::Live { ran: false, on_exit: None }),
+        phase_changed: Notify::new(),
+        activity: Mutex::new(Activity::awake()),
+        on_wake: Mutex::new(None),
+        commands: AtomicU32::new(0),
         cpu,
         accounts,
         aside: Mutex::new(aside.clone().ok().flatten()),
@@ -372,46 +485,33 @@ pub(crate) fn start(
         },
         capture,
         tee,
-        core_dump: spec.core_dump.clone(),
+        core_dump,
         stdin: tokio::sync::Mutex::new(stdin),
     });
     let container = Container { shared: shared.clone() };
     let id = engine.register(container.clone());
-    let engine_of_task = engine.clone();
-    let (ports, serving) = (spec.http_ports.clone(), spec.http);
-    let count = 1 + others.len();
-    let (mut programs, mut setups) = (Vec::with_capacity(count), Vec::with_capacity(count));
-    for (program, spec) in iter::once((program.clone(), spec)).chain(others) {
-        programs.push(Routed { program, spin: spec.spin.clone() });
-        setups.push(setup(engine, spec, net.clone(), shared.accounts.clone(), sink.clone()));
+    let setups = specs.into_iter().map(|spec| spec.into_setup(engine, &net, &shared.accounts, &sink)).collect();
+    // Whatever happens below, also a panic or the end of the runtime, the container has an end.
+    let guard = EndGuard { shared, engine: engine.clone(), id };
+    if let Some(saved) = saved {
+        let (programs, listeners) = (programs.into(), Vec::new());
+        let record = Record { programs, saved, serving, net, sink, _input: input, listeners, guard };
+        engine.runtime().spawn(dormancy::start(Box::new(record), setups, ports));
+        return container;
     }
     // Not in the task itself, here and below, because that keeps room for all that it ever moves: for ten thousand idle
     // containers each kilobyte counts.
     engine.runtime().spawn(async move {
-        let engine = engine_of_task;
-        // Whatever happens below, also a panic or the end of the runtime, the container has an end.
-        let guard = EndGuard { shared: &shared, engine: &engine, id };
+        let EndGuard { shared, engine, .. } = &guard;
         let pumps: Vec<_> = pumps.into_iter().map(|(pipe, writer)| tokio::spawn(pipe.pump(writer))).collect();
         let end = match &aside {
-            Ok(aside) => match Box::pin(templates(setups, aside.as_deref(), &shared)).await {
-                Ok(templates) => run(&engine, &programs, templates, (&ports, serving), input, &sink, &shared).await,
+            Ok(aside) => match Box::pin(templates(setups, aside.as_deref(), shared)).await {
+                Ok(templates) => run(engine, &programs, templates, (&ports, serving), input, &sink, shared).await,
                 Err(end) => end,
             },
             Err(why) => End::cannot_run(why.clone()),
         };
-        if end.reason == ExitReason::Error && !end.message.is_empty() {
-            sink.note(&end.message);
-        }
-        if tokio::time::timeout(FLUSH_MAX, sink.flushed()).await.is_err() {
-            tracing::warn!("a container's remaining output was not delivered in time");
-        }
-        sink.close();
-        for pump in pumps {
-            if tokio::time::timeout(FLUSH_MAX, pump).await.is_err() {
-                tracing::debug!("an output stream was not closed in time");
-            }
-        }
-        guard.end(end);
+        guard.finish(end, &sink, pumps).await;
     });
     container
 }
@@ -454,14 +554,8 @@ async fn run(
     sink: &Sink,
     shared: &Arc<Shared>,
 ) -> End {
-    // The output of probes and `exec` commands is read by programs, so nothing is added to it.
-    if let Sink::Log { .. } = sink {
-        for template in &templates {
-            let sink = sink.clone();
-            template.log_failed_requests(move |line| sink.note(line));
-        }
-    }
-    let end = tokio::select! {
+    log_failed_requests(&templates, sink);
+    tokio::select! {
         end = async {
             match programs {
                 // Boxed, so that other containers do not keep room for it.
@@ -474,38 +568,20 @@ async fn run(
                     }
                     command::run(engine, program, &templates[0], input.open(), sink, shared).await
                 }
-                _ => serve::run(engine, programs, templates, http, sink, shared).await,
+                _ => Box::pin(serve::run(engine, programs, templates, http, sink, shared)).await,
             }
         } => end,
         never = shared.kill_when_doomed() => match never {},
-    };
-    match shared.accounts.memory.oom_kill() {
-        Some(oom_kill) if end.reason == ExitReason::Killed => {
-            End { code: CODE_KILLED, reason: ExitReason::OomKilled, message: oom_kill.to_string() }
-        }
-        _ => end,
     }
 }
 
-/// What its guests are granted.
-fn setup(engine: &Engine, spec: ContainerSpec, net: PodNet, accounts: Accounts, sink: Sink) -> Setup {
-    Setup {
-        args: spec.args,
-        env: spec.env,
-        mounts: spec.mounts,
-        scratch: spec.scratch,
-        cluster_api: engine.cluster_api().filter(|_| spec.api_access.is_some()).cloned(),
-        api_access: spec.api_access.and_then(|path| Some((path, engine.api_access()?.clone()))),
-        hardware: engine.hardware(&spec.extended_resources),
-        working_dir: spec.working_dir,
-        net,
-        about: PodInfo { node: spec.node, container: spec.name, labels: spec.labels },
-        stores: spec.stores,
-        buckets: engine.buckets().filter(|_| spec.cluster_buckets).cloned(),
-        spin: spec.spin,
-        notes: Arc::new(move |line| sink.note(line)),
-        spans: engine.spans().clone(),
-        accounts,
+fn log_failed_requests(templates: &[Template], sink: &Sink) {
+    // The output of probes and `exec` commands is read by programs, so nothing is added to it.
+    if let Sink::Log { .. } = sink {
+        for template in templates {
+            let sink = sink.clone();
+            template.log_failed_requests(move |line| sink.note(line));
+        }
     }
 }
 
@@ -534,19 +610,33 @@ async fn templates(setups: Vec<Setup>, aside: Option<&FileThreads>, shared: &Sha
 }
 
 /// Reports an end even if the task never comes to it.
-struct EndGuard<'a> {
-    shared: &'a Shared,
-    engine: &'a Engine,
+struct EndGuard {
+    shared: Arc<Shared>,
+    engine: Engine,
     id: u64,
 }
 
-impl EndGuard<'_> {
-    fn end(self, end: End) {
+impl EndGuard {
+    /// Delivers the remaining output, and then reports the end.
+    async fn finish(self, end: End, sink: &Sink, pumps: Vec<JoinHandle<()>>) {
+        let end = self.shared.with_oom_kill(end);
+        if end.reason == ExitReason::Error && !end.message.is_empty() {
+            sink.note(&end.message);
+        }
+        if tokio::time::timeout(FLUSH_MAX, sink.flushed()).await.is_err() {
+            tracing::warn!("a container's remaining output was not delivered in time");
+        }
+        sink.close();
+        for pump in pumps {
+            if tokio::time::timeout(FLUSH_MAX, pump).await.is_err() {
+                tracing::debug!("an output stream was not closed in time");
+            }
+        }
         self.shared.end(end);
     }
 }
 
-impl Drop for EndGuard<'_> {
+impl Drop for EndGuard {
     fn drop(&mut self) {
         let message = "the node stopped running the container".to_owned();
         self.shared.end(End { code: CODE_KILLED, reason: ExitReason::Killed, message });

@@ -24,9 +24,10 @@ use crate::compile::process::Compiler;
 use crate::compile::program::{LoadError, Program};
 use crate::compile::progress::CompileStage;
 use crate::compile::target::Code;
-use crate::container::{self, Container, Io};
+use crate::container::{self, Container, EnvBlocks, Io};
 use crate::cpu::balance::Balance;
 use crate::cpu::lane::Lane;
+use crate::cpu::meter::Cpu;
 use crate::cpu::pods::Pods;
 use crate::cpu::priority::request_short_slices;
 use crate::cpu::ticker::Ticker;
@@ -41,6 +42,10 @@ const FILE_THREADS_MAX: usize = 32;
 const LINGER_MAX: Duration = Duration::from_secs(30);
 /// Default of [`Config::queue_max`].
 const QUEUE_MAX: Duration = Duration::from_secs(10);
+/// Default of [`Config::dormant_after`]: longer than an idle connection of outgoing HTTP is kept.
+const DORMANT_AFTER: Duration = Duration::from_secs(5);
+/// Default of [`Config::busy_interval`].
+const BUSY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long containers have to end at shutdown after they were killed.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
 
@@ -59,6 +64,12 @@ pub struct Config {
     pub linger_max: Duration,
     /// Maximum time that an HTTP request waits for its turn, for memory and for an instance. Then it gets a 503.
     pub queue_max: Duration,
+    /// Time without connections after which an HTTP container goes dormant. One that keeps instances or database
+    /// connections stays awake twelve times as long, and one that was only probed a fiftieth.
+    pub dormant_after: Duration,
+    /// Interval in which the instances of a large HTTP program are counted. It has a dedicated instance pool while it
+    /// starts 100 in each.
+    pub busy_interval: Duration,
     /// Who keeps the buckets of containers whose specification says that they are the cluster's.
     pub buckets: Option<Arc<dyn ClusterBuckets>>,
     /// Who makes the files by which containers call the API server.
@@ -81,6 +92,8 @@ impl Config {
             code: Code::default(),
             linger_max: LINGER_MAX,
             queue_max: QUEUE_MAX,
+            dormant_after: DORMANT_AFTER,
+            busy_interval: BUSY_INTERVAL,
             buckets: None,
             api_access: None,
             cluster_api: None,
@@ -117,7 +130,7 @@ pub struct Engine {
 
 struct Inner {
     loader: Arc<Loader>,
-    containers: Mutex<BTreeMap<u64, Container>>,
+    containers: Mutex<Containers>,
     next_id: AtomicU64,
     instance_slots: InstanceSlots,
     file_threads: FileThreadsByDirectory,
@@ -125,7 +138,9 @@ struct Inner {
     pods: Pods,
     quotas: Quotas,
     volumes: Volumes,
+    env_blocks: EnvBlocks,
     linger_max: Duration,
+    dormant_after: Duration,
     buckets: Option<Arc<dyn ClusterBuckets>>,
     api_access: Option<Arc<dyn ApiAccess>>,
     cluster_api: Option<Arc<dyn ClusterApi>>,
@@ -138,6 +153,14 @@ struct Inner {
     runtime: Mutex<Option<Runtime>>,
 }
 
+/// The containers that have not ended, by their ids.
+#[derive(Default)]
+struct Containers {
+    all: BTreeMap<u64, Container>,
+    /// The CPU accounts of those that are not dormant. Periodic work visits only these.
+    awake: BTreeMap<u64, Arc<Cpu>>,
+}
+
 impl Engine {
     /// Makes the engines and starts the threads.
     pub fn new(config: Config) -> Result<Engine, EngineError> {
@@ -148,6 +171,8 @@ impl Engine {
             code,
             linger_max,
             queue_max,
+            dormant_after,
+            busy_interval,
             buckets,
             api_access,
             cluster_api,
@@ -157,7 +182,7 @@ impl Engine {
         let setup = |error: wasmtime::Error| EngineError::Setup { detail: format!("{error:#}") };
         let failed = |source: io::Error| EngineError::Io { path: cache_dir.clone(), source };
         let ticker = Ticker::start().map_err(failed)?;
-        let linkers = Linkers::new(ticker.clone(), code, interfaces.clone()).map_err(setup)?;
+        let linkers = Linkers::new(ticker.clone(), code, interfaces.clone(), busy_interval).map_err(setup)?;
         let instance_slots = InstanceSlots::new(linkers.http_instances_max(), queue_max);
         let cache = Cache::open(cache_dir.clone(), linkers, compiler, code).map_err(failed)?;
         let workers = workers.or_else(|| thread::available_parallelism().ok().map(|n| n.get())).unwrap_or(1).max(1);
@@ -166,6 +191,7 @@ impl Engine {
             .thread_name("dhow-guests")
             .on_thread_start(request_short_slices)
             .on_thread_unpark(begin_turn)
+            .on_thread_park(dhow_switch::idle::before_park)
             .max_blocking_threads(FILE_THREADS_MAX)
             .enable_all()
             .build()
@@ -181,7 +207,9 @@ impl Engine {
                 pods: Pods::default(),
                 quotas: Quotas::default(),
                 volumes: Volumes::default(),
+                env_blocks: EnvBlocks::default(),
                 linger_max,
+                dormant_after,
                 buckets,
                 api_access,
                 cluster_api,
@@ -252,6 +280,7 @@ impl Engine {
     /// other's limits hold for both together, as for processes of one cgroup. Those of `spec` are not looked at. It is
     /// killed when the other ends, as the processes of a PID namespace are with its first one.
     pub fn exec(&self, within: &Container, program: &Program, spec: ContainerSpec, io: Io, net: PodNet) -> Container {
+        let awake = within.keep_awake();
         let command = container::start(self, (program, spec), Vec::new(), io, net, Some(within));
         let (within, ends) = (within.clone(), command.clone());
         // It ends with the command.
@@ -260,6 +289,7 @@ impl Engine {
                 _exit = within.wait() => ends.kill(),
                 _exit = ends.wait() => {}
             }
+            drop(awake);
         });
         command
     }
@@ -269,9 +299,15 @@ impl Engine {
         &self.inner.memory
     }
 
+    /// Returns the number of containers that are [dormant](Container::is_dormant).
+    pub fn dormant_containers(&self) -> usize {
+        let containers = self.inner.containers.lock();
+        containers.all.len() - containers.awake.len()
+    }
+
     /// Kills all containers and waits for their ends.
     pub async fn shutdown(&self) {
-        let containers: Vec<Container> = self.inner.containers.lock().values().cloned().collect();
+        let containers: Vec<Container> = self.inner.containers.lock().all.values().cloned().collect();
         containers.iter().for_each(Container::kill);
         let ended = async {
             for container in &containers {
@@ -279,18 +315,38 @@ impl Engine {
             }
         };
         if tokio::time::timeout(SHUTDOWN_MAX, ended).await.is_err() {
-            tracing::warn!(left = self.inner.containers.lock().len(), "containers did not exit in time");
+            tracing::warn!(left = self.inner.containers.lock().all.len(), "containers did not exit in time");
         }
     }
 
     pub(crate) fn register(&self, container: Container) -> u64 {
         let id = self.inner.next_id.fetch_add(1, Ordering::Relaxed);
-        self.inner.containers.lock().insert(id, container);
+        let mut containers = self.inner.containers.lock();
+        containers.awake.insert(id, container.cpu().clone());
+        containers.all.insert(id, container);
         id
     }
 
     pub(crate) fn unregister(&self, id: u64) {
-        self.inner.containers.lock().remove(&id);
+        let mut containers = self.inner.containers.lock();
+        containers.awake.remove(&id);
+        containers.all.remove(&id);
+    }
+
+    pub(crate) fn note_dormant(&self, id: u64) {
+        self.inner.containers.lock().awake.remove(&id);
+    }
+
+    pub(crate) fn note_awake(&self, id: u64, cpu: &Arc<Cpu>) {
+        self.inner.containers.lock().awake.insert(id, cpu.clone());
+    }
+
+    pub(crate) fn dormant_after(&self) -> Duration {
+        self.inner.dormant_after
+    }
+
+    pub(crate) fn env_blocks(&self) -> &EnvBlocks {
+        &self.inner.env_blocks
     }
 
     pub(crate) fn runtime(&self) -> &Handle {
@@ -379,7 +435,7 @@ async fn keep_balance(engine: Weak<Inner>, ticker: Arc<Ticker>) {
             // Commands of `exec` have the account of their container.
             let mut seen = HashSet::new();
             let containers = engine.containers.lock();
-            let accounts = containers.values().map(Container::cpu).filter(|cpu| seen.insert(Arc::as_ptr(cpu)));
+            let accounts = containers.awake.values().filter(|cpu| seen.insert(Arc::as_ptr(cpu)));
             accounts.cloned().collect()
         };
         balance.look(&engine.handle.metrics(), &engine.lane, containers);

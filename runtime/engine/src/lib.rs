@@ -3,7 +3,7 @@
 //! [`Engine::load`] turns a file into a [`Program`]: it distinguishes components from preview 1 modules, reports
 //! missing imports, compiles each digest once and caches the native code on disk. [`Engine::start`] creates a
 //! [`Container`] from a program and a spec: a command is one instance that runs to completion, and an HTTP program is a
-//! listener that creates a fresh instance for each request.
+//! listener that creates a fresh instance for each request, and is dormant while it has no connections.
 //!
 //! | folder | purpose |
 //! |---|---|

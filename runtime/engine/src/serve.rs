@@ -1,6 +1,6 @@
 //! HTTP server of containers: a listener per port, and a fresh instance per request unless the Pod allows reuse.
 //!
-//! An idle container consists of its listeners and a few hundred bytes, with no instance and no guest memory. An
+//! A [`Service`] exists while its container is awake. Between requests it holds no instance and no guest memory. An
 //! instance that traps fails only its own request, with a 500.
 //!
 //! A port serves HTTP/1, and HTTP/2 to clients with prior knowledge ([`http2`]). A container may have several programs,
@@ -17,22 +17,24 @@ mod http2;
 pub(crate) mod instance_slots;
 mod instances;
 mod local_calls;
+pub(crate) mod ports;
 mod probe_reserve;
 mod request_body;
 mod routes;
 mod scheme;
 mod truncated_responses;
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dhow_host::{LocalCalls, Template};
-use dhow_runtime_contract::{ExitReason, FaultReason, HTTP_PORT_DEFAULT, HttpServing};
+use dhow_runtime_contract::{ExitReason, FaultReason, HttpServing};
 use dhow_spans::{Owner, Span, Tracer};
-use dhow_switch::{BoxFuture, Edge, Listener, PodNet, ReadError, Stream};
+use dhow_switch::{BoxFuture, Edge, PodNet, ReadError, Stream};
 use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use http_body_util::{BodyExt, Full};
@@ -55,6 +57,7 @@ use concurrent_instances::ConcurrentInstances;
 use connection_timeouts::{Protocol, TimedStream};
 use instance_slots::Requester;
 use instances::{Answer, Failure, IdlePool, Instances, Reply};
+use ports::{Ports, listen};
 use probe_reserve::ProbeReserve;
 use request_body::RequestBody;
 use routes::Routes;
@@ -62,10 +65,6 @@ use truncated_responses::is_truncated;
 
 /// The header by which proxies say whose certificate a client has shown.
 static CLIENT_IDENTITY: HeaderName = HeaderName::from_static("x-forwarded-client-cert");
-/// Connections that a port of a container holds at a time; more wait in the listener's backlog and are then refused.
-const CONNECTIONS_MAX: usize = 4096;
-/// Connections that wait to be accepted.
-const BACKLOG: usize = 1024;
 /// What is kept of a response that its client does not take yet, and one part more; of HTTP/1 also what is read of a request
 /// at a time, so that a much longer head is refused.
 const KEPT_BYTES_MAX: usize = 64 << 10;
@@ -78,7 +77,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// most have given up, and their guests would keep those of others waiting.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// Templates beyond those of `programs` belong to components that have only other triggers, and may call the programs.
+/// Serves a container that never goes dormant.
 pub(crate) async fn run(
     engine: &Engine,
     programs: &[Routed],
@@ -87,97 +86,174 @@ pub(crate) async fn run(
     sink: &Sink,
     shared: &Arc<Shared>,
 ) -> End {
-    let listeners = match listen(&templates[0], ports) {
-        Ok(listeners) => listeners,
+    let opened = listen(templates[0].net(), ports).and_then(|listeners| {
+        Ok((Ports::new(listeners), Service::new(engine, programs, templates, serving, sink, shared)?))
+    });
+    let (mut ports, service) = match opened {
+        Ok(opened) => opened,
         Err(end) => return end,
     };
-    let (claims, pool) = (engine.instance_slots().claims(serving.requests), Arc::<IdlePool>::default());
-    let reserve = Arc::new(ProbeReserve::new());
-    let may_call = |program: &Routed| program.spin.as_ref().is_some_and(|spin| !spin.allowed_outbound_hosts.is_empty());
-    let calls = (templates.len() > programs.len() || programs.iter().any(may_call)).then(|| {
-        let (calls, receiver) = LocalCalls::new(serving.requests as usize);
-        templates.iter().for_each(|template| template.enable_local_calls(&calls));
-        receiver
-    });
-    let numbered = programs.iter().zip(templates).enumerate();
-    let made = numbered.map(|(number, (Routed { program, .. }, template))| match &program.inner.pre {
-        Pre::Http(_) => {
-            let room = (claims.of_program(), pool.clone(), reserve.clone());
-            Ok(Instances::new((number, program.clone()), template, sink.clone(), serving, room, shared.clone()))
-        }
-        Pre::Events => Err(End::cannot_run("one of its programs has a route but no HTTP handler".to_owned())),
-        Pre::Command(_) => {
-            Err(End::cannot_run("one of its programs is a command and cannot serve requests".to_owned()))
-        }
-    });
-    let instances: Vec<Arc<Instances>> = match made.collect() {
-        Ok(instances) => instances,
-        Err(end) => return end,
-    };
-    drop(claims);
-    let application = Routes::new(programs.iter().map(|program| program.spin.as_deref())).map(|routes| {
-        let others = instances[1..].iter().map(|instances| Server::new(engine, instances, shared, None)).collect();
-        Box::new(Application { routes, others })
-    });
-    let server = Server::new(engine, &instances[0], shared, application);
-    let mut keeper = JoinSet::new();
-    if let Some(calls) = calls {
-        keeper.spawn(local_calls::serve(server.clone(), calls));
-    }
-    if serving.reuse > 1 {
-        keeper.spawn(pool.end_idle());
-    }
-    let mut ports = JoinSet::new();
-    for listener in listeners {
-        ports.spawn(accept(server.clone(), listener, shared.desired_state()));
-    }
     shared.set_running();
-
-    let mut desired_state = shared.desired_state();
-    tokio::select! {
-        _ = stop_requested(&mut desired_state) => {}
-        () = all(&mut ports) => {}
-    }
-    // A wish ends the ports too, and may do so before it is seen above.
-    let desired = *desired_state.borrow();
-    if desired == DesiredState::Run {
-        let message = "the Pod's network was removed".to_owned();
-        return End { reason: ExitReason::Error, message, ..End::requested(DesiredState::Kill) };
-    }
-    // Leaving this function drops the ports' tasks, and with them connections and guests.
-    match desired {
-        DesiredState::Stop(deadline) => {
-            instances.iter().for_each(|instances| instances.stop_notice().give(deadline));
-            let drained = async {
-                all(&mut ports).await;
-                Box::pin(server.finish()).await;
-            };
-            tokio::select! {
-                drained = timeout_at(deadline, drained) => match drained {
-                    Ok(()) => End::completed(),
-                    Err(_) => End::requested(DesiredState::Kill),
-                },
-                () = killed(&mut desired_state) => End::requested(DesiredState::Kill),
-            }
-        }
-        _ => End::requested(DesiredState::Kill),
-    }
+    service.accept(&mut ports, None::<fn(Requester) -> Duration>).await;
+    service.finish(ports).await
 }
 
-fn listen(template: &Template, ports: &[u16]) -> Result<Vec<Listener>, End> {
-    let ports = if ports.is_empty() { &[HTTP_PORT_DEFAULT] } else { ports };
-    let mut seen = Vec::new();
-    let mut listeners = Vec::new();
-    for &port in ports {
-        if seen.contains(&port) {
-            continue;
+/// The HTTP server of one container, for all its programs.
+pub(crate) struct Service {
+    server: Arc<Server>,
+    /// One for each program.
+    instances: Vec<Arc<Instances>>,
+    calls: Option<Arc<LocalCalls>>,
+    desired_state: watch::Receiver<DesiredState>,
+    /// Answers local calls and ends idle instances.
+    _keeper: JoinSet<()>,
+}
+
+impl Service {
+    /// Templates beyond those of `programs` belong to components that have only other triggers, and may call the programs.
+    pub(crate) fn new(
+        engine: &Engine,
+        programs: &[Routed],
+        templates: Vec<Template>,
+        serving: HttpServing,
+        sink: &Sink,
+        shared: &Arc<Shared>,
+    ) -> Result<Self, End> {
+        let (claims, pool) = (engine.instance_slots().claims(serving.requests), Arc::<IdlePool>::default());
+        let reserve = Arc::new(ProbeReserve::new());
+        let may_call =
+            |program: &Routed| program.spin.as_ref().is_some_and(|spin| !spin.allowed_outbound_hosts.is_empty());
+        let calls = (templates.len() > programs.len() || programs.iter().any(may_call)).then(|| {
+            let (calls, receiver) = LocalCalls::new(serving.requests as usize);
+            templates.iter().for_each(|template| template.enable_local_calls(&calls));
+            (calls, receiver)
+        });
+        let (calls, receiver) = calls.unzip();
+        let numbered = programs.iter().zip(templates).enumerate();
+        let made = numbered.map(|(number, (Routed { program, .. }, template))| match &program.inner.pre {
+            Pre::Http(_) => {
+                let room = (claims.of_program(), pool.clone(), reserve.clone());
+                Ok(Instances::new((number, program.clone()), template, sink.clone(), serving, room, shared.clone()))
+            }
+            Pre::Events => Err(End::cannot_run("one of its programs has a route but no HTTP handler".to_owned())),
+            Pre::Command(_) => {
+                Err(End::cannot_run("one of its programs is a command and cannot serve requests".to_owned()))
+            }
+        });
+        let instances: Vec<Arc<Instances>> = made.collect::<Result<_, _>>()?;
+        let application = Routes::new(programs.iter().map(|program| program.spin.as_deref())).map(|routes| {
+            let others = instances[1..].iter().map(|instances| Server::new(engine, instances, shared, None)).collect();
+            Box::new(Application { routes, others })
+        });
+        let server = Server::new(engine, &instances[0], shared, application);
+        let mut keeper = JoinSet::new();
+        if let Some(receiver) = receiver {
+            keeper.spawn(local_calls::serve(server.clone(), receiver));
         }
-        seen.push(port);
-        let address = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
-        let listener = template.net().listen(address, BACKLOG);
-        listeners.push(listener.map_err(|error| End::cannot_run(format!("listening on port {port}: {error}")))?);
+        if serving.reuse > 1 {
+            keeper.spawn(pool.end_idle());
+        }
+        Ok(Self { server, instances, calls, desired_state: shared.desired_state(), _keeper: keeper })
     }
-    Ok(listeners)
+
+    pub(crate) fn instances(&self) -> &[Arc<Instances>] {
+        &self.instances
+    }
+
+    /// Accepts connections until the container is to stop or its network is gone. With `idle_max`, it also returns, with
+    /// `true`, when the container has been idle for that long since the last connection of each kind of requester.
+    pub(crate) async fn accept(&self, ports: &mut Ports, idle_max: Option<impl Fn(Requester) -> Duration>) -> bool {
+        let mut desired_state = self.desired_state.clone();
+        let mut stop = pin!(stop_requested(&mut desired_state));
+        // Set from a client's connection until there are no connections.
+        let has_client = AtomicBool::new(false);
+        let serve = |stream: Stream| {
+            has_client.fetch_or(!self.server.instances.net().is_from_node(&stream), Ordering::Relaxed);
+            self.serve(stream)
+        };
+        let idle_for = |requester| idle_max.as_ref().map_or(Duration::ZERO, |max| max(requester));
+        // Two times, so that frequent probes do not renew the longer wait that follows a client.
+        let (mut active_at, mut client_at) = (Instant::now(), None);
+        // It is moved only when it expires, so that a connection costs no timer.
+        let mut timer = pin!(sleep(idle_for(Requester::Node)));
+        loop {
+            tokio::select! {
+                biased;
+                _ = &mut stop => return false,
+                advanced = ports.advance(serve) => match advanced {
+                    Ok(()) => {
+                        active_at = Instant::now();
+                        if has_client.fetch_and(ports.has_connections(), Ordering::Relaxed) {
+                            client_at = Some(active_at);
+                        }
+                    }
+                    Err(error) => {
+                        tracing::debug!(%error, "an HTTP container's listener stopped");
+                        return false;
+                    }
+                },
+                () = &mut timer, if idle_max.is_some() && !ports.has_connections() => {
+                    let is_busy = self.is_busy();
+                    if is_busy {
+                        active_at = Instant::now();
+                    }
+                    let after_client = client_at.map_or(active_at, |at| at + idle_for(Requester::Client));
+                    let due = after_client.max(active_at + idle_for(Requester::Node));
+                    if !is_busy && Instant::now() >= due {
+                        return true;
+                    }
+                    timer.as_mut().reset(due);
+                }
+            }
+        }
+    }
+
+    fn serve(&self, stream: Stream) -> impl Future<Output = ()> + Send + use<> {
+        serve_connection(self.server.clone(), stream, self.desired_state.clone())
+    }
+
+    /// Whether a guest runs without a connection: a shared instance, the handler of a local call, or a command of `exec`.
+    fn is_busy(&self) -> bool {
+        self.server.with_others().any(|server| !server.crowd.is_empty())
+            || self.calls.as_ref().is_some_and(|calls| !calls.is_idle())
+            || self.server.shared.has_commands()
+    }
+
+    /// Ends the container after [`accept`](Self::accept) has returned `false`, within its grace period if it has one.
+    pub(crate) async fn finish(&self, ports: Ports) -> End {
+        let mut desired_state = self.desired_state.clone();
+        if *desired_state.borrow() == DesiredState::Kill {
+            return End::requested(DesiredState::Kill);
+        }
+        // Leaving this function drops the connections, and with them their guests.
+        let mut connections = ports.close(|stream| self.serve(stream));
+        let desired = tokio::select! {
+            biased;
+            desired = stop_requested(&mut desired_state) => desired,
+            () = connections.finish() => DesiredState::Run,
+        };
+        match desired {
+            DesiredState::Run => {
+                let message = "the Pod's network was removed".to_owned();
+                End { reason: ExitReason::Error, message, ..End::requested(DesiredState::Kill) }
+            }
+            DesiredState::Stop(deadline) => {
+                self.instances.iter().for_each(|instances| instances.stop_notice().give(deadline));
+                let drained = async {
+                    connections.finish().await;
+                    Box::pin(self.server.finish()).await;
+                };
+                tokio::select! {
+                    drained = timeout_at(deadline, drained) => match drained {
+                        Ok(()) => End::completed(),
+                        Err(_) => End::requested(DesiredState::Kill),
+                    },
+                    () = killed(&mut desired_state) => End::requested(DesiredState::Kill),
+                }
+            }
+            DesiredState::Kill => End::requested(DesiredState::Kill),
+        }
+    }
 }
 
 async fn all(tasks: &mut JoinSet<()>) {
@@ -192,41 +268,6 @@ fn report_panic(ended: Result<(), tokio::task::JoinError>) {
     {
         tracing::error!(%error, "a task of an HTTP container panicked");
     }
-}
-
-/// Takes connections until something else is wished, then waits for those it has.
-async fn accept(server: Arc<Server>, listener: Listener, mut desired_state: watch::Receiver<DesiredState>) {
-    let mut connections = JoinSet::new();
-    loop {
-        let full = connections.len() >= CONNECTIONS_MAX;
-        tokio::select! {
-            biased;
-            _ = stop_requested(&mut desired_state) => break,
-            Some(ended) = connections.join_next() => report_panic(ended),
-            accepted = listener.accept(), if !full => match accepted {
-                Ok(stream) => {
-                    connections.spawn(serve_connection(server.clone(), stream, desired_state.clone()));
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "an HTTP container's listener stopped");
-                    break;
-                }
-            },
-        }
-    }
-    // Who has connected before that may have asked already.
-    while connections.len() < CONNECTIONS_MAX && !listener.end_if_idle() {
-        match listener.try_accept() {
-            Some(Ok(stream)) => {
-                drop(connections.spawn(serve_connection(server.clone(), stream, desired_state.clone())))
-            }
-            Some(Err(_)) => break,
-            // It was no use to anybody.
-            None => {}
-        }
-    }
-    drop(listener);
-    all(&mut connections).await;
 }
 
 /// Serves the requests of one connection. Dropping this future terminates its guests.
@@ -540,10 +581,15 @@ impl Server {
 
     /// Waits for the shared instances of all programs, which outlive the connections of their clients.
     async fn finish(&self) {
-        self.crowd.finish().await;
-        for other in self.application.iter().flat_map(|application| &application.others) {
-            other.crowd.finish().await;
+        for server in self.with_others().collect::<Vec<_>>() {
+            server.crowd.finish().await;
         }
+    }
+
+    /// Returns the servers of all programs of the container.
+    fn with_others(&self) -> impl Iterator<Item = &Self> {
+        let others = self.application.iter().flat_map(|application| &application.others);
+        std::iter::once(self).chain(others.map(Arc::as_ref))
     }
 
     fn late(&self) -> Answer {

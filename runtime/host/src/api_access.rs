@@ -94,6 +94,20 @@ impl AccessDir {
         self.unopened.get().is_some_and(same) || self.looked.lock().opened.as_ref().is_some_and(|(dir, _)| same(dir))
     }
 
+    /// Returns the directory that was opened, and the time until which its files are fresh.
+    pub(crate) fn freshness(&self) -> Option<Box<(PathBuf, Instant)>> {
+        let looked = self.looked.lock();
+        Some(Box::new((looked.opened.as_ref()?.1.clone(), looked.until?)))
+    }
+
+    /// Restores [`Self::freshness`] after the container was dormant, so that a wake-up needs no API server.
+    pub(crate) fn restore(&self, (dir, until): &(PathBuf, Instant)) {
+        if let Ok(file) = File::open(dir) {
+            let mut looked = self.looked.lock();
+            (looked.opened, looked.until) = (Some((read_only(file), dir.clone())), Some(*until));
+        }
+    }
+
     /// The directory with fresh files, and where it lies on the host.
     pub(crate) async fn open(&self) -> io::Result<(Dir, PathBuf)> {
         {
@@ -189,6 +203,24 @@ mod tests {
         }
         assert_eq!(asked(), 3);
         assert_eq!(files.clone().mode("/var/run/api/token".to_owned()).await.unwrap() & 0o600, 0o600);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wake_up_keeps_the_files_also_when_the_node_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        let access = |node: &Arc<Node>| AccessDir::new("/api".to_owned(), Uid::new("u1"), node.clone());
+        let first = access(&Arc::new(Node { dir: dir.path().to_owned(), asked: AtomicUsize::new(0) }));
+        assert!(first.freshness().is_none());
+        first.open().await.unwrap();
+
+        let failing = Arc::new(Node { dir: "/does/not/exist".into(), asked: AtomicUsize::new(0) });
+        let woken = access(&failing);
+        woken.restore(&first.freshness().unwrap());
+        for (passed, expected) in [(59, 0), (1, 1)] {
+            tokio::time::advance(Duration::from_secs(passed)).await;
+            assert_eq!(woken.open().await.unwrap().1, dir.path());
+            assert_eq!(failing.asked.load(Ordering::Relaxed), expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

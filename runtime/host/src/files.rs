@@ -4,6 +4,7 @@
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use dhow_files::Found;
@@ -35,6 +36,8 @@ pub(crate) struct Files {
 /// What is made and opened when the first instance asks.
 struct Late {
     scratch: Vec<Scratch>,
+    /// Set once the directories have their first files. What a guest removes afterwards must not come back.
+    is_made: AtomicBool,
     opened: OnceLock<WasiFilesystemCtx>,
 }
 
@@ -46,7 +49,8 @@ impl Files {
         access: Option<Arc<AccessDir>>,
     ) -> Result<Self, SetupError> {
         let mounted = open(&mounts)?;
-        let late = (!scratch.is_empty()).then(|| Arc::new(Late { scratch, opened: OnceLock::new() }));
+        let late = (!scratch.is_empty())
+            .then(|| Arc::new(Late { scratch, is_made: AtomicBool::new(false), opened: OnceLock::new() }));
         Ok(Self { mounted, mounts: mounts.into(), claims: None, late, access })
     }
 
@@ -59,6 +63,22 @@ impl Files {
     /// Returns the volume of each mount in order, or nothing if none is a claim.
     pub(crate) fn claims(&self) -> &[Option<Arc<Volume>>] {
         self.claims.as_deref().unwrap_or_default()
+    }
+
+    /// Whether opening the mounts again finds the same directories and volumes. A guest can replace a `subPath`, and the
+    /// volume of a claim can be closed.
+    pub(crate) fn can_be_reopened(&self) -> bool {
+        self.claims.is_none() && self.mounts.iter().all(|mount| mount.below.as_os_str().is_empty())
+    }
+
+    /// Whether the scratch directories have been created.
+    pub(crate) fn is_scratch_made(&self) -> bool {
+        self.late.as_ref().is_some_and(|late| late.is_made.load(Ordering::Relaxed))
+    }
+
+    /// Notes that the scratch directories exist already.
+    pub(crate) fn set_scratch_made(&self) {
+        self.late.iter().for_each(|late| late.is_made.store(true, Ordering::Relaxed));
     }
 
     /// The directories of volumes.
@@ -94,6 +114,11 @@ impl Files {
     /// The container's own directories. Volumes are not opened again for them: what they lead to might have changed.
     fn own(&self) -> Option<WasiFilesystemCtx> {
         let late = self.late.as_ref()?;
+        // Directories that exist are tried again: a shortage of descriptors may pass.
+        if late.opened.get().is_none() && late.is_made.load(Ordering::Relaxed) {
+            let opened = late.open()?;
+            return Some(late.opened.get_or_init(|| opened).clone());
+        }
         // A few small files, once a container: not worth the way to another thread and back.
         Some(late.opened.get_or_init(|| late.open().unwrap_or_default()).clone())
     }
@@ -106,12 +131,13 @@ fn mode_of(dir: &Path, below: &Path) -> io::Result<u32> {
 impl Late {
     /// `None` if the host's disk refuses: a program can do without these directories.
     fn open(&self) -> Option<WasiFilesystemCtx> {
-        for scratch in &self.scratch {
+        for scratch in self.scratch.iter().filter(|_| !self.is_made.load(Ordering::Relaxed)) {
             if let Err(error) = make(scratch) {
                 tracing::warn!(path = %scratch.host.display(), %error, "a container's scratch directory is unavailable");
                 return None;
             }
         }
+        self.is_made.store(true, Ordering::Relaxed);
         let mount = |scratch: &Scratch| Mount {
             host: scratch.host.clone(),
             below: PathBuf::new(),

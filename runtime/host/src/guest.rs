@@ -1,6 +1,6 @@
 //! The data of one Wasmtime store (`Guest`), and the per-container template that creates it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use dhow_spin::{AllowedHosts, HostError, VARIABLE_PREFIX, Variables};
 use dhow_switch::PodIdentity;
 use dhow_switch::PodNet;
 use dhow_volume::Volume;
+use parking_lot::Mutex;
 use wasmtime::component::{HasData, Resource, ResourceTable};
 use wasmtime_wasi::cli::{StdinStream, StdoutStream};
 use wasmtime_wasi::filesystem::WasiFilesystemCtxView;
@@ -155,6 +156,17 @@ pub struct Template {
     stop: Arc<StopNotice>,
     accounts: Accounts,
     services: Arc<Services>,
+    /// Whether the settings of its Spin component count toward the container's memory.
+    has_large_settings: bool,
+}
+
+/// The steps that a container takes only once, carried from one [`Template`] to the next while it is dormant.
+#[derive(Debug, Default)]
+pub struct History {
+    is_scratch_made: bool,
+    migrated: BTreeSet<String>,
+    logged_denials: BTreeSet<String>,
+    api_files: Option<Box<(std::path::PathBuf, tokio::time::Instant)>>,
 }
 
 /// State that the host services of one container share.
@@ -171,8 +183,9 @@ pub(crate) struct Services {
     #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis", feature = "s3"))]
     pub(crate) memory: Arc<MemoryAccount>,
     /// Connection pools and the like.
-    #[cfg_attr(not(feature = "services"), allow(dead_code))]
     pub(crate) state: State,
+    /// The labels of the databases whose migrations have been applied since the container started.
+    pub(crate) migrated: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Template {
@@ -218,6 +231,7 @@ impl Template {
         let trust = Trust::new(&variables, &mounts, access.as_ref());
         let dialer = Dialer { net: net.clone(), trust: trust.clone(), grants: grants.clone() };
         Ok(Self {
+            has_large_settings: settings.bytes() > 0,
             http: Arc::new(HttpClient::new(net.clone(), trust, grants)),
             services: Arc::new(Services {
                 dialer,
@@ -229,6 +243,7 @@ impl Template {
                 #[cfg(any(feature = "messaging", feature = "mqtt", feature = "redis", feature = "s3"))]
                 memory: accounts.memory.clone(),
                 state: State::default(),
+                migrated: Arc::default(),
             }),
             environment: Arc::new(Environment {
                 args: args.into(),
@@ -249,6 +264,39 @@ impl Template {
             stop: Arc::default(),
             accounts,
         })
+    }
+
+    /// Whether a template from the same [`Setup`] can take its place later. One with large settings might find its memory
+    /// taken.
+    pub fn can_be_rebuilt(&self) -> bool {
+        self.files.can_be_reopened() && !self.has_large_settings
+    }
+
+    /// Whether it holds something that later requests benefit from or are limited by, such as database connections.
+    pub fn keeps_state(&self) -> bool {
+        !self.services.state.is_empty() || self.http.failures.is_used()
+    }
+
+    /// Returns what a template that takes its place must not repeat.
+    pub fn history(&self) -> History {
+        History {
+            is_scratch_made: self.files.is_scratch_made(),
+            migrated: self.services.migrated.lock().clone(),
+            logged_denials: self.services.dialer.grants.logged(),
+            api_files: self.files.access.as_ref().and_then(|access| access.freshness()),
+        }
+    }
+
+    /// Takes the place of an earlier template, before the first instance is created.
+    pub fn restore(&self, History { is_scratch_made, migrated, logged_denials, api_files }: &History) {
+        if let (Some(access), Some(freshness)) = (&self.files.access, api_files) {
+            access.restore(freshness);
+        }
+        if *is_scratch_made {
+            self.files.set_scratch_made();
+        }
+        self.services.migrated.lock().clone_from(migrated);
+        self.services.dialer.grants.set_logged(logged_denials);
     }
 
     /// Fills a template from the settings of a Spin component's triggers.

@@ -1,7 +1,7 @@
 //! Implements the imports of guests: the host side of `wit/`.
 //!
-//! A [`Template`] is built once per container from its [`Setup`], and creates a [`Guest`], the data of one Store, for
-//! each instance. [`add_to_linker`] links every WASI 0.2 interface by name, and [`add_p3_to_linker`] adds those of 0.3.
+//! A [`Template`] is built from a container's [`Setup`] when it starts or wakes, and creates a [`Guest`], the data of one
+//! Store, for each instance. [`add_to_linker`] links every WASI 0.2 interface by name, and [`add_p3_to_linker`] adds those of 0.3.
 //! Clocks, random, files (counted and limited by `filesystem`), environment and stdio come from `wasmtime-wasi`;
 //! sockets, name lookup and outgoing HTTP are implemented here and use the Pod's network. In addition to WASI there are
 //! the draft interfaces that guests of other hosts use, each with a module and a cargo feature (`config`, `logging`,
@@ -55,7 +55,7 @@ pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
 pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart, ApiSelection, ApiWatch, ClusterApi};
 pub use device::{HostInterface, Value};
 pub use events::{Event, Handler, Handlers, Source, event_export, open_sources};
-pub use guest::{Accounts, Guest, Notes, Setup, SetupError, Template};
+pub use guest::{Accounts, Guest, History, Notes, Setup, SetupError, Template};
 pub use http::local::{CallOrigin, LocalCall, LocalCalls};
 pub use link::{Wasi, add_interfaces_to_linker, add_to_linker, imports_lifecycle, is_known_import, released_name};
 pub use optional::is_compatible;

@@ -244,6 +244,21 @@ async fn a_request_waits_for_its_service_whatever_becomes_of_other_routes() {
     assert!(answer.contains("shop: GET /x"), "{answer}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_share_connections_to_a_pod_get_their_whole_responses() {
+    let world = World::new(&["shop"]).await;
+    let port = world.serve(&[ingress(&[("", "/", "shop")])]).await;
+    let client = async |number: usize| {
+        for (path, repeats) in [("/", 1), ("/", 300_000), ("/close", 300_000), ("/", 1)] {
+            let body = number.to_string().repeat(repeats);
+            let request = format!("POST {path} HTTP/1.1\r\nHost: a\r\nContent-Length: {repeats}\r\n\r\n{body}");
+            let response = world::ask(port, &request).await;
+            assert!(response.ends_with(&format!("body={body}")), "{path}: {response:.200}");
+        }
+    };
+    futures_util::future::join_all((0..8).map(client)).await;
+}
+
 #[tokio::test]
 async fn a_connection_changes_to_another_protocol() {
     let world = World::new(&["shop"]).await;

@@ -32,17 +32,25 @@ pub(crate) struct Totals {
     pub(crate) waiting: usize,
     /// What they have been granted of what they requested.
     pub(crate) requests: PodRequests,
+    /// How many have a container that is running or being started.
+    busy: usize,
+    /// How many occupy a place on the node.
+    active: usize,
 }
 
 impl Totals {
     fn add(&mut self, pod: &PodRun) {
         self.waiting += usize::from(pod.waiting());
         self.requests += pod.requests();
+        self.busy += usize::from(pod.busy());
+        self.active += usize::from(pod.holds_resources());
     }
 
     fn subtract(&mut self, pod: &PodRun) {
         self.waiting -= usize::from(pod.waiting());
         self.requests -= pod.requests();
+        self.busy -= usize::from(pod.busy());
+        self.active -= usize::from(pod.holds_resources());
     }
 }
 
@@ -53,7 +61,10 @@ impl Totals {
 #[derive(Clone, Debug)]
 pub struct Agent {
     config: Config,
-    pods: BTreeMap<Uid, PodRun>,
+    /// Boxed, because a third of the slots of a `BTreeMap` is empty.
+    pods: BTreeMap<Uid, Box<PodRun>>,
+    /// The Pods with a pending resize.
+    resizing: BTreeSet<Uid>,
     wakes: BTreeSet<(Time, Uid)>,
     totals: Totals,
     /// The longest grace period, once the agent is stopping.
@@ -66,6 +77,7 @@ impl Agent {
         Self {
             config,
             pods: BTreeMap::new(),
+            resizing: BTreeSet::new(),
             wakes: BTreeSet::new(),
             totals: Totals::default(),
             shutdown_grace_ms: None,
@@ -80,6 +92,11 @@ impl Agent {
     /// Returns the last object of a Pod, which is kept until the Pod has been torn down.
     pub fn object(&self, uid: &Uid) -> Option<&Arc<Pod>> {
         self.pods.get(uid).map(|run| &run.pod)
+    }
+
+    /// Returns its own copy of a Pod's UID.
+    pub fn uid(&self, uid: &Uid) -> Option<&Uid> {
+        self.pods.get_key_value(uid).map(|(own, _)| own)
     }
 
     /// How many pods it knows.
@@ -107,7 +124,12 @@ impl Agent {
 
     /// Whether a container is running or being started.
     pub fn is_busy(&self) -> bool {
-        self.pods.values().any(PodRun::busy)
+        self.totals.busy > 0
+    }
+
+    /// Returns the number of Pods that have not ended.
+    pub fn active_pods(&self) -> usize {
+        self.totals.active
     }
 
     /// Whether a status has yet to be written.
@@ -145,10 +167,10 @@ impl Agent {
     fn add(&mut self, now: Time, mut pod: PodRun, out: &mut Vec<Out>) {
         let uid = pod.uid.clone();
         pod.shutdown_grace_ms = self.shutdown_grace_ms;
-        let others = OtherPods { requests: self.totals.requests, pods: self.pods.values() };
+        let others = OtherPods { requests: self.totals.requests, pods: self.pods.values().map(Box::as_ref) };
         pod.admit(now, &self.config, others, out);
         self.totals.add(&pod);
-        self.pods.insert(uid.clone(), pod);
+        self.pods.insert(uid.clone(), Box::new(pod));
         self.step(now, &uid, None, out);
     }
 
@@ -161,6 +183,9 @@ impl Agent {
         if let Some(input) = input {
             pod.handle(now, input, out);
         }
+        if pod.has_pending_resize() {
+            self.resizing.insert(uid.clone());
+        }
         if pod.asks(now) && self.shutdown_grace_ms.is_none() {
             // Others may have waited for the same room, and come before it.
             self.totals.add(pod);
@@ -171,7 +196,11 @@ impl Agent {
         if let Some(at) = pod.wake() {
             self.wakes.insert((at, uid.clone()));
         }
+        if !pod.has_pending_resize() || pod.finished() {
+            self.resizing.remove(uid);
+        }
         if pod.finished() {
+            self.totals.subtract(pod);
             if let Some(at) = pod.wake() {
                 self.wakes.remove(&(at, uid.clone()));
             }
@@ -181,7 +210,7 @@ impl Agent {
 
     /// Gives pods the other resources that they ask for, in their order, as far as there is room.
     fn resize(&mut self, now: Time, out: &mut Vec<Out>) {
-        let asking = self.pods.iter().filter_map(|(uid, pod)| Some((pod.turn(now)?, uid.clone())));
+        let asking = self.resizing.iter().filter_map(|uid| Some((self.pods.get(uid)?.turn(now)?, uid.clone())));
         for (_, uid) in asking.collect::<BTreeSet<_>>() {
             if let Some(pod) = self.pods.get_mut(&uid) {
                 pod.take_turn();

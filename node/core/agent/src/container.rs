@@ -347,7 +347,7 @@ fn adopt_stored(now: Time, pod: &Pod, mut containers: Vec<ContainerRun>) -> Vec<
     let anew = status.conditions.iter().flatten().any(|c| c.type_ == RESTARTING && c.status == "True");
     for container in &mut containers {
         let Some(stored) = stored(container) else { continue };
-        container.last = stored.last_state.as_ref().and_then(|s| s.terminated.as_ref()).map(terminated);
+        container.last = stored.last_state.as_ref().and_then(|s| s.terminated.as_deref()).map(terminated);
         let had_run = stored.restart_count > 0 || stored.container_id.is_some() || container.last.is_some();
         container.attempt = had_run.then(|| u32::try_from(stored.restart_count).unwrap_or(0));
         let state = stored.state.as_ref();
@@ -359,7 +359,7 @@ fn adopt_stored(now: Time, pod: &Pod, mut containers: Vec<ContainerRun>) -> Vec<
             finished_at: now,
             container_id: stored.container_id.clone().unwrap_or_default(),
         });
-        let ended = || state.and_then(|s| s.terminated.as_ref()).map(terminated);
+        let ended = || state.and_then(|s| s.terminated.as_deref()).map(terminated);
         if let Some(end) = lost.or_else(ended) {
             let stays = match container.part {
                 ContainerRole::Main => !anew && !container.restarts(pod, end.exit_code),

@@ -329,8 +329,8 @@ pub fn field(pod: &Pod, place: &PodLocation, path: &str) -> Result<String, Confi
         "metadata.name" => text(&meta.name),
         "metadata.namespace" => text(&meta.namespace),
         "metadata.uid" => text(&meta.uid),
-        "metadata.labels" => map_text(meta.labels.as_ref()),
-        "metadata.annotations" => map_text(meta.annotations.as_ref()),
+        "metadata.labels" => map_text(meta.labels.as_deref()),
+        "metadata.annotations" => map_text(meta.annotations.as_deref()),
         "spec.nodeName" => place.node_name.clone(),
         "spec.serviceAccountName" => {
             pod.spec.as_ref().and_then(|s| s.service_account_name.clone()).unwrap_or_else(|| "default".to_owned())

@@ -3,11 +3,13 @@
 //! Most code looks containers up by name and treats these like any other. To allow that, [`join`] appends them to the
 //! ordinary containers once, when a Pod is received. Their original list is kept to tell them apart.
 
+use std::sync::Arc;
+
 use crate::k8s::{Container, EphemeralContainer, Pod};
 
 /// Puts the pod's ephemeral containers behind its ordinary ones.
 pub fn join(pod: &mut Pod) {
-    if let Some(spec) = &mut pod.spec {
+    if let Some(spec) = pod.spec.as_mut().map(Arc::make_mut) {
         let ephemeral = spec.ephemeral_containers.iter().flatten().map(container);
         spec.containers.extend(ephemeral);
     }

@@ -84,6 +84,7 @@ impl SavedExit {
         }
         stored.restart_count = attempt;
         stored.container_id.clone_from(&self.terminated.container_id);
-        stored.state = Some(ContainerState { terminated: Some(self.terminated), ..ContainerState::default() });
+        stored.state =
+            Some(ContainerState { terminated: Some(Box::new(self.terminated)), ..ContainerState::default() });
     }
 }

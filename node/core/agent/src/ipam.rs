@@ -59,6 +59,11 @@ impl Ipam {
         self.ranges.clone_from(&wider.ranges);
     }
 
+    /// Returns the number of addresses that Pods can have.
+    pub fn size(&self) -> u64 {
+        self.ranges.iter().map(|range| u64::from(range.end - range.start)).sum()
+    }
+
     /// Keeps the address that a pod already has, if it lies in a range and is free.
     pub fn reserve(&mut self, uid: &Uid, ip: IpAddr) -> bool {
         let IpAddr::V4(ip) = ip else { return false };
@@ -77,6 +82,9 @@ impl Ipam {
     pub fn assign(&mut self, uid: &Uid) -> Result<IpPair, RangeExhausted> {
         if let Some(ip) = self.by_pod.get(uid) {
             return Ok(self.pair(*ip));
+        }
+        if self.taken.len() as u64 >= self.size() {
+            return Err(RangeExhausted);
         }
         let later = self.ranges.iter().flat_map(|range| range.start.max(self.next)..range.end);
         let earlier = self.ranges.iter().flat_map(|range| range.start..range.end.min(self.next));

@@ -3,8 +3,11 @@
 //! Names follow the `core/v1` API. Unknown fields are skipped, and a required field that is absent or `null` takes its default,
 //! as in Go. These types are not for writing objects back to the API server, which would lose the skipped fields. For the same
 //! reason, only the types that are compared implement `PartialEq`.
+//!
+//! A node keeps up to 100,000 Pods: replicas share the parts that are in an `Arc`, and large, rare fields are boxed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -46,12 +49,12 @@ objects! {
     /// Metadata of any object.
     struct ObjectMeta {
         optional {
-            annotations: BTreeMap<String, String>,
+            annotations: Arc<BTreeMap<String, String>>,
             deletion_grace_period_seconds: i64,
             deletion_timestamp: Timestamp,
             finalizers: Vec<String>,
             generation: i64,
-            labels: BTreeMap<String, String>,
+            labels: Arc<BTreeMap<String, String>>,
             name: String,
             namespace: String,
             owner_references: Vec<OwnerReference>,
@@ -82,7 +85,7 @@ objects! {
     /// A Pod.
     struct Pod {
         required { metadata: ObjectMeta }
-        optional { spec: PodSpec, status: PodStatus }
+        optional { spec: Arc<PodSpec>, status: PodStatus }
     }
 
     /// The desired state of a Pod.
@@ -159,16 +162,16 @@ objects! {
             env_from: Vec<EnvFromSource>,
             image: String,
             image_pull_policy: String,
-            lifecycle: Lifecycle,
-            liveness_probe: Probe,
+            lifecycle: Box<Lifecycle>,
+            liveness_probe: Arc<Probe>,
             ports: Vec<ContainerPort>,
-            readiness_probe: Probe,
+            readiness_probe: Arc<Probe>,
             resize_policy: Vec<ContainerResizePolicy>,
             resources: ResourceRequirements,
             restart_policy: String,
             restart_policy_rules: Vec<ContainerRestartRule>,
             security_context: SecurityContext,
-            startup_probe: Probe,
+            startup_probe: Arc<Probe>,
             stdin: bool,
             stdin_once: bool,
             termination_message_path: String,
@@ -608,7 +611,11 @@ objects! {
 
     /// The state of a container.
     struct ContainerState {
-        optional { running: ContainerStateRunning, terminated: ContainerStateTerminated, waiting: ContainerStateWaiting }
+        optional {
+            running: ContainerStateRunning,
+            terminated: Box<ContainerStateTerminated>,
+            waiting: ContainerStateWaiting,
+        }
     }
 
     /// A container that is not running yet.

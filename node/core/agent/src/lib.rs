@@ -10,7 +10,7 @@
 //! configuration. [`ipam`] allocates Pod addresses, and [`images`] selects the images to remove when the disk is full.
 //! [`eviction`] selects the Pods to evict when resources run low, [`volume_health`] reports volumes that exceed their
 //! capacity, and [`rate`] computes usage rates. [`exits`] keeps how containers ended across a restart of the agent, and
-//! [`renewal`] schedules the renewal of the node's certificate.
+//! [`renewal`] schedules the renewal of the node's certificate. [`capacity`] computes how many Pods the node accepts.
 //!
 //! Invariants: no clock, randomness, I/O or tasks. Every decision follows from the inputs so far. A container that the
 //! agent considers running was reported as started and not yet as exited. A Pod is deleted from the API only after all
@@ -19,6 +19,7 @@
 
 pub mod agent;
 pub mod backoff;
+pub mod capacity;
 mod container;
 pub mod env;
 pub mod ephemeral;

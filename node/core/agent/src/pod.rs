@@ -235,7 +235,7 @@ impl PodRun {
     }
 
     fn spec(&self) -> Option<&PodSpec> {
-        self.pod.spec.as_ref()
+        self.pod.spec.as_deref()
     }
 
     /// Whether an init container failed for good.

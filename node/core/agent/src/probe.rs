@@ -51,7 +51,7 @@ impl ProbeRun {
             (ProbeKind::Readiness, &container.readiness_probe),
             (ProbeKind::Liveness, &container.liveness_probe),
         ];
-        let run = |(kind, probe): (ProbeKind, &Option<Probe>)| {
+        let run = |(kind, probe): (ProbeKind, &Option<Arc<Probe>>)| {
             let probe = probe.as_ref()?;
             let first = started + seconds(probe.initial_delay_seconds, 0) * 1000;
             Some(ProbeRun {
@@ -63,7 +63,7 @@ impl ProbeRun {
                 successes: 0,
                 failures: 0,
                 verdict: None,
-                probe: Arc::new(probe.clone()),
+                probe: probe.clone(),
             })
         };
         list.into_iter().filter_map(run).collect()
@@ -150,9 +150,9 @@ mod tests {
     fn run(kind: ProbeKind, probe: Probe) -> ProbeRun {
         let mut container = Container::default();
         match kind {
-            ProbeKind::Startup => container.startup_probe = Some(probe),
-            ProbeKind::Readiness => container.readiness_probe = Some(probe),
-            ProbeKind::Liveness => container.liveness_probe = Some(probe),
+            ProbeKind::Startup => container.startup_probe = Some(probe.into()),
+            ProbeKind::Readiness => container.readiness_probe = Some(probe.into()),
+            ProbeKind::Liveness => container.liveness_probe = Some(probe.into()),
         }
         ProbeRun::of(&container, Time::from_secs(100)).remove(0)
     }

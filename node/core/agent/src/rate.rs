@@ -62,6 +62,13 @@ impl Samples {
         self.0.push_back(sample);
     }
 
+    /// Adds the samples that were skipped until `at`, while the counter stood still.
+    pub fn hold_until(&mut self, at: Time) {
+        let Some(&last) = self.0.back() else { return };
+        let skipped = (0..SAMPLES_MAX as u64).rev().map(|age| at - age * SAMPLE_EVERY_MS);
+        skipped.filter(|at| *at > last.at).for_each(|at| self.push(Sample { at, ..last }));
+    }
+
     /// How fast the counter grew until this sample, which is not kept; `None` if it is too young to tell.
     pub fn rate(&self, now: Sample) -> Option<Rate> {
         let (window_ms, grown) = self.growth(now, WINDOW_MS)?;
@@ -91,6 +98,15 @@ mod tests {
 
     fn sample(at_ms: i64, count: u64) -> Sample {
         Sample { at: Time::from_ms(at_ms), count }
+    }
+
+    #[test]
+    fn a_rate_after_a_long_rest_is_not_spread_over_it() {
+        let mut samples = Samples::since(Time::from_ms(0));
+        samples.push(sample(5_000, 100));
+        samples.hold_until(Time::from_ms(3_600_000));
+        assert_eq!(samples.rate(sample(3_601_000, 100)), Some(Rate { per_s: 0, window_ms: 16_000 }));
+        assert_eq!(samples.recent_rate(sample(3_601_000, 700)), Rate { per_s: 100, window_ms: 6_000 });
     }
 
     #[test]

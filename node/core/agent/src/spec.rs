@@ -142,10 +142,10 @@ pub fn container_spec(
             .filter(|p| p.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"))
             .filter_map(|p| u16::try_from(p.container_port).ok())
             .collect(),
-        http: serving(meta.annotations.as_ref()),
+        http: serving(meta.annotations.as_deref()),
         spin: None,
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
-        labels: meta.labels.clone().into_iter().flatten().collect(),
+        labels: meta.labels.as_deref().cloned().unwrap_or_default().into_iter().collect(),
         stores: None,
         cluster_buckets: says(pod, KEYVALUE, OF_CLUSTER),
         core_dump: None,

@@ -2,6 +2,7 @@
 
 use dhow_agent::rate::Rate;
 use dhow_types::{NodeName, Time};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::kubelet::usage::{ContainerReading, NodeReading, PodReading, Reading};
@@ -23,10 +24,84 @@ impl SummaryScope {
     }
 }
 
-/// The document.
-pub(crate) fn summary(node: &NodeName, reading: &Reading, extent: SummaryScope) -> Value {
-    let pods: Vec<Value> = reading.pods.iter().map(|pod| pod_stats(pod, reading, extent)).collect();
-    json!({"node": node_stats(node, &reading.node, reading.at, extent), "pods": pods})
+/// The statistics of a Pod or a container. What autoscalers ask for is typed, because trees take several times as long.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Stats<'a, T> {
+    #[serde(flatten)]
+    own: T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    start_time: Option<String>,
+    cpu: Cpu<'a>,
+    memory: Memory<'a>,
+    /// The fields of [`SummaryScope::All`].
+    #[serde(flatten)]
+    more: Map<String, Value>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct OfPod<'a> {
+    pod_ref: PodRef<'a>,
+    containers: Vec<Stats<'a, OfContainer<'a>>>,
+}
+
+#[derive(Serialize)]
+struct PodRef<'a> {
+    name: Option<&'a str>,
+    namespace: Option<&'a str>,
+    uid: &'a str,
+}
+
+#[derive(Serialize)]
+struct OfContainer<'a> {
+    name: &'a str,
+    /// Not a kubelet's field: what autoscalers follow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    http: Option<Http>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Http {
+    milli_requests_per_second: u64,
+    milli_errors_per_second: u64,
+    milli_requests_in_flight: u64,
+    window_milliseconds: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Cpu<'a> {
+    time: &'a str,
+    usage_core_nano_seconds: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    usage_nano_cores: Option<u64>,
+    /// Not a kubelet's field: over what time the rate was taken, for the control node's answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    window_milliseconds: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Memory<'a> {
+    time: &'a str,
+    usage_bytes: u64,
+    working_set_bytes: u64,
+    rss_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    available_bytes: Option<u64>,
+}
+
+/// Returns the document as JSON. It is written Pod by Pod, because a tree of it takes ten times the memory.
+pub(crate) fn summary(node: &NodeName, reading: &Reading, extent: SummaryScope) -> String {
+    let mut text = format!(r#"{{"node":{},"pods":["#, node_stats(node, &reading.node, reading.at, extent));
+    let time = reading.at.to_rfc3339();
+    for (number, pod) in reading.pods.iter().enumerate() {
+        let stats = serde_json::to_string(&pod_stats(pod, reading, &time, extent)).expect("all keys are strings");
+        text.extend([if number == 0 { "" } else { "," }, &stats]);
+    }
+    text + "]}"
 }
 
 fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: SummaryScope) -> Value {
@@ -36,7 +111,7 @@ fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: SummaryScop
         stats.insert("startTime".to_owned(), json!(Time::from_secs(boot).to_rfc3339()));
     }
     if let Some(cpu_ns) = node.cpu_ns {
-        stats.insert("cpu".to_owned(), cpu(at, node.rate, cpu_ns));
+        stats.insert("cpu".to_owned(), json!(cpu(&at.to_rfc3339(), node.rate, cpu_ns)));
     }
     if let Some(memory) = node.memory {
         let (available, used) = (memory.available, memory.used());
@@ -56,21 +131,11 @@ fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: SummaryScop
     Value::Object(stats)
 }
 
-fn pod_stats(pod: &PodReading, reading: &Reading, extent: SummaryScope) -> Value {
+fn pod_stats<'a>(pod: &'a PodReading, reading: &Reading, time: &'a str, extent: SummaryScope) -> Stats<'a, OfPod<'a>> {
     let at = reading.at;
     let meta = &pod.pod.metadata;
     let fs = reading.node.file_system;
     let mut stats = Map::new();
-    stats.insert("podRef".to_owned(), json!({"name": meta.name, "namespace": meta.namespace, "uid": pod.uid.as_str()}));
-    let start = pod.pod.status.as_ref().and_then(|status| status.start_time.as_ref());
-    if let Some(start) = start {
-        stats.insert("startTime".to_owned(), json!(start));
-    }
-    let containers: Vec<Value> =
-        pod.containers.iter().map(|container| container_stats(pod, container, (at, fs), extent)).collect();
-    stats.insert("containers".to_owned(), Value::Array(containers));
-    stats.insert("cpu".to_owned(), cpu(at, pod.rate(), pod.sum(|container| container.usage.cpu_ns)));
-    stats.insert("memory".to_owned(), memory(at, pod.memory_bytes(), None));
     if extent == SummaryScope::All {
         let (rx, tx) = (pod.traffic.rx_bytes, pod.traffic.tx_bytes);
         let interface = json!({"name": "eth0", "rxBytes": rx, "rxErrors": 0, "txBytes": tx, "txErrors": 0});
@@ -91,33 +156,42 @@ fn pod_stats(pod: &PodReading, reading: &Reading, extent: SummaryScope) -> Value
         }
         stats.insert("ephemeral-storage".to_owned(), disk(at, fs, pod.disk.ephemeral()));
     }
-    Value::Object(stats)
+    let pod_ref = PodRef { name: meta.name.as_deref(), namespace: meta.namespace.as_deref(), uid: pod.uid.as_str() };
+    let containers = pod.containers.iter().map(|container| container_stats(pod, container, (at, time, fs), extent));
+    Stats {
+        own: OfPod { pod_ref, containers: containers.collect() },
+        start_time: pod.pod.status.as_ref().and_then(|status| status.start_time).map(|start| start.0.to_rfc3339()),
+        cpu: cpu(time, pod.rate(), pod.sum(|container| container.usage.cpu_ns)),
+        memory: memory(time, pod.memory_bytes(), None),
+        more: stats,
+    }
 }
 
-fn container_stats(
+fn container_stats<'a>(
     pod: &PodReading,
-    container: &ContainerReading,
-    (at, fs): (Time, Option<FileSystem>),
+    container: &'a ContainerReading,
+    (at, time, fs): (Time, &'a str, Option<FileSystem>),
     extent: SummaryScope,
-) -> Value {
+) -> Stats<'a, OfContainer<'a>> {
     let usage = &container.usage;
-    let mut stats = json!({
-        "name": &*container.name,
-        "startTime": container.started_at.to_rfc3339(),
-        "cpu": cpu(at, container.rate, usage.cpu_ns),
-        "memory": memory(at, usage.memory_bytes, usage.memory_limit),
+    let http = container.load.map(|load| Http {
+        milli_requests_per_second: load.per_s_milli,
+        milli_errors_per_second: load.failed_per_s_milli,
+        milli_requests_in_flight: load.at_a_time_milli,
+        window_milliseconds: load.window_ms,
     });
-    if let Some(load) = container.load {
-        // Not a kubelet's field: what autoscalers follow, in thousandths.
-        stats["http"] = json!({"milliRequestsPerSecond": load.per_s_milli, "milliErrorsPerSecond": load.failed_per_s_milli,
-            "milliRequestsInFlight": load.at_a_time_milli, "windowMilliseconds": load.window_ms});
-    }
+    let mut more = Map::new();
     if extent == SummaryScope::All {
         let ContainerDisk { own, logs } = pod.disk.containers.get(&*container.name).copied().unwrap_or_default();
-        stats["rootfs"] = disk(at, fs, own);
-        stats["logs"] = disk(at, fs, logs);
+        more.extend([("rootfs".to_owned(), disk(at, fs, own)), ("logs".to_owned(), disk(at, fs, logs))]);
     }
-    stats
+    Stats {
+        own: OfContainer { name: &container.name, http },
+        start_time: Some(container.started_at.to_rfc3339()),
+        cpu: cpu(time, container.rate, usage.cpu_ns),
+        memory: memory(time, usage.memory_bytes, usage.memory_limit),
+        more,
+    }
 }
 
 fn named(mut value: Value, name: &str) -> Value {
@@ -125,22 +199,14 @@ fn named(mut value: Value, name: &str) -> Value {
     value
 }
 
-fn cpu(at: Time, rate: Option<Rate>, total_ns: u64) -> Value {
-    let mut cpu = json!({"time": at.to_rfc3339(), "usageCoreNanoSeconds": total_ns});
-    if let Some(rate) = rate {
-        cpu["usageNanoCores"] = json!(rate.per_s);
-        // Not a kubelet's field: over what time the rate was taken, for the control node's answers.
-        cpu["windowMilliseconds"] = json!(rate.window_ms);
-    }
-    cpu
+fn cpu(time: &str, rate: Option<Rate>, total_ns: u64) -> Cpu<'_> {
+    let (usage_nano_cores, window_milliseconds) = rate.map(|rate| (rate.per_s, rate.window_ms)).unzip();
+    Cpu { time, usage_core_nano_seconds: total_ns, usage_nano_cores, window_milliseconds }
 }
 
-fn memory(at: Time, bytes: u64, limit: Option<u64>) -> Value {
-    let mut memory = json!({"time": at.to_rfc3339(), "usageBytes": bytes, "workingSetBytes": bytes, "rssBytes": bytes});
-    if let Some(limit) = limit {
-        memory["availableBytes"] = json!(limit.saturating_sub(bytes));
-    }
-    memory
+fn memory(time: &str, bytes: u64, limit: Option<u64>) -> Memory<'_> {
+    let available_bytes = limit.map(|limit| limit.saturating_sub(bytes));
+    Memory { time, usage_bytes: bytes, working_set_bytes: bytes, rss_bytes: bytes, available_bytes }
 }
 
 fn disk(at: Time, fs: Option<FileSystem>, used: FileTotals) -> Value {
@@ -206,7 +272,8 @@ mod tests {
             file_system: None,
         };
         let reading = Reading { at: Time::from_ms(2_000), node, pods: vec![pod] };
-        let all = summary(&NodeName::new("n1"), &reading, SummaryScope::All);
+        let summary = |extent| serde_json::from_str::<Value>(&summary(&NodeName::new("n1"), &reading, extent)).unwrap();
+        let all = summary(SummaryScope::All);
         for (path, value) in [
             ("/node/nodeName", json!("n1")),
             ("/node/cpu/usageCoreNanoSeconds", json!(99)),
@@ -229,7 +296,7 @@ mod tests {
         ] {
             assert_eq!(all.pointer(path), Some(&value), "{path}");
         }
-        let some = summary(&NodeName::new("n1"), &reading, SummaryScope::of("only_cpu_and_memory=true"));
+        let some = summary(SummaryScope::of("only_cpu_and_memory=true"));
         assert!(some.pointer("/pods/0/network").is_none() && some.pointer("/pods/0/containers/0/logs").is_none());
         assert_eq!(some.pointer("/pods/0/containers/0/memory/workingSetBytes"), Some(&json!(100)));
     }

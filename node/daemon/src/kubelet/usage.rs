@@ -2,8 +2,8 @@
 //!
 //! Counters are read on request. They are also sampled every few seconds, to compute rates and to report degraded
 //! containers to the agent. `eviction` scans the disk; requests get the result of the last scan.
+//! Dormant containers are not sampled: their samples are filled in when they are needed.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,26 +25,27 @@ use crate::pods::sandbox::RunningContainer;
 use crate::shared::Shared;
 use crate::volumes::set_up::PodVolumes;
 
-/// One run of one container.
-type Run = (Uid, Arc<str>, u32);
+/// The samples of one run of a container, once it has any.
+pub(crate) type MeterSlot = Arc<Mutex<Option<Box<Meter>>>>;
 
 /// What is kept between two questions.
 #[derive(Default)]
 pub(crate) struct UsageMeters {
     inner: Mutex<Inner>,
+    /// Held while a report on all Pods is made, which takes hundreds of megabytes on a full node. Others wait.
+    pub(crate) reporting: Arc<tokio::sync::Mutex<()>>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Inner {
-    containers: BTreeMap<Run, Meter>,
     /// When the last samples were taken.
     sampled: Time,
     node: Option<Samples>,
-    disk: BTreeMap<Uid, Arc<DiskUse>>,
 }
 
 /// What is kept of a container that runs.
-struct Meter {
+#[derive(Clone)]
+pub(crate) struct Meter {
     /// Of its CPU time.
     samples: Samples,
     /// Of its clients' requests, once it has had one.
@@ -60,9 +61,18 @@ impl Meter {
         Self { samples: Samples::since(container.started_at()), clients: None, throttled_ns: 0, failures: 0 }
     }
 
+    /// Fills in the samples until `at` that were skipped while the container was dormant.
+    fn hold_until(&mut self, at: Time) {
+        self.samples.hold_until(at);
+        if let Some(ClientSamples { asked, failed, busy_ns }) = self.clients.as_deref_mut() {
+            [asked, failed, busy_ns].into_iter().for_each(|samples| samples.hold_until(at));
+        }
+    }
+
     /// Takes a sample. Gives what the container has suffered since the last one, which was taken at `before`.
     fn sample(&mut self, at: Time, before: Time, container: &Container) -> [Option<Degradation>; 2] {
         let usage = container.usage();
+        self.hold_until(before);
         self.samples.push(Sample { at, count: usage.cpu_ns });
         if let Some(clients) = usage.clients.filter(|clients| clients.asked > 0) {
             let begun = || Box::new(ClientSamples::beginning(before.max(container.started_at())));
@@ -84,6 +94,7 @@ impl Meter {
 }
 
 /// The last samples of the requests of a container's clients.
+#[derive(Clone)]
 struct ClientSamples {
     /// In thousandths.
     asked: Samples,
@@ -130,21 +141,6 @@ impl UsageMeters {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock()
     }
-
-    /// The disk was walked: this is all that was found.
-    pub(crate) fn set_disk(&self, found: BTreeMap<Uid, Arc<DiskUse>>) {
-        self.lock().disk = found;
-    }
-
-    /// What the last walk found of a pod; nothing if it has not seen it.
-    pub(crate) fn disk_of(&self, uid: &Uid) -> Arc<DiskUse> {
-        self.lock().disk.get(uid).cloned().unwrap_or_default()
-    }
-
-    /// What the last walk found of each pod.
-    pub(crate) fn disk(&self) -> BTreeMap<Uid, Arc<DiskUse>> {
-        self.lock().disk.clone()
-    }
 }
 
 /// A pod that is set up, and what runs in it.
@@ -154,6 +150,14 @@ pub(crate) struct LivePod {
     pub(crate) traffic: Traffic,
     pub(crate) running: Vec<(Arc<str>, RunningContainer)>,
     pub(crate) volumes: Arc<PodVolumes>,
+    pub(crate) disk: Option<Arc<DiskUse>>,
+}
+
+impl LivePod {
+    /// Returns whether it has running containers and all of them are dormant.
+    pub(crate) fn is_dormant(&self) -> bool {
+        !self.running.is_empty() && self.running.iter().all(|(_, running)| running.container.is_dormant())
+    }
 }
 
 /// The node and its pods at one moment.
@@ -212,36 +216,31 @@ impl PodReading {
 /// Reads everything.
 pub(crate) fn read(shared: &Shared) -> Reading {
     let (at, live, cpu_ns) = (now(), shared.sandboxes.live(), host::cpu_ns());
-    let inner = shared.meters.lock();
+    let inner = shared.meters.lock().clone();
     let pods = live.into_iter().map(|pod| pod_reading(&inner, pod, at)).collect();
     let rate = inner.node.as_ref().zip(cpu_ns).and_then(|(samples, count)| samples.rate(Sample { at, count }));
-    drop(inner);
     let file_system = host::file_system(shared.layout.root());
     let node = NodeReading { cpu_ns, rate, memory: host::memory(), file_system };
     Reading { at, node, pods }
 }
 
 fn pod_reading(inner: &Inner, live: LivePod, at: Time) -> PodReading {
-    let LivePod { uid, pod, traffic, running, .. } = live;
+    let LivePod { uid, pod, traffic, running, disk, .. } = live;
     let containers = running.into_iter().map(|(name, running)| {
         let usage = running.container.usage();
         let sample = Sample { at, count: usage.cpu_ns };
         let started_at = running.container.started_at();
-        let run = (uid.clone(), name, running.attempt);
-        let meter = inner.containers.get(&run);
-        let rate = match meter {
-            Some(meter) => meter.samples.rate(sample),
-            None => Samples::since(started_at).rate(sample),
-        };
-        let load = usage.clients.map(|clients| match meter.and_then(|meter| meter.clients.as_ref()) {
+        let mut meter = running.meter.lock().as_deref().cloned().unwrap_or_else(|| Meter::new(&running.container));
+        meter.hold_until(inner.sampled);
+        let rate = meter.samples.rate(sample);
+        let load = usage.clients.map(|clients| match &meter.clients {
             Some(samples) => samples.load(at, clients),
             None => ClientSamples::beginning(inner.sampled.max(started_at)).load(at, clients),
         });
-        ContainerReading { name: run.1, attempt: run.2, started_at, usage, rate, load }
+        ContainerReading { name, attempt: running.attempt, started_at, usage, rate, load }
     });
     let containers = containers.collect();
-    let disk = inner.disk.get(&uid).cloned().unwrap_or_default();
-    PodReading { uid, pod, traffic, containers, disk }
+    PodReading { uid, pod, traffic, containers, disk: disk.unwrap_or_default() }
 }
 
 /// Takes samples until told to stop, and tells the agent of containers that do badly.
@@ -260,7 +259,7 @@ pub(crate) async fn sample(shared: Arc<Shared>, answers: mpsc::Sender<In>, stop:
 }
 
 fn take_samples(shared: &Shared) -> Vec<In> {
-    let (at, live) = (now(), shared.sandboxes.live());
+    let (at, awake) = (now(), shared.sandboxes.awake());
     let mut inner = shared.meters.lock();
     if let Some(count) = host::cpu_ns() {
         let sample = Sample { at, count };
@@ -270,19 +269,13 @@ fn take_samples(shared: &Shared) -> Vec<In> {
         }
     }
     let last = std::mem::replace(&mut inner.sampled, at);
-    // Made anew: what has ended is forgotten with it.
-    let mut before = std::mem::take(&mut inner.containers);
     let mut degraded = Vec::new();
-    for LivePod { uid, running, .. } in live {
-        for (name, running) in running {
-            let run = (uid.clone(), name, running.attempt);
-            let mut meter = before.remove(&run).unwrap_or_else(|| Meter::new(&running.container));
-            let strains = meter.sample(at, last, &running.container);
-            degraded.extend(strains.into_iter().flatten().map(|strain| In::Degraded {
-                at: ContainerRef { uid: run.0.clone(), container: run.1.clone() },
-                strain,
-            }));
-            inner.containers.insert(run, meter);
+    for LivePod { uid, running, .. } in awake {
+        for (name, RunningContainer { container, meter, .. }) in running {
+            let mut meter = meter.lock();
+            let strains = meter.get_or_insert_with(|| Box::new(Meter::new(&container))).sample(at, last, &container);
+            let at = || ContainerRef { uid: uid.clone(), container: name.clone() };
+            degraded.extend(strains.into_iter().flatten().map(|strain| In::Degraded { at: at(), strain }));
         }
     }
     degraded

@@ -142,18 +142,19 @@ pub(crate) struct ReadyTimer {
 }
 
 impl ReadyTimer {
-    /// Limits the cost on a node with thousands of Pods.
+    /// Limits the cost on a node with thousands of Pods. It is multiplied for each further [`Self::GATHER_PODS`].
     const GATHER: Duration = Duration::from_millis(50);
+    const GATHER_PODS: usize = 2_500;
     /// Gives statuses and EndpointSlices the time to catch up after a reconnection.
     const LINGER: Duration = Duration::from_secs(30);
 
     /// Notes that a Pod or the contact may have changed.
-    pub(crate) fn touch(&mut self, now: Instant, is_disconnected: bool) {
+    pub(crate) fn touch(&mut self, now: Instant, is_disconnected: bool, pods: usize) {
         if std::mem::replace(&mut self.is_disconnected, is_disconnected) && !is_disconnected {
             self.until = Some(now + Self::LINGER);
         }
         if is_disconnected || self.until.is_some() {
-            let soon = now + Self::GATHER;
+            let soon = now + Self::GATHER * (1 + pods / Self::GATHER_PODS) as u32;
             self.due = Some(self.due.map_or(soon, |due| due.min(soon)));
         }
     }

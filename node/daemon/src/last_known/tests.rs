@@ -142,11 +142,11 @@ fn own_ready_pods_count_as_ready_while_disconnected_and_for_a_while_afterwards()
         assert_eq!(known.with_ready_endpoints("n", &slice)["endpoints"][0]["conditions"]["ready"], want);
     }
     let (mut timer, now) = (contact::ReadyTimer::default(), Instant::now());
-    timer.touch(now, false);
+    timer.touch(now, false, 1);
     assert_eq!(timer.due(), None);
-    timer.touch(now, true);
+    timer.touch(now, true, 1);
     assert!(timer.fire(timer.due().unwrap()) && timer.due().is_none());
-    timer.touch(now, false);
+    timer.touch(now, false, 1);
     assert!(timer.fire(timer.due().unwrap()));
     assert_eq!(timer.due(), Some(now + Duration::from_secs(30)));
     assert!(!timer.fire(timer.due().unwrap()) && timer.due().is_none());

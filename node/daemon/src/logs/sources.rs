@@ -75,7 +75,7 @@ pub(crate) fn describe(pod: &Pod) -> Source {
         namespace_uid: None,
         name: text(&pod.metadata.name),
         uid: text(&pod.metadata.uid),
-        labels: pod.metadata.labels.clone().unwrap_or_default(),
+        labels: pod.metadata.labels.as_deref().cloned().unwrap_or_default(),
         owners,
     }
 }

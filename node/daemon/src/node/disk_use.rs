@@ -2,7 +2,7 @@
 //! volumes.
 
 use std::collections::BTreeMap;
-use std::fs::Metadata;
+use std::fs::{DirEntry, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
@@ -92,22 +92,43 @@ pub(crate) struct PodPaths {
     pub(crate) claims: BTreeMap<String, (String, PathBuf)>,
 }
 
-/// Walks all of it, but no claimed volume again that is among `claimed`: pods may share one. Blocks.
-pub(crate) fn measure(places: &PodPaths, claimed: &mut BTreeMap<PathBuf, FileTotals>) -> DiskUse {
+/// The findings of one scan that several Pods need.
+#[derive(Default)]
+pub(crate) struct Scan {
+    /// Pods may share a claimed volume.
+    claimed: BTreeMap<PathBuf, FileTotals>,
+    /// The last directory of logs, with its entries by name. Pods that are neighbours by UID share it.
+    logs: (PathBuf, BTreeMap<String, DirEntry>),
+}
+
+impl Scan {
+    fn logs(&mut self, logs: &ContainerLogs) -> FileTotals {
+        let (dir, prefix) = logs.place();
+        if self.logs.0 != dir {
+            let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+            let named = entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry)));
+            self.logs = (dir.to_owned(), named.collect());
+        }
+        let own = self.logs.1.range(prefix.to_owned()..).take_while(|(name, _)| name.starts_with(prefix));
+        taken(own.filter_map(|(_, entry)| entry.metadata().ok()))
+    }
+}
+
+/// Walks all of it. Blocks.
+pub(crate) fn measure(places: &PodPaths, scan: &mut Scan) -> DiskUse {
     let containers = places.containers.iter().map(|(name, (own, logs))| {
         // What nobody can write to is a second name of a file of the image, which all its containers share.
         let own = taken(walk(own).flatten().filter(|meta| meta.is_dir() || meta.mode() & 0o200 != 0));
-        let logs = taken(logs.entries().filter_map(|(_, entry)| entry.metadata().ok()));
-        let disk = ContainerDisk { own, logs };
-        (name.clone(), disk)
+        (name.clone(), ContainerDisk { own, logs: scan.logs(logs) })
     });
+    let containers = containers.collect();
     let volumes =
         places.volumes.iter().map(|(name, (medium, path))| (name.clone(), (*medium, taken(walk(path).flatten()))));
     let claims = places.claims.iter().map(|(name, (claim, path))| {
-        let taken = *claimed.entry(path.clone()).or_insert_with(|| taken(walk(path).flatten()));
+        let taken = *scan.claimed.entry(path.clone()).or_insert_with(|| taken(walk(path).flatten()));
         (name.clone(), ClaimUse { claim: claim.clone(), taken })
     });
-    DiskUse { containers: containers.collect(), volumes: volumes.collect(), claims: claims.collect() }
+    DiskUse { containers, volumes: volumes.collect(), claims: claims.collect() }
 }
 
 /// What these files and directories take.
@@ -160,7 +181,7 @@ mod tests {
             volumes: BTreeMap::from([("v".to_owned(), (Medium::Disk, data.clone()))]),
             claims: BTreeMap::from([("p".to_owned(), ("claim".to_owned(), data.clone()))]),
         };
-        let found = measure(&places, &mut BTreeMap::new());
+        let found = measure(&places, &mut Scan::default());
         let ((_, volume), container) = (*found.volumes.get("v").unwrap(), *found.containers.get("c").unwrap());
         let shown = found.containers.get("shown").unwrap();
         assert_eq!((shown.own, shown.logs), (FileTotals { bytes: 0, files: 1 }, FileTotals::default()));

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use crate::clock::now;
 use crate::kubelet::usage::LivePod;
-use crate::node::disk_use::{DiskUse, FileTotals, Medium, PodPaths, measure};
+use crate::node::disk_use::{DiskUse, FileTotals, Medium, PodPaths, Scan, measure};
 use crate::node::{disk_use, gc, host};
 use crate::shared::Shared;
 use crate::volumes::VolumeDir;
@@ -41,9 +41,15 @@ pub(crate) async fn run(shared: Arc<Shared>, mut evictor: Evictor, answers: mpsc
     let own = resident_bytes();
     bound_guests(&shared, own, host::memory());
     while stop.or(tokio::time::sleep(EVERY)).await.is_some() {
-        let all = pressed.disk || round.is_multiple_of(WALK_ALL_ROUNDS);
+        let is_timed_walk = round.is_multiple_of(WALK_ALL_ROUNDS);
         round = round.wrapping_add(1);
-        let Some(seen) = stop.or(observe(&shared, all)).await else { return };
+        // A dormant Pod holds no memory, but its files may have to go.
+        let live = if pressed.disk { shared.sandboxes.awake_or_measured() } else { shared.sandboxes.awake() };
+        let dormant = live.iter().filter(|pod| is_timed_walk && is_at_rest(pod)).map(|pod| pod.uid.clone()).collect();
+        let Some(seen) = stop.or(observe(&shared, live, pressed.disk || is_timed_walk)).await else { return };
+        if is_timed_walk {
+            shared.sandboxes.rest(&dormant);
+        }
         bound_guests(&shared, own, seen.memory);
         volume_health.observe(now(), &seen.pods).into_iter().for_each(|event| shared.events.record(event));
         let decision = evictor.observe(now(), &seen);
@@ -78,39 +84,41 @@ fn bound_guests(shared: &Shared, own: u64, memory: Option<Availability>) {
     guests.set_max((available + theirs).saturating_sub(memory_reserve(capacity)));
 }
 
-async fn observe(shared: &Arc<Shared>, all: bool) -> Observation {
-    let live = shared.sandboxes.live();
-    let mut known = shared.meters.disk();
-    let mut found: BTreeMap<Uid, Arc<DiskUse>> =
-        live.iter().filter_map(|pod| Some((pod.uid.clone(), known.remove(&pod.uid)?))).collect();
-    let new = live.iter().filter(|pod| !found.contains_key(&pod.uid)).take(NEW_PER_ROUND_MAX);
+/// Returns whether a Pod's usage stays as it is until it wakes, and evicting it would free no memory.
+fn is_at_rest(live: &LivePod) -> bool {
+    let has_claims = live.disk.as_ref().is_some_and(|disk| disk.claims.values().next().is_some());
+    live.is_dormant() && !has_claims && !in_memory(&live.pod)
+}
+
+async fn observe(shared: &Arc<Shared>, mut live: Vec<LivePod>, all: bool) -> Observation {
+    let new = live.iter().filter(|pod| pod.disk.is_none()).take(NEW_PER_ROUND_MAX);
     let new: BTreeSet<&Uid> = new.map(|pod| &pod.uid).collect();
-    let due = live.iter().filter_map(|pod| {
+    let due = live.iter().enumerate().filter_map(|(at, pod)| {
         let whole = all || new.contains(&pod.uid);
-        let places = (whole || may_soon_be_over(&pod.pod)).then(|| places(shared, pod, whole))??;
-        Some((pod.uid.clone(), places))
+        Some((at, (whole || may_soon_be_over(&pod.pod)).then(|| places(shared, pod, whole))??))
     });
-    let work: Vec<(Uid, PodPaths)> = due.collect();
+    let work: Vec<(usize, PodPaths)> = due.collect();
     if !work.is_empty() {
         let walked = tokio::task::spawn_blocking(move || {
-            let mut claimed = BTreeMap::new();
-            work.into_iter().map(|(uid, places)| (uid, measure(&places, &mut claimed))).collect::<Vec<_>>()
+            let mut scan = Scan::default();
+            work.into_iter().map(|(at, places)| (at, measure(&places, &mut scan))).collect::<Vec<_>>()
         });
         match walked.await {
             Ok(walked) => {
-                for (uid, mut disk) in walked {
-                    if let Some(before) = found.get(&uid).filter(|_| !all) {
+                for (at, mut disk) in walked {
+                    let pod = &mut live[at];
+                    if let Some(before) = pod.disk.as_ref().filter(|_| !all) {
                         disk.claims = before.claims.clone();
                     }
-                    found.insert(uid, Arc::new(disk));
+                    pod.disk = Some(Arc::new(disk));
+                    shared.sandboxes.with(&pod.uid, |sandbox| sandbox.disk.clone_from(&pod.disk));
                 }
             }
             Err(err) => tracing::error!(%err, "measuring Pod disk usage panicked"),
         }
     }
     let sizes = shared.volume_sizes.read().clone();
-    let pods = live.iter().map(|live| pod_use(live, found.get(&live.uid), &sizes)).collect();
-    shared.meters.set_disk(found);
+    let pods = live.iter().map(|pod| pod_use(pod, pod.disk.as_ref(), &sizes)).collect();
     let disk = host::file_system(shared.layout.root());
     // A file system that makes inodes as they are needed says that it has none.
     let inodes = disk.map(|found| found.inodes).filter(|inodes| inodes.capacity > 0);
@@ -200,6 +208,7 @@ mod tests {
             traffic: Traffic { rx_bytes: 0, tx_bytes: 0 },
             running: Vec::new(),
             volumes: Arc::new(PodVolumes::from(BTreeMap::from(places))),
+            disk: None,
         };
         let seen = pod_use(&live, Some(&Arc::new(DiskUse { claims, ..DiskUse::default() })), &BTreeMap::from(sizes));
         let found: Vec<_> = seen.claims.iter().map(|(name, used)| (name.as_str(), used.bytes, used.capacity)).collect();

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::EventKind;
+use dhow_agent::capacity::PodCapacity;
 use dhow_agent::eviction::{Pressure, memory_reserve};
 use dhow_api::Tree;
 use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, refusal, resource_path};
@@ -50,12 +51,6 @@ const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 const REGISTER_RETRY: Backoff = Backoff::from_ms(100, 5_000);
 const HEARTBEAT_RETRY: Backoff = Backoff::from_ms(200, 5_000);
-/// More pods than this were never measured on one node.
-const PODS_MAX: u64 = 10_000;
-/// Memory mappings that one container needs at most (measured: 5.9), and the share of the system's limit that pods
-/// may use: the rest is for the agent, compiled code and threads.
-const MAPPINGS_PER_POD: u64 = 6;
-const MAPPINGS_SHARE_PERCENT: u64 = 80;
 /// Linux' default for `vm.max_map_count`, where it cannot be read.
 const MAX_MAP_COUNT_DEFAULT: u64 = 65_530;
 
@@ -83,7 +78,9 @@ pub(crate) struct Capacity {
     pub(crate) cpus: u64,
     pub(crate) memory: u64,
     pub(crate) storage: u64,
-    pub(crate) pods: u64,
+    pub(crate) pods: PodCapacity,
+    /// `vm.max_map_count`.
+    pub(crate) mappings: u64,
     /// The counts of extended resources; `None` removes one from the Node.
     pub(crate) extended: BTreeMap<String, Option<u16>>,
 }
@@ -95,18 +92,10 @@ impl Capacity {
         let memory = host::memory().map_or(1 << 30, |memory| memory.capacity);
         let mappings = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok().and_then(|t| t.trim().parse().ok());
         let mappings = mappings.unwrap_or(MAX_MAP_COUNT_DEFAULT);
-        let pods = pods_for(mappings);
-        if pods < PODS_MAX {
-            let more = format!("sysctl -w vm.max_map_count={}", mappings_for(PODS_MAX));
-            tracing::info!(
-                pods,
-                mappings,
-                more,
-                "the system's memory mapping limit restricts the number of Pods on this node"
-            );
-        }
+        let pods = PodCapacity::new(mappings, memory - memory_reserve(memory));
+        tracing::info!(pods = pods.pods, with_commands = pods.command_pods, mappings, "the node's Pod capacity");
         let storage = host::file_system(data_dir).map_or(0, |found| found.bytes.capacity);
-        Self { cpus, memory, storage, pods, extended: BTreeMap::new() }
+        Self { cpus, memory, storage, pods, mappings, extended: BTreeMap::new() }
     }
 
     /// Bytes of memory that pods may have.
@@ -122,15 +111,6 @@ fn log_failure(backoff: &Backoff, err: &ClientError, what: &str) {
     } else {
         tracing::debug!(err = %Chain(err), "{what} failed again");
     }
-}
-
-fn pods_for(max_map_count: u64) -> u64 {
-    (max_map_count / MAPPINGS_PER_POD * MAPPINGS_SHARE_PERCENT / 100).clamp(1, PODS_MAX)
-}
-
-/// The least limit of mappings with which a node takes so many pods.
-fn mappings_for(pods: u64) -> u64 {
-    (pods * 100).div_ceil(MAPPINGS_SHARE_PERCENT) * MAPPINGS_PER_POD
 }
 
 /// This node's state in the API server, as seen by the Node watch.
@@ -166,6 +146,8 @@ pub(crate) struct Registration {
     /// Where its QUIC endpoint answers, on the node's own address.
     pub(crate) quic: watch::Receiver<SocketAddr>,
     pub(crate) capacity: Capacity,
+    /// `None` keeps the stored value.
+    pub(crate) allocatable_pods: watch::Receiver<Option<u64>>,
     pub(crate) images: Store,
     pub(crate) counters: Arc<Counters>,
     pub(crate) standing: watch::Receiver<StoredNodeState>,
@@ -278,7 +260,7 @@ impl Registration {
         let mut status_at: Option<tokio::time::Instant> = None;
         let (mut images, mut offset_ms) = (None, 0);
         let mut backoff = HEARTBEAT_RETRY;
-        let mut published = *self.quic.borrow();
+        let (mut published, mut published_pods) = (*self.quic.borrow(), None);
         // The links, the profile and the last disconnection at the last successful write.
         let mut written = (0, None, String::new());
         let mut former_standing = StoredNodeState::NotReady;
@@ -306,7 +288,9 @@ impl Registration {
             let in_site = profile.is_some();
             let present = (*self.links.borrow(), profile, self.disconnection.suffix());
             let changes = Some(self.images.changes());
+            let pods = *self.allocatable_pods.borrow_and_update();
             let status_due = disputed
+                || pods != published_pods
                 || turned
                 || address != published
                 || images != changes
@@ -315,8 +299,9 @@ impl Registration {
                 || (in_site && present.0 > 0 && present.2 != written.2);
             // A change of the links often means that the API connection is dead, which only a request shows soon.
             if in_site && !status_due && present.0 > 0 && present == written {
-                let (standing, pressure) = ((&mut self.standing, since.standing()), &mut self.pressure);
-                if stop.or(linger(standing, pressure, &mut reach.links, LEASE_EVERY)).await.is_none() {
+                let standing = (&mut self.standing, since.standing());
+                let load = (&mut self.pressure, &mut self.allocatable_pods);
+                if stop.or(linger(standing, load, &mut reach.links, LEASE_EVERY)).await.is_none() {
                     return;
                 }
                 continue;
@@ -326,7 +311,7 @@ impl Registration {
                     self.patch_metadata().await?;
                 }
                 if status_due {
-                    self.write_status(since).await?;
+                    self.write_status(since, pods).await?;
                 }
                 self.renew_lease().await
             };
@@ -336,7 +321,7 @@ impl Registration {
                     offset_ms = server_time.map_or(0, |time| now().as_ms() - time.as_ms());
                     self.counters.set_clock_offset(offset_ms);
                     self.note(Ok(()));
-                    published = address;
+                    (published, published_pods) = (address, pods);
                     written = (present.0, present.1, if status_due { present.2 } else { written.2 });
                     if status_at.is_none() || disputed {
                         self.say_whether_ready(since.reachable).await;
@@ -356,7 +341,8 @@ impl Registration {
                     jitter(backoff.next_delay())
                 }
             };
-            let news = linger((&mut self.standing, since.standing()), &mut self.pressure, &mut reach.links, wait);
+            let load = (&mut self.pressure, &mut self.allocatable_pods);
+            let news = linger((&mut self.standing, since.standing()), load, &mut reach.links, wait);
             if stop.or(news).await.is_none() {
                 return;
             }
@@ -404,15 +390,15 @@ impl Registration {
         record_node_event(&self.client, &self.node, kind, reason, &message).await;
     }
 
-    async fn write_status(&self, since: Since) -> Result<(), ClientError> {
+    async fn write_status(&self, since: Since, pods: Option<u64>) -> Result<(), ClientError> {
         let path = format!("{}/status", self.path());
-        let status = self.status(since, now());
+        let status = self.status(since, pods, now());
         let body = Some(("application/strategic-merge-patch+json", json!({"status": status}).to_string().into()));
         let response = self.client.request(Method::PATCH, &path, ONLY_METADATA, body).await?;
         if response.status.is_success() { Ok(()) } else { Err(refusal(response.status.as_u16(), &response.body)) }
     }
 
-    fn status(&self, since: Since, now: Time) -> Tree {
+    fn status(&self, since: Since, pods: Option<u64>, now: Time) -> Tree {
         let condition = |name: &str, holds: bool, since: Time, (reason, message): (&str, &str)| {
             let status = if holds { "True" } else { "False" };
             json!({
@@ -421,13 +407,15 @@ impl Registration {
             })
         };
         let c = &self.capacity;
-        let resources = |memory: u64| {
+        let resources = |memory: u64, pods: Option<u64>| {
             let mut resources = json!({
                 "cpu": c.cpus.to_string(),
                 "memory": format!("{}Ki", memory / 1024),
                 "ephemeral-storage": format!("{}Ki", c.storage / 1024),
-                "pods": c.pods.to_string(),
             });
+            if let Some(pods) = pods {
+                resources["pods"] = json!(pods.to_string());
+            }
             for (name, count) in &c.extended {
                 resources[name] = json!(count.map(|count| count.to_string()));
             }
@@ -445,8 +433,8 @@ impl Registration {
         let runtime = format!("wasmtime://{}{}", dhow_engine::RUNTIME_VERSION, features::RUNTIME_SUFFIX);
         let read = |path: &str| std::fs::read_to_string(path).map(|t| t.trim().to_owned()).unwrap_or_default();
         json!({
-            "capacity": resources(c.memory),
-            "allocatable": resources(c.allocatable_memory()),
+            "capacity": resources(c.memory, Some(c.pods.pods)),
+            "allocatable": resources(c.allocatable_memory(), pods),
             "conditions": [
                 condition("MemoryPressure", since.pressure.memory, since.memory, memory_words(since.pressure.memory)),
                 condition("DiskPressure", since.pressure.disk, since.disk, disk_words(since.pressure.disk)),
@@ -627,11 +615,11 @@ fn disk_words(pressed: bool) -> (&'static str, &'static str) {
     }
 }
 
-/// Waits for that long, or until the standing is another than the node's own word, the pressure changes, or a link comes or
-/// goes, but not less than [`AMEND_MIN`].
+/// Waits for that long, or until the standing is another than the node's own word, the pressure or the allocatable Pods
+/// change, or a link comes or goes, but not less than [`AMEND_MIN`].
 async fn linger(
     (standing, own): (&mut watch::Receiver<StoredNodeState>, StoredNodeState),
-    pressure: &mut watch::Receiver<Pressure>,
+    (pressure, pods): (&mut watch::Receiver<Pressure>, &mut watch::Receiver<Option<u64>>),
     links: &mut watch::Receiver<usize>,
     wait: Duration,
 ) {
@@ -641,6 +629,7 @@ async fn linger(
         let changed = tokio::select! {
             doubted = standing.wait_for(|standing| *standing != own) => doubted.is_ok(),
             pressed = pressure.changed() => pressed.is_ok(),
+            resized = pods.changed() => resized.is_ok(),
             linked = links.changed() => linked.is_ok(),
         };
         if !changed {
@@ -664,14 +653,6 @@ pub(crate) fn pod_cidrs(node: &Tree) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_number_of_pods_follows_from_the_memory_mappings() {
-        for (mappings, pods) in [(65_530, 8736), (1_048_576, 10_000), (0, 1)] {
-            assert_eq!(pods_for(mappings), pods);
-        }
-        assert_eq!((mappings_for(PODS_MAX), pods_for(75_000), pods_for(74_999)), (75_000, 10_000, 9_999));
-    }
 
     #[test]
     fn the_processor_has_the_name_that_charts_select_by() {
@@ -701,15 +682,16 @@ mod tests {
         let (doubt, mut standing) = watch::channel(StoredNodeState::Ready);
         let (press, mut pressure) = watch::channel(Pressure::default());
         let (_up, mut links) = watch::channel(1);
+        let (_resize, mut pods) = watch::channel(None);
         let well = StoredNodeState::Ready;
         let began = tokio::time::Instant::now();
-        linger((&mut standing, well), &mut pressure, &mut links, LEASE_EVERY).await;
+        linger((&mut standing, well), (&mut pressure, &mut pods), &mut links, LEASE_EVERY).await;
         assert_eq!(began.elapsed(), LEASE_EVERY);
         press.send(Pressure { memory: true, disk: false }).unwrap();
-        linger((&mut standing, well), &mut pressure, &mut links, LEASE_EVERY).await;
+        linger((&mut standing, well), (&mut pressure, &mut pods), &mut links, LEASE_EVERY).await;
         assert_eq!(began.elapsed(), LEASE_EVERY + AMEND_MIN);
         doubt.send(StoredNodeState::Unknown).unwrap();
-        linger((&mut standing, well), &mut pressure, &mut links, LEASE_EVERY).await;
+        linger((&mut standing, well), (&mut pressure, &mut pods), &mut links, LEASE_EVERY).await;
         assert_eq!(began.elapsed(), LEASE_EVERY + AMEND_MIN * 2);
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, StartFault};
 use dhow_engine::{Container, Io};
+use dhow_image::Image;
 use dhow_runtime_contract::EntryPoint;
 
 use crate::pods::container_files::{ContainerFiles, WritableFile};
@@ -112,7 +113,7 @@ pub(crate) async fn start(
     let image = match which {
         Program::File(file) => shared.images.in_container(file).await?,
         Program::Toolbox => shared.images.toolbox().await?,
-        Program::Own => own,
+        Program::Own => Image::clone(&own),
     };
     let program = shared.images.program(&image).await.map_err(fault)?;
     if program.entry() != EntryPoint::Command {

@@ -12,6 +12,7 @@ use dhow_types::Chain;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::pods::images::PullRequest;
+use crate::pods::slots::Lease;
 use crate::pods::start::event;
 use crate::shared::Shared;
 
@@ -26,7 +27,7 @@ pub(crate) async fn program(
     shared: &Shared,
     answers: &mpsc::Sender<In>,
     (pod, at): (&Pod, &ContainerRef),
-    image: &Image,
+    (image, lease): (&Image, &mut Lease),
     dir: &Path,
 ) -> Result<Program, StartFault> {
     let alone = match shared.images.program_for(at, image, answers).await {
@@ -67,6 +68,7 @@ pub(crate) async fn program(
         );
         shared.events.record(event(pod, at, "LibrarySettingsUnused", message));
     }
+    lease.take_own()?;
     shared.images.program_for(at, &Image { digest, path, ..image.clone() }, answers).await
 }
 
@@ -88,7 +90,7 @@ async fn image_of(shared: &Shared, (pod, at): (&Pod, &ContainerRef), other: &Con
     if let Some(image) =
         shared.sandboxes.with(&at.uid, |sandbox| sandbox.images.get(other.name.as_str()).cloned()).flatten()
     {
-        return Ok(image);
+        return Ok(Image::clone(&image));
     }
     // The container's own pull reports the same warnings.
     let (image, warn) = (other.image.as_deref().unwrap_or_default(), &|_, _| {});

@@ -27,7 +27,8 @@ pub(crate) async fn compile(
     let image = shared.sandboxes.with(&at.uid, |sandbox| sandbox.images.get(&at.container).cloned());
     let image = image.flatten().ok_or_else(gone)?;
     let private = shared.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
-    linking::program(shared, answers, (pod, at), &image, &private.on_disk).await?;
+    let mut lease = shared.slots.lease(image.clone())?;
+    linking::program(shared, answers, (pod, at), (&image, &mut lease), &private.on_disk).await?;
     for other in &image.others {
         shared.images.program_for(at, other, answers).await?;
     }

@@ -10,7 +10,7 @@ use dhow_agent::k8s::{Container, Pod};
 use dhow_agent::{ContainerRef, In, StartFault, files, spec, volumes};
 use dhow_engine::{Io, Program};
 use dhow_image::Image;
-use dhow_runtime_contract::{ContainerSpec, LogConfig};
+use dhow_runtime_contract::{ContainerSpec, EntryPoint, LogConfig, Mount};
 use dhow_switch::PodNet;
 use dhow_types::{Chain, IpPair};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use crate::layout::AttemptDir;
 use crate::pods::container_files::{ContainerFiles, TMP};
 use crate::pods::images::apply_defaults;
+use crate::pods::slots::Lease;
 use crate::pods::termination_message::TerminationMessage;
 use crate::pods::{env_files, linking, toolbox};
 use crate::shared::Shared;
@@ -41,6 +42,7 @@ pub(crate) struct Prepared<'a> {
     pub(crate) io: Io,
     pub(crate) net: PodNet,
     pub(crate) last_word: Option<TerminationMessage>,
+    pub(crate) lease: Lease,
     pub(crate) permit: SemaphorePermit<'a>,
 }
 
@@ -76,7 +78,7 @@ pub(crate) async fn prepare<'a>(
     let spec_of = async |number, image| {
         container_spec(shared, &pod, (at, attempt), ips, &volumes, env.clone(), (number, image)).await
     };
-    let (mut spec, view) = spec_of(0, &image).await?;
+    let (mut spec, view) = spec_of(0, &*image).await?;
     let mut specs = Vec::new();
     for (number, image) in (1..).zip(&image.others) {
         specs.push(spec_of(number, image).await?.0);
@@ -85,13 +87,16 @@ pub(crate) async fn prepare<'a>(
         spec.mounts.extend(toolbox::window(shared, at, attempt, &view).await);
     }
     let private = shared.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
-    let program = linking::program(shared, answers, (&pod, at), &image, &private.on_disk).await?;
+    let mut lease = shared.slots.lease(image.clone())?;
+    let program = linking::program(shared, answers, (&pod, at), (&image, &mut lease), &private.on_disk).await?;
     let mut others = Vec::new();
     for (image, spec) in image.others.iter().zip(specs) {
         others.push((shared.images.program_for(at, image, answers).await?, spec));
     }
     // Only now, or the replicas of a program that is being compiled would hold up all other starts.
     let permit = starts.acquire().await.expect("the semaphore is never closed");
+    // Within the limit of starts, so that few slots are taken whose mappings cannot be counted yet.
+    lease.start(&at.uid, stays_awake(shared, &program, &spec))?;
     let logs = shared.layout.logs(&pod, &at.container).ok_or_else(gone)?;
     // As a kubelet, it keeps those of the previous attempt.
     if attempt > 1 {
@@ -102,7 +107,14 @@ pub(crate) async fn prepare<'a>(
     let last_word =
         spec::container(&pod, &at.container).map(|container| TerminationMessage::of(container, &view, &log));
     let io = Io::Log(LogConfig { path: log, max_bytes: LOG_BYTES_MAX, max_files: LOG_FILES_MAX });
-    Ok(Prepared { program, spec, others, io, net, last_word, permit })
+    Ok(Prepared { program, spec, others, io, net, last_word, lease, permit })
+}
+
+/// Returns whether a container never goes dormant. It then holds open files or threads, and counts as a command.
+fn stays_awake(shared: &Shared, program: &Program, spec: &ContainerSpec) -> bool {
+    let stays_open =
+        |mount: &Mount| !mount.below.as_os_str().is_empty() || mount.host.starts_with(shared.layout.local_volumes());
+    program.entry() != EntryPoint::Http || spec.foreign_files || spec.mounts.iter().any(stays_open)
 }
 
 fn container_of<'a>(pod: &'a Pod, at: &ContainerRef) -> Result<&'a Container, StartFault> {

@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | set up, tear down | reported to the agent, which retries | files remain; the next start continues or cleans up |
 //! | pull, start | reported to the agent | the engine terminates the container; its object is unchanged |
+//! | clean-up after an exit | logged | the next start removes the files |
 //! | probe, hook | reported to the agent | its command is terminated |
 //! | status, delete | reported to the agent, which retries | the next start writes again |
 
@@ -19,6 +20,7 @@ use dhow_agent::ipam::Ipam;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, ContainerRef, In, Out, PodRef};
 use dhow_client::Event;
+use dhow_runtime_contract::Exit;
 use dhow_tasks::Stop;
 use dhow_types::{Machine, NodeName, Time, Uid};
 use futures_util::FutureExt;
@@ -31,12 +33,13 @@ use crate::feed::Feed;
 use crate::kubelet::usage;
 use crate::last_known::contact::ReadyTimer;
 use crate::node::eviction;
-use crate::pods::compact_pod::compact;
+use crate::pods::compact_pod::CompactPod;
 use crate::pods::hooks::Hook;
 use crate::pods::panics::catch_panic;
 use crate::pods::probes::ProbeRequest;
 use crate::pods::set_up::{set_up, tear_down};
-use crate::pods::start::{pull, run_container};
+use crate::pods::set_up_queue::SetUpQueue;
+use crate::pods::start::{Attempt, Exits, finish, pull, run_container};
 use crate::pods::workload::update_network;
 use crate::pods::{hooks, limit_files, probes, saved_exits};
 use crate::shared::Shared;
@@ -46,6 +49,8 @@ use crate::{api, layout};
 const ANSWERS_MAX: usize = 1024;
 /// Changes of pods that wait for the loop; then the API server's flow control holds them back.
 const PODS_QUEUE_MAX: usize = 256;
+/// Pods in one page of a list. All Pods of a full node could exceed the size of one response.
+const PAGE: usize = 10_000;
 /// Containers that are being started at the same time.
 const STARTS_MAX: usize = 64;
 /// Deletions at the API server that are under way at the same time; they share one HTTP/2 connection.
@@ -84,7 +89,9 @@ pub(crate) struct Runner {
     ipam: Ipam,
     answers: mpsc::Sender<In>,
     inbox: mpsc::Receiver<In>,
+    exited: (Exits, mpsc::UnboundedReceiver<(Box<Attempt>, Exit)>),
     work: JoinSet<Option<In>>,
+    set_ups: SetUpQueue<Arc<Pod>>,
     /// The pulls and starts that are under way. Who is taken from here is to give up.
     begun: BTreeMap<ContainerRef, oneshot::Sender<()>>,
     /// Statuses that wait to be told, one a pod at most.
@@ -101,9 +108,9 @@ pub(crate) struct Runner {
 
 /// Watches this node's pods. A task of its own: a list that takes its time must not be begun again whenever the loop
 /// is woken by something else.
-async fn watch_pods(feed: Feed, node: NodeName, events: mpsc::Sender<Event<Box<Pod>>>, stop: Stop) {
+async fn watch_pods(feed: Feed, node: NodeName, events: mpsc::Sender<Event<CompactPod>>, stop: Stop) {
     let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{node}");
-    let mut pods = feed.watch_as::<Box<Pod>>(&path, |pod| pod.metadata.resource_version.as_deref());
+    let mut pods = feed.watch_as::<CompactPod>(&path, |pod| pod.0.metadata.resource_version.as_deref()).paged(PAGE);
     while let Some(event) = stop.or(pods.next()).await {
         if events.send(event).await.is_err() {
             return;
@@ -170,8 +177,9 @@ async fn follow_ranges(shared: &Shared, ipam: &mut Ipam) {
 
 /// What the loop is woken by.
 enum Woken {
-    Pods(Event<Box<Pod>>),
+    Pods(Event<CompactPod>),
     Answer(In),
+    Exited(Box<Attempt>, Exit),
     Work(Result<Option<In>, tokio::task::JoinError>),
     Ranges,
     Contact,
@@ -203,7 +211,9 @@ impl Runner {
             ipam,
             answers,
             inbox,
+            exited: mpsc::unbounded_channel(),
             work: JoinSet::new(),
+            set_ups: SetUpQueue::default(),
             begun: BTreeMap::new(),
             news: Vec::new(),
             clock: PodClock::new(),
@@ -215,7 +225,7 @@ impl Runner {
     }
 
     /// Runs until told to stop. Its tasks end with it; what they did stays as it is.
-    pub(crate) async fn run(mut self, mut pods: mpsc::Receiver<Event<Box<Pod>>>, stop: Stop) {
+    pub(crate) async fn run(mut self, mut pods: mpsc::Receiver<Event<CompactPod>>, stop: Stop) {
         let mut out = Vec::new();
         let (mut ranges, mut shutdown) = (self.shared.pod_cidrs.subscribe(), self.shared.shutdown.subscribe());
         ranges.mark_changed();
@@ -228,11 +238,13 @@ impl Runner {
         loop {
             let now = self.now();
             let wake = self.agent.next_wake().map(|at| Duration::from_millis(at.ms_since(now)));
+            let wake = wake.into_iter().chain(self.set_ups.due_in(Instant::now())).min();
             let ready_at = ready_timer.due();
             let woken = tokio::select! {
                 () = stop.stopped() => Woken::Stop,
                 Some(event) = pods.recv() => Woken::Pods(event),
                 Some(input) = self.inbox.recv() => Woken::Answer(input),
+                Some((attempt, exit)) = self.exited.1.recv() => Woken::Exited(attempt, exit),
                 Some(done) = self.work.join_next() => Woken::Work(done),
                 Ok(()) = ranges.changed() => Woken::Ranges,
                 Ok(()) = contact.changed() => Woken::Contact,
@@ -244,6 +256,9 @@ impl Runner {
                 Woken::Stop => break,
                 Woken::Pods(event) => self.pods(event, &mut out),
                 Woken::Answer(input) | Woken::Work(Ok(Some(input))) => self.feed(input, &mut out),
+                Woken::Exited(attempt, exit) => {
+                    self.leave(finish(self.shared.clone(), self.answers.clone(), *attempt, exit));
+                }
                 Woken::Work(Ok(None)) => {}
                 Woken::Work(Err(err)) => tracing::error!(%err, "an agent task panicked"),
                 Woken::Ranges => {
@@ -269,9 +284,10 @@ impl Runner {
                     self.agent.wake(now, &mut out);
                 }
             }
-            self.fulfil(&mut out);
+            self.fulfil_all(&mut out);
             self.tell();
-            ready_timer.touch(tokio::time::Instant::now(), contact.borrow().is_disconnected());
+            self.publish_allocatable();
+            ready_timer.touch(tokio::time::Instant::now(), contact.borrow().is_disconnected(), self.agent.len());
             if is_stopping && self.inbox.is_empty() && !self.agent.is_busy() {
                 let drain = if self.agent.has_unwritten_status() { Drain::ContainersEnded } else { Drain::Done };
                 self.shared.drain.send_replace(drain);
@@ -288,11 +304,11 @@ impl Runner {
         now
     }
 
-    fn pods(&mut self, event: Event<Box<Pod>>, out: &mut Vec<Out>) {
+    fn pods(&mut self, event: Event<CompactPod>, out: &mut Vec<Out>) {
         match event {
-            Event::Restarted(list) => self.restarted(list.into_iter().map(compact).collect(), out),
-            Event::Applied(pod) => self.pod(compact(pod), out),
-            Event::Deleted(pod) => {
+            Event::Restarted(list) => self.restarted(list.into_iter().map(|pod| pod.0).collect(), out),
+            Event::Applied(pod) => self.pod(pod.0, out),
+            Event::Deleted(CompactPod(pod)) => {
                 if let Some(uid) = &pod.metadata.uid {
                     self.gone(&Uid::new(uid.as_str()), out);
                 }
@@ -325,7 +341,7 @@ impl Runner {
         }
         let pods = self.shared.last_known.pods();
         self.reserve_addresses(&pods);
-        self.shared.sandboxes.inherit(pods.iter().filter_map(uid_of).collect());
+        self.shared.sandboxes.inherit(self.shared.layout.pods_with_files());
         for pod in pods {
             self.pod(pod, out);
         }
@@ -335,6 +351,19 @@ impl Runner {
     fn publish_ready(&self, counts: bool) {
         let ready = if counts { self.agent.ready_addresses() } else { BTreeMap::new() };
         self.shared.last_known.ready.send_if_modified(|known| std::mem::replace(known, ready) != *known);
+    }
+
+    fn publish_allocatable(&self) {
+        let (slots, active) = (&self.shared.slots, self.agent.active_pods() as u64);
+        let is_running = self.listed && self.shared.shutdown.borrow().is_none();
+        // The stored value stays while a restarted agent sets up its Pods: on a node that looks full, they are preempted.
+        let is_setting_up = self.set_ups.due_in(Instant::now()).is_some();
+        self.shared.allocatable_pods.send_if_modified(|known| {
+            let next = |current| slots.capacity.allocatable(current, slots.used(), active, self.ipam.size());
+            let is_due = is_running && (known.is_some() || !is_setting_up);
+            let next = if is_due { Some(next(known.unwrap_or(0))) } else { *known };
+            std::mem::replace(known, next) != next
+        });
     }
 
     /// Pods keep the addresses that they had.
@@ -358,7 +387,7 @@ impl Runner {
         let (orphans, retained) = (self.shared.layout.orphans(&known), self.shared.logs.retained.clone());
         let saved = (retained.is_enabled() && !orphans.is_empty()).then(|| self.shared.last_known.saved());
         self.exits.retain(|uid, _| present.contains(uid));
-        self.shared.sandboxes.inherit(present);
+        self.shared.sandboxes.inherit(&self.shared.layout.pods_with_files() & &present);
         self.work.spawn_blocking(move || {
             saved.iter().for_each(|saved| retained.retain_orphans(&orphans, saved));
             layout::remove_orphans(&orphans);
@@ -426,12 +455,27 @@ impl Runner {
         }
     }
 
+    /// Executes the actions, and sets up the Pods whose turn has come.
+    fn fulfil_all(&mut self, out: &mut Vec<Out>) {
+        self.fulfil(out);
+        for pod in self.set_ups.take(self.work.len(), self.inbox.is_empty(), Instant::now()) {
+            if let Some(answer) = self.begin_set_up(pod) {
+                self.feed(answer, out);
+            }
+        }
+        self.fulfil(out);
+    }
+
     /// Begins to fulfil a wish; answers it if that is all.
     fn begin(&mut self, wish: Out) -> Option<In> {
         let (shared, limits) = (self.shared.clone(), self.limits.clone());
         match wish {
             Out::Event(event) => shared.events.record(event),
-            Out::SetUp(pod) => return self.begin_set_up(pod),
+            Out::SetUp(pod) => {
+                let uid = self.uid(pod.metadata.uid.as_deref().unwrap_or_default());
+                self.starting.entry(uid).or_insert_with(Instant::now);
+                self.set_ups.push(pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0), pod);
+            }
             Out::Pull { at, image, policy } => {
                 let (answers, given_up) = (self.answers.clone(), self.may_give_up(&at));
                 return self.work_on(async move {
@@ -443,7 +487,7 @@ impl Runner {
                 });
             }
             Out::Start { at, attempt, pod } => {
-                let (answers, given_up) = (self.answers.clone(), self.may_give_up(&at));
+                let (answers, given_up) = ((self.answers.clone(), self.exited.0.clone()), self.may_give_up(&at));
                 self.leave(run_container(shared, limits.starts.clone(), answers, (at, attempt), pod, given_up));
             }
             Out::Stop { at, attempt, grace_ms } => {
@@ -534,9 +578,16 @@ impl Runner {
         given_up
     }
 
+    /// Returns a UID that shares its text with the Pod's other entries.
+    fn uid(&self, text: &str) -> Uid {
+        let uid = Uid::new(text);
+        self.agent.uid(&uid).cloned().unwrap_or(uid)
+    }
+
     fn begin_set_up(&mut self, pod: Arc<Pod>) -> Option<In> {
-        let uid = Uid::new(pod.metadata.uid.as_deref().unwrap_or_default());
-        self.starting.entry(uid.clone()).or_insert_with(Instant::now);
+        let uid = self.uid(pod.metadata.uid.as_deref().unwrap_or_default());
+        // It may have changed while it waited for its turn.
+        let pod = self.agent.object(&uid).cloned().unwrap_or(pod);
         let ips = match self.ipam.assign(&uid) {
             Ok(ips) => ips,
             Err(err) => return Some(In::SandboxFailed { uid, message: err.to_string() }),

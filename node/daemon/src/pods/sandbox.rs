@@ -1,4 +1,6 @@
 //! The node's state for each Pod: its network attachment, volumes and running containers.
+//!
+//! Statistics and eviction visit only the Pods that were awake lately: the usage of a dormant Pod does not change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,7 +14,8 @@ use dhow_types::{IpPair, Uid};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::hardware::Allocation;
-use crate::kubelet::usage::LivePod;
+use crate::kubelet::usage::{LivePod, MeterSlot};
+use crate::node::disk_use::DiskUse;
 use crate::small_map::SmallMap;
 use crate::volumes::set_up::PodVolumes;
 
@@ -27,9 +30,33 @@ pub(crate) struct Sandbox {
     /// Its units of the node's extended resources.
     pub(crate) hardware: Arc<Allocation>,
     /// What was pulled for each container.
-    pub(crate) images: SmallMap<Arc<str>, Image>,
+    pub(crate) images: SmallMap<Arc<str>, Arc<Image>>,
     /// What runs.
     pub(crate) running: SmallMap<Arc<str>, RunningContainer>,
+    /// The result of the last scan of its files.
+    pub(crate) disk: Option<Arc<DiskUse>>,
+}
+
+impl Sandbox {
+    fn live(&self, uid: &Uid) -> LivePod {
+        LivePod {
+            uid: uid.clone(),
+            pod: self.pod.clone(),
+            traffic: self.net.traffic(),
+            running: self.running.iter().map(|(name, running)| (name.clone(), running.clone())).collect(),
+            volumes: self.volumes.clone(),
+            disk: self.disk.clone(),
+        }
+    }
+}
+
+/// The state of a Pod that statistics and eviction visit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Activity {
+    /// It was awake at the last scan of all files, or has woken since.
+    Woken,
+    /// It has been dormant since then.
+    Calm,
 }
 
 /// A running container.
@@ -37,6 +64,7 @@ pub(crate) struct Sandbox {
 pub(crate) struct RunningContainer {
     pub(crate) attempt: u32,
     pub(crate) container: Container,
+    pub(crate) meter: MeterSlot,
 }
 
 /// What the kubelet API needs to know of a pod, also when it has ended.
@@ -50,15 +78,18 @@ struct Known {
 #[derive(Default)]
 pub(crate) struct Sandboxes {
     inner: Mutex<Inner>,
+    /// The Pods that have woken since `awake` was updated. A wake-up must not wait for a pass over all Pods.
+    woken: Mutex<BTreeSet<Uid>>,
 }
 
 #[derive(Default)]
 struct Inner {
-    set_up: BTreeMap<Uid, Sandbox>,
+    set_up: BTreeMap<Uid, Box<Sandbox>>,
+    awake: BTreeMap<Uid, Activity>,
     known: BTreeMap<Uid, Known>,
     /// By namespace and name, the pod that is to be found under it: the youngest.
     names: BTreeMap<(String, String), Uid>,
-    /// Pods that were there before this agent: one before it may have begun with them.
+    /// Pods that have files from an earlier agent.
     inherited: BTreeSet<Uid>,
 }
 
@@ -67,12 +98,12 @@ impl Sandboxes {
         self.inner.lock()
     }
 
-    /// These pods were there before this agent.
+    /// Notes the Pods that have files from an earlier agent.
     pub(crate) fn inherit(&self, pods: BTreeSet<Uid>) {
         self.lock().inherited = pods;
     }
 
-    /// Whether a container may have been started before, by this agent or another one.
+    /// Whether an earlier start of a container, by this agent or another one, may have left files.
     pub(crate) fn may_have_run(&self, uid: &Uid, container: &str) -> bool {
         let inner = self.lock();
         inner.inherited.contains(uid)
@@ -145,12 +176,18 @@ impl Sandboxes {
 
     /// A pod is set up.
     pub(crate) fn insert(&self, uid: Uid, sandbox: Sandbox) {
-        self.lock().set_up.insert(uid, sandbox);
+        let mut inner = self.lock();
+        if !sandbox.volumes.are_empty() || inner.inherited.contains(&uid) {
+            inner.awake.insert(uid.clone(), Activity::Woken);
+        }
+        inner.set_up.insert(uid, Box::new(sandbox));
     }
 
     /// A pod is torn down.
-    pub(crate) fn remove(&self, uid: &Uid) -> Option<Sandbox> {
-        self.lock().set_up.remove(uid)
+    pub(crate) fn remove(&self, uid: &Uid) -> Option<Box<Sandbox>> {
+        let mut inner = self.lock();
+        inner.awake.remove(uid);
+        inner.set_up.remove(uid)
     }
 
     /// Forgets everything; gives the pods that were set up.
@@ -158,6 +195,7 @@ impl Sandboxes {
         let mut inner = self.lock();
         inner.known.clear();
         inner.names.clear();
+        inner.awake.clear();
         std::mem::take(&mut inner.set_up).into_keys().collect()
     }
 
@@ -168,7 +206,7 @@ impl Sandboxes {
 
     /// Looks at a pod that is set up.
     pub(crate) fn with<R>(&self, uid: &Uid, look: impl FnOnce(&mut Sandbox) -> R) -> Option<R> {
-        self.lock().set_up.get_mut(uid).map(look)
+        self.lock().set_up.get_mut(uid).map(|sandbox| look(sandbox))
     }
 
     /// Notes a started container.
@@ -189,6 +227,7 @@ impl Sandboxes {
                 sandbox.running.remove(container);
             }
         });
+        self.woke(uid);
     }
 
     /// A running container.
@@ -199,23 +238,58 @@ impl Sandboxes {
     /// The digests of what pods of this node have of the images.
     pub(crate) fn images(&self) -> BTreeSet<String> {
         let inner = self.lock();
-        let of_pod = |sandbox: &Sandbox| -> Vec<String> {
-            sandbox.images.values().chain(&sandbox.volumes.images).flat_map(Image::digests).cloned().collect()
-        };
-        inner.set_up.values().flat_map(of_pod).collect()
+        let images = inner.set_up.values().flat_map(|s| s.images.values().map(Arc::as_ref).chain(&s.volumes.images));
+        let mut seen = BTreeSet::new();
+        images.filter(|image| seen.insert(std::ptr::from_ref(*image))).flat_map(Image::digests).cloned().collect()
     }
 
     /// The pods that are set up, and what runs in them.
     pub(crate) fn live(&self) -> Vec<LivePod> {
-        let inner = self.lock();
-        let live = inner.set_up.iter().map(|(uid, sandbox)| LivePod {
-            uid: uid.clone(),
-            pod: sandbox.pod.clone(),
-            traffic: sandbox.net.traffic(),
-            running: sandbox.running.iter().map(|(name, running)| (name.clone(), running.clone())).collect(),
-            volumes: sandbox.volumes.clone(),
+        self.lock().set_up.iter().map(|(uid, sandbox)| sandbox.live(uid)).collect()
+    }
+
+    /// Returns those of them that were awake lately.
+    pub(crate) fn awake(&self) -> Vec<LivePod> {
+        let inner = self.lock_with_woken();
+        inner.awake.keys().filter_map(|uid| Some(inner.set_up.get(uid)?.live(uid))).collect()
+    }
+
+    /// Returns those of them that were awake lately or may have files.
+    pub(crate) fn awake_or_measured(&self) -> Vec<LivePod> {
+        let inner = self.lock_with_woken();
+        let pods = inner.set_up.iter().filter(|(uid, sandbox)| sandbox.disk.is_some() || inner.awake.contains_key(uid));
+        pods.map(|(uid, sandbox)| sandbox.live(uid)).collect()
+    }
+
+    /// Notes that a Pod's usage may change.
+    pub(crate) fn woke(&self, uid: &Uid) {
+        self.woken.lock().insert(uid.clone());
+    }
+
+    fn lock_with_woken(&self) -> MutexGuard<'_, Inner> {
+        let woken = std::mem::take(&mut *self.woken.lock());
+        let mut inner = self.lock();
+        let Inner { set_up, awake, .. } = &mut *inner;
+        awake.extend(woken.into_iter().filter(|uid| set_up.contains_key(uid)).map(|uid| (uid, Activity::Woken)));
+        inner
+    }
+
+    /// Stops visiting the Pods that were `dormant` at this scan of all files and the one before, and in between.
+    pub(crate) fn rest(&self, dormant: &BTreeSet<Uid>) {
+        self.lock_with_woken().awake.retain(|uid, activity| {
+            let now = if dormant.contains(uid) { Activity::Calm } else { Activity::Woken };
+            std::mem::replace(activity, now) == Activity::Woken || now == Activity::Woken
         });
-        live.collect()
+    }
+
+    /// Returns the result of the last scan of a Pod's files.
+    pub(crate) fn disk_of(&self, uid: &Uid) -> Arc<DiskUse> {
+        self.with(uid, |sandbox| sandbox.disk.clone()).flatten().unwrap_or_default()
+    }
+
+    /// Returns the Pods that are set up and match.
+    pub(crate) fn select(&self, matches: impl Fn(&Sandbox) -> bool) -> BTreeSet<Uid> {
+        self.lock().set_up.iter().filter(|(_, sandbox)| matches(sandbox)).map(|(uid, _)| uid.clone()).collect()
     }
 
     /// The pods that are set up.
@@ -227,6 +301,16 @@ impl Sandboxes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pod_is_visited_until_two_scans_in_a_row_find_it_dormant() {
+        let (sandboxes, uid) = (Sandboxes::default(), Uid::new("web"));
+        sandboxes.lock().awake.insert(uid.clone(), Activity::Woken);
+        for (is_dormant, is_visited) in [(false, true), (true, true), (false, true), (true, true), (true, false)] {
+            sandboxes.rest(&is_dormant.then(|| uid.clone()).into_iter().collect());
+            assert_eq!(sandboxes.lock().awake.contains_key(&uid), is_visited);
+        }
+    }
 
     #[test]
     fn only_what_nobody_can_have_begun_with_has_left_nothing() {

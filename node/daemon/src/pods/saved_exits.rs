@@ -6,11 +6,29 @@ use std::path::PathBuf;
 use dhow_agent::exits::SavedExit;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, volumes};
-use dhow_runtime_contract::Exit;
+use dhow_runtime_contract::{EntryPoint, Exit};
 use dhow_types::Uid;
+use tokio::sync::Semaphore;
 
 use crate::layout::Layout;
 use crate::shared::Shared;
+
+/// Pods beyond which a stopping agent saves no exits of HTTP containers that nobody has called. The next agent reports
+/// such a container's last state as unknown, unless its status was written.
+const UNUSED_SAVED_MAX: u64 = 1_000;
+
+/// Exits that are written at a time; the others wait. Each takes a thread, and a thread takes memory mappings.
+static WRITES: Semaphore = Semaphore::const_new(16);
+
+/// Returns whether the exit of a container that still counts as running is worth a file.
+pub(crate) fn is_needed(shared: &Shared, at: &ContainerRef) -> bool {
+    if shared.shutdown.borrow().is_none() || shared.slots.used().pods <= UNUSED_SAVED_MAX {
+        return true;
+    }
+    let Some(running) = shared.sandboxes.running(&at.uid, &at.container) else { return true };
+    let usage = running.container.usage();
+    running.container.entry() != EntryPoint::Http || usage.http_requests > 0 || usage.log_bytes > 0
+}
 
 /// Saves an exit, unless its Pod is being deleted. Returns the file if it records finished work and is to be synced.
 pub(crate) async fn save(shared: &Shared, at: &ContainerRef, attempt: u32, exit: &Exit) -> Option<PathBuf> {
@@ -22,7 +40,9 @@ pub(crate) async fn save(shared: &Shared, at: &ContainerRef, attempt: u32, exit:
         path.parent().map(std::fs::create_dir_all).transpose()?;
         std::fs::write(&path, record).map(|()| path)
     };
+    let turn = WRITES.acquire().await.expect("the semaphore is never closed");
     let written = tokio::task::spawn_blocking(write).await.ok()?;
+    drop(turn);
     let path = written.inspect_err(|err| tracing::debug!(%err, "saving a container's exit failed")).ok()?;
     if exit.code == 0 && init_containers(&pod).last() == Some(&*at.container) && !volumes::in_memory(&pod) {
         shared.last_known.put_initialized(&at.uid);

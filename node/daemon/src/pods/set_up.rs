@@ -45,7 +45,7 @@ pub(crate) async fn set_up(shared: &Shared, uid: &Uid, pod: Arc<Pod>, ips: IpPai
     let _host_ports = host_ports::open(shared, &pod, &net);
     let (images, running) = (SmallMap::default(), SmallMap::default());
     let (volumes, hardware) = (Arc::new(volumes), Arc::default());
-    let sandbox = Sandbox { pod: pod.clone(), ips, net, volumes, _host_ports, hardware, images, running };
+    let sandbox = Sandbox { pod: pod.clone(), ips, net, volumes, _host_ports, hardware, images, running, disk: None };
     shared.sandboxes.insert(uid.clone(), sandbox);
     // It may have changed meanwhile.
     update_network(shared, uid);

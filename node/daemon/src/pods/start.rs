@@ -1,20 +1,24 @@
-//! Pulls the image of a container, starts the container, and waits for it to exit.
+//! Pulls the image of a container, starts the container, and cleans up after its exit.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, EventKind, In, PodEvent, PodRef, PullFault, StartFault};
+use dhow_engine::Container;
+use dhow_image::Image;
 use dhow_runtime_contract::{Exit, PullPolicy};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::clock::now;
+use crate::interner::Interner;
 use crate::logs::export::LogStart;
 use crate::pods::images::PullRequest;
 use crate::pods::panics::catch_panic;
 use crate::pods::prepare::{Prepared, prepare};
 use crate::pods::sandbox::RunningContainer;
+use crate::pods::slots::Lease;
 use crate::pods::termination_message::TerminationMessage;
 use crate::pods::{prefetch, saved_exits, toolbox};
 use crate::shared::Shared;
@@ -22,6 +26,19 @@ use crate::shared::Shared;
 /// How long a start counts against the limit of starts once the engine has it: an instance is made in less than a
 /// millisecond, unless its program computes in its `start` function, and others must not wait for that.
 const START_COUNTS_MAX: Duration = Duration::from_millis(100);
+
+static IMAGES: Interner<Image> = Interner::new();
+
+/// The state of a started container that is needed after its exit.
+pub(crate) struct Attempt {
+    at: ContainerRef,
+    number: u32,
+    last_word: Option<TerminationMessage>,
+    lease: Lease,
+}
+
+/// Carries exits to the Pod loop. It holds at most one for each container.
+pub(crate) type Exits = mpsc::UnboundedSender<(Box<Attempt>, Exit)>;
 
 /// Fetches the image of a container, and remembers it with the pod.
 pub(crate) async fn pull(
@@ -42,6 +59,8 @@ pub(crate) async fn pull(
     let pulled = shared.images.pull(&shared.objects, PullRequest { image, policy, pod: &pod, warn: &warn }, began);
     let pulled = catch_panic(pulled, PullFault::Failed).await;
     let result = pulled.and_then(|(image, pulled)| {
+        let (content, mut image) = (format!("{image:?}"), Arc::new(image));
+        IMAGES.share_by(content.as_bytes(), &mut image);
         let kept = shared.sandboxes.with(&at.uid, |sandbox| sandbox.images.insert(at.container.clone(), image));
         kept.map(|_| pulled).ok_or_else(gone)
     });
@@ -61,22 +80,19 @@ pub(crate) fn event(pod: &Pod, at: &ContainerRef, reason: &'static str, message:
     }
 }
 
-/// Starts a container, says so, and says when it ended.
+/// Starts a container and reports it. Its exit goes to `exits`, so that no task waits for it.
 pub(crate) async fn run_container(
     shared: Arc<Shared>,
     starts: Arc<Semaphore>,
-    answers: mpsc::Sender<In>,
+    (answers, exits): (mpsc::Sender<In>, Exits),
     (at, attempt): (ContainerRef, u32),
     pod: Arc<Pod>,
     given_up: oneshot::Receiver<()>,
 ) -> Option<In> {
     saved_exits::note_start(&shared, &at, &pod);
     let is_debug_container = toolbox::is_debug_container(&shared, &pod, &at);
-    // In a box of its own, so that a task that only waits for the end stays small.
-    let started = Box::pin(start_container(&shared, &starts, &answers, (&at, attempt), pod, given_up));
-    let started = catch_panic(started, |why| StartFault::Run(why).into()).await;
-    drop(starts);
-    let (running, last_word) = match started {
+    let started = start_container(&shared, &starts, &answers, (&at, attempt), pod, given_up);
+    let (container, started) = match catch_panic(started, |why| StartFault::Run(why).into()).await {
         Ok(started) => started,
         Err(fault) => {
             clean_up(&shared, &at, attempt).await;
@@ -88,10 +104,25 @@ pub(crate) async fn run_container(
     };
     // By the channel that keeps the order: the end must not overtake the beginning.
     answers.send(In::Started { at: at.clone(), attempt }).await.ok()?;
-    let mut exit = match is_debug_container {
-        true => Box::pin(toolbox::publish_until_exit(&shared, &at, &running.container)).await,
-        false => running.container.wait().await,
-    };
+    if is_debug_container {
+        let exit = toolbox::publish_until_exit(&shared, &at, &container).await;
+        exits.send((started, exit)).ok();
+        return None;
+    }
+    // This fails only when the loop has ended.
+    container.on_exit(move |exit| drop(exits.send((started, exit))));
+    None
+}
+
+/// Cleans up after a container, and reports its exit.
+pub(crate) async fn finish(
+    shared: Arc<Shared>,
+    answers: mpsc::Sender<In>,
+    attempt: Attempt,
+    mut exit: Exit,
+) -> Option<In> {
+    let Attempt { at, number: attempt, last_word, lease } = attempt;
+    let needs_record = saved_exits::is_needed(&shared, &at);
     shared.sandboxes.ended(&at.uid, &at.container, attempt);
     if let Some(last_word) = last_word {
         exit.message = last_word.read(&exit).await;
@@ -99,12 +130,12 @@ pub(crate) async fn run_container(
     if shared.shutdown.borrow().is_some() {
         exit = dhow_agent::exits::interrupted(exit);
     }
-    let finished = Box::pin(saved_exits::save(&shared, &at, attempt, &exit)).await;
+    let finished = if needs_record { saved_exits::save(&shared, &at, attempt, &exit).await } else { None };
     clean_up(&shared, &at, attempt).await;
-    drop((shared, running));
+    drop((shared, lease));
     answers.send(In::Exited { at, attempt, exit }).await.ok()?;
     // Afterwards, so that the status does not wait for the disk.
-    Box::pin(saved_exits::sync(finished?)).await;
+    saved_exits::sync(finished?).await;
     None
 }
 
@@ -130,13 +161,13 @@ impl From<StartFault> for Fault {
 }
 
 async fn start_container(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     starts: &Semaphore,
     answers: &mpsc::Sender<In>,
     (at, attempt): (&ContainerRef, u32),
     pod: Arc<Pod>,
     mut given_up: oneshot::Receiver<()>,
-) -> Result<(RunningContainer, Option<Box<TerminationMessage>>), Fault> {
+) -> Result<(Container, Box<Attempt>), Fault> {
     if prefetch::is_requested(&pod) {
         return Err(tokio::select! {
             biased;
@@ -145,7 +176,7 @@ async fn start_container(
         });
     }
     let exported = shared.logs.exporter.as_ref().map(|exporter| (exporter, pod.clone()));
-    let Prepared { program, spec, others, io, net, last_word, permit } = tokio::select! {
+    let Prepared { program, spec, others, io, net, last_word, lease, permit } = tokio::select! {
         biased;
         _ = &mut given_up => return Err(StartFault::Run("the start was canceled".to_owned()).into()),
         prepared = prepare(shared, starts, answers, (at, attempt), pod) => prepared?,
@@ -154,17 +185,23 @@ async fn start_container(
         let path = shared.layout.logs(&pod, &at.container)?.file(attempt);
         Some((exporter, LogStart::new(shared.sandboxes.object(&at.uid).unwrap_or(pod), path)))
     });
+    let has_files = !spec.mounts.is_empty() || !others.is_empty();
     let container = shared.engine.start_application((&program, spec), others, io, net);
     if let Some((exporter, start)) = exported {
         exporter.follow(at, attempt, container.clone(), start);
     }
-    let running = RunningContainer { attempt, container };
+    let running = RunningContainer { attempt, container, meter: Arc::default() };
     shared.sandboxes.started(&at.uid, &at.container, running.clone());
+    let (waking, uid) = (Arc::downgrade(shared), at.uid.clone());
+    running.container.on_wake(move || waking.upgrade().iter().for_each(|shared| shared.sandboxes.woke(&uid)));
     if !matches!(given_up.try_recv(), Err(TryRecvError::Empty)) {
         running.container.kill();
     }
     let soon = tokio::time::timeout(START_COUNTS_MAX, running.container.running()).await;
     drop(permit);
+    if has_files || !running.container.is_dormant() {
+        shared.sandboxes.woke(&at.uid);
+    }
     let ready = match soon {
         Ok(ready) => ready,
         Err(_) => running.container.running().await,
@@ -173,5 +210,5 @@ async fn start_container(
         shared.sandboxes.ended(&at.uid, &at.container, attempt);
         return Err(Fault::Ended(exit));
     }
-    Ok((running, last_word.map(Box::new)))
+    Ok((running.container, Box::new(Attempt { at: at.clone(), number: attempt, last_word, lease })))
 }

@@ -87,7 +87,9 @@ pub(crate) fn is_toolbox(image: &Image) -> bool {
 
 /// Whether a container's program is the toolbox.
 pub(crate) fn runs_in(shared: &Shared, at: &ContainerRef) -> bool {
-    let runs = shared.sandboxes.with(&at.uid, |sandbox| sandbox.images.get(&at.container).is_some_and(is_toolbox));
+    let runs = shared
+        .sandboxes
+        .with(&at.uid, |sandbox| sandbox.images.get(&at.container).is_some_and(|image| is_toolbox(image)));
     runs.unwrap_or_default()
 }
 
@@ -129,7 +131,7 @@ async fn tell(shared: &Shared, at: &ContainerRef, attempt: u32) -> Option<Mount>
         .with(&at.uid, |sandbox| (state(sandbox), sandbox.pod.clone(), sandbox.volumes.clone(), sandbox.net.clone()))?;
     let sockets = net.listeners().into_iter().map(|(proto, addr)| format!("{proto}\t{addr}\n").to_lowercase());
     let sockets: String = sockets.collect();
-    let (layout, known, container) = (shared.layout.clone(), shared.meters.disk_of(&at.uid), at.container.clone());
+    let (layout, known, container) = (shared.layout.clone(), shared.sandboxes.disk_of(&at.uid), at.container.clone());
     let rooms = tokio::task::spawn_blocking(move || rooms(&pod, &container, &volumes, &layout, &known));
     let written = async {
         write(&dir, dhow_toolbox::VOLUMES_FILE, rooms.await?).await?;

@@ -34,7 +34,7 @@ pub(crate) fn workload(pod: &Pod) -> Workload {
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: maker(pod),
         service_account: spec.and_then(|spec| spec.service_account_name.clone()).unwrap_or_default(),
-        labels: meta.labels.clone().unwrap_or_default().into_iter().collect(),
+        labels: meta.labels.as_deref().cloned().unwrap_or_default().into_iter().collect(),
         ports: containers.flat_map(named_ports).collect(),
     }
 }

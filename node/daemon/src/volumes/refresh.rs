@@ -66,8 +66,8 @@ struct Watched {
 /// What downward volumes may show of a pod that can change.
 #[derive(PartialEq)]
 struct Shown {
-    labels: Option<BTreeMap<String, String>>,
-    annotations: Option<BTreeMap<String, String>>,
+    labels: Option<Arc<BTreeMap<String, String>>>,
+    annotations: Option<Arc<BTreeMap<String, String>>>,
     /// Of its containers, in their order.
     resources: Vec<Option<ResourceRequirements>>,
 }
@@ -201,17 +201,13 @@ impl Refresher {
 
     /// Looks at everything that nobody watches, and at what pods have come and gone unheard.
     async fn all(&mut self) {
-        let there: BTreeSet<Uid> = self.shared.sandboxes.set_up().into_iter().map(|(uid, ..)| uid).collect();
-        let gone: Vec<Uid> = self.pods.keys().filter(|uid| !there.contains(*uid)).cloned().collect();
+        let changeable = self.shared.sandboxes.select(|sandbox| volumes::changeable(&sandbox.pod));
+        let gone: Vec<Uid> = self.pods.keys().filter(|uid| !changeable.contains(*uid)).cloned().collect();
         for uid in gone {
             self.forget(&uid);
         }
-        self.shared.tokens.keep(&there);
-        for uid in there {
-            let changeable = self.shared.sandboxes.with(&uid, |sandbox| volumes::changeable(&sandbox.pod));
-            if changeable != Some(true) {
-                continue;
-            }
+        self.shared.tokens.keep(|uid| self.shared.sandboxes.with(uid, |_| ()).is_some());
+        for uid in changeable {
             self.pod(&uid).await;
             if self.pods.get(&uid).is_some_and(|known| self.needs_a_look(&uid, known)) {
                 self.refresh(&uid, Fault::Told).await;

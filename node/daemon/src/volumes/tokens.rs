@@ -151,8 +151,8 @@ impl Tokens {
     }
 
     /// Forgets what no pod wants any more. One that is just being set up asks once more.
-    pub(crate) fn keep(&self, there: &BTreeSet<Uid>) {
-        self.lock().retain(|uid, _| there.contains(uid));
+    pub(crate) fn keep(&self, is_there: impl Fn(&Uid) -> bool) {
+        self.lock().retain(|uid, _| is_there(uid));
     }
 
     /// Forgets a pod's.
@@ -206,7 +206,7 @@ mod tests {
             assert!(found.is_ok() || found.unwrap_err().starts_with("failed to fetch token: "));
         }
         tokens.forget(&Uid::new("old"));
-        tokens.keep(&BTreeSet::from([Uid::new("fresh"), Uid::new("new")]));
+        tokens.keep(|uid| ["fresh", "new"].contains(&uid.as_str()));
         assert_eq!(tokens.lock().keys().collect::<Vec<_>>(), [&Uid::new("fresh")]);
     }
 

@@ -128,13 +128,15 @@ impl Cache {
     /// The program under this digest, if it has been compiled before. Fails if it was refused lately.
     pub(crate) fn find(&self, digest: &str) -> Result<Option<Linked>, LoadError> {
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
-        let names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        let prefix = format!("{}.", file_name(digest));
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        let names: Vec<String> = names.filter(|name| name.starts_with(&prefix)).collect();
         let families =
             self.codes.iter().flat_map(|code| EngineFamily::ALL.into_iter().filter(|family| family.code == *code));
         let found =
             families.flat_map(|family| names.iter().map(move |name| (name, family))).find_map(|(name, family)| {
                 // Before it has an engine: those that come late are not made in vain.
-                code_of(name, &format!("{}.", file_name(digest)), family)?;
+                code_of(name, &prefix, family)?;
                 let code = code_of(name, &beginning(digest, family, self.linker(family).ok()?), family)?;
                 self.open_whole(name, code, digest, family)
             });
@@ -156,7 +158,8 @@ impl Cache {
         let opened = match checked {
             Ok(found) if found == code => {
                 self.whole.lock().insert(name.to_owned());
-                self.open_compiled(&path, digest, family)
+                let linked = self.open_compiled(&path, digest, family);
+                linked.map(|linked| self.linkers.allow_dedicated_pool(linked, family, path.clone()))
             }
             Ok(_) => Err(LoadError::Unfit { detail: "the file is corrupt".to_owned() }),
             Err(error) => {
@@ -258,8 +261,9 @@ impl Cache {
             let failed = |source| LoadError::Io { path: unnamed.to_owned(), source };
             let code = dhow_files::sha256(unnamed).map_err(failed)?;
             let name = format!("{}{code}.{}", beginning(digest, family, self.linker(family)?), family.suffix());
-            fs::rename(unnamed, self.dir.join(name)).map_err(failed)?;
-            Ok(linked)
+            let path = self.dir.join(name);
+            fs::rename(unnamed, &path).map_err(failed)?;
+            Ok(self.linkers.allow_dedicated_pool(linked, family, path))
         });
         if installed.is_err() {
             // What cannot be removed is replaced by the next attempt.
@@ -288,6 +292,7 @@ impl Cache {
                 digest: digest.to_owned(),
                 pre: module::link(&map_module(linker, path)?)?,
                 handlers: None,
+                dedicated: None,
             });
         }
         let mut component = map(linker, path);
@@ -307,12 +312,12 @@ impl Cache {
             tracing::debug!(%error, "the entry point has the wrong type");
             LoadError::NoEntryPoint
         })?;
-        Ok(Linked { digest: digest.to_owned(), pre, handlers })
+        Ok(Linked { digest: digest.to_owned(), pre, handlers, dedicated: None })
     }
 }
 
 /// Maps a file of compiled code into memory.
-fn map(linker: &Linker<Guest>, path: &Path) -> wasmtime::Result<Component> {
+pub(crate) fn map(linker: &Linker<Guest>, path: &Path) -> wasmtime::Result<Component> {
     // SAFETY: the file was written by this node in its private directory, from the output of this very compiler or of one
     // that `RemoteCompiler::new` vouches for; nothing writes to it afterwards.
     unsafe { Component::deserialize_file(linker.engine(), path) }

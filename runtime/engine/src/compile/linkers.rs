@@ -4,13 +4,17 @@
 //! gets an instance. WASI 0.3 support adds 15% to each instantiation, so 0.2 programs use engines without it. Engines
 //! for 0.3, and for targets other than the node's own, are created on first use.
 
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use dhow_host::{Guest, HostInterface, Wasi};
 use dhow_runtime_contract::EntryPoint;
 use wasmtime::component::Linker;
 use wasmtime::{Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmBacktraceDetails};
 
+use crate::compile::dedicated_pool::DedicatedPools;
+use crate::compile::program::{Linked, Pre};
 use crate::compile::target::{Code, Target};
 use crate::cpu::ticker::Ticker;
 use crate::trap::FRAMES_FOUND_MAX;
@@ -31,9 +35,12 @@ const TABLES_MAX: u32 = 20;
 const MEMORIES_OF_MODULE_MAX: u32 = 32;
 const INSTANCE_BYTES_MAX: usize = 10 << 20;
 /// Memory that a slot keeps for its next instance: zeroing it is far cheaper than giving it back and faulting it in
-/// again (1.6 to 2.5 times the requests a second). Idle slots cost at most 100 × this.
+/// again (1.6 to 2.5 times the requests a second). Wasmtime never releases it, so it costs up to this for each slot that
+/// has been used: about 100, or as many as were in use at once. Busy programs keep more in a dedicated pool.
 const KEEP_RESIDENT_BYTES: usize = 256 * 1024;
-const TABLE_KEEP_RESIDENT_BYTES: usize = 4 * 1024;
+/// The same for tables, up to 8,192 functions. Unmapping even one page interrupts the other cores, which costs a handler
+/// with axum a third of its requests.
+const TABLE_KEEP_RESIDENT_BYTES: usize = 64 * 1024;
 
 /// What decides which engine a program is compiled for and runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +92,7 @@ pub(crate) struct Linkers {
     code: Code,
     /// What the machine itself offers.
     interfaces: Vec<HostInterface>,
+    dedicated: Arc<DedicatedPools>,
 }
 
 /// A linker, or why it could not be made.
@@ -92,8 +100,14 @@ type Made = Result<Linker<Guest>, String>;
 
 impl Linkers {
     /// Makes those of WASI 0.2 for this kind of code.
-    pub(crate) fn new(ticker: Arc<Ticker>, code: Code, interfaces: Vec<HostInterface>) -> wasmtime::Result<Self> {
-        let linkers = Self { made: Default::default(), quick: Default::default(), ticker, code, interfaces };
+    pub(crate) fn new(
+        ticker: Arc<Ticker>,
+        code: Code,
+        interfaces: Vec<HostInterface>,
+        busy_interval: Duration,
+    ) -> wasmtime::Result<Self> {
+        let dedicated = DedicatedPools::new(ticker.clone(), interfaces.clone(), busy_interval);
+        let linkers = Self { made: Default::default(), quick: Default::default(), ticker, code, interfaces, dedicated };
         for (family, made) in EngineFamily::ALL.into_iter().zip(&linkers.made) {
             if !linkers.is_lazy(family) {
                 let linker = make(family, &Target::here(family.code), &linkers.ticker, &linkers.interfaces)?;
@@ -108,6 +122,14 @@ impl Linkers {
         let linker = self.get(EngineFamily { entry: EntryPoint::Http, wasi: Wasi::P2, code: self.code });
         let has_pool = linker.is_ok_and(|linker| linker.engine().pooling_allocator_metrics().is_some());
         if has_pool { HTTP_INSTANCES_MAX } else { HTTP_INSTANCES_UNPOOLED_MAX }
+    }
+
+    /// Lets an HTTP program from the shared pool have a dedicated one while it is busy. `code` is its file in the cache.
+    pub(crate) fn allow_dedicated_pool(&self, mut linked: Linked, family: EngineFamily, code: PathBuf) -> Linked {
+        if matches!(&linked.pre, Pre::Http(pre) if pre.engine().pooling_allocator_metrics().is_some()) {
+            linked.dedicated = self.dedicated.for_program(family, code);
+        }
+        linked
     }
 
     /// Whether the engine is created on first use.
@@ -174,24 +196,35 @@ fn make(
     let mut config = settings(family.wasi, target)?;
     let engine = if family.entry == EntryPoint::Http {
         // Many AArch64 boards give a process only 512 GiB of address space.
-        Engine::new(config.allocation_strategy(pool())).or_else(|error| {
+        Engine::new(config.allocation_strategy(pool_settings())).or_else(|error| {
             tracing::warn!(%error, "no address space for the instance pool; HTTP programs get fewer, slower instances");
             Engine::new(config.allocation_strategy(InstanceAllocationStrategy::OnDemand))
         })?
     } else {
         Engine::new(&config)?
     };
+    link_imports(&engine, family.wasi, ticker, interfaces)
+}
+
+/// Returns the linker of a new engine, and lets the ticker interrupt its guests.
+pub(crate) fn link_imports(
+    engine: &Engine,
+    wasi: Wasi,
+    ticker: &Ticker,
+    interfaces: &[HostInterface],
+) -> wasmtime::Result<Linker<Guest>> {
     ticker.add(engine.weak());
-    let mut linker = Linker::new(&engine);
+    let mut linker = Linker::new(engine);
     dhow_host::add_to_linker(&mut linker)?;
-    if family.wasi == Wasi::P3 {
+    if wasi == Wasi::P3 {
         dhow_host::add_p3_to_linker(&mut linker)?;
     }
     dhow_host::add_interfaces_to_linker(&mut linker, interfaces)?;
     Ok(linker)
 }
 
-fn pool() -> InstanceAllocationStrategy {
+/// Returns the settings of the shared pool.
+pub(crate) fn pool_settings() -> PoolingAllocationConfig {
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(HTTP_INSTANCES_MAX)
         .total_stacks(HTTP_INSTANCES_MAX)
@@ -207,5 +240,5 @@ fn pool() -> InstanceAllocationStrategy {
         .linear_memory_keep_resident(KEEP_RESIDENT_BYTES)
         .table_keep_resident(TABLE_KEEP_RESIDENT_BYTES)
         .pagemap_scan(Enabled::Auto);
-    InstanceAllocationStrategy::Pooling(pool)
+    pool
 }

@@ -241,6 +241,10 @@ impl Loader {
 
     fn slot(&self, digest: &str) -> Arc<Slot> {
         let mut slots = self.slots.lock();
+        if let Some(slot) = slots.get(digest) {
+            return slot.clone();
+        }
+        // Only for a new program, so that one more replica costs the same however many programs there are.
         slots.retain(|_, slot| {
             Arc::strong_count(slot) > 1 || slot.program.try_lock().is_ok_and(|program| program.is_in_use())
         });

@@ -16,6 +16,7 @@ use wasmparser::{Encoding, Parser, Payload};
 use wasmtime::component::InstancePre;
 use wasmtime_wasi::{p2::bindings as p2, p3::bindings as p3};
 
+use crate::compile::dedicated_pool::DedicatedPool;
 use crate::compile::linkers::EngineFamily;
 use crate::compile::target::Code;
 use crate::compile::type_imports::TypeImports;
@@ -40,6 +41,8 @@ pub(crate) struct Linked {
     pub(crate) pre: Pre,
     /// Its event handlers, which an HTTP program may have too.
     pub(crate) handlers: Option<Handlers>,
+    /// Set if it may have an instance pool of its own while it is busy.
+    pub(crate) dedicated: Option<Arc<DedicatedPool>>,
 }
 
 /// A program by how it is entered.

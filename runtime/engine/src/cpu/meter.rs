@@ -97,7 +97,7 @@ impl Cpu {
     /// What it had of the processors in the time since the last look, which was `elapsed_ns`; nothing if it did nothing.
     pub(crate) fn part(&self, elapsed_ns: u64) -> Option<Part> {
         let used_ns = self.used_ns();
-        let since_ns = used_ns - self.seen_ns.swap(used_ns, Ordering::Relaxed);
+        let since_ns = used_ns.saturating_sub(self.seen_ns.swap(used_ns, Ordering::Relaxed));
         let used_m = since_ns.saturating_mul(1000) / elapsed_ns;
         let held_m = self.held.get().and_then(|held| held.milli());
         let guests = self.share.guests();
@@ -124,6 +124,14 @@ impl Cpu {
         if begins {
             // It has had more than its part by now.
             held.empty();
+        }
+    }
+
+    /// Forgets what the balance knew of a container that it has not looked at while it was dormant.
+    pub(crate) fn reset_balance(&self) {
+        self.seen_ns.store(self.used_ns(), Ordering::Relaxed);
+        if self.held.get().is_some() {
+            self.hold(None, clock_ns());
         }
     }
 

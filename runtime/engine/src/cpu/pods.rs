@@ -49,6 +49,9 @@ impl Pods {
         // Only when it would grow, so that a start costs the same however many there are.
         if pods.len() == pods.capacity() {
             pods.retain(|_, pod| pod.strong_count() > 0);
+            // Otherwise a table that stays nearly full would be swept at every start.
+            let room = pods.len() / 2;
+            pods.reserve(room);
         }
         let cpu = limits.cpu_m.map(CpuLimit::new).map(OnceLock::from).unwrap_or_default();
         let pod = Arc::new(PodUsage { memory: Arc::new(MemoryTally::new(limits.memory)), cpu });

@@ -39,7 +39,8 @@ const BURST_BYTES: u64 = 4 << 20;
 /// The writing end that pipes are made from.
 #[derive(Clone)]
 pub(crate) struct LogWriter {
-    /// Unbounded in form, bounded in fact: each pipe is in it at most once for its lines and once for its end.
+    /// Unbounded in form, bounded in fact: each pipe is in it at most once for its lines, and once each time its
+    /// container goes dormant or ends.
     queue: Sender<Task>,
 }
 
@@ -129,6 +130,14 @@ impl LogPipe {
 
     pub(crate) fn close(&self) {
         self.queue.send(Task::Close(self.id)).ok();
+    }
+
+    /// Closes the file after the lines that wait, if there has been any line. The next one opens it again.
+    pub(crate) fn close_if_used(&self) {
+        let state = self.state.lock();
+        if state.held > 0 || state.rate.is_some() {
+            self.close();
+        }
     }
 
     fn poll_until(&self, holds: impl Fn(&State) -> bool, cx: &mut Context<'_>) -> Poll<()> {

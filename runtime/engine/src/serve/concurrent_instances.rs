@@ -170,6 +170,13 @@ impl ConcurrentInstances {
         client
     }
 
+    /// Whether all instances have ended.
+    pub(crate) fn is_empty(&self) -> bool {
+        let tasks = &mut self.workers.lock().tasks;
+        while tasks.try_join_next().is_some() {}
+        tasks.is_empty()
+    }
+
     /// Waits until all instances have finished their requests, including those whose clients have left.
     pub(crate) async fn finish(&self) {
         let Workers { open, mut tasks } = std::mem::take(&mut *self.workers.lock());

@@ -27,6 +27,7 @@ use wasmtime_wasi_http::p3::bindings::Service;
 use wasmtime_wasi_http::{FieldMap, WasiBody, WasiHttpView};
 
 use crate::command::{discard, new_store};
+use crate::compile::dedicated_pool::PooledProgram;
 use crate::compile::program::{Pre, Program};
 use crate::container::Shared;
 use crate::io::input::Input;
@@ -44,6 +45,9 @@ use crate::trap::{describe, should_dump_core, write_core_dump};
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(15);
 /// How long after a core dump the next one is written at the earliest: a program may trap at every request.
 const CORE_PAUSE: Duration = Duration::from_secs(60);
+/// Memory up to which an instance of a dedicated pool is reset by the thread that ran it, at its container's cost. Its
+/// pages are in that core's cache. A guest that has written to much of it has computed long enough to be in the slow lane.
+const RESET_INLINE_BYTES_MAX: u64 = 16 << 20;
 
 /// What comes of a request.
 pub(crate) type Answer = Result<Response<WasiBody>, Failure>;
@@ -116,6 +120,8 @@ pub(crate) struct Instance {
     served: u32,
     /// Its place among the node's instances; given back after the rest is gone.
     _place: InstanceSlot,
+    /// Its slot in the program's dedicated pool, if it is there. The store must be dropped first.
+    dedicated: Option<Arc<PooledProgram>>,
     /// Its place among those that may be kept, once it has been.
     warm: Option<OwnedSemaphorePermit>,
     /// Set if its memory comes from the container's [`ProbeReserve`].
@@ -199,6 +205,16 @@ impl Instances {
         }
     }
 
+    /// Returns the most memory that one instance has held, or 0 if there has been none.
+    pub(crate) fn instance_bytes(&self) -> u64 {
+        self.largest.load(Ordering::Relaxed)
+    }
+
+    /// Restores [`Self::instance_bytes`] after the container was dormant.
+    pub(crate) fn expect_instance_bytes(&self, bytes: u64) {
+        self.largest.fetch_max(bytes, Ordering::Relaxed);
+    }
+
     pub(crate) fn serving(&self) -> HttpServing {
         self.serving
     }
@@ -268,8 +284,10 @@ impl Instances {
                     self.note_fault(FaultReason::NoAnswer, "the program returned without a response");
                     unanswered.send(Err(Failure::NoAnswer)).ok();
                 }
-                if let Some(instance) = self.keep(instance) {
-                    discard(instance, held).await;
+                match self.keep(instance) {
+                    Some(instance) if instance.dedicated.is_some() && held <= RESET_INLINE_BYTES_MAX => drop(instance),
+                    Some(instance) => discard(instance, held).await,
+                    None => {}
                 }
             }
             Err(error) => {
@@ -392,12 +410,15 @@ impl Instances {
     }
 
     async fn make_in(&self, Room { memory, place, reserve }: Room) -> wasmtime::Result<Instance> {
-        let (pre, (stdout, stderr)) = (self.pre(), self.sink.outputs());
+        let dedicated = self.code.current().inner.dedicated.as_ref();
+        let dedicated = dedicated.and_then(|pool| pool.reserve(self.instance_bytes(), self.template.memory().node()));
+        let pre = dedicated.as_ref().map_or_else(|| self.pre(), |program| &program.pre);
+        let (stdout, stderr) = self.sink.outputs();
         let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
         let mut store = new_store(pre.engine(), guest);
         let proxy = pre.instantiate_async(&mut store).await?;
         self.largest.fetch_max(store.data().memory.held(), Ordering::Relaxed);
-        Ok(Instance { store, proxy, served: 0, _place: place, warm: None, reserve })
+        Ok(Instance { store, proxy, served: 0, _place: place, dedicated, warm: None, reserve })
     }
 
     /// Keeps an instance for a next request; gives it back if it has served its time or there are enough.

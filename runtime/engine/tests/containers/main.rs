@@ -4,6 +4,7 @@
 mod brokers;
 mod claims;
 mod device;
+mod dormant;
 mod features;
 mod files;
 mod forward;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dhow_engine::{Io, Program};
 use dhow_runtime_contract::{Bounds, ContainerSpec, FaultReason, HttpServing, PodLimits};
 use dhow_switch::Stream;
-use dhow_testing::Deadline;
+use dhow_testing::{Capability, Deadline, skip_unsupported};
 use dhow_types::Uid;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -37,6 +37,51 @@ async fn an_instance_is_used_again_if_the_pod_says_so() {
             seen.push(counts);
         }
     }
+}
+
+#[tokio::test]
+async fn a_busy_program_gets_fresh_and_limited_instances_from_its_dedicated_pool() {
+    if !wasmtime::PoolingAllocationConfig::is_pagemap_scan_available() {
+        return skip_unsupported(Capability::PagemapScan);
+    }
+    let rig = Rig::with(|config| (config.workers, config.busy_interval) = (Some(2), Duration::from_secs(3600)));
+    // A dedicated pool maps the program's code a second time.
+    let code_mappings = || {
+        let (maps, dir) = (std::fs::read_to_string("/proc/self/maps").unwrap(), rig.dir.path().to_str().unwrap());
+        maps.lines().filter(|line| line.contains(" r-xp ") && line.contains(dir)).count()
+    };
+    let net = Net::new();
+    let spec = ContainerSpec { bounds: memory_limit(256 << 20), ..spec(&[]) };
+    let container = rig.start(&rig.load("http").await, spec, net.pod(2));
+    container.running().await.unwrap();
+    let ask = async |path| net.request("10.64.0.2:8080", path, "").await;
+    let count_many = async || {
+        let counts = join_all((0..40).map(|_| ask("/count"))).await;
+        assert!(counts.iter().all(|count| *count == (200, "1".to_owned())), "{counts:?}");
+    };
+    assert_eq!(ask("/hog?3").await.0, 200);
+    let (before, deadline) = (code_mappings(), Deadline::new("the pool to open"));
+    while code_mappings() <= before {
+        deadline.check();
+        count_many().await;
+    }
+    count_many().await;
+    assert_eq!(ask("/panic").await.0, 500);
+    assert_eq!(ask("/hog?300").await.0, 500);
+    until(|| container.last_fault().is_some_and(|fault| fault.reason == FaultReason::OomKilled)).await;
+    count_many().await;
+    idle(&container).await;
+
+    // The ticker interrupts the new engine's guests too, or this one would neither be charged nor end.
+    let used = container.usage().cpu_ns;
+    tokio::select! {
+        answer = ask("/spin") => panic!("{answer:?}"),
+        () = until(|| container.usage().cpu_ns > used + 20_000_000) => {}
+    }
+    assert!(code_mappings() > before, "the pool has closed");
+    container.kill();
+    container.wait().await;
+    idle(&container).await;
 }
 
 /// Of four requests, the answer to one that traps, and one more.

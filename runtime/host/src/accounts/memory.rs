@@ -86,6 +86,11 @@ impl NodeMemory {
         self.freed.notify_waiters();
     }
 
+    /// Returns the bytes that the containers may still take.
+    pub fn spare(&self) -> u64 {
+        self.max.load(Ordering::Relaxed).saturating_sub(self.held())
+    }
+
     /// Bytes that count of what the containers hold now.
     pub fn held(&self) -> u64 {
         self.held.load(Ordering::Relaxed)
@@ -96,6 +101,9 @@ impl NodeMemory {
         // Only when it would grow, so that a start costs the same however many there are.
         if accounts.len() == accounts.capacity() {
             accounts.retain(|account| account.strong_count() > 0);
+            // Otherwise a table that stays nearly full would be swept at every start.
+            let room = accounts.len() / 2;
+            accounts.reserve(room);
         }
         accounts.push(Arc::downgrade(account));
     }
@@ -272,6 +280,11 @@ impl MemoryAccount {
         });
         self.node.open(&account);
         account
+    }
+
+    /// Returns the memory of the container's node.
+    pub fn node(&self) -> &Arc<NodeMemory> {
+        &self.node
     }
 
     /// The lower of the container's limit and its Pod's.

@@ -40,6 +40,9 @@ impl Quotas {
         // Only when it would grow, so that a start costs the same however many there are.
         if quotas.len() == quotas.capacity() {
             quotas.retain(|_, quota| quota.strong_count() > 0);
+            // Otherwise a table that stays nearly full would be swept at every start.
+            let room = quotas.len() / 2;
+            quotas.reserve(room);
         }
         let quota = quotas.get(&dir).and_then(Weak::upgrade).unwrap_or_else(|| {
             let quota = Arc::new(Quota { dir: dir.clone(), ..Quota::default() });

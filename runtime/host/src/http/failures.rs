@@ -39,6 +39,11 @@ impl FailureLog {
         self.writer.get_or_init(|| writer);
     }
 
+    /// Whether a failure has been logged.
+    pub(crate) fn is_used(&self) -> bool {
+        self.rate.lock().window_began.is_some()
+    }
+
     pub(super) fn log(&self, origin: &Origin, error: &Error) {
         // Whatever denies a request logs that itself, with the setting to change.
         let Some(write) = self.writer.get().filter(|_| !matches!(error, Error::HttpRequestDenied)) else { return };

@@ -21,6 +21,7 @@ pub struct LocalCalls {
     sender: mpsc::Sender<LocalCall>,
     /// Each depth has a limit of its own, so a call never waits for one of its callers to end.
     depths: [Arc<Semaphore>; DEPTH_MAX],
+    calls_max: usize,
 }
 
 /// One request to the application.
@@ -46,7 +47,13 @@ impl LocalCalls {
     /// Allows `calls_max` concurrent calls at each depth.
     pub fn new(calls_max: usize) -> (Arc<Self>, mpsc::Receiver<LocalCall>) {
         let (sender, receiver) = mpsc::channel(DEPTH_MAX);
-        (Arc::new(Self { sender, depths: std::array::from_fn(|_| Arc::new(Semaphore::new(calls_max))) }), receiver)
+        let depths = std::array::from_fn(|_| Arc::new(Semaphore::new(calls_max)));
+        (Arc::new(Self { sender, depths, calls_max }), receiver)
+    }
+
+    /// Whether no call is in progress. Callers are checked first, because one may start a deeper call and end.
+    pub fn is_idle(&self) -> bool {
+        self.depths.iter().all(|depth| depth.available_permits() == self.calls_max)
     }
 }
 

@@ -49,6 +49,16 @@ impl Grants {
         self.0.is_some()
     }
 
+    /// Returns the denials that have been logged.
+    pub(crate) fn logged(&self) -> BTreeSet<String> {
+        self.0.as_ref().map(|declared| declared.logged.lock().clone()).unwrap_or_default()
+    }
+
+    /// Restores [`Self::logged`] after the container was dormant.
+    pub(crate) fn set_logged(&self, denials: &BTreeSet<String>) {
+        self.0.iter().for_each(|declared| declared.logged.lock().clone_from(denials));
+    }
+
     /// Whether the program may open the store, database or model with this name.
     pub(crate) fn allows(&self, kind: Grant, name: &str) -> bool {
         let Some(declared) = &self.0 else { return true };

@@ -10,6 +10,10 @@ use parking_lot::Mutex;
 pub(crate) struct State(Mutex<Vec<Arc<dyn Any + Send + Sync>>>);
 
 impl State {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     /// The value of this type. `create` must not use this `State`.
     pub(crate) fn get_or_init<T: Any + Send + Sync>(&self, create: impl FnOnce() -> T) -> Arc<T> {
         let mut values = self.0.lock();

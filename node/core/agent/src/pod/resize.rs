@@ -144,7 +144,7 @@ fn with_resources(
     of: impl Fn(&Container) -> Option<ResourceRequirements>,
 ) -> Pod {
     let mut pod = pod.clone();
-    if let Some(spec) = &mut pod.spec {
+    if let Some(spec) = pod.spec.as_mut().map(Arc::make_mut) {
         spec.resources = whole.cloned();
         for container in spec.init_containers.iter_mut().flatten().chain(&mut spec.containers) {
             container.resources = of(container);
@@ -223,7 +223,7 @@ impl PodRun {
     }
 
     /// Whether the Pod occupies any of the node's resources.
-    pub(super) fn holds_resources(&self) -> bool {
+    pub(crate) fn holds_resources(&self) -> bool {
         let has_ended = self.archived || self.gone || (self.over() || self.deleting()) && !self.busy();
         !has_ended && !matches!(self.sandbox, Sandbox::Removed(_))
     }
@@ -244,6 +244,11 @@ impl PodRun {
         let before = before.filter(|asked| have_same(&asked.pod, &pod));
         let (until, why) = before.map_or((Some(now), None), |asked| (asked.until, asked.why));
         self.asked = Some(Box::new(PendingResize { pod, until, why }));
+    }
+
+    /// Whether its object asks for resources that are not granted.
+    pub(crate) fn has_pending_resize(&self) -> bool {
+        self.asked.is_some()
     }
 
     /// Whether it is time to look for room for what the pod's object asks for.

@@ -3,7 +3,7 @@
 //! The agent therefore stores Pods without it ([`set_aside`]) and creates its files on first access ([`alone`]). If the
 //! volume is mounted differently from how admission mounts it, it is treated as an ordinary volume.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use dhow_api::kinds::api_access::{DIR, NAME_PREFIX, source};
 
@@ -18,7 +18,7 @@ static SOURCE: LazyLock<ProjectedVolumeSource> =
 
 /// Takes the volume out of a pod that is to be kept. From then on `automountServiceAccountToken` says whether it was there.
 pub fn set_aside(pod: &mut Pod) {
-    let Some(spec) = &mut pod.spec else { return };
+    let Some(spec) = pod.spec.as_mut().map(Arc::make_mut) else { return };
     let is_it = |volume: &Volume| volume.name.starts_with(NAME_PREFIX) && volume.projected.as_ref() == Some(&*SOURCE);
     let found = spec.volumes.iter().flatten().position(is_it);
     let name = found.and_then(|at| Some(spec.volumes.as_ref()?[at].name.clone()));
@@ -61,7 +61,7 @@ pub fn alone(pod: &Pod) -> Pod {
     let volume = Volume { name: NAME.to_owned(), projected: Some(SOURCE.clone()), ..Volume::default() };
     let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
     let spec = PodSpec { volumes: Some(vec![volume]), service_account_name: account, ..PodSpec::default() };
-    Pod { metadata: pod.metadata.clone(), spec: Some(spec), status: None }
+    Pod { metadata: pod.metadata.clone(), spec: Some(spec.into()), status: None }
 }
 
 #[cfg(test)]
@@ -102,7 +102,7 @@ mod tests {
             let paths = containers(spec).map(|container| path(&kept, container)).collect::<Vec<_>>();
             assert_eq!(paths, [left.map(|_| DIR); 2]);
             let count = spec.volumes.as_ref().map_or(0, Vec::len);
-            assert_eq!(count, left.unwrap_or(before.spec.unwrap().volumes.unwrap().len()));
+            assert_eq!(count, left.unwrap_or(before.spec.unwrap().volumes.as_ref().unwrap().len()));
             let debug = Container { name: "debug".to_owned(), ..Container::default() };
             assert_eq!(path(&kept, &debug), None, "as upstream");
         }

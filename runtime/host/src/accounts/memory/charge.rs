@@ -31,7 +31,6 @@ impl Charge {
         Self { account: self.account.clone(), bytes: 0 }
     }
 
-    #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
     pub(crate) fn bytes(&self) -> usize {
         self.bytes as usize
     }

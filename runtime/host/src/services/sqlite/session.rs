@@ -35,7 +35,7 @@ struct Databases {
     /// `None` if the variable is invalid.
     timeout: Option<Duration>,
     /// The labels whose migrations have been applied since the container started.
-    migrated: Mutex<BTreeSet<String>>,
+    migrated: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Databases {
@@ -50,7 +50,7 @@ impl Databases {
             files: guest.file_account.clone(),
             threads: Arc::new(Threads::new(&guest.services.dialer.net.identity().namespace)),
             timeout: timeout.filter(|timeout| !timeout.is_zero() && *timeout <= TIMEOUT_MAX),
-            migrated: Mutex::default(),
+            migrated: guest.services.migrated.clone(),
         }
     }
 
