@@ -3,6 +3,7 @@
 //! Needs `kube-apiserver` and `etcd` (or `KUBE_APISERVER` and `ETCD`), and reports if they are missing. Data is stored
 //! in `BENCH_DIR`, or below `target`.
 
+mod client_go;
 mod loads;
 mod objects;
 mod sides;
@@ -69,7 +70,7 @@ async fn create_map(client: Client, number: u64, label: String) -> anyhow::Resul
     objects::create(&client, objects::CONFIG_MAPS, objects::text_object("ConfigMap", number, &label)).await
 }
 
-/// Lists of ConfigMaps of 1 KiB to the last byte: in protobuf, as Go's clients ask, and in JSON.
+/// Lists ConfigMaps of 1 KiB: uncompressed to the last byte in protobuf and JSON, and through client-go until decoded.
 async fn read_lists(sides: &Sides, size: Size) -> anyhow::Result<()> {
     let maps = size.of(MAPS);
     let create = |client, number| create_map(client, number, "list".to_owned());
@@ -95,7 +96,9 @@ async fn read_lists(sides: &Sides, size: Size) -> anyhow::Result<()> {
         let form = form.rsplit(['.', '/']).next().unwrap_or(form);
         sides.compare(&format!("list of {maps} ConfigMaps in {form}"), Unit::Ms, list).await?;
     }
-    Ok(())
+    let Some(lister) = client_go::Lister::build()? else { return Ok(()) };
+    let list = async |side: &Side| lister.list(&side.config(User::Admin), LISTS, maps);
+    sides.compare(&format!("list of {maps} ConfigMaps through client-go"), Unit::Ms, list).await
 }
 
 async fn read_and_write(sides: &Sides, size: Size) -> anyhow::Result<()> {

@@ -62,19 +62,28 @@ impl Control {
 
     /// The same with more flags.
     pub(crate) fn start_with(parent: &Path, flags: &[&OsStr]) -> anyhow::Result<Self> {
+        Self::run_below(parent, "server", flags)
+    }
+
+    /// Starts `dhow up`, which also runs the node `dhow-1`.
+    pub(crate) fn up(parent: &Path, flags: &[&OsStr]) -> anyhow::Result<Self> {
+        Self::run_below(parent, "up", flags)
+    }
+
+    fn run_below(parent: &Path, verb: &str, flags: &[&OsStr]) -> anyhow::Result<Self> {
         let made = tempfile::tempdir_in(parent).context("creating a data directory")?;
-        let started = Self::run(made.path().to_owned(), flags)?;
+        let started = Self::run(made.path().to_owned(), verb, flags)?;
         Ok(Self { _made: Some(made), ..started })
     }
 
     /// Starts one on this data directory.
     pub(crate) fn start_in(dir: PathBuf) -> anyhow::Result<Self> {
-        Self::run(dir, &[])
+        Self::run(dir, "server", &[])
     }
 
-    fn run(dir: PathBuf, flags: &[&OsStr]) -> anyhow::Result<Self> {
+    fn run(dir: PathBuf, verb: &str, flags: &[&OsStr]) -> anyhow::Result<Self> {
         let mut command = Command::new(binary()?);
-        command.args(["server", "--data-dir"]).arg(&dir).args(flags);
+        command.args([verb, "--data-dir"]).arg(&dir).args(flags);
         if !flags.contains(&OsStr::new("--bind")) {
             command.args(["--bind", "127.0.0.1:0"]);
         }
@@ -158,6 +167,10 @@ impl Agent {
 
     pub(crate) fn pid(&self) -> u32 {
         self.process.pid()
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     pub(crate) fn signal(&self, signal: i32) -> anyhow::Result<()> {

@@ -6,6 +6,7 @@
 #![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 mod api;
+mod apps;
 mod cluster;
 mod control;
 mod dashboard;
@@ -17,11 +18,13 @@ mod network;
 mod offline;
 mod outage;
 mod pods;
+mod programs;
 mod runtime;
 mod small_agent;
 mod startup;
 mod store;
 mod traffic;
+mod usage;
 mod volumes;
 mod workloads;
 
@@ -37,9 +40,13 @@ struct Args {
     #[arg(default_value = "all")]
     what: What,
     /// Number of single-Pod Deployments for `latency` [default: 100], of rounds per case for `outage` [default: 3], of
-    /// starts for `offline` [default: 5], or of saves for `reload` [default: 20]
+    /// starts for `offline` [default: 5], of saves for `reload` [default: 20], or of rounds for `network`, `apps`
+    /// and `dormant` [default: 5]
     #[arg(long)]
     rounds: Option<usize>,
+    /// For `links` and `services`: runs only these cases and paths, such as `kept,same,other`
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    only: Vec<String>,
     /// For `fleet` and `traffic`: number of simulated agents
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=4000))]
     agents: u16,
@@ -49,9 +56,13 @@ struct Args {
     /// For `workloads`: number of simulated nodes
     #[arg(long, default_value_t = 5000)]
     nodes: usize,
-    /// For `workloads`: number of Pods created individually
-    #[arg(long, default_value_t = 50_000)]
-    pods: usize,
+    /// For `workloads`: number of Pods created individually [default: 50000]. For `dormant`: number of Pods [default:
+    /// 100000]
+    #[arg(long)]
+    pods: Option<usize>,
+    /// For `dormant`: number of different programs [default: 1, then 1000]. For `apps`: the same [default: 100]
+    #[arg(long)]
+    programs: Option<usize>,
     /// For `workloads`: number of Jobs
     #[arg(long, default_value_t = 1000)]
     jobs: usize,
@@ -100,15 +111,24 @@ enum What {
     Sqlite,
     /// Part of `runtime`: ten thousand idle programs
     Density,
+    /// 100,000 idle HTTP Pods on one node: memory on the agent and the control node, and the first request to one
+    Dormant,
     /// Part of `runtime`: CPU limits, termination of spinning programs
     Limits,
     /// Part of `runtime`: latency of an HTTP container next to endless loops and log floods
     Neighbours,
     /// Part of `runtime`: how containers share processors by their CPU requests
     Weights,
-    /// Runs `services`, `streams` and `endpoints`
+    /// 100 different applications, idle and under light load, compared with `wasmtime serve` and Kubernetes
+    Apps,
+    /// Runs `links`, `services`, `streams` and `endpoints`
     Network,
-    /// Part of `network`: HTTP between pods, through a Service and to another node
+    /// Part of `network`: HTTP to another node, compared with one node and with hyper and nginx proxies with mutual TLS
+    Links,
+    /// A proxy that `links` starts
+    #[value(hide = true)]
+    Sidecar,
+    /// Part of `network`: HTTP between pods, directly, through a Service and through an HTTPRoute
     Services,
     /// Part of `network`: throughput of a stream between two nodes, compared with tokio with rustls
     Streams,
@@ -148,6 +168,8 @@ enum What {
 async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     let size = api::Size { length: Duration::from_secs(args.seconds.into()), divisor: args.divisor };
+    let (rounds, seconds) = (args.rounds.unwrap_or(5).max(1), args.seconds.max(1));
+    let network = network::Options { seconds, rounds, only: &args.only };
     let wants = |what: What| args.what == What::All || args.what == what;
     if wants(What::Startup) {
         startup::measure().await?;
@@ -168,8 +190,10 @@ async fn main() -> anyhow::Result<()> {
         What::Limits => runtime::limits().await?,
         What::Neighbours => runtime::neighbours().await?,
         What::Weights => runtime::weights().await?,
-        What::Services => network::services(args.seconds).await?,
-        What::Streams => network::streams(args.seconds).await?,
+        What::Links => network::links(network).await?,
+        What::Sidecar => network::sidecar()?,
+        What::Services => network::services(network).await?,
+        What::Streams => network::streams(network).await?,
         What::Endpoints => network::endpoints().await?,
         What::Lists => api::lists(size).await?,
         What::Nodes => store::nodes().await?,
@@ -179,6 +203,9 @@ async fn main() -> anyhow::Result<()> {
     if wants(What::Runtime) {
         runtime::measure(args.seconds).await?;
     }
+    if wants(What::Dormant) {
+        runtime::dormant(args.pods.unwrap_or(100_000), args.programs, rounds).await?;
+    }
     if wants(What::Reload) {
         runtime::reload(args.rounds.unwrap_or(20).max(1))?;
     }
@@ -186,7 +213,10 @@ async fn main() -> anyhow::Result<()> {
         runtime::postgres(args.seconds).await?;
     }
     if wants(What::Network) {
-        network::measure(args.seconds).await?;
+        network::measure(network).await?;
+    }
+    if wants(What::Apps) {
+        apps::measure(apps::Size { apps: args.programs.unwrap_or(100).max(1), rounds, seconds }).await?;
     }
     if wants(What::Store) {
         store::measure(args.seconds, (args.members, args.callers)).await?;
@@ -196,7 +226,8 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Workloads) {
         let replicas = args.replicas.unwrap_or(10_000) as usize;
-        let counts = workloads::Counts { nodes: args.nodes, pods: args.pods, replicas, jobs: args.jobs };
+        let counts =
+            workloads::Counts { nodes: args.nodes, pods: args.pods.unwrap_or(50_000), replicas, jobs: args.jobs };
         workloads::measure(counts).await?;
     }
     if wants(What::Outage) {

@@ -1,35 +1,60 @@
-//! Pod and Service networking: the overhead of a Service and of a hop to another node, and an agent with 10,000
-//! Services. The agents are real processes on one machine. Clients and servers are containers, except in the baselines.
+//! Pod and Service networking: the link between nodes beside other transports, the overhead of a Service, and an agent
+//! with 10,000 Services. The nodes are real processes on one machine.
 
 mod endpoints;
 mod http;
+mod hyper_sidecar;
+mod load;
+mod paths;
+mod sidecars;
 mod streams;
 
 use crate::cluster::{post, root};
 use crate::control::{Agent, Control};
+use crate::runtime::median;
 use anyhow::{Context as _, bail};
 use dhow_client::Client;
 use serde_json::{Value as Tree, json};
+use std::ffi::OsStr;
+use std::net::Ipv4Addr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub(crate) use endpoints::measure as endpoints;
-pub(crate) use http::measure as services;
+pub(crate) use http::{Options, links, services};
+pub(crate) use hyper_sidecar::run as sidecar;
 pub(crate) use streams::measure as streams;
 
-/// The nodes of these measurements.
-const NODES: [&str; 2] = ["here", "there"];
-/// The program of `guest/`.
-const LOAD: (&str, &str) = ("benches/src/network/guest/load.wasm", "load:1.0");
-/// Each way is measured this often, in turns, so that a drift of the machine's speed hits all.
-const ROUNDS: usize = 3;
+/// The nodes of these measurements. `dhow up` gives its node the first name.
+const NODES: [&str; 2] = ["dhow-1", "there"];
+/// The file and image of the load generator.
+const LOAD: (&str, &str) = ("benches/guests/load.wasm", "load:1.0");
+/// The file and image of the HTTP server.
+const SERVER: (&str, &str) = ("samples/hello-http/hello-http.wasm", "hello-http:1.0");
+/// Keeps the nodes from evicting Pods on a machine whose disk is nearly full.
+pub(crate) const NO_EVICTION: &str = "--eviction-hard=memory.available<1Mi";
 /// When waiting for a pod is given up.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
-pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
-    services(seconds).await?;
-    streams(seconds).await?;
+pub(crate) async fn measure(options: Options<'_>) -> anyhow::Result<()> {
+    links(options).await?;
+    services(options).await?;
+    streams(options).await?;
     endpoints().await
+}
+
+/// Returns a loopback address that belongs to this process, so that no other node on the machine has its node ports.
+pub(crate) fn node_ip(number: u8) -> Ipv4Addr {
+    let [.., high, low] = std::process::id().to_be_bytes();
+    Ipv4Addr::new(127, high | 0x80, low, number)
+}
+
+/// Starts `dhow up` on `node_ip(1)`. Its Pods may reach these ports of `127.0.0.1`.
+pub(crate) fn up(parent: &Path, loopback_ports: &[u16]) -> anyhow::Result<Control> {
+    let mut flags = vec!["--bind".to_owned(), format!("{}:0", node_ip(1)), NO_EVICTION.to_owned()];
+    flags.extend(loopback_ports.iter().map(|port| format!("--allow-loopback-port={port}")));
+    Control::up(parent, &flags.iter().map(OsStr::new).collect::<Vec<_>>())
 }
 
 /// A control node with agents, each a process.
@@ -42,15 +67,28 @@ struct Nodes {
 }
 
 impl Nodes {
-    /// Starts so many nodes that know the program [`LOAD`].
-    fn start(count: usize) -> anyhow::Result<Self> {
+    /// Starts a control node, and the first node as a separate agent.
+    fn single() -> anyhow::Result<Self> {
         let dir = tempfile::tempdir().context("creating a data directory")?;
         let control = Control::start(dir.path())?;
-        let agents = NODES[..count].iter().map(|name| Agent::start(&control, name, dir.path()));
-        let agents = agents.collect::<anyhow::Result<_>>()?;
+        let agents = vec![Agent::start_with(&control, NODES[0], dir.path(), &[NO_EVICTION])?];
+        Ok(Self { agents, client: control.client()?, control, _dir: dir })
+    }
+
+    /// Starts both nodes, and pushes [`LOAD`]. The first node is `dhow up`, because only its Pods can be allowed to
+    /// reach `loopback_ports`.
+    fn pair(loopback_ports: &[u16]) -> anyhow::Result<Self> {
+        let dir = tempfile::tempdir().context("creating a data directory")?;
+        let control = up(dir.path(), loopback_ports)?;
+        let flags = [&format!("--node-ip={}", node_ip(2)), NO_EVICTION];
+        let agents = vec![Agent::start_with(&control, NODES[1], dir.path(), &flags)?];
         let nodes = Self { agents, client: control.client()?, control, _dir: dir };
         nodes.push(LOAD.0, LOAD.1)?;
         Ok(nodes)
+    }
+
+    fn pids(&self) -> Vec<u32> {
+        self.agents.iter().map(Agent::pid).chain([self.control.pid()]).collect()
     }
 
     fn push(&self, file: &str, image: &str) -> anyhow::Result<()> {
@@ -72,19 +110,9 @@ impl Nodes {
         Ok(pod["status"]["podIP"].as_str().context("a ready pod has an address")?.to_owned())
     }
 
-    /// Runs the program as a client on the first node, and gives what it did a second.
-    async fn rate(&self, args: &[&str]) -> anyhow::Result<f64> {
-        let name = "client";
-        post(&self.client, PODS, &pod(name, NODES[0], json!({"name": "c", "image": LOAD.1, "args": args}))).await?;
-        let pod =
-            self.until(name, |pod| matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"))).await?;
-        let said = self.control.dhow(&["logs", name])?;
+    async fn delete(&self, name: &str) -> anyhow::Result<()> {
         self.client.delete(&format!("{PODS}/{name}"), Some(&json!({"gracePeriodSeconds": 0}))).await?;
-        if pod["status"]["phase"] != "Succeeded" {
-            bail!("the client `{}` failed: {said}", args.join(" "));
-        }
-        let (count, nanos) = said.split_once(' ').context("the client did not report a count and a duration")?;
-        Ok(count.parse::<f64>()? / nanos.parse::<f64>()? * 1e9)
+        Ok(())
     }
 
     /// Looks at a pod until it is as wanted.
@@ -111,7 +139,7 @@ fn pod(name: &str, node: &str, container: Tree) -> Tree {
     })
 }
 
-fn median(values: &mut [f64]) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
+/// Publishes a container's port 8080 on the machine's loopback address.
+fn host_port(port: u16) -> Tree {
+    json!({"containerPort": 8080, "hostIP": "127.0.0.1", "hostPort": port})
 }

@@ -2,6 +2,7 @@
 //! limits, noisy neighbors, terminating a program that never exits, and the footprint of the binary.
 
 mod density;
+mod dormant;
 mod http;
 mod ingress;
 mod languages;
@@ -15,6 +16,7 @@ mod weights;
 use crate::cluster::{binary, post};
 use crate::control::{Agent, Control, Resident};
 use crate::figure;
+use crate::network::NO_EVICTION;
 use anyhow::{Context as _, bail};
 use dhow_client::{Client, Event, Watcher};
 use serde_json::{Value as Tree, json};
@@ -22,6 +24,7 @@ use std::path::Path;
 use std::time::Duration;
 
 pub(crate) use density::measure as density;
+pub(crate) use dormant::measure as dormant;
 pub(crate) use http::measure as http;
 pub(crate) use ingress::measure as ingress;
 pub(crate) use languages::{change, http as languages};
@@ -81,7 +84,7 @@ struct Pair {
 impl Pair {
     async fn start(parent: &Path) -> anyhow::Result<Self> {
         let control = Control::start(parent)?;
-        let agent = Agent::start(&control, NODE, parent)?;
+        let agent = Agent::start_with(&control, NODE, parent, &[NO_EVICTION])?;
         let client = control.client()?;
         Ok(Self { agent, client, control })
     }

@@ -11,7 +11,7 @@ use std::any::Any;
 use std::path::Path;
 
 /// How often both are measured in turns; what is told is the median.
-const TURNS: usize = 3;
+const TURNS: usize = 5;
 
 /// Who asks.
 #[derive(Clone, Copy)]
@@ -67,7 +67,11 @@ pub(super) struct Side {
 impl Side {
     /// A client with a connection of its own.
     pub(super) fn client(&self, user: User) -> anyhow::Result<Client> {
-        Ok(Client::new(Config { token: Some(user.token().to_owned()), ..self.config.clone() })?)
+        Ok(Client::new(self.config(user))?)
+    }
+
+    pub(super) fn config(&self, user: User) -> Config {
+        Config { token: Some(user.token().to_owned()), ..self.config.clone() }
     }
 
     /// Resident memory of its processes now.

@@ -1,6 +1,6 @@
 //! Measures the memory of an agent with 10,000 Services and 100,000 endpoints, and how fast it applies a change to one.
 
-use super::{NODES, Nodes, TIMEOUT};
+use super::{NODES, Nodes, SERVER, TIMEOUT};
 use crate::cluster::post;
 use crate::control::Resident;
 use crate::figure;
@@ -31,10 +31,9 @@ const SERVICE_PATH: &str = "/api/v1/namespaces/default/services";
 const SLICE_PATH: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
 /// The Service that changes.
 const MOVING: &str = "moving";
-const SERVER: (&str, &str) = ("samples/hello-http/hello-http.wasm", "hello-http:1.0");
 
 pub(crate) async fn measure() -> anyhow::Result<()> {
-    let mut nodes = Nodes::start(1)?;
+    let mut nodes = Nodes::single()?;
     nodes.push(SERVER.0, SERVER.1)?;
     let mut moving = Moving::start(&nodes).await?;
     moving.turn(&nodes.client).await?;

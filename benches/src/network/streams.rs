@@ -1,8 +1,10 @@
 //! Measures the throughput of one TCP stream between Pods, on one node and across nodes, against tokio with rustls over
 //! loopback. Both read and write 64 KiB chunks.
 
-use super::{LOAD, NODES, Nodes, ROUNDS, median};
+use super::load::{ClientPod, Load};
+use super::{LOAD, NODES, Nodes, Options, median};
 use crate::figure;
+use crate::usage::until_compiled;
 use dhow_pki::{Ca, San, Subject, Usage, client_config, server_config};
 use dhow_types::Time;
 use serde_json::json;
@@ -18,20 +20,22 @@ const PORT: &str = "5001";
 const CHUNK_BYTES: usize = 64 * 1024;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
-pub(crate) async fn measure(seconds: u32) -> anyhow::Result<()> {
-    let nodes = Nodes::start(NODES.len())?;
+pub(crate) async fn measure(Options { seconds, rounds, .. }: Options<'_>) -> anyhow::Result<()> {
+    let nodes = Nodes::pair(&[])?;
+    let client = ClientPod::start(&nodes).await?;
     let mut ways = Vec::new();
     for node in NODES {
         let container = json!({"name": "take", "image": LOAD.1, "args": ["take", PORT]});
         ways.push(format!("{}:{PORT}", nodes.serve(node, node, json!({}), container).await?));
     }
     let peer = Peer::start().await?;
-    let (mut rates, millis) = ([const { Vec::new() }; 3], (seconds * 1000).to_string());
-    for _ in 0..ROUNDS {
+    until_compiled(&nodes.pids()).await;
+    let (mut rates, length) = ([const { Vec::new() }; 3], Duration::from_secs(seconds.into()));
+    for _ in 0..rounds {
         for (to, rates) in ways.iter().zip(&mut rates) {
-            rates.push(nodes.rate(&["send", to, &millis]).await?);
+            rates.push(client.run("send", Load { to, connections: 1, length, pids: &[] }).await?.rate);
         }
-        rates[2].push(peer.rate(Duration::from_secs(seconds.into())).await?);
+        rates[2].push(peer.rate(length).await?);
     }
     let [same, other, peer] = rates.map(|mut rates| median(&mut rates) / 1e6);
     let ratio = other / peer;

@@ -142,6 +142,10 @@ impl Peer {
         answering(port)?;
         Ok(peer)
     }
+
+    pub(super) fn pid(&self) -> u32 {
+        self.process.id()
+    }
 }
 
 impl Drop for Peer {

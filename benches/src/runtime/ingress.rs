@@ -15,7 +15,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Each way is measured this often, in turns, so that a drift of the machine's speed hits all.
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 /// When waiting for a port is given up.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
