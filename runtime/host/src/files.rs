@@ -297,4 +297,16 @@ mod tests {
         let read = |name| std::fs::read_to_string(host.join(name)).unwrap();
         assert_eq!((read("hosts").as_str(), read("hostname").as_str()), ("kept", "two"));
     }
+
+    #[test]
+    fn a_scratch_directory_that_fails_to_open_after_a_wake_up_is_retried() {
+        let dir = tempfile::tempdir().unwrap();
+        let host = dir.path().join("own");
+        let scratch = Scratch { host: host.clone(), guest: "/".into(), files: Vec::new(), read_only: false };
+        let files = Files::open(Vec::new(), vec![scratch], None).unwrap();
+        files.set_scratch_made();
+        assert!(files.own().is_none());
+        std::fs::create_dir(&host).unwrap();
+        assert!(files.own().is_some());
+    }
 }
