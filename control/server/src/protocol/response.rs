@@ -53,7 +53,14 @@ pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
         .iter()
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
-        .any(|coding| matches!(coding.trim().split(';').next(), Some("gzip")) && !coding.contains("q=0"))
+        .any(is_accepted_gzip)
+}
+
+/// Whether one entry of `Accept-Encoding` names gzip with a weight above zero.
+fn is_accepted_gzip(entry: &str) -> bool {
+    let (coding, weight) = entry.split_once(';').unwrap_or((entry, "q=1"));
+    let weight = weight.trim().strip_prefix(['q', 'Q']).and_then(|rest| rest.strip_prefix('=')?.parse::<f32>().ok());
+    coding.trim().eq_ignore_ascii_case("gzip") && weight.is_some_and(|weight| weight > 0.0)
 }
 
 /// A body that is there already.
@@ -327,4 +334,25 @@ fn put_items<'a>(
         at += 1;
     }
     at
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gzip_is_accepted_with_a_weight_above_zero() {
+        for (value, expected) in [
+            ("gzip", true),
+            ("GZIP", true),
+            ("deflate, gzip; q=0.9", true),
+            ("gzip;q=0", false),
+            ("gzip;Q=0.000", false),
+            ("gzip;q=x", false),
+            ("deflate", false),
+        ] {
+            let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, value.parse().unwrap())]);
+            assert_eq!(accepts_gzip(&headers), expected, "{value}");
+        }
+    }
 }
