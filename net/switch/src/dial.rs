@@ -357,7 +357,7 @@ impl Waiting {
     /// Carries the connect on and gives the stream to `done`. Ends early when nobody waits for the result any more.
     pub(crate) async fn run(self, mut done: oneshot::Sender<Result<Stream, NetError>>) {
         tokio::select! {
-            // Whoever has gone meanwhile drops the stream.
+            // If the receiver is gone, the stream is dropped.
             made = self.connect() => drop(done.send(made)),
             () = done.closed() => {}
         }

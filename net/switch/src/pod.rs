@@ -250,7 +250,7 @@ impl Pod {
         self.offer(callee).map(|()| caller)
     }
 
-    /// Gives the callee's end of a connection to whoever listens on its local address.
+    /// Passes the server's end of a connection to the listener on its local address.
     pub(crate) fn offer(self: &Arc<Self>, callee: Stream) -> Result<(), NetError> {
         let (from, to) = (callee.peer_addr(), callee.local_addr());
         let queue = self.queue(to)?;

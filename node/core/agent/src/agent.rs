@@ -32,9 +32,9 @@ pub(crate) struct Totals {
     pub(crate) waiting: usize,
     /// What they have been granted of what they requested.
     pub(crate) requests: PodRequests,
-    /// How many have a container that is running or being started.
+    /// The number of Pods with a container that is running or starting.
     busy: usize,
-    /// How many occupy a place on the node.
+    /// The number of Pods that count toward the node's capacity.
     active: usize,
 }
 

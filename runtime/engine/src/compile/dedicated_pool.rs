@@ -45,7 +45,7 @@ const POOLS_MAX: u64 = 8;
 /// a pool can keep in its linear memories and garbage-collected heaps. With less, pools close.
 const SPARE_BYTES_PER_POOL: u64 = 4 * 2 * MEMORIES_MAX as u64 * KEEP_RESIDENT_BYTES as u64;
 
-/// What the dedicated pools of a node share.
+/// State shared by the dedicated pools of a node.
 pub(crate) struct DedicatedPools {
     ticker: Arc<Ticker>,
     interfaces: Vec<HostInterface>,

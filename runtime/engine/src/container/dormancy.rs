@@ -25,10 +25,10 @@ use crate::serve::instance_slots::Requester;
 use crate::serve::ports::{Ports, listen};
 use crate::triggers;
 
-/// How many times longer a container stays awake if it keeps something for its next request. With the default of
+/// Multiplies the idle timeout of a container that keeps state for its next request. With the default of
 /// [`Config::dormant_after`](crate::Config::dormant_after) that is a minute, the idle timeout of database connections.
 const KEEPING_FACTOR: u32 = 12;
-/// How many times sooner a container goes dormant if only the node has called it: 100 ms by default. Otherwise periodic
+/// Divides the idle timeout of a container that only the node has called: 100 ms by default. Otherwise periodic
 /// probes would keep most Pods of a node awake.
 const PROBE_DIVISOR: u32 = 50;
 /// Attempts to wake a container, a minute in all, and the pause between them. A shortage of file descriptors may pass in
@@ -214,7 +214,7 @@ fn sleep(shared: &Arc<Shared>, record: Box<Record>) {
     // Everything that wakes a container takes this lock after it has made its change. So it is either seen here, or finds
     // the record in place.
     let mut activity = shared.activity.lock();
-    // At the start, under this lock: whoever waits for it finds the container dormant, and it cannot have ended yet.
+    // At the start, under this lock: a waiting caller finds the container dormant, and it cannot have ended yet.
     shared.set_running();
     let is_idle = matches!(&*activity, Activity::Awake(desired) if *desired.borrow() == DesiredState::Run)
         && !shared.has_commands()
