@@ -14,6 +14,7 @@ mod flash;
 mod fleet;
 mod heap;
 mod kubernetes;
+mod namespace;
 mod network;
 mod offline;
 mod outage;
@@ -121,7 +122,7 @@ enum What {
     Weights,
     /// 100 different applications, idle and under light load, compared with `wasmtime serve` and Kubernetes
     Apps,
-    /// Runs `links`, `services`, `streams` and `endpoints`
+    /// Runs `links`, `services`, `streams`, `relay` and `endpoints`
     Network,
     /// Part of `network`: HTTP to another node, compared with one node and with hyper and nginx proxies with mutual TLS
     Links,
@@ -132,6 +133,8 @@ enum What {
     Services,
     /// Part of `network`: throughput of a stream between two nodes, compared with tokio with rustls
     Streams,
+    /// Part of `network`: a stream and HTTP between two nodes, directly and relayed by a control node
+    Relay,
     /// Part of `network`: an agent with 10,000 Services
     Endpoints,
     /// Durable writes, reads and lists of the replicated store, compared with etcd
@@ -194,6 +197,7 @@ async fn main() -> anyhow::Result<()> {
         What::Sidecar => network::sidecar()?,
         What::Services => network::services(network).await?,
         What::Streams => network::streams(network).await?,
+        What::Relay => network::relay(network).await?,
         What::Endpoints => network::endpoints().await?,
         What::Lists => api::lists(size).await?,
         What::Nodes => store::nodes().await?,

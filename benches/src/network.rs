@@ -6,6 +6,7 @@ mod http;
 mod hyper_sidecar;
 mod load;
 mod paths;
+mod relay;
 mod sidecars;
 mod streams;
 
@@ -23,6 +24,7 @@ use std::time::{Duration, Instant};
 pub(crate) use endpoints::measure as endpoints;
 pub(crate) use http::{Options, links, services};
 pub(crate) use hyper_sidecar::run as sidecar;
+pub(crate) use relay::measure as relay;
 pub(crate) use streams::measure as streams;
 
 /// The nodes of these measurements. `dhow up` gives its node the first name.
@@ -41,6 +43,7 @@ pub(crate) async fn measure(options: Options<'_>) -> anyhow::Result<()> {
     links(options).await?;
     services(options).await?;
     streams(options).await?;
+    relay(options).await?;
     endpoints().await
 }
 

@@ -7,21 +7,18 @@ mod device;
 
 use crate::cluster::{Sum, post, until};
 use crate::control::Control;
-use crate::figure;
 use crate::store::bench_dir;
 use crate::store::nodes::{Nodes, is_ready};
+use crate::{figure, namespace};
 use anyhow::{Context as _, ensure};
 use device::{Device, NAME, SERVERS};
 use dhow_api::site::{self, Profile};
 use dhow_client::{Client, PatchType};
 use serde_json::{Value as Tree, json};
 use std::ffi::OsStr;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Set in the process that runs in the namespaces.
-const INSIDE: &str = "DHOW_BENCH_NAMESPACE";
 const MONTH_S: f64 = 30.0 * 86_400.0;
 /// Simulated nodes in one Site.
 const GROUP_NODES: usize = 10;
@@ -45,8 +42,10 @@ pub(crate) struct Size {
 
 pub(crate) async fn measure(size: Size) -> anyhow::Result<()> {
     ensure!((1..=SERVERS.len()).contains(&size.members), "`--members` must be 1 to {}", SERVERS.len());
-    if std::env::var_os(INSIDE).is_none() {
-        return run_inside(size);
+    if !namespace::is_inside() {
+        let Size { agents, members, idle_s } = size;
+        let flags = format!("--agents {agents} --members {members} --idle-seconds {idle_s}");
+        return namespace::run_inside("traffic", &flags);
     }
     rlimit::increase_nofile_limit(u64::MAX).context("raising the open-file limit")?;
     device::prepare_network()?;
@@ -55,23 +54,6 @@ pub(crate) async fn measure(size: Size) -> anyhow::Result<()> {
         println!("{what} Sites; simulated nodes: {agents}, control nodes: {members}");
         run(size, has_sites).await?;
     }
-    Ok(())
-}
-
-fn run_inside(size: Size) -> anyhow::Result<()> {
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--net"]);
-        command
-    };
-    if !unshare().args(["ip", "link", "set", "lo", "up"]).status().is_ok_and(|status| status.success()) {
-        println!("SKIPPED: `traffic` needs `unshare`, `ip` and user namespaces");
-        return Ok(());
-    }
-    let Size { agents, members, idle_s } = size;
-    let flags = format!("traffic --agents {agents} --members {members} --idle-seconds {idle_s}");
-    let status = unshare().arg(std::env::current_exe()?).args(flags.split(' ')).env(INSIDE, "1").status()?;
-    ensure!(status.success(), "`traffic` exited with {status}");
     Ok(())
 }
 

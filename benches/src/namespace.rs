@@ -1,0 +1,28 @@
+//! Repeats the benchmark program in new user and network namespaces, where it may change the network without root.
+
+use anyhow::ensure;
+use std::process::Command;
+
+/// Set in the process that runs in the namespaces.
+const INSIDE: &str = "DHOW_BENCH_NAMESPACE";
+
+pub(crate) fn is_inside() -> bool {
+    std::env::var_os(INSIDE).is_some()
+}
+
+/// Runs one benchmark with these flags, or reports it as skipped if the machine has no such namespaces.
+pub(crate) fn run_inside(benchmark: &str, flags: &str) -> anyhow::Result<()> {
+    let unshare = || {
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--net"]);
+        command
+    };
+    if !unshare().args(["ip", "link", "set", "lo", "up"]).status().is_ok_and(|status| status.success()) {
+        println!("SKIPPED: `{benchmark}` needs `unshare`, `ip` and user namespaces");
+        return Ok(());
+    }
+    let own = std::env::current_exe()?;
+    let status = unshare().arg(own).arg(benchmark).args(flags.split(' ')).env(INSIDE, "1").status()?;
+    ensure!(status.success(), "`{benchmark}` exited with {status}");
+    Ok(())
+}
