@@ -195,10 +195,6 @@ impl LastKnown {
         self.keys(PODS).iter().filter_map(|key| self.object(key)).map(compact).collect()
     }
 
-    pub(crate) fn pod_count(&self) -> usize {
-        self.journal.keys(PODS).len()
-    }
-
     /// Returns whether a Pod's init containers have completed, and what they wrote is on the disk.
     pub(crate) fn is_initialized(&self, uid: &Uid) -> bool {
         self.text(&format!("{INITIALIZED}{uid}")).is_some()

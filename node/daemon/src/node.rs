@@ -236,8 +236,6 @@ impl Node {
 
         let (pods, serving, background) = (Tasks::new("pods"), Tasks::new("serving"), Tasks::new("background"));
         let capacity = Capacity { extended: hardware.advertise(&data_dir), ..Capacity::of_host(&data_dir) };
-        // A node that had more Pods than that must not look overfull before it has listed them.
-        let first_pods = Some(capacity.pods.command_pods).filter(|pods| last_known.pod_count() as u64 <= *pods);
         let (standing, stands) = watch::channel(StoredNodeState::default());
         let (refresh, changed) = Refresh::new();
         let (pressure, presses) = watch::channel(Pressure::default());
@@ -269,7 +267,7 @@ impl Node {
             roster: fabric.roster(),
             sandboxes: Sandboxes::default(),
             slots: Arc::new(Slots::new(capacity.pods, capacity.mappings)),
-            allocatable_pods: watch::Sender::new(first_pods),
+            allocatable_pods: watch::Sender::default(),
             standing,
             meters: UsageMeters::default(),
             counters: Arc::default(),
@@ -365,6 +363,7 @@ impl Node {
             quic,
             capacity,
             allocatable_pods: shared.allocatable_pods.subscribe(),
+            first_pods: None,
             links,
             host_ports: known_ports,
             refused,
@@ -574,7 +573,7 @@ fn switch_config(node: &NodeName, node_ip: IpAddr, api_server: Vec<SocketAddr>) 
 /// Registers the node, fills the tables, then runs pods and says that the node is ready.
 async fn run(
     (shared, changed): (Arc<Shared>, mpsc::Receiver<Uid>),
-    registration: Registration,
+    mut registration: Registration,
     pods: Tasks,
     background: Tasks,
 ) {

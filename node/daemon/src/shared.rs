@@ -62,7 +62,7 @@ pub(crate) struct Shared {
     pub(crate) roster: Roster,
     pub(crate) sandboxes: Sandboxes,
     pub(crate) slots: Arc<Slots>,
-    /// The Node's `allocatable.pods`; `None` keeps the stored value.
+    /// The Node's `allocatable.pods`; `None` until the Pods of an earlier agent have started.
     pub(crate) allocatable_pods: watch::Sender<Option<u64>>,
     /// What the watch of nodes shows of this one.
     pub(crate) standing: watch::Sender<StoredNodeState>,

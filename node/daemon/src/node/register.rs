@@ -12,6 +12,7 @@ use dhow_agent::EventKind;
 use dhow_agent::capacity::PodCapacity;
 use dhow_agent::eviction::{Pressure, memory_reserve};
 use dhow_api::Tree;
+use dhow_api::quantity::Quantity;
 use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, refusal, resource_path};
 use dhow_image::Store;
 use dhow_net_types::{EXTRA_POD_RANGES, extra_ranges};
@@ -146,8 +147,9 @@ pub(crate) struct Registration {
     /// Where its QUIC endpoint answers, on the node's own address.
     pub(crate) quic: watch::Receiver<SocketAddr>,
     pub(crate) capacity: Capacity,
-    /// `None` keeps the stored value.
     pub(crate) allocatable_pods: watch::Receiver<Option<u64>>,
+    /// Used until `allocatable_pods` has a value. `None` keeps the stored one.
+    pub(crate) first_pods: Option<u64>,
     pub(crate) images: Store,
     pub(crate) counters: Arc<Counters>,
     pub(crate) standing: watch::Receiver<StoredNodeState>,
@@ -178,13 +180,18 @@ impl Registration {
 
     /// Makes the Node object and waits until it has ranges of pod addresses, which are given joined by commas; `cidrs` are those
     /// that it has, if it has any. Tries for as long as it takes.
-    pub(crate) async fn register(&self, cidrs: Option<&str>) -> String {
+    pub(crate) async fn register(&mut self, cidrs: Option<&str>) -> String {
         let mut backoff = REGISTER_RETRY;
-        while let Err(err) = self.put_object(cidrs).await {
+        let node = loop {
+            let err = match self.put_object(cidrs).await {
+                Ok(node) => break node,
+                Err(err) => err,
+            };
             self.note(Err(&err));
             log_failure(&backoff, &err, "registering the node");
             tokio::time::sleep(jitter(backoff.next_delay())).await;
-        }
+        };
+        self.first_pods = first_pods(&node, self.capacity.pods.command_pods);
         self.note(Ok(()));
         let path = format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", self.node);
         let mut nodes = self.client.watch(&path);
@@ -234,7 +241,7 @@ impl Registration {
 
     /// Makes the object, or renews what this node says of itself in it. One that is made again keeps its range, since
     /// its pods have addresses from it, unless another node has that range by now.
-    async fn put_object(&self, cidrs: Option<&str>) -> Result<(), ClientError> {
+    async fn put_object(&self, cidrs: Option<&str>) -> Result<Tree, ClientError> {
         let meta = self.metadata();
         let all = cidrs.into_iter().flat_map(|cidrs| cidrs.split(',')).enumerate();
         // Extra ranges are the allocator's to give.
@@ -243,12 +250,12 @@ impl Registration {
         let spec = ranges.first().map_or(json!({}), |first| json!({"podCIDR": first, "podCIDRs": ranges}));
         let object = json!({"apiVersion": "v1", "kind": "Node", "metadata": meta, "spec": spec});
         match self.client.create(&resource_path("", "v1", "nodes", None, None), &object).await {
-            Err(err) if err.is(409) => self.patch_metadata().await.map(|node| self.note_restart(&node)),
+            Err(err) if err.is(409) => self.patch_metadata().await.inspect(|node| self.note_restart(node)),
             Err(err) if err.is(422) && cidrs.is_some() => {
                 tracing::warn!(err = %Chain(&err), "the node's former Pod range was refused; asking for a new one");
                 Box::pin(self.put_object(None)).await
             }
-            result => result.map(drop),
+            result => result,
         }
     }
 
@@ -288,7 +295,7 @@ impl Registration {
             let in_site = profile.is_some();
             let present = (*self.links.borrow(), profile, self.disconnection.suffix());
             let changes = Some(self.images.changes());
-            let pods = *self.allocatable_pods.borrow_and_update();
+            let pods = self.allocatable_pods.borrow_and_update().or(self.first_pods);
             let status_due = disputed
                 || pods != published_pods
                 || turned
@@ -641,6 +648,13 @@ async fn linger(
     let _elapsed = tokio::time::timeout(wait - least, doubted).await;
 }
 
+/// Returns the allocatable Pods of a node that has not counted its Pods yet, or `None` if it has reported more. On a node
+/// that looks overfull, one pending Pod would preempt all Pods above the number.
+fn first_pods(node: &Tree, command_pods: u64) -> Option<u64> {
+    let stored = Quantity::parse(dhow_api::meta::text(node, "status.allocatable.pods")).map_or(0, |pods| pods.value());
+    (stored <= i128::from(command_pods)).then_some(command_pods)
+}
+
 /// The ranges of a node's Pods, joined by commas: those in its spec, then its extra IPv4 ranges.
 pub(crate) fn pod_cidrs(node: &Tree) -> Option<String> {
     let first = node.pointer("/spec/podCIDR")?.as_str()?;
@@ -658,6 +672,14 @@ mod tests {
     fn the_processor_has_the_name_that_charts_select_by() {
         for (rust, go) in [("x86_64", "amd64"), ("aarch64", "arm64"), ("riscv64", "riscv64"), ("s390x", "s390x")] {
             assert_eq!(arch(rust), go);
+        }
+    }
+
+    #[test]
+    fn a_restart_does_not_lower_the_allocatable_pods() {
+        assert_eq!(first_pods(&json!({}), 8736), Some(8736));
+        for (stored, expected) in [("110", Some(8736)), ("8736", Some(8736)), ("8737", None), ("58k", None)] {
+            assert_eq!(first_pods(&json!({"status": {"allocatable": {"pods": stored}}}), 8736), expected, "{stored}");
         }
     }
 

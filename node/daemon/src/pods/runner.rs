@@ -63,6 +63,8 @@ const STATUSES_MAX: usize = 256;
 const PROBES_MAX: usize = 256;
 /// The pause after a panic of the loop, so that a pod that causes one each time does not keep the node busy.
 const AFTER_PANIC: Duration = Duration::from_secs(5);
+/// The longest time for which the Node keeps its allocatable Pods after a restart. Some Pods may never start.
+const RESTART_MAX: Duration = Duration::from_secs(300);
 
 /// How many things may be under way at once.
 struct Limits {
@@ -104,6 +106,8 @@ pub(crate) struct Runner {
     exits: BTreeMap<Uid, Vec<SavedExit>>,
     /// Since when Pods are being set up whose first container has not started.
     starting: BTreeMap<Uid, Instant>,
+    /// The deadline for the Pods of the first list, until they have started.
+    restarting_until: Option<Instant>,
 }
 
 /// Watches this node's pods. A task of its own: a list that takes its time must not be begun again whenever the loop
@@ -221,6 +225,7 @@ impl Runner {
             has_saved_pods: false,
             exits,
             starting: BTreeMap::new(),
+            restarting_until: None,
         }
     }
 
@@ -238,7 +243,8 @@ impl Runner {
         loop {
             let now = self.now();
             let wake = self.agent.next_wake().map(|at| Duration::from_millis(at.ms_since(now)));
-            let wake = wake.into_iter().chain(self.set_ups.due_in(Instant::now())).min();
+            let restarted = self.restarting_until.map(|until| until.saturating_duration_since(Instant::now()));
+            let wake = [wake, self.set_ups.due_in(Instant::now()), restarted].into_iter().flatten().min();
             let ready_at = ready_timer.due();
             let woken = tokio::select! {
                 () = stop.stopped() => Woken::Stop,
@@ -324,6 +330,7 @@ impl Runner {
         }
         let is_first = !std::mem::replace(&mut self.listed, true);
         if is_first {
+            self.restarting_until = Some(Instant::now() + RESTART_MAX);
             self.take_up(&pods, present);
         }
         for pod in pods {
@@ -353,16 +360,17 @@ impl Runner {
         self.shared.last_known.ready.send_if_modified(|known| std::mem::replace(known, ready) != *known);
     }
 
-    fn publish_allocatable(&self) {
+    fn publish_allocatable(&mut self) {
+        // Pods that have not started count as commands. The node would look full, and they could be preempted.
+        self.restarting_until.take_if(|until| self.starting.is_empty() || *until <= Instant::now());
+        if !self.listed || self.restarting_until.is_some() || self.shared.shutdown.borrow().is_some() {
+            return;
+        }
         let (slots, active) = (&self.shared.slots, self.agent.active_pods() as u64);
-        let is_running = self.listed && self.shared.shutdown.borrow().is_none();
-        // The stored value stays while a restarted agent sets up its Pods: on a node that looks full, they are preempted.
-        let is_setting_up = self.set_ups.due_in(Instant::now()).is_some();
         self.shared.allocatable_pods.send_if_modified(|known| {
-            let next = |current| slots.capacity.allocatable(current, slots.used(), active, self.ipam.size());
-            let is_due = is_running && (known.is_some() || !is_setting_up);
-            let next = if is_due { Some(next(known.unwrap_or(0))) } else { *known };
-            std::mem::replace(known, next) != next
+            let current = known.unwrap_or(slots.capacity.pods);
+            let next = slots.capacity.allocatable(current, slots.used(), active, self.ipam.size());
+            known.replace(next) != Some(next)
         });
     }
 
