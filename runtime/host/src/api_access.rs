@@ -52,6 +52,8 @@ pub(crate) struct AccessDir {
 #[derive(Default)]
 struct Looked {
     opened: Option<(Dir, PathBuf)>,
+    /// The freshness from before the container was dormant, until the directory is open again.
+    saved: Option<(PathBuf, Instant)>,
     /// Why there is nothing.
     fault: String,
     /// When the node is asked again.
@@ -59,6 +61,16 @@ struct Looked {
 }
 
 impl Looked {
+    /// Opens the saved directory. After a failure, the next access retries.
+    fn reopen(&mut self) {
+        if let (None, Some((dir, until))) = (&self.opened, &self.saved)
+            && let Ok(file) = File::open(dir)
+        {
+            (self.opened, self.until) = (Some((read_only(file), dir.clone())), Some(*until));
+            self.saved = None;
+        }
+    }
+
     /// What was there before stays if the node cannot make it fresh: the old token is better than none.
     fn result(&self) -> io::Result<(Dir, PathBuf)> {
         self.opened.clone().ok_or_else(|| io::Error::other(self.fault.clone()))
@@ -97,21 +109,20 @@ impl AccessDir {
     /// Returns the directory that was opened, and the time until which its files are fresh.
     pub(crate) fn freshness(&self) -> Option<Box<(PathBuf, Instant)>> {
         let looked = self.looked.lock();
-        Some(Box::new((looked.opened.as_ref()?.1.clone(), looked.until?)))
+        let opened = looked.opened.as_ref().map(|(_, dir)| dir.clone()).zip(looked.until);
+        opened.or_else(|| looked.saved.clone()).map(Box::new)
     }
 
     /// Restores [`Self::freshness`] after the container was dormant, so that a wake-up needs no API server.
-    pub(crate) fn restore(&self, (dir, until): &(PathBuf, Instant)) {
-        if let Ok(file) = File::open(dir) {
-            let mut looked = self.looked.lock();
-            (looked.opened, looked.until) = (Some((read_only(file), dir.clone())), Some(*until));
-        }
+    pub(crate) fn restore(&self, freshness: &(PathBuf, Instant)) {
+        self.looked.lock().saved = Some(freshness.clone());
     }
 
     /// The directory with fresh files, and where it lies on the host.
     pub(crate) async fn open(&self) -> io::Result<(Dir, PathBuf)> {
         {
-            let looked = self.looked.lock();
+            let mut looked = self.looked.lock();
+            looked.reopen();
             if looked.until.is_some_and(|until| Instant::now() < until) {
                 return looked.result();
             }
@@ -221,6 +232,19 @@ mod tests {
             assert_eq!(woken.open().await.unwrap().1, dir.path());
             assert_eq!(failing.asked.load(Ordering::Relaxed), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn saved_files_that_fail_to_open_are_kept_and_retried() {
+        let parent = tempfile::tempdir().unwrap();
+        let saved = (parent.path().join("files"), Instant::now() + FRESH_FOR);
+        let failing = Arc::new(Node { dir: "/does/not/exist".into(), asked: AtomicUsize::new(0) });
+        let woken = AccessDir::new("/api".to_owned(), Uid::new("u1"), failing);
+        woken.restore(&saved);
+        assert!(woken.open().await.is_err());
+        assert_eq!(woken.freshness().as_deref(), Some(&saved));
+        std::fs::create_dir(&saved.0).unwrap();
+        assert_eq!(woken.open().await.unwrap().1, saved.0);
     }
 
     #[tokio::test(start_paused = true)]

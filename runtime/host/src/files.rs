@@ -34,10 +34,13 @@ pub(crate) struct Files {
 }
 
 /// What is made and opened when the first instance asks.
+#[derive(Default)]
 struct Late {
     scratch: Vec<Scratch>,
     /// Set once the directories have their first files. What a guest removes afterwards must not come back.
     is_made: AtomicBool,
+    /// Each instance retries a failed open, but only the first failure is logged.
+    has_warned: AtomicBool,
     opened: OnceLock<WasiFilesystemCtx>,
 }
 
@@ -49,8 +52,7 @@ impl Files {
         access: Option<Arc<AccessDir>>,
     ) -> Result<Self, SetupError> {
         let mounted = open(&mounts)?;
-        let late = (!scratch.is_empty())
-            .then(|| Arc::new(Late { scratch, is_made: AtomicBool::new(false), opened: OnceLock::new() }));
+        let late = (!scratch.is_empty()).then(|| Arc::new(Late { scratch, ..Late::default() }));
         Ok(Self { mounted, mounts: mounts.into(), claims: None, late, access })
     }
 
@@ -148,7 +150,9 @@ impl Late {
         match open(&self.scratch.iter().map(mount).collect::<Vec<_>>()) {
             Ok(opened) => Some(opened),
             Err(error) => {
-                tracing::warn!(%error, "a container's scratch directory is unavailable");
+                if !self.has_warned.swap(true, Ordering::Relaxed) {
+                    tracing::warn!(%error, "a container's scratch directory is unavailable");
+                }
                 None
             }
         }
@@ -162,8 +166,15 @@ fn make(scratch: &Scratch) -> io::Result<()> {
     }
     std::fs::create_dir_all(&scratch.host)?;
     for (name, content) in &scratch.files {
-        match std::fs::File::create_new(scratch.host.join(name)) {
-            Ok(mut file) => io::Write::write_all(&mut file, content.as_bytes())?,
+        let path = scratch.host.join(name);
+        match std::fs::File::create_new(&path) {
+            Ok(mut file) => {
+                if let Err(error) = io::Write::write_all(&mut file, content.as_bytes()) {
+                    // The next attempt would keep a truncated file.
+                    std::fs::remove_file(&path)?;
+                    return Err(error);
+                }
+            }
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error),
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use dhow_host::{History, Setup, Template};
 use dhow_runtime_contract::HttpServing;
-use dhow_switch::{Listener, PodNet};
+use dhow_switch::{Listener, PodIdentity, PodNet};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -153,7 +153,12 @@ async fn rebuild(record: &mut Record) -> Result<Vec<Template>, End> {
         };
         attempts += 1;
         match attempts {
-            1 => sink.note(&format!("connections wait, because the container cannot wake: {error}")),
+            1 => {
+                // The container's log may need a file descriptor too.
+                let PodIdentity { namespace, name: pod, .. } = net.identity();
+                tracing::warn!(namespace, pod, error, "a dormant container cannot wake, retrying");
+                sink.note(&format!("connections wait, because the container cannot wake: {error}"));
+            }
             WAKE_ATTEMPTS_MAX => return Err(End::cannot_run(error)),
             _ => {}
         }
