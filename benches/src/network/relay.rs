@@ -39,7 +39,8 @@ fn start(is_relayed: bool) -> anyhow::Result<Nodes> {
     let control = Control::start(dir.path())?;
     if is_relayed {
         let (_, port) = control.url().rsplit_once(':').context("the control node's URL has no port")?;
-        let chain = format!("type filter hook input priority filter; udp sport != {port} udp dport != {port} drop;");
+        let rules = format!("udp sport {port} accept; udp dport {port} accept; meta l4proto udp drop;");
+        let chain = format!("type filter hook input priority filter; {rules}");
         run(Command::new("nft").arg(format!("table inet relay {{ chain input {{ {chain} }}; }}")))?;
     }
     let agent = |(name, number): (&str, u8)| {
