@@ -27,6 +27,9 @@ const SMALL_WRITE_BYTES: usize = 1024;
 /// The link's work grows with the square of the unacknowledged writes, and all streams would wait for it.
 const SMALL_WRITES_MAX: u32 = 64;
 const SMALL_WRITES_PERIOD: Duration = Duration::from_millis(1);
+/// Bytes that go directly to the link before a write is queued, which makes a bulk writer wait. A guest that filled the
+/// link's window in one poll would count as CPU-bound, and move to the slow lane.
+const BURST_BYTES_MAX: usize = 128 * 1024;
 /// Delay of the reset after an owner has answered and left input unread. A reset destroys what the peer has not read yet.
 const RESET_DELAY: Duration = Duration::from_millis(100);
 /// Time in which a peer that still writes to a dropped stream must take its queue. No limit or policy of the Pod covers
@@ -57,6 +60,8 @@ struct State {
     has_answered: bool,
     small_writes: u32,
     small_writes_since: Instant,
+    /// Bytes that have gone directly to the link since the queue was last used.
+    burst_bytes: usize,
     owner: Owner,
     /// Set if input was discarded after the owner had left.
     has_late_input: bool,
@@ -165,6 +170,7 @@ impl RemoteStream {
             has_answered: false,
             small_writes: 0,
             small_writes_since: Instant::now(),
+            burst_bytes: 0,
             owner: Owner::Present,
             has_late_input: false,
             has_task: false,
@@ -319,7 +325,7 @@ impl RemoteStream {
         }
         state.has_answered = true;
         let len: usize = slices.iter().map(|slice| slice.len()).sum();
-        if len == 0 || !state.queue.is_empty() || (len < SMALL_WRITE_BYTES && !state.admit_small_write()) {
+        if len == 0 || !state.queue.is_empty() || !state.admit_write(len) {
             return Ok(0);
         }
         let Link::Open(link) = &mut state.link else { return Ok(0) };
@@ -505,6 +511,13 @@ impl State {
         matches!(self.link, Link::Open(_)) && (has_output || (self.is_discarding && self.end.is_none()))
     }
 
+    /// Returns whether a write may go directly to the link.
+    fn admit_write(&mut self, len: usize) -> bool {
+        let is_admitted = self.burst_bytes < BURST_BYTES_MAX && (len >= SMALL_WRITE_BYTES || self.admit_small_write());
+        self.burst_bytes = if is_admitted { self.burst_bytes + len } else { 0 };
+        is_admitted
+    }
+
     fn admit_small_write(&mut self) -> bool {
         if self.small_writes >= SMALL_WRITES_MAX {
             let now = Instant::now();
@@ -570,6 +583,27 @@ mod tests {
         let (link, _peer) = duplex(2 * PIPE_BYTES_MAX);
         stream.attach(Box::new(link));
         assert!(writer.attempt(|cx| stream.poll_writable(cx)).is_ready(), "the writer was not woken");
+    }
+
+    #[tokio::test]
+    async fn a_bulk_writer_waits_after_each_burst_although_the_link_has_room() {
+        let (stream, (link, mut peer)) = (RemoteStream::new(Handle::current()), duplex(1 << 24));
+        stream.attach(Box::new(link));
+        let mut sent = Vec::new();
+        for _ in 0..3 {
+            poll_fn(|cx| stream.poll_writable(cx)).await;
+            let before = sent.len();
+            while stream.writable_bytes() > 0 {
+                let chunk = vec![(sent.len() / PIPE_BYTES_MAX) as u8; PIPE_BYTES_MAX];
+                stream.try_write(&chunk).unwrap();
+                sent.extend(chunk);
+            }
+            assert_eq!(sent.len() - before, BURST_BYTES_MAX + PIPE_BYTES_MAX);
+        }
+        stream.shutdown_write();
+        let mut received = Vec::new();
+        peer.read_to_end(&mut received).await.unwrap();
+        assert!(received == sent);
     }
 
     #[tokio::test(start_paused = true)]
