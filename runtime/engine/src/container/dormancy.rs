@@ -219,14 +219,16 @@ fn sleep(shared: &Arc<Shared>, record: Box<Record>) {
     // Everything that wakes a container takes this lock after it has made its change. So it is either seen here, or finds
     // the record in place.
     let mut activity = shared.activity.lock();
-    // At the start, under this lock: a waiting caller finds the container dormant, and it cannot have ended yet.
-    shared.set_running();
     let is_idle = matches!(&*activity, Activity::Awake(desired) if *desired.borrow() == DesiredState::Run)
         && !shared.has_commands()
         && shared.accounts.memory.oom_kill().is_none()
         && record.listeners.iter().all(|listener| listener.park(&waker));
     if is_idle {
         record.guard.engine.note_dormant(record.guard.id);
+    }
+    // At the start, under this lock: a waiting caller finds the container dormant, and it cannot have ended yet.
+    shared.set_running();
+    if is_idle {
         *activity = Activity::Dormant(record);
     } else {
         drop(activity);
