@@ -363,7 +363,7 @@ impl Node {
             quic,
             capacity,
             allocatable_pods: shared.allocatable_pods.subscribe(),
-            first_pods: None,
+            first_pods: 0,
             links,
             host_ports: known_ports,
             refused,

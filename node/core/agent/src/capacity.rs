@@ -41,6 +41,14 @@ pub struct SlotUse {
     pub command_pods: u64,
 }
 
+impl SlotUse {
+    /// Returns whether nearly all `active` Pods have started. The others count as commands, so a restarted node would
+    /// look full before that.
+    pub fn covers(&self, active: u64) -> bool {
+        active <= self.pods + SPARE_SLOTS
+    }
+}
+
 impl PodCapacity {
     /// Derives the limits from `vm.max_map_count` and the bytes of memory that Pods may use.
     pub fn new(max_map_count: u64, memory: u64) -> Self {
@@ -62,7 +70,10 @@ impl PodCapacity {
         let wanted = (used.pods + room).saturating_sub(step).clamp(base, max);
         let is_round = wanted == max || wanted == self.command_pods;
         let next = if current > safe || is_round || wanted >= current + step { wanted } else { current };
-        next.max(active.min(self.pods))
+        // The places of Pods that leave a full node stay free. Otherwise a preempting Pod would never get one, and would
+        // preempt again.
+        let is_vacated = next <= active && current <= active + SPARE_SLOTS && (current <= safe || safe <= active);
+        if is_vacated { current } else { next }.max(active).min(self.pods)
     }
 }
 
@@ -117,6 +128,27 @@ mod tests {
         assert!((4300..4432).contains(&pods), "{pods}");
         let (pods, _) = fill(DEFAULT, 131_000, |number| u64::from(number >= 50_000));
         assert!((57_000..58_864).contains(&pods), "{pods}");
+    }
+
+    #[test]
+    fn the_place_of_a_preempted_pod_stays_free() {
+        let capacity = PodCapacity::new(DEFAULT, LARGE);
+        for (case, slots, pods, command_pods, active) in [
+            ("no slot is left", 8864, 20_000, 8863, 20_000),
+            ("a few slots are left", 8800, 8760, 8740, 8760),
+            ("the Pods cannot start", 0, 0, 0, 9200),
+        ] {
+            let next = |current| capacity.allocatable(current, SlotUse { slots, pods, command_pods }, active, 131_000);
+            assert_eq!(next(active + 1), active + 1, "{case}");
+            assert_eq!(next(active + 1000), active, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_few_pods_that_never_start_do_not_prolong_a_restart() {
+        let started = |pods| SlotUse { pods, ..SlotUse::default() };
+        assert!(started(0).covers(100) && started(10_990).covers(11_000));
+        assert!(!started(0).covers(9200) && !started(10_000).covers(11_000));
     }
 
     #[test]

@@ -148,8 +148,8 @@ pub(crate) struct Registration {
     pub(crate) quic: watch::Receiver<SocketAddr>,
     pub(crate) capacity: Capacity,
     pub(crate) allocatable_pods: watch::Receiver<Option<u64>>,
-    /// Used until `allocatable_pods` has a value. `None` keeps the stored one.
-    pub(crate) first_pods: Option<u64>,
+    /// Set by the registration, and used until `allocatable_pods` has a value.
+    pub(crate) first_pods: u64,
     pub(crate) images: Store,
     pub(crate) counters: Arc<Counters>,
     pub(crate) standing: watch::Receiver<StoredNodeState>,
@@ -191,7 +191,7 @@ impl Registration {
             log_failure(&backoff, &err, "registering the node");
             tokio::time::sleep(jitter(backoff.next_delay())).await;
         };
-        self.first_pods = first_pods(&node, self.capacity.pods.command_pods);
+        self.first_pods = first_pods(&node, self.capacity.pods);
         self.note(Ok(()));
         let path = format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}", self.node);
         let mut nodes = self.client.watch(&path);
@@ -295,9 +295,9 @@ impl Registration {
             let in_site = profile.is_some();
             let present = (*self.links.borrow(), profile, self.disconnection.suffix());
             let changes = Some(self.images.changes());
-            let pods = self.allocatable_pods.borrow_and_update().or(self.first_pods);
+            let pods = self.allocatable_pods.borrow_and_update().unwrap_or(self.first_pods);
             let status_due = disputed
-                || pods != published_pods
+                || Some(pods) != published_pods
                 || turned
                 || address != published
                 || images != changes
@@ -328,7 +328,7 @@ impl Registration {
                     offset_ms = server_time.map_or(0, |time| now().as_ms() - time.as_ms());
                     self.counters.set_clock_offset(offset_ms);
                     self.note(Ok(()));
-                    (published, published_pods) = (address, pods);
+                    (published, published_pods) = (address, Some(pods));
                     written = (present.0, present.1, if status_due { present.2 } else { written.2 });
                     if status_at.is_none() || disputed {
                         self.say_whether_ready(since.reachable).await;
@@ -397,7 +397,7 @@ impl Registration {
         record_node_event(&self.client, &self.node, kind, reason, &message).await;
     }
 
-    async fn write_status(&self, since: Since, pods: Option<u64>) -> Result<(), ClientError> {
+    async fn write_status(&self, since: Since, pods: u64) -> Result<(), ClientError> {
         let path = format!("{}/status", self.path());
         let status = self.status(since, pods, now());
         let body = Some(("application/strategic-merge-patch+json", json!({"status": status}).to_string().into()));
@@ -405,7 +405,7 @@ impl Registration {
         if response.status.is_success() { Ok(()) } else { Err(refusal(response.status.as_u16(), &response.body)) }
     }
 
-    fn status(&self, since: Since, pods: Option<u64>, now: Time) -> Tree {
+    fn status(&self, since: Since, pods: u64, now: Time) -> Tree {
         let condition = |name: &str, holds: bool, since: Time, (reason, message): (&str, &str)| {
             let status = if holds { "True" } else { "False" };
             json!({
@@ -414,15 +414,13 @@ impl Registration {
             })
         };
         let c = &self.capacity;
-        let resources = |memory: u64, pods: Option<u64>| {
+        let resources = |memory: u64, pods: u64| {
             let mut resources = json!({
                 "cpu": c.cpus.to_string(),
                 "memory": format!("{}Ki", memory / 1024),
                 "ephemeral-storage": format!("{}Ki", c.storage / 1024),
+                "pods": pods.to_string(),
             });
-            if let Some(pods) = pods {
-                resources["pods"] = json!(pods.to_string());
-            }
             for (name, count) in &c.extended {
                 resources[name] = json!(count.map(|count| count.to_string()));
             }
@@ -440,7 +438,7 @@ impl Registration {
         let runtime = format!("wasmtime://{}{}", dhow_engine::RUNTIME_VERSION, features::RUNTIME_SUFFIX);
         let read = |path: &str| std::fs::read_to_string(path).map(|t| t.trim().to_owned()).unwrap_or_default();
         json!({
-            "capacity": resources(c.memory, Some(c.pods.pods)),
+            "capacity": resources(c.memory, c.pods.pods),
             "allocatable": resources(c.allocatable_memory(), pods),
             "conditions": [
                 condition("MemoryPressure", since.pressure.memory, since.memory, memory_words(since.pressure.memory)),
@@ -648,11 +646,11 @@ async fn linger(
     let _elapsed = tokio::time::timeout(wait - least, doubted).await;
 }
 
-/// Returns the allocatable Pods of a node that has not counted its Pods yet, or `None` if it has reported more. On a node
-/// that looks overfull, one pending Pod would preempt all Pods above the number.
-fn first_pods(node: &Tree, command_pods: u64) -> Option<u64> {
-    let stored = Quantity::parse(dhow_api::meta::text(node, "status.allocatable.pods")).map_or(0, |pods| pods.value());
-    (stored <= i128::from(command_pods)).then_some(command_pods)
+/// Returns the allocatable Pods of a node that has not counted its Pods yet. A stored value stays: on a node that looks
+/// overfull, one pending Pod would preempt all Pods above the number.
+fn first_pods(node: &Tree, capacity: PodCapacity) -> u64 {
+    let stored = Quantity::parse(dhow_api::meta::text(node, "status.allocatable.pods")).ok();
+    stored.and_then(|pods| u64::try_from(pods.value()).ok()).unwrap_or(capacity.command_pods).min(capacity.pods)
 }
 
 /// The ranges of a node's Pods, joined by commas: those in its spec, then its extra IPv4 ranges.
@@ -676,10 +674,11 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_does_not_lower_the_allocatable_pods() {
-        assert_eq!(first_pods(&json!({}), 8736), Some(8736));
-        for (stored, expected) in [("110", Some(8736)), ("8736", Some(8736)), ("8737", None), ("58k", None)] {
-            assert_eq!(first_pods(&json!({"status": {"allocatable": {"pods": stored}}}), 8736), expected, "{stored}");
+    fn a_restart_keeps_the_allocatable_pods() {
+        let capacity = PodCapacity { pods: 110_000, command_pods: 8736, slots: 8864 };
+        assert_eq!(first_pods(&json!({}), capacity), 8736);
+        for (stored, expected) in [("1601", 1601), ("58k", 58_000), ("1M", 110_000), ("-1", 8736)] {
+            assert_eq!(first_pods(&json!({"status": {"allocatable": {"pods": stored}}}), capacity), expected);
         }
     }
 

@@ -361,12 +361,11 @@ impl Runner {
     }
 
     fn publish_allocatable(&mut self) {
-        // Pods that have not started count as commands. The node would look full, and they could be preempted.
-        self.restarting_until.take_if(|until| self.starting.is_empty() || *until <= Instant::now());
+        let (slots, active) = (&self.shared.slots, self.agent.active_pods() as u64);
+        self.restarting_until.take_if(|until| slots.used().covers(active) || *until <= Instant::now());
         if !self.listed || self.restarting_until.is_some() || self.shared.shutdown.borrow().is_some() {
             return;
         }
-        let (slots, active) = (&self.shared.slots, self.agent.active_pods() as u64);
         self.shared.allocatable_pods.send_if_modified(|known| {
             let current = known.unwrap_or(slots.capacity.pods);
             let next = slots.capacity.allocatable(current, slots.used(), active, self.ipam.size());
