@@ -52,15 +52,17 @@ async fn soon<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Writes until neither the link nor the stream's queue takes more, and returns what was written.
-fn fill(stream: &Stream) -> Vec<u8> {
+async fn fill(stream: &Stream) -> Vec<u8> {
     let mut sent = Vec::new();
     while let room @ 1.. = stream.writable_bytes() {
         let bytes: Vec<u8> = (sent.len()..sent.len() + room).map(|at| (at % 251) as u8).collect();
         sent.extend_from_slice(&bytes);
         stream.try_write(bytes.into()).unwrap();
         assert!(sent.len() <= 2 * UNREAD_BYTES, "the writer is never held back");
+        // Lets the stream's task pass the queue to the link.
+        tokio::task::yield_now().await;
     }
-    assert!(!stream.is_flushed());
+    assert!(!stream.is_flushed() && sent.len() > UNREAD_BYTES / 2, "{}", sent.len());
     sent
 }
 
@@ -79,7 +81,7 @@ async fn read_all(stream: &Stream) -> (Vec<u8>, ReadError) {
 async fn queued_bytes_are_delivered_after_a_close() {
     let pods = Pods::new();
     for (writer, mut reader) in pods.both_ways().await {
-        let sent = fill(&writer);
+        let sent = fill(&writer).await;
         drop(writer);
         // A peer that writes more than the link holds before it reads.
         soon(reader.write_all(&vec![0; 2 * UNREAD_BYTES])).await.unwrap();
@@ -91,7 +93,7 @@ async fn queued_bytes_are_delivered_after_a_close() {
 async fn a_half_close_leaves_the_other_direction_open_and_all_bytes_are_counted() {
     let pods = Pods::new();
     let (caller, mut callee) = pods.connect().await;
-    let sent = fill(&caller);
+    let sent = fill(&caller).await;
     caller.shutdown_write();
     assert!(caller.try_write("late".into()).is_err());
     assert!(read_all(&callee).await == (sent.clone(), ReadError::Eof));
@@ -175,8 +177,11 @@ async fn an_end_is_noticed_behind_unread_bytes() {
 #[tokio::test]
 async fn removing_a_pod_wakes_blocked_writers_on_both_nodes() {
     let pods = Pods::new();
-    let writers = <[Stream; 2]>::from(pods.connect().await).map(|mut stream| {
-        fill(&stream);
+    let ends = <[Stream; 2]>::from(pods.connect().await);
+    for stream in &ends {
+        fill(stream).await;
+    }
+    let writers = ends.map(|mut stream| {
         tokio::spawn(async move {
             let written = stream.write_all(&vec![0; 2 * UNREAD_BYTES]).await;
             // Kept open, so that only the removal ends the other one.
