@@ -28,8 +28,9 @@ const SMALL_WRITE_BYTES: usize = 1024;
 const SMALL_WRITES_MAX: u32 = 64;
 const SMALL_WRITES_PERIOD: Duration = Duration::from_millis(1);
 /// Bytes that go directly to the link before a write is queued, which makes a bulk writer wait. A guest that filled the
-/// link's window in one poll would count as CPU-bound, and move to the slow lane.
-const BURST_BYTES_MAX: usize = 128 * 1024;
+/// link's window in one poll would count as CPU-bound, and move to the slow lane. Each wait wakes two threads, so shorter
+/// bursts lower the throughput.
+const BURST_BYTES_MAX: usize = 512 * 1024;
 /// Delay of the reset after an owner has answered and left input unread. A reset destroys what the peer has not read yet.
 const RESET_DELAY: Duration = Duration::from_millis(100);
 /// Time in which a peer that still writes to a dropped stream must take its queue. No limit or policy of the Pod covers
