@@ -14,7 +14,7 @@ use crate::files::Directories;
 use crate::guest::{Guest, Sockets};
 use crate::p2::bindings::wasi::sockets as ours;
 use crate::p2::filesystem::Filesystem;
-use crate::{environment, kubernetes, optional, p3, pod, serial};
+use crate::{environment, kubernetes, optional, p2, p3, pod, serial};
 
 /// Which WASI a program is made for. That of 0.3 includes that of 0.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,7 +126,7 @@ pub fn add_interfaces_to_linker(linker: &mut Linker<Guest>, interfaces: &[HostIn
     interfaces.iter().try_for_each(|interface| interface.add_to_linker(linker))
 }
 
-struct Io;
+pub(crate) struct Io;
 
 impl HasData for Io {
     type Data<'a> = &'a mut ResourceTable;
@@ -138,7 +138,7 @@ pub fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     let l = linker;
     io::error::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
     io::poll::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
-    io::streams::add_to_linker::<Guest, Io>(l, |g| g.ctx().table)?;
+    p2::streams::add_to_linker(l)?;
     wasi::clocks::wall_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
     wasi::clocks::monotonic_clock::add_to_linker::<Guest, WasiClocks>(l, Guest::clocks)?;
     wasi::filesystem::types::add_to_linker::<Guest, Filesystem>(l, Guest::guarded_files)?;

@@ -3,6 +3,7 @@
 mod file_reader;
 pub(crate) mod filesystem;
 pub(crate) mod lookup;
+pub(crate) mod streams;
 pub(crate) mod tcp;
 pub(crate) mod udp;
 
