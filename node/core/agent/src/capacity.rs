@@ -60,7 +60,8 @@ impl PodCapacity {
     /// Returns the next value of `allocatable.pods`. It changes in steps, because each change is a write of the Node.
     ///
     /// It is never below the `active` Pods, for the scheduler would preempt all Pods beyond it to place one.
-    pub fn allocatable(&self, current: u64, used: SlotUse, active: u64, addresses: u64) -> u64 {
+    /// `was_full` tells whether the active Pods have reached the `current` value.
+    pub fn allocatable(&self, current: u64, was_full: bool, used: SlotUse, active: u64, addresses: u64) -> u64 {
         let free_slots = self.slots.saturating_sub(used.slots);
         let room = free_slots.min((self.command_pods + SPARE_SLOTS).saturating_sub(used.command_pods));
         // A node with few addresses gets more when its Pods use them up. Earlier control nodes stop at 16,384.
@@ -72,7 +73,8 @@ impl PodCapacity {
         let next = if current > safe || is_round || wanted >= current + step { wanted } else { current };
         // The places of Pods that leave a full node stay free. Otherwise a preempting Pod would never get one, and would
         // preempt again.
-        let is_vacated = next <= active && current <= active + SPARE_SLOTS && (current <= safe || safe <= active);
+        let may_stay = was_full || current <= safe || safe <= active;
+        let is_vacated = next <= active && current <= active + SPARE_SLOTS && may_stay;
         if is_vacated { current } else { next }.max(active).min(self.pods)
     }
 }
@@ -110,7 +112,7 @@ mod tests {
             used.slots += commands;
             used.pods += 1;
             used.command_pods += u64::from(commands > 0);
-            let next = capacity.allocatable(allocatable, used, used.pods, addresses);
+            let next = capacity.allocatable(allocatable, false, used, used.pods, addresses);
             writes += u64::from(std::mem::replace(&mut allocatable, next) != next);
             assert!(used.slots + (allocatable - used.pods) <= capacity.slots, "no room for a command: {used:?}");
         }
@@ -138,10 +140,18 @@ mod tests {
             ("a few slots are left", 8800, 8760, 8740, 8760),
             ("the Pods cannot start", 0, 0, 0, 9200),
         ] {
-            let next = |current| capacity.allocatable(current, SlotUse { slots, pods, command_pods }, active, 131_000);
+            let next =
+                |current| capacity.allocatable(current, false, SlotUse { slots, pods, command_pods }, active, 131_000);
             assert_eq!(next(active + 1), active + 1, "{case}");
             assert_eq!(next(active + 1000), active, "{case}");
         }
+    }
+
+    #[test]
+    fn a_full_node_keeps_more_vacated_places_than_it_has_free_slots() {
+        let used = SlotUse { slots: 8863, pods: 19_990, command_pods: 8862 };
+        let next = |was_full| PodCapacity::new(DEFAULT, LARGE).allocatable(20_000, was_full, used, 19_990, 131_000);
+        assert_eq!((next(true), next(false)), (20_000, 19_990));
     }
 
     #[test]
@@ -154,9 +164,9 @@ mod tests {
     #[test]
     fn allocatable_pods_fall_but_not_below_the_active_ones() {
         let capacity = PodCapacity::new(DEFAULT, LARGE);
-        assert_eq!(capacity.allocatable(108_000, SlotUse::default(), 100_000, 131_000), 100_000, "at a restart");
-        assert_eq!(capacity.allocatable(108_000, SlotUse::default(), 0, 131_000), 8736);
+        assert_eq!(capacity.allocatable(108_000, false, SlotUse::default(), 100_000, 131_000), 100_000, "at a restart");
+        assert_eq!(capacity.allocatable(108_000, false, SlotUse::default(), 0, 131_000), 8736);
         let few = SlotUse { slots: 5, pods: 300, command_pods: 0 };
-        assert_eq!(capacity.allocatable(8736, few, 300, 253), 8736);
+        assert_eq!(capacity.allocatable(8736, false, few, 300, 253), 8736);
     }
 }

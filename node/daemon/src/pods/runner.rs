@@ -108,6 +108,8 @@ pub(crate) struct Runner {
     starting: BTreeMap<Uid, Instant>,
     /// The deadline for the Pods of the first list, until they have started.
     restarting_until: Option<Instant>,
+    /// Set if the active Pods have reached the current `allocatable.pods`.
+    was_full: bool,
 }
 
 /// Watches this node's pods. A task of its own: a list that takes its time must not be begun again whenever the loop
@@ -226,6 +228,7 @@ impl Runner {
             exits,
             starting: BTreeMap::new(),
             restarting_until: None,
+            was_full: false,
         }
     }
 
@@ -368,7 +371,8 @@ impl Runner {
         }
         self.shared.allocatable_pods.send_if_modified(|known| {
             let current = known.unwrap_or(slots.capacity.pods);
-            let next = slots.capacity.allocatable(current, slots.used(), active, self.ipam.size());
+            let next = slots.capacity.allocatable(current, self.was_full, slots.used(), active, self.ipam.size());
+            self.was_full = active >= next || (self.was_full && next == current);
             known.replace(next) != Some(next)
         });
     }
