@@ -73,8 +73,8 @@ impl PodCapacity {
         let next = if current > safe || is_round || wanted >= current + step { wanted } else { current };
         // The places of Pods that leave a full node stay free. Otherwise a preempting Pod would never get one, and would
         // preempt again.
-        let may_stay = was_full || current <= safe || safe <= active;
-        let is_vacated = next <= active && current <= active + SPARE_SLOTS && may_stay;
+        let may_stay = (was_full && next < current) || (next <= active && (current <= safe || safe <= active));
+        let is_vacated = may_stay && current <= active + SPARE_SLOTS;
         if is_vacated { current } else { next }.max(active).min(self.pods)
     }
 }
@@ -149,9 +149,12 @@ mod tests {
 
     #[test]
     fn a_full_node_keeps_more_vacated_places_than_it_has_free_slots() {
-        let used = SlotUse { slots: 8863, pods: 19_990, command_pods: 8862 };
-        let next = |was_full| PodCapacity::new(DEFAULT, LARGE).allocatable(20_000, was_full, used, 19_990, 131_000);
-        assert_eq!((next(true), next(false)), (20_000, 19_990));
+        let capacity = PodCapacity::new(DEFAULT, LARGE);
+        for (current, active, otherwise) in [(20_000, 19_990, 19_990), (8740, 8735, 8736)] {
+            let used = SlotUse { slots: 8863, pods: active, command_pods: 8600 };
+            let next = |was_full| capacity.allocatable(current, was_full, used, active, 131_000);
+            assert_eq!((next(true), next(false)), (current, otherwise));
+        }
     }
 
     #[test]
