@@ -41,8 +41,7 @@ pub struct Server {
 
 impl Server {
     /// Opens the store, makes or loads the cluster's CA or joins a cluster, binds the sockets, and starts serving.
-    // In a box, because the code of a future is made where it is polled: that would be the binary's crate, which is
-    // built for size, and all that serves requests with it.
+    // Boxed, because a future is compiled in the crate that polls it: the caller would compile the whole server.
     #[inline(never)]
     pub fn start(config: Config) -> BoxFuture<'static, Result<Server, ServerError>> {
         Box::pin(start::start(config))

@@ -202,8 +202,7 @@ impl Node {
     }
 
     /// Starts the agent as [`start`](Self::start) does, with further options.
-    // In a box, because the code of a future is made where it is polled: that would be the binary's crate, which is built for
-    // size, and all that runs pods with it.
+    // Boxed, because a future is compiled in the crate that polls it: the caller would compile the whole agent.
     #[inline(never)]
     pub fn start_with(config: Config, options: StartOptions) -> BoxFuture<'static, Result<Node, NodeError>> {
         Box::pin(Self::begin(config, options))
