@@ -72,10 +72,12 @@ pub(crate) struct Executor {
 /// revision that it was decided on.
 pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
     let mut machine = Controllers::new(config);
+    let mut pulse = Liveness::default();
     while executor.store.wait_until_leading().await {
         // The state of a new leader may lack what the old one has acknowledged last.
         if executor.store.replica.barrier().await.is_err() || executor.store.clock.fault().is_some() {
             executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
+            pulse = Liveness::default();
             continue;
         }
         let mut ca = executor.certs.ca_changes();
@@ -86,7 +88,7 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             writes: JoinSet::new(),
             questions: VecDeque::new(),
             measures: JoinSet::new(),
-            pulse: Liveness::default(),
+            pulse,
             wishes: Vec::new(),
         };
         let has_panicked = tokio::select! {
@@ -99,6 +101,7 @@ pub(crate) async fn run(executor: Arc<Executor>, config: Config) {
             executor.store.background_stop.or(tokio::time::sleep(PANIC_REST)).await;
         }
         machine = run.machine.restart();
+        pulse = run.pulse.restart();
     }
 }
 
@@ -166,7 +169,11 @@ impl Run {
                 () = tokio::time::sleep(rest) => Event::Wake,
             };
             match event {
-                Event::Stop | Event::Watched(None) => return,
+                Event::Stop | Event::Watched(None) => {
+                    // A deposed leader may be cut off, so the links that it loses say nothing about their nodes.
+                    self.pulse = Liveness::default();
+                    return;
+                }
                 Event::Watched(Some(WatchItem::Lagged)) => {
                     return warn!("the controllers fell behind the watch; restarting them");
                 }
@@ -187,10 +194,7 @@ impl Run {
     }
 
     fn look_for_silent_nodes(&mut self, executor: &Executor) {
-        for node in self.pulse.look(&executor.streams.nodes.ping()) {
-            warn!(%node, "a node stopped responding");
-            // Its last lease may have come in through another control node a moment later than its last packet here.
-            let since = now() - PING_EVERY_MS;
+        for (node, since) in self.pulse.look(now(), &executor.streams.nodes.ping()) {
             self.handle(In::Silent { node: NodeName::new(node), since });
         }
     }

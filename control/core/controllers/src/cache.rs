@@ -21,6 +21,14 @@ const LEASE_NAMESPACE: &str = "kube-node-lease";
 /// How long the pods of a node that has come back may take to be ready again before they count as any others: the node
 /// may have to start them anew, and tells of their conditions within ten seconds.
 const RETURN_MS: u64 = 30_000;
+/// A heartbeat that arrives this soon after a link fell silent may have been sent before: its write can wait 3 s for
+/// another write's sync.
+const IN_FLIGHT_MS: u64 = 4_000;
+/// How long such a heartbeat outweighs the silent link: enough for the answer to one more ping.
+const DOUBTFUL_HEARTBEAT_MS: u64 = 1_000;
+/// How long any later heartbeat outweighs it. Agents renew their Leases every 10 s, so a node that has lost only its link
+/// to the leader stays ready.
+const HEARTBEAT_OVERDUE_MS: u64 = 15_000;
 
 /// A node whose pods do not count as usual for their controllers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -592,18 +600,27 @@ impl Cache {
         self.heartbeats.get(node).copied()
     }
 
-    /// Takes a node for silent that has not been heard of after `since`. Returns what that is to the controllers: a change
-    /// of the node, though not of its object.
-    pub(crate) fn presume_lost(&mut self, node: &str, since: Time) -> Option<Seen> {
+    /// Ends the grace period of a node whose link is silent since `since`, unless a heartbeat shows that it is alive.
+    /// Returns a change that wakes the node's controllers, or `None` if nothing has changed.
+    pub(crate) fn presume_lost(&mut self, now: Time, node: &str, since: Time) -> Option<Seen> {
+        let heard = self.heartbeat(node).filter(|heard| *heard != Time::default())?;
         let key = Key::new(resource::NODES, "", node);
+        let stored = self.get::<Node>(&key)?;
         // Seconds of silence are normal at a site.
-        if self.profile_of(self.get::<Node>(&key)?).is_some() {
+        if self.profile_of(stored).is_some() {
+            return None;
+        }
+        // A live node corrects `Unknown` at once, and the next report must not undo that.
+        let has_answered =
+            stored.ready != Some(ConditionStatus::Unknown) && self.ready_seen(node).is_some_and(|at| at > since);
+        let is_doubtful = heard <= since + IN_FLIGHT_MS && !has_answered;
+        let valid_ms = if is_doubtful { DOUBTFUL_HEARTBEAT_MS } else { HEARTBEAT_OVERDUE_MS };
+        if heard > since && now.ms_since(heard) < valid_ms {
             return None;
         }
         let (object, view) = self.entry(&key)?;
         let side = Side { object: Arc::clone(object), view: view.clone() };
-        let heard = self.heartbeats.get_mut(node).filter(|heard| **heard <= since)?;
-        *heard = Time::default();
+        self.heartbeats.insert(node.to_owned(), Time::default());
         Some(Seen { key, old: Some(side.clone()), new: Some(side) })
     }
 

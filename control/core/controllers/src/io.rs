@@ -42,7 +42,7 @@ pub enum In {
         answer: Answer,
     },
     /// A node that had a link to this control node has fallen silent, while others are heard. Unless its lease or its
-    /// status says otherwise, it counts as lost at once.
+    /// status says otherwise, it counts as lost at once. Repeat the report, with the same `since`, while the silence lasts.
     Silent {
         /// The node.
         node: NodeName,

@@ -339,7 +339,7 @@ impl Machine for Controllers {
             In::Written { id, result } => self.written(now, id, result),
             In::Measured { question, answer } => self.measured(now, &question, answer),
             In::Silent { node, since } => {
-                if let Some(seen) = self.cache.presume_lost(node.as_str(), since).filter(|_| self.synced) {
+                if let Some(seen) = self.cache.presume_lost(now, node.as_str(), since).filter(|_| self.synced) {
                     self.spread(now, &seen);
                 }
             }

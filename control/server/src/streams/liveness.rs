@@ -4,7 +4,9 @@
 //! minute of silence, so a short network outage ends neither an `exec` nor a connection relayed by a control node.
 //! Links with heartbeats are not probed: their nodes are judged by their Leases alone.
 
+use dhow_types::Time;
 use std::collections::BTreeMap;
+use tracing::warn;
 
 /// How often each node is asked.
 pub(crate) const PING_EVERY_MS: u64 = 1_200;
@@ -15,6 +17,10 @@ const UNANSWERED_MAX: u32 = 2;
 
 /// The same for a node whose agent has ended its link: one that is restarted needs a second or two for a new one.
 const UNLINKED_MAX: u32 = 3;
+
+/// Turns after which a node without a link is forgotten and judged by its Lease alone. They take a minute, which is
+/// longer than the default grace period.
+const REMEMBERED_MAX: u32 = 50;
 
 /// What shows that a node lives: it changes whenever something comes from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,14 +44,28 @@ struct Life {
     last: Option<LinkActivity>,
     /// How many times in a row nothing has come since the last look.
     missed: u32,
+    /// The start of the turn in which the node was found silent.
+    silent_since: Option<Time>,
+}
+
+impl Life {
+    /// Counts a turn without a packet. The node is silent after `missed_max` of them.
+    fn miss(&mut self, now: Time, node: &str, missed_max: u32) {
+        self.missed = self.missed.saturating_add(1);
+        if self.missed >= missed_max && self.silent_since.is_none() {
+            warn!(%node, "a node stopped responding");
+            self.silent_since = Some(now - PING_EVERY_MS);
+        }
+    }
 }
 
 impl Liveness {
-    /// Takes a look at the nodes that have a link, and names those that have fallen silent since the last one.
+    /// Returns every silent node, and since when it is silent. A node is reported in each turn of its silence, because
+    /// the controllers ignore a report that closely follows a heartbeat, and a late heartbeat undoes one.
     ///
     /// A turn in which no node is heard does not count: then this control node was cut off, or did not run itself. Nor
     /// does one in which several nodes of other machines are silent, and only those of this one are heard.
-    pub(crate) fn look(&mut self, signs: &BTreeMap<String, LinkActivity>) -> Vec<String> {
+    pub(crate) fn look(&mut self, now: Time, signs: &BTreeMap<String, LinkActivity>) -> Vec<(String, Time)> {
         self.0.retain(|node, _| signs.get(node).is_none_or(|sign| !sign.is_quiet));
         let signs: BTreeMap<&String, &LinkActivity> = signs.iter().filter(|(_, sign)| !sign.is_quiet).collect();
         let is_heard =
@@ -53,17 +73,15 @@ impl Liveness {
         let has_witnesses = signs.values().filter(|sign| !sign.is_local).count() > 1;
         if !signs.iter().filter(|(_, sign)| !(has_witnesses && sign.is_local)).any(is_heard) {
             // Links that end now say nothing of their nodes.
-            self.0.retain(|node, _| signs.contains_key(node));
+            self.0.retain(|node, life| signs.contains_key(node) || life.last.is_none() || life.silent_since.is_some());
             return Vec::new();
         }
-        let mut silent = Vec::new();
         for (&node, &sign) in &signs {
             let life = self.0.entry(node.clone()).or_default();
             if life.last != Some(*sign) {
-                *life = Life { last: Some(*sign), missed: 0 };
+                *life = Life { last: Some(*sign), ..Life::default() };
             } else {
-                life.missed = life.missed.saturating_add(1);
-                silent.extend((life.missed == UNANSWERED_MAX).then(|| node.clone()));
+                life.miss(now, node, UNANSWERED_MAX);
             }
         }
         self.0.retain(|node, life| {
@@ -71,15 +89,22 @@ impl Liveness {
                 return true;
             }
             if life.last.take().is_some() {
-                let was_heard = life.missed < UNANSWERED_MAX;
                 life.missed = 0;
-                return was_heard;
+            } else {
+                life.miss(now, node, UNLINKED_MAX);
             }
-            life.missed += 1;
-            silent.extend((life.missed == UNLINKED_MAX).then(|| node.clone()));
-            life.missed < UNLINKED_MAX
+            life.missed < REMEMBERED_MAX
         });
-        silent
+        self.0.iter().filter_map(|(node, life)| Some((node.clone(), life.silent_since?))).collect()
+    }
+
+    /// Restarts the count for every node, because restarted controllers take all Leases for fresh. Nodes without a link
+    /// are kept: they could not be found again.
+    pub(crate) fn restart(mut self) -> Self {
+        for life in self.0.values_mut() {
+            *life = Life { last: life.last, ..Life::default() };
+        }
+        self
     }
 }
 
@@ -91,6 +116,16 @@ mod tests {
     /// that stands for it; `-` that it has no link, `q` that its link has heartbeats. Gives the nodes that are found silent, after how many looks. A node
     /// of this machine is always heard.
     fn watch(a: &str, b: &str, has_local: bool) -> Vec<(usize, String)> {
+        let first = reports(a, b, has_local).into_iter().filter(|(at, _, since)| *since == time(at - 1));
+        first.map(|(at, node, _)| (at, node)).collect()
+    }
+
+    fn time(turn: usize) -> Time {
+        Time::default() + turn as u64 * PING_EVERY_MS
+    }
+
+    /// Like [`watch`], but includes repeated reports. An `r` in `b` also restarts the controllers before that turn.
+    fn reports(a: &str, b: &str, has_local: bool) -> Vec<(usize, String, Time)> {
         let (mut pulse, mut found) = (Liveness::default(), Vec::new());
         let mut signs: BTreeMap<String, LinkActivity> = BTreeMap::new();
         for (at, (a, b)) in a.chars().zip(b.chars()).enumerate() {
@@ -105,7 +140,10 @@ mod tests {
                     }
                 }
             }
-            found.extend(pulse.look(&signs).into_iter().map(|node| (at, node)));
+            if b == 'r' {
+                pulse = pulse.restart();
+            }
+            found.extend(pulse.look(time(at), &signs).into_iter().map(|(node, since)| (at, node, since)));
         }
         found
     }
@@ -114,7 +152,7 @@ mod tests {
     fn a_node_is_silent_that_does_not_answer_while_another_does() {
         for (a, b, wanted) in [
             ("111111", "111111", &[][..]),
-            // Once is nothing, twice is silence, and it is told once.
+            // Once is nothing, twice is silence.
             ("11.111", "111111", &[]),
             ("11....", "111111", &[(3, "a")]),
             ("11..11..", "11111111", &[(3, "a"), (7, "a")]),
@@ -138,6 +176,30 @@ mod tests {
             let found: Vec<(usize, &str)> = found.iter().map(|(at, node)| (*at, node.as_str())).collect();
             assert_eq!(found, wanted, "{a} {b}");
         }
+    }
+
+    #[test]
+    fn a_node_is_reported_while_its_silence_lasts() {
+        for (a, b, wanted) in [
+            ("11....11", "11111111", &[3, 4, 5][..]),
+            ("11...--2", "11111111", &[3, 4, 5, 6]),
+            ("11------", "11111111", &[5, 6, 7]),
+            // A turn without a witness only delays the reports.
+            ("11------", "111.1111", &[6, 7]),
+            ("11..----", "1111.111", &[3, 5, 6, 7]),
+            // So does a restart of the controllers.
+            ("11------", "1111r111", &[6, 7]),
+            ("11......", "1111r111", &[3, 5, 6, 7]),
+        ] {
+            let turns: Vec<usize> = reports(a, b, false).iter().map(|(at, ..)| *at).collect();
+            assert_eq!(turns, wanted, "{a} {b}");
+        }
+    }
+
+    #[test]
+    fn a_node_without_a_link_is_eventually_forgotten() {
+        let found = reports(&format!("1{}", "-".repeat(99)), &"1".repeat(100), false);
+        assert_eq!(found.last(), Some(&(REMEMBERED_MAX as usize, "a".to_owned(), time(3))));
     }
 
     #[test]

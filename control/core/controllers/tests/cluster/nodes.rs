@@ -248,6 +248,44 @@ fn a_node_that_still_renews_its_lease_is_not_lost() {
     assert_eq!(condition(&world.get("nodes", "", "n2").unwrap(), "Ready"), "True");
 }
 
+/// Reports `n2` as silent every 1.2 s, once for each letter. Half a second before, its Lease is renewed at an `l`, and it
+/// says that it is ready at an `r`. Returns the initial of its `Ready` status after each report.
+fn statuses_while_silent(turns: &str) -> String {
+    let mut world = World::new(1, &["n1", "n2"]);
+    world.settle();
+    world.lose(&["n2"], false);
+    let since = world.now;
+    let statuses = turns.chars().map(|turn| {
+        world.pass(700);
+        if turn == 'l' {
+            let mut lease = world.get("leases.coordination.k8s.io", "kube-node-lease", "n2").unwrap();
+            meta::set(&mut lease, "spec.renewTime", world.now.to_rfc3339_micro());
+            world.update(lease).unwrap();
+        } else if turn == 'r' {
+            world.bring_back("n2");
+            world.lose(&["n2"], false);
+        }
+        world.pass(500);
+        world.controllers.handle(world.now, In::Silent { node: NodeName::new("n2"), since }, &mut Vec::new());
+        world.drain();
+        condition(&world.get("nodes", "", "n2").unwrap(), "Ready").remove(0)
+    });
+    statuses.collect()
+}
+
+#[test]
+fn a_lease_that_was_in_flight_delays_the_loss_of_a_node_by_one_report() {
+    assert_eq!(statuses_while_silent("l.."), "TUU");
+    assert_eq!(statuses_while_silent(".l."), "UUU");
+}
+
+#[test]
+fn a_node_with_a_silent_link_stays_ready_until_its_lease_is_overdue() {
+    let turns = ".r........l........l..............";
+    let ready = "UTTTTTTTTTTTTTTTTTTTTTTTTTTTTTTTUU";
+    assert_eq!(statuses_while_silent(turns), ready);
+}
+
 #[test]
 fn pods_that_run_nowhere_else_are_not_made_again_and_again() {
     let on_n2 = json!({"kubernetes.io/hostname": "n2"});
