@@ -21,7 +21,13 @@ pub(crate) struct Spans {
 impl SpanArgs {
     pub(crate) fn start(&self) -> anyhow::Result<Spans> {
         let settings = Settings::read(self.otlp_endpoint.as_deref(), |name| std::env::var(name).ok());
-        let (tracer, exporter) = settings.context("setting up span export")?.map(Exporter::start).unzip();
+        let settings = settings.context("setting up span export")?;
+        if cfg!(all(feature = "minimal", not(feature = "traces"))) {
+            let missing = dhow_node::NodeError::MissingFeature { setting: "span export", feature: "traces" };
+            anyhow::ensure!(settings.is_none(), missing);
+            return Ok(Spans { tracer: Tracer::default(), exporter: None });
+        }
+        let (tracer, exporter) = settings.map(Exporter::start).unzip();
         Ok(Spans { tracer: tracer.unwrap_or_default(), exporter })
     }
 }

@@ -17,7 +17,8 @@
 //! ```
 //!
 //! `samples/embedded-node` is such a program. Without the feature `compiler` it is a fifth of the size, and the control
-//! nodes compile for it.
+//! nodes compile for it. The feature `minimal` also leaves out `ingress`, `traces`, `proxy` and `toolbox`, unless the
+//! features of those names are on.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -55,6 +56,7 @@ mod logs;
 mod network;
 mod node;
 mod objects;
+mod parts;
 mod pods;
 mod shared;
 mod singleflight;

@@ -22,6 +22,7 @@ use dhow_types::NodeName;
 
 use crate::clock::now;
 use crate::layout::Layout;
+use crate::parts::BUILT;
 use export::Exporter;
 use retained::Retained;
 use sources::Namespaces;
@@ -59,7 +60,8 @@ impl Logs {
         let LogConfig { retention, export } = config;
         let retained = Arc::new(Retained::new(layout.retained_logs(), retention));
         tasks.spawn("retained logs", retained.clone().keep_expiring(tasks.stop_token()));
-        let exporter = export.map(|export| Exporter::start(export, node.clone(), tasks));
+        let exporter =
+            if BUILT.traces { export.map(|export| Exporter::start(export, node.clone(), tasks)) } else { None };
         Self { namespaces: Namespaces::default(), retained, exporter, searches: Shares::new(search::SEARCHES_MAX) }
     }
 

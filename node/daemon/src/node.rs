@@ -60,6 +60,7 @@ use crate::node::paths::report_paths;
 use crate::node::register::{Capacity, Registration, StoredNodeState};
 use crate::node::renew::Renewal;
 use crate::objects::ObjectReader;
+use crate::parts::BUILT;
 use crate::pods::image_access::ImageAccess;
 use crate::pods::images::Images;
 use crate::pods::runner::{Drain, keep_running};
@@ -156,6 +157,14 @@ pub enum NodeError {
     /// The QUIC endpoint could not be made.
     #[error("cannot create the QUIC endpoint")]
     Quic(#[from] QuicError),
+    /// A setting needs a part that the feature `minimal` left out.
+    #[error("{setting} needs an agent that was built with the feature `{feature}`")]
+    MissingFeature {
+        /// What was asked for.
+        setting: &'static str,
+        /// The Cargo feature that provides it.
+        feature: &'static str,
+    },
 }
 
 /// A running node agent.
@@ -210,6 +219,7 @@ impl Node {
 
     async fn begin(config: Config, options: StartOptions) -> Result<Node, NodeError> {
         let StartOptions { logs, shares, keep_secrets, move_ports } = options;
+        BUILT.check(&config, &logs)?;
         let (name, data_dir, node_ip) = (config.name.clone(), config.data_dir.clone(), own_address(config.node_ip));
         let hardware = Hardware::new(&config.interfaces).map_err(NodeError::Hardware)?;
         let layout = Layout::new(&data_dir);

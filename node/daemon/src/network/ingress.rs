@@ -1,5 +1,6 @@
 //! Serves Ingresses on this node: watches them and their Secrets, and updates the proxy's routes.
 
+mod refusal;
 mod saved;
 mod secrets;
 pub(crate) mod selection;
@@ -23,6 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::feed::Feed;
+use crate::parts::BUILT;
 use crate::shared::Shared;
 use secrets::Secrets;
 
@@ -38,16 +40,21 @@ const RETRY: Duration = Duration::from_secs(5);
 const MESH_KINDS: [Kind; 3] = [Kind::Route(RouteKind::Http), Kind::Route(RouteKind::Grpc), Kind::ReferenceGrant];
 
 /// Serves until told to stop. Without `node_ports`, the node opens no socket and routes only the calls of its Pods.
+///
+/// Without the feature `ingress`, it reports only the ports of Services, so no Ingress or Gateway lists its address.
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     config: Config,
     node_ports: Option<watch::Receiver<BTreeMap<NodePort, u16>>>,
     stop: Stop,
 ) {
-    let is_reachable = node_ports.is_some();
+    if !BUILT.ingress && node_ports.is_some() {
+        tracing::warn!("this node serves no Ingresses or Gateways: its agent was built without the feature `ingress`");
+    }
+    let is_reachable = BUILT.ingress && node_ports.is_some();
     let kinds: &[Kind] = if is_reachable { &Kind::ALL } else { &MESH_KINDS };
     let mut of_services = node_ports.unwrap_or_else(|| watch::channel(BTreeMap::new()).1);
-    let proxy = Proxy::start(&shared.switch, config);
+    let proxy = if BUILT.ingress { Some(Proxy::start(&shared.switch, config)) } else { None };
     // Dropping it ends the watches.
     let mut watches = JoinSet::new();
     let (changed, mut changes) = mpsc::channel(CHANGES_MAX);
@@ -59,7 +66,7 @@ pub(crate) async fn serve(
     let mut objects = Objects::default();
     let mut secrets = Secrets::new(shared.clone());
     let mut selection = shared.ingress_selection.subscribe();
-    let mut opened = proxy.ports();
+    let mut opened = proxy.as_ref().map_or_else(|| watch::channel(BTreeMap::new()).1, Proxy::ports);
     let (mut due, mut note_due) = (None, None);
     let mut noting = std::pin::pin!(Fuse::terminated());
     let mut told = BTreeMap::new();
@@ -100,6 +107,12 @@ pub(crate) async fn serve(
                 due = None;
                 let serves = selection.borrow_and_update().serves();
                 let Some(serves) = saved::selection(&shared.last_known, serves) else { continue };
+                // The constant lets the linker drop the code below.
+                let Some(proxy) = proxy.as_ref().filter(|_| BUILT.ingress) else {
+                    refusal::install(&shared.switch, objects.build_mesh(&AssumeResolved).table);
+                    web_ports.release(&shared.switch);
+                    continue;
+                };
                 let built = if serves && is_reachable { objects.build(&AssumeResolved) } else { objects.build_mesh(&AssumeResolved) };
                 secrets.want(&built);
                 if WebPorts::PORTS.iter().all(|port| !built.table.listeners.contains_key(port)) {
@@ -128,7 +141,9 @@ pub(crate) async fn serve(
         }
     }
     drop(watches);
-    proxy.stop().await;
+    if let Some(proxy) = proxy {
+        proxy.stop().await;
+    }
 }
 
 /// The ports 80 and 443, which services may have when it is known that no Ingress needs them, or when it has them.

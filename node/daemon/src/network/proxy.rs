@@ -9,6 +9,7 @@ use dhow_tasks::{Stop, Tasks};
 use tokio::net::TcpListener;
 
 use crate::node::NodeError;
+use crate::parts::BUILT;
 
 /// Listens for programs of this machine. Nobody is asked who they are, so no other machine may reach it.
 pub(crate) async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpListener>, NodeError> {
@@ -21,6 +22,9 @@ pub(crate) async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpList
 
 /// Serves until the node stops. Gives the address.
 pub(crate) fn serve(listener: TcpListener, switch: Switch, tasks: &Tasks, stop: Stop) -> Option<SocketAddr> {
+    if !BUILT.proxy {
+        return None;
+    }
     let address = listener.local_addr().ok();
     tasks.spawn("proxy", async move {
         let _stopped = stop.or(dhow_proxy::serve(listener, Arc::new(ByNode(switch)))).await;

@@ -9,10 +9,13 @@ use dhow_image::{Defaults, Image};
 use dhow_toolbox::static_server;
 use tokio::sync::OnceCell;
 
+use crate::parts::BUILT;
+
 /// One such image. Its program is written to the disk on first use, because the engine loads programs from files.
 pub(crate) struct BuiltIn {
     name: &'static str,
-    wasm: fn() -> Vec<u8>,
+    /// `None` for the toolbox in a build without it.
+    wasm: Option<fn() -> Vec<u8>>,
     digest: fn() -> String,
     file: PathBuf,
     image: OnceCell<Image>,
@@ -22,18 +25,22 @@ impl BuiltIn {
     /// The toolbox, to be kept in this directory.
     pub(crate) fn toolbox(dir: &Path) -> Self {
         let (file, image) = (dir.join("toolbox.wasm"), OnceCell::new());
-        Self { name: dhow_toolbox::IMAGE, wasm: dhow_toolbox::wasm, digest: dhow_toolbox::digest, file, image }
+        let wasm = if BUILT.toolbox { Some(dhow_toolbox::wasm as _) } else { None };
+        Self { name: dhow_toolbox::IMAGE, wasm, digest: dhow_toolbox::digest, file, image }
     }
 
     /// The static file server, to be kept in this directory.
     pub(crate) fn static_server(dir: &Path) -> Self {
         let (file, image) = (dir.join("static.wasm"), OnceCell::new());
-        Self { name: static_server::IMAGE, wasm: static_server::wasm, digest: static_server::digest, file, image }
+        Self { name: static_server::IMAGE, wasm: Some(static_server::wasm), digest: static_server::digest, file, image }
     }
 
     pub(crate) async fn image(&self) -> io::Result<Image> {
+        let wasm = self.wasm.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::Unsupported, "this node's agent was built without the feature `toolbox`")
+        })?;
         let image = self.image.get_or_try_init(|| async {
-            let (file, wasm) = (self.file.clone(), self.wasm);
+            let file = self.file.clone();
             let write = move || {
                 let wasm = wasm();
                 dhow_files::write(&file, &wasm, Access::Public)?;
@@ -62,5 +69,17 @@ impl BuiltIn {
         let image_id = format!("{}@{}", self.name.trim_end_matches(":latest"), image.digest);
         let pulled = PulledImage { image_id, size: image.size, already_present: true, took_ms: 0 };
         Ok((image, pulled))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn pulling_a_missing_toolbox_names_the_feature() {
+        let dir = tempfile::tempdir().unwrap();
+        let error = BuiltIn { wasm: None, ..BuiltIn::toolbox(dir.path()) }.pulled().await.err().unwrap();
+        assert!(error.to_string().contains("feature `toolbox`"), "{error}");
     }
 }

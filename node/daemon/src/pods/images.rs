@@ -211,7 +211,10 @@ impl Images {
     /// The image that every node has.
     pub(crate) async fn toolbox(&self) -> Result<Image, String> {
         let image = self.toolbox.built_in.image().await;
-        image.map_err(|err| format!("cannot write the toolbox to the node's disk: {err}"))
+        image.map_err(|err| match err.kind() {
+            std::io::ErrorKind::Unsupported => format!("cannot run the toolbox: {err}"),
+            _ => format!("cannot write the toolbox to the node's disk: {err}"),
+        })
     }
 
     /// A program that lies in a container's files.
