@@ -66,7 +66,8 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
         let response = OutgoingResponse::new(Fields::new());
         let body = response.body().expect("the body is taken once");
         ResponseOutparam::set(out, Ok(response));
-        std::io::Write::write_all(&mut body.write().expect("the stream is taken once"), text.as_bytes()).expect("write");
+        std::io::Write::write_all(&mut body.write().expect("the stream is taken once"), text.as_bytes())
+            .expect("write");
         OutgoingBody::finish(body, None).expect("finish");
     }
 }
@@ -77,7 +78,9 @@ fn number(text: &str) -> usize {
 
 fn infer(model: &str, prompt: &str) -> String {
     match llm::infer(InferencingModel::Other(model), prompt) {
-        Ok(result) => format!("{} {}+{}", result.text, result.usage.prompt_token_count, result.usage.generated_token_count),
+        Ok(result) => {
+            format!("{} {}+{}", result.text, result.usage.prompt_token_count, result.usage.generated_token_count)
+        }
         Err(error) => format!("{error:?}"),
     }
 }

@@ -31,7 +31,9 @@ wasip3::cli::command::export!(Command);
 impl wasip3::exports::cli::run::Guest for Command {
     async fn run() -> Result<(), ()> {
         let args = wasip3::cli::environment::get_arguments();
-        let Some(SocketAddr::V4(to)) = "cache:6379".to_socket_addrs().expect("a name").next() else { panic!("no IPv4") };
+        let Some(SocketAddr::V4(to)) = "cache:6379".to_socket_addrs().expect("a name").next() else {
+            panic!("no IPv4")
+        };
         let address = to.ip().octets().into();
         let socket = TcpSocket::create(IpAddressFamily::Ipv4).expect("a socket");
         socket.connect(IpSocketAddress::Ipv4(Ipv4SocketAddress { address, port: 6379 })).await.expect("connect");
