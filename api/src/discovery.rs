@@ -12,6 +12,7 @@ use std::cmp::Reverse;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use dhow_types::ColdSort;
 use serde_json::{Map, json};
 use sha2::{Digest, Sha256};
 
@@ -84,14 +85,14 @@ fn versions<'a>(kinds: &'a Kinds, group: &str) -> Vec<&'a str> {
         }
     }
     // Definitions come in any order.
-    versions.sort_by_key(|version| Reverse(version_priority(version)));
+    versions.cold_sort_by_key(|version| Reverse(version_priority(version)));
     versions
 }
 
 fn kinds_of<'a>(kinds: &'a Kinds, group: &str, version: &str) -> Vec<&'a Kind> {
     let mut found: Vec<&Kind> =
         kinds.all().iter().filter(|kind| (kind.group(), kind.version()) == (group, version)).collect();
-    found.sort_by_key(|kind| kind.plural());
+    found.cold_sort_by_key(|kind| kind.plural());
     found
 }
 
@@ -149,7 +150,7 @@ fn insert_names(entry: &mut Map<String, Tree>, kind: &Kind) {
 
 fn sorted_subresources(kind: &Kind) -> Vec<Subresource> {
     let mut subresources = kind.subresources().to_vec();
-    subresources.sort_by_key(|subresource| subresource.name());
+    subresources.cold_sort_by_key(|subresource| subresource.name());
     subresources
 }
 

@@ -145,16 +145,19 @@ pub type Faults = Vec<Fault>;
 
 impl Fault {
     /// The field must be there; `detail` may be empty.
+    #[cold]
     pub fn required(path: impl fmt::Display, detail: impl Into<String>) -> Fault {
         Fault::new(path, FaultKind::Required, Tree::Null, detail)
     }
 
     /// The value breaks a rule.
+    #[cold]
     pub fn invalid(path: impl fmt::Display, value: impl Into<Tree>, detail: impl Into<String>) -> Fault {
         Fault::new(path, FaultKind::Invalid, value.into(), detail)
     }
 
     /// The value is not one of `supported`.
+    #[cold]
     pub fn not_supported(path: impl fmt::Display, value: impl Into<Tree>, supported: &[&str]) -> Fault {
         let quoted: Vec<String> = supported.iter().map(|text| quote(text)).collect();
         let detail = if quoted.is_empty() { String::new() } else { format!("supported values: {}", quoted.join(", ")) };
@@ -162,37 +165,44 @@ impl Fault {
     }
 
     /// The text is longer than `bytes_max`.
+    #[cold]
     pub fn too_long(path: impl fmt::Display, bytes_max: usize) -> Fault {
         let unit = if bytes_max == 1 { "byte" } else { "bytes" };
         Fault::new(path, FaultKind::TooLong, Tree::Null, format!("may not be more than {bytes_max} {unit}"))
     }
 
     /// The list has more than `items_max` entries.
+    #[cold]
     pub fn too_many(path: impl fmt::Display, items: usize, items_max: usize) -> Fault {
         let unit = if items_max == 1 { "item" } else { "items" };
         Fault::new(path, FaultKind::TooMany, items.into(), format!("must have at most {items_max} {unit}"))
     }
 
     /// The field may not be set here.
+    #[cold]
     pub fn forbidden(path: impl fmt::Display, detail: impl Into<String>) -> Fault {
         Fault::new(path, FaultKind::Forbidden, Tree::Null, detail)
     }
 
     /// The value is there twice.
+    #[cold]
     pub fn duplicate(path: impl fmt::Display, value: impl Into<Tree>) -> Fault {
         Fault::new(path, FaultKind::Duplicate, value.into(), "")
     }
 
     /// The value is of another type.
+    #[cold]
     pub fn type_invalid(path: impl fmt::Display, value: impl Into<Tree>, detail: impl Into<String>) -> Fault {
         Fault::new(path, FaultKind::TypeInvalid, value.into(), detail)
     }
 
     /// What the value refers to is not there.
+    #[cold]
     pub fn not_found(path: impl fmt::Display, value: impl Into<Tree>) -> Fault {
         Fault::new(path, FaultKind::NotFound, value.into(), "")
     }
 
+    #[cold]
     fn new(path: impl fmt::Display, kind: FaultKind, value: Tree, detail: impl Into<String>) -> Fault {
         Fault { path: path.to_string(), kind, value, hides_value: false, detail: detail.into() }
     }

@@ -84,11 +84,11 @@ pub fn texts<'a>(tree: &'a Tree, path: &str) -> impl Iterator<Item = (&'a str, &
 
 /// Puts a value at a path and makes the maps on the way; what stands in the way and is no map is replaced.
 pub fn set(tree: &mut Tree, path: &str, value: impl Into<Tree>) {
-    let mut tree = tree;
-    for field in path.split('.') {
-        tree = map_of(tree).entry(field).or_insert(Tree::Null);
-    }
-    *tree = value.into();
+    *make_path(tree, path) = value.into();
+}
+
+fn make_path<'a>(tree: &'a mut Tree, path: &str) -> &'a mut Tree {
+    path.split('.').fold(tree, |tree, field| map_of(tree).entry(field).or_insert(Tree::Null))
 }
 
 /// Puts a value at a path if nothing is there, or an empty text, which is how required fields are left out.

@@ -8,6 +8,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
+use dhow_types::ColdSort;
+
 use crate::Tree;
 use crate::structural::Structural;
 
@@ -229,7 +231,7 @@ impl Table {
             }
         }
         table.add(current.take());
-        table.types.sort_by_key(|found| found.name);
+        table.types.cold_sort_by_key(|found| found.name);
         table.places = table.types.iter().enumerate().map(|(place, found)| (found.name, place)).collect();
         Ok(table)
     }

@@ -3,6 +3,7 @@
 use crate::kube::Global;
 use crate::{project, verbs};
 use clap::Subcommand;
+use futures_util::future::LocalBoxFuture;
 
 /// All but the agent's.
 #[derive(Subcommand)]
@@ -96,51 +97,53 @@ pub(crate) enum Verb {
 
 /// Runs a verb.
 pub(crate) async fn dispatch(verb: Verb, global: &Global) -> anyhow::Result<()> {
-    match verb {
-        Verb::Up(args) => verbs::up::run(args, global).await,
-        Verb::Down(args) => verbs::background::stop(args).await,
-        Verb::Server(args) => verbs::server::run(args, global).await,
-        Verb::Token(args) => verbs::token::run(args, global).await,
-        Verb::Node(args) => verbs::node::run(args, global).await,
-        Verb::Member(args) => verbs::member::run(args, global).await,
-        Verb::Volume(args) => verbs::volume::run(args, global).await,
-        Verb::Status(args) => verbs::status::run(args, global).await,
-        Verb::Backup(args) => verbs::backup::run(args, global).await,
-        Verb::Recover(args) => verbs::recover::run(args).await,
-        Verb::Restore(args) => verbs::restore::run(args, global).await,
-        Verb::Certificate(args) => verbs::certificate::run(args, global).await,
-        Verb::Encryption(args) => verbs::encryption::run(args, global).await,
-        Verb::New(args) => verbs::new::run(&args),
-        Verb::Wit(args) => verbs::wit::run(&args),
-        Verb::Push(args) => verbs::push::run(args, global).await,
-        Verb::Images(args) => verbs::images::run(args, global).await,
-        Verb::Inspect(args) => verbs::inspect::run(args, global).await,
-        Verb::Run(args) => verbs::run::run(args, global).await,
-        Verb::Dev(args) => verbs::dev::run(args, global).await,
-        Verb::Build(args) => verbs::build::run(args).await,
-        Verb::Deploy(args) => verbs::deploy::run(args, global).await,
-        Verb::Doctor(args) => verbs::doctor::run(args, global).await,
-        Verb::Compose(args) => verbs::compose::run(args, global).await,
-        Verb::Get(args) => verbs::get::run(args, global).await,
-        Verb::Describe(args) => verbs::describe::run(args, global).await,
-        Verb::Explain(args) => verbs::explain::run(args, global).await,
-        Verb::Apply(args) => verbs::apply::run(args, global).await,
-        Verb::Delete(args) => verbs::delete::run(args, global).await,
-        Verb::Logs(args) => verbs::logs::run(args, global).await,
-        Verb::Exec(args) => verbs::exec::run(args, global).await,
-        Verb::Cp(args) => verbs::cp::run(args, global).await,
-        Verb::PortForward(args) => verbs::port_forward::run(args, global).await,
-        Verb::Connect(args) => verbs::connect::run(args, global).await,
-        Verb::Top(args) => verbs::top::run(args, global).await,
-        Verb::Ui(args) => verbs::ui::run(args, global).await,
-        Verb::Coredump(args) => verbs::coredump::run(args, global).await,
-        Verb::Scale(args) => verbs::scale::run(args, global).await,
-        Verb::Rollout(args) => verbs::rollout::run(args, global).await,
-        Verb::Set(args) => verbs::set::run(args, global).await,
+    // Boxing keeps the commands from being inlined into one huge function.
+    let command: LocalBoxFuture<'_, anyhow::Result<()>> = match verb {
+        Verb::Up(args) => Box::pin(verbs::up::run(args, global)),
+        Verb::Down(args) => Box::pin(verbs::background::stop(args)),
+        Verb::Server(args) => Box::pin(verbs::server::run(args, global)),
+        Verb::Token(args) => Box::pin(verbs::token::run(args, global)),
+        Verb::Node(args) => Box::pin(verbs::node::run(args, global)),
+        Verb::Member(args) => Box::pin(verbs::member::run(args, global)),
+        Verb::Volume(args) => Box::pin(verbs::volume::run(args, global)),
+        Verb::Status(args) => Box::pin(verbs::status::run(args, global)),
+        Verb::Backup(args) => Box::pin(verbs::backup::run(args, global)),
+        Verb::Recover(args) => Box::pin(verbs::recover::run(args)),
+        Verb::Restore(args) => Box::pin(verbs::restore::run(args, global)),
+        Verb::Certificate(args) => Box::pin(verbs::certificate::run(args, global)),
+        Verb::Encryption(args) => Box::pin(verbs::encryption::run(args, global)),
+        Verb::New(args) => return verbs::new::run(&args),
+        Verb::Wit(args) => return verbs::wit::run(&args),
+        Verb::Push(args) => Box::pin(verbs::push::run(args, global)),
+        Verb::Images(args) => Box::pin(verbs::images::run(args, global)),
+        Verb::Inspect(args) => Box::pin(verbs::inspect::run(args, global)),
+        Verb::Run(args) => Box::pin(verbs::run::run(args, global)),
+        Verb::Dev(args) => Box::pin(verbs::dev::run(args, global)),
+        Verb::Build(args) => Box::pin(verbs::build::run(args)),
+        Verb::Deploy(args) => Box::pin(verbs::deploy::run(args, global)),
+        Verb::Doctor(args) => Box::pin(verbs::doctor::run(args, global)),
+        Verb::Compose(args) => Box::pin(verbs::compose::run(args, global)),
+        Verb::Get(args) => Box::pin(verbs::get::run(args, global)),
+        Verb::Describe(args) => Box::pin(verbs::describe::run(args, global)),
+        Verb::Explain(args) => Box::pin(verbs::explain::run(args, global)),
+        Verb::Apply(args) => Box::pin(verbs::apply::run(args, global)),
+        Verb::Delete(args) => Box::pin(verbs::delete::run(args, global)),
+        Verb::Logs(args) => Box::pin(verbs::logs::run(args, global)),
+        Verb::Exec(args) => Box::pin(verbs::exec::run(args, global)),
+        Verb::Cp(args) => Box::pin(verbs::cp::run(args, global)),
+        Verb::PortForward(args) => Box::pin(verbs::port_forward::run(args, global)),
+        Verb::Connect(args) => Box::pin(verbs::connect::run(args, global)),
+        Verb::Top(args) => Box::pin(verbs::top::run(args, global)),
+        Verb::Ui(args) => Box::pin(verbs::ui::run(args, global)),
+        Verb::Coredump(args) => Box::pin(verbs::coredump::run(args, global)),
+        Verb::Scale(args) => Box::pin(verbs::scale::run(args, global)),
+        Verb::Rollout(args) => Box::pin(verbs::rollout::run(args, global)),
+        Verb::Set(args) => Box::pin(verbs::set::run(args, global)),
         Verb::Completion(args) => {
             verbs::completion::run(&args);
-            Ok(())
+            return Ok(());
         }
-        Verb::Version(args) => verbs::version::run(args, global).await,
-    }
+        Verb::Version(args) => Box::pin(verbs::version::run(args, global)),
+    };
+    command.await
 }

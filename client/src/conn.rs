@@ -7,6 +7,7 @@ use crate::{ClientError, Config};
 use bytes::Bytes;
 use dhow_pki::Identity;
 use dhow_types::Time;
+use futures_util::future::BoxFuture;
 use http::uri::Scheme;
 use http::{Method, Request, Uri, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
@@ -183,15 +184,17 @@ impl Client {
 
     /// Sends a request and returns when the head of the answer is there; any status code is an answer.
     /// `body` is a media type and the bytes. `path` begins with `/` and may carry a query.
-    pub async fn stream(
-        &self,
+    pub fn stream<'a>(
+        &'a self,
         method: Method,
-        path: &str,
-        accept: &str,
-        body: Option<(&str, Bytes)>,
-    ) -> Result<http::Response<Body>, ClientError> {
-        let connection = self.connection().await?;
-        self.send(connection, method, path, accept, body).await
+        path: &'a str,
+        accept: &'a str,
+        body: Option<(&'a str, Bytes)>,
+    ) -> BoxFuture<'a, Result<http::Response<Body>, ClientError>> {
+        Box::pin(async move {
+            let connection = self.connection().await?;
+            self.send(connection, method, path, accept, body).await
+        })
     }
 
     pub(crate) async fn send(
@@ -233,16 +236,18 @@ impl Client {
     }
 
     /// Sends a request and collects the answer; any status code is an answer.
-    pub async fn request(
-        &self,
+    pub fn request<'a>(
+        &'a self,
         method: Method,
-        path: &str,
-        accept: &str,
-        body: Option<(&str, Bytes)>,
-    ) -> Result<Response, ClientError> {
-        let connection = self.connection().await?;
-        let server = connection.server.clone();
-        self.collect(&server, self.send(connection, method, path, accept, body).await?).await
+        path: &'a str,
+        accept: &'a str,
+        body: Option<(&'a str, Bytes)>,
+    ) -> BoxFuture<'a, Result<Response, ClientError>> {
+        Box::pin(async move {
+            let connection = self.connection().await?;
+            let server = connection.server.clone();
+            self.collect(&server, self.send(connection, method, path, accept, body).await?).await
+        })
     }
 
     async fn collect(&self, server: &Server, answer: http::Response<Body>) -> Result<Response, ClientError> {
@@ -256,34 +261,39 @@ impl Client {
     }
 
     /// Reads the text at `path`, from another server if one is lost.
-    pub(crate) async fn read(&self, path: &str, accept: &str) -> Result<Bytes, ClientError> {
-        let mut asked: Vec<Arc<Server>> = Vec::new();
-        let mut last = None;
-        loop {
-            let connection = match (self.connection().await, last) {
-                (Ok(connection), None) => connection,
-                // Reading changes nothing, so another server may be asked at once; writes are for the caller to repeat.
-                (Ok(connection), Some(_)) if !asked.contains(&connection.server) => connection,
-                (_, Some(answer)) => return accepted(answer?),
-                (Err(err), None) => return Err(err),
-            };
-            let server = connection.server.clone();
-            asked.push(server.clone());
-            let answer = match self.send(connection, Method::GET, path, accept, None).await {
-                Ok(answer) => self.collect(&server, answer).await,
-                Err(err) => Err(err),
-            };
-            let lost = match &answer {
-                Ok(answer) => answer.status == http::StatusCode::SERVICE_UNAVAILABLE,
-                Err(err) => {
-                    matches!(err, ClientError::Http { .. } | ClientError::Body { .. } | ClientError::Superseded { .. })
+    pub(crate) fn read<'a>(&'a self, path: &'a str, accept: &'a str) -> BoxFuture<'a, Result<Bytes, ClientError>> {
+        Box::pin(async move {
+            let mut asked: Vec<Arc<Server>> = Vec::new();
+            let mut last = None;
+            loop {
+                let connection = match (self.connection().await, last) {
+                    (Ok(connection), None) => connection,
+                    // Reading changes nothing, so another server may be asked at once; writes are for the caller to repeat.
+                    (Ok(connection), Some(_)) if !asked.contains(&connection.server) => connection,
+                    (_, Some(answer)) => return accepted(answer?),
+                    (Err(err), None) => return Err(err),
+                };
+                let server = connection.server.clone();
+                asked.push(server.clone());
+                let answer = match self.send(connection, Method::GET, path, accept, None).await {
+                    Ok(answer) => self.collect(&server, answer).await,
+                    Err(err) => Err(err),
+                };
+                let lost = match &answer {
+                    Ok(answer) => answer.status == http::StatusCode::SERVICE_UNAVAILABLE,
+                    Err(err) => {
+                        matches!(
+                            err,
+                            ClientError::Http { .. } | ClientError::Body { .. } | ClientError::Superseded { .. }
+                        )
+                    }
+                };
+                if !lost {
+                    return accepted(answer?);
                 }
-            };
-            if !lost {
-                return accepted(answer?);
+                last = Some(answer);
             }
-            last = Some(answer);
-        }
+        })
     }
 
     /// From text, as everywhere in this crate: a second source would double the code that decodes a `Pod`, which is large.

@@ -7,6 +7,7 @@ use crate::target::{Server, TargetSnapshot};
 use bytes::Bytes;
 use dhow_types::Time;
 use dhow_write_batching::{Gather, InlineExecutor};
+use futures_util::future::BoxFuture;
 use http::{Request, Uri, header};
 use http_body_util::Full;
 use hyper::client::conn::http2;
@@ -152,21 +153,23 @@ pub async fn unverified_time(server: &str) -> Option<Time> {
     date_of(unverified_get(server, "/livez").await.ok()?.headers())
 }
 
-async fn unverified_get(server: &str, path: &str) -> Result<http::Response<Bytes>, ClientError> {
-    let bad = || ClientError::Address(server.to_owned());
-    let uri: Uri = server.parse().map_err(|_| bad())?;
-    let (Some("https"), Some(host), Some(authority)) = (uri.scheme_str(), uri.host(), uri.authority()) else {
-        return Err(bad());
-    };
-    let tls = Arc::new(dhow_pki::pinned_client_config(&["http/1.1"])?);
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let stream = dial(host, uri.port_u16().unwrap_or(443), tls, CONNECT_TIMEOUT)
-        .await
-        .map_err(|source| ClientError::Connect { server: server.to_owned(), source })?;
-    let request = Request::get(path).header(header::HOST, authority.as_str()).body(Full::new(Bytes::new()))?;
-    dhow_http::exchange(stream, request, UNVERIFIED_BYTES_MAX).await.map_err(|error| match error {
-        dhow_http::Error::Http(source) => ClientError::Http { server: server.to_owned(), source },
-        error => ClientError::Body { server: server.to_owned(), what: error.to_string() },
+fn unverified_get<'a>(server: &'a str, path: &'a str) -> BoxFuture<'a, Result<http::Response<Bytes>, ClientError>> {
+    Box::pin(async move {
+        let bad = || ClientError::Address(server.to_owned());
+        let uri: Uri = server.parse().map_err(|_| bad())?;
+        let (Some("https"), Some(host), Some(authority)) = (uri.scheme_str(), uri.host(), uri.authority()) else {
+            return Err(bad());
+        };
+        let tls = Arc::new(dhow_pki::pinned_client_config(&["http/1.1"])?);
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let stream = dial(host, uri.port_u16().unwrap_or(443), tls, CONNECT_TIMEOUT)
+            .await
+            .map_err(|source| ClientError::Connect { server: server.to_owned(), source })?;
+        let request = Request::get(path).header(header::HOST, authority.as_str()).body(Full::new(Bytes::new()))?;
+        dhow_http::exchange(stream, request, UNVERIFIED_BYTES_MAX).await.map_err(|error| match error {
+            dhow_http::Error::Http(source) => ClientError::Http { server: server.to_owned(), source },
+            error => ClientError::Body { server: server.to_owned(), what: error.to_string() },
+        })
     })
 }
 

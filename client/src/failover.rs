@@ -4,6 +4,7 @@ use crate::ClientError;
 use crate::conn::{Client, Connection};
 use crate::dial::{Windows, connect};
 use crate::target::Server;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method};
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -42,35 +43,39 @@ impl Client {
     ///
     /// A client with a [`KeepAlive`](crate::KeepAlive) also checks its only server, because its pings would take minutes
     /// to reveal a dead connection. It waits while data arrives: on a slow link, the response may follow an image.
-    pub async fn check_server(&self) {
-        let (silence, has_choice) = (self.choice().keep_alive.map(|slow| slow.silence), self.server_count() > 1);
-        if !has_choice && silence.is_none() {
-            return;
-        }
-        let Ok(connection) = self.connection().await else { return };
-        let check = self.is_ready(connection.clone());
-        let ready = match silence {
-            Some(silence) => unless_silent(check, &connection.received, silence).await,
-            None => tokio::time::timeout(CHECK_TIMEOUT, check).await.ok(),
-        };
-        if has_choice && ready != Some(true) {
-            tracing::warn!(server = connection.server.url, "leaving a control node that is not ready");
-            self.leave(&connection.server);
-        }
-        if ready.is_none() {
-            connection.task.abort();
-        }
+    pub fn check_server(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let (silence, has_choice) = (self.choice().keep_alive.map(|slow| slow.silence), self.server_count() > 1);
+            if !has_choice && silence.is_none() {
+                return;
+            }
+            let Ok(connection) = self.connection().await else { return };
+            let check = self.is_ready(connection.clone());
+            let ready = match silence {
+                Some(silence) => unless_silent(check, &connection.received, silence).await,
+                None => tokio::time::timeout(CHECK_TIMEOUT, check).await.ok(),
+            };
+            if has_choice && ready != Some(true) {
+                tracing::warn!(server = connection.server.url, "leaving a control node that is not ready");
+                self.leave(&connection.server);
+            }
+            if ready.is_none() {
+                connection.task.abort();
+            }
+        })
     }
 
     /// Moves to one of the client's servers, if that one is ready.
-    pub async fn move_to(&self, url: &str) {
-        let choice = self.choice();
-        let Some(server) = choice.servers.iter().skip(1).find(|server| server.url == url) else { return };
-        let Ok(trial) = connect(server, &choice, Windows::OF_ONE).await else { return };
-        let ready = tokio::time::timeout(CHECK_TIMEOUT, self.is_ready(trial)).await;
-        if ready == Ok(true) && self.target_mut().switch_to(server) {
-            self.inner.moved.send_replace(());
-        }
+    pub fn move_to<'a>(&'a self, url: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let choice = self.choice();
+            let Some(server) = choice.servers.iter().skip(1).find(|server| server.url == url) else { return };
+            let Ok(trial) = connect(server, &choice, Windows::OF_ONE).await else { return };
+            let ready = tokio::time::timeout(CHECK_TIMEOUT, self.is_ready(trial)).await;
+            if ready == Ok(true) && self.target_mut().switch_to(server) {
+                self.inner.moved.send_replace(());
+            }
+        })
     }
 
     async fn is_ready(&self, connection: Connection) -> bool {

@@ -7,8 +7,10 @@ use crate::ClientError;
 use crate::conn::Client;
 use crate::websocket::unreadable;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use futures_util::{SinkExt, StreamExt};
 use std::io;
+use std::pin::Pin;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_tungstenite::tungstenite::{self, Message};
 
@@ -33,58 +35,78 @@ const FRAME_BYTES_MAX: usize = 1 << 20;
 /// The beginning of a zlib stream without a dictionary.
 const ZLIB_HEADER: [u8; 2] = [0x78, 0x01];
 
+trait Local: AsyncRead + AsyncWrite + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Send> Local for S {}
+
 impl Client {
     /// Carries bytes between `local` and a port of a pod until the pod closes its side. `path` is that of the pod's
     /// `portforward`. A pod that takes no connection is [`ClientError::Forward`].
-    pub async fn forward(&self, path: &str, port: u16, local: impl AsyncRead + AsyncWrite) -> Result<(), ClientError> {
-        let (socket, server) = self.websocket(path, PROTOCOL).await?;
-        let (mut messages_out, mut messages_in) = socket.split();
-        let broken = |error: tungstenite::Error| unreadable(&server, error);
-        let (pongs, mut pings) = tokio::sync::mpsc::channel(PINGS_MAX);
-        let (mut reader, mut writer) = tokio::io::split(Box::pin(local));
-        let up = async {
-            messages_out.send(Message::Binary(open_streams(port))).await.map_err(broken)?;
-            let mut buffer = vec![0; PIECE_BYTES];
-            let mut open = true;
-            loop {
-                let frame = tokio::select! {
-                    Some(ping) = pings.recv() => control(PING, 0, &u32::to_be_bytes(ping)),
-                    read = reader.read(&mut buffer), if open => {
-                        // A local side that broke off sends no more, as one that has closed.
-                        let count = read.unwrap_or(0);
-                        open = count > 0;
-                        data(&buffer[..count], !open)
-                    }
-                };
-                messages_out.send(Message::Binary(frame)).await.map_err(broken)?;
-            }
-        };
-        let down = async {
-            let mut frames = Frames::default();
-            while let Some(message) = messages_in.next().await {
-                let Message::Binary(bytes) = message.map_err(broken)? else { continue };
-                frames.buffer.extend_from_slice(&bytes);
-                while let Some(frame) = frames.next().map_err(|error| unreadable(&server, error))? {
-                    match frame {
-                        // A local side that is gone has no use for the rest.
-                        Frame::Data(bytes) if writer.write_all(&bytes).await.is_err() => return Ok(()),
-                        Frame::Data(_) | Frame::Other => {}
-                        Frame::Failed(why) => return Err(ClientError::Forward(why)),
-                        // More of them than fit are from a server that does not wait for answers.
-                        Frame::Ping(id) => drop(pongs.try_send(id)),
-                        Frame::End => {
-                            let _gone = writer.shutdown().await;
-                            return Ok(());
+    pub async fn forward(
+        &self,
+        path: &str,
+        port: u16,
+        local: impl AsyncRead + AsyncWrite + Send,
+    ) -> Result<(), ClientError> {
+        self.forward_erased(path, port, Box::pin(local)).await
+    }
+
+    fn forward_erased<'a>(
+        &'a self,
+        path: &'a str,
+        port: u16,
+        local: Pin<Box<dyn Local + 'a>>,
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let (socket, server) = self.websocket(path, PROTOCOL).await?;
+            let (mut messages_out, mut messages_in) = socket.split();
+            let broken = |error: tungstenite::Error| unreadable(&server, error);
+            let (pongs, mut pings) = tokio::sync::mpsc::channel(PINGS_MAX);
+            let (mut reader, mut writer) = tokio::io::split(local);
+            let up = async {
+                messages_out.send(Message::Binary(open_streams(port))).await.map_err(broken)?;
+                let mut buffer = vec![0; PIECE_BYTES];
+                let mut open = true;
+                loop {
+                    let frame = tokio::select! {
+                        Some(ping) = pings.recv() => control(PING, 0, &u32::to_be_bytes(ping)),
+                        read = reader.read(&mut buffer), if open => {
+                            // A local side that broke off sends no more, as one that has closed.
+                            let count = read.unwrap_or(0);
+                            open = count > 0;
+                            data(&buffer[..count], !open)
+                        }
+                    };
+                    messages_out.send(Message::Binary(frame)).await.map_err(broken)?;
+                }
+            };
+            let down = async {
+                let mut frames = Frames::default();
+                while let Some(message) = messages_in.next().await {
+                    let Message::Binary(bytes) = message.map_err(broken)? else { continue };
+                    frames.buffer.extend_from_slice(&bytes);
+                    while let Some(frame) = frames.next().map_err(|error| unreadable(&server, error))? {
+                        match frame {
+                            // A local side that is gone has no use for the rest.
+                            Frame::Data(bytes) if writer.write_all(&bytes).await.is_err() => return Ok(()),
+                            Frame::Data(_) | Frame::Other => {}
+                            Frame::Failed(why) => return Err(ClientError::Forward(why)),
+                            // More of them than fit are from a server that does not wait for answers.
+                            Frame::Ping(id) => drop(pongs.try_send(id)),
+                            Frame::End => {
+                                let _gone = writer.shutdown().await;
+                                return Ok(());
+                            }
                         }
                     }
                 }
+                Err(unreadable(&server, "the connection to the Pod was lost"))
+            };
+            tokio::select! {
+                result = up => result,
+                result = down => result,
             }
-            Err(unreadable(&server, "the connection to the Pod was lost"))
-        };
-        tokio::select! {
-            result = up => result,
-            result = down => result,
-        }
+        })
     }
 }
 

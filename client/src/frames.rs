@@ -4,6 +4,7 @@ use crate::ClientError;
 use crate::conn::{Body, Client};
 use crate::error::refusal;
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use http::Method;
 use http_body_util::BodyExt;
 use tokio::sync::watch;
@@ -22,15 +23,17 @@ pub struct Frames {
 
 impl Client {
     /// Posts JSON, and returns the frames of the response.
-    pub async fn frames(&self, path: &str, request: Bytes) -> Result<Frames, ClientError> {
-        let moved = self.inner.moved.subscribe();
-        let response = self.stream(Method::POST, path, "*/*", Some(("application/json", request))).await?;
-        let status = response.status().as_u16();
-        if status != 200 {
-            let body = response.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-            return Err(refusal(status, &body));
-        }
-        Ok(Frames { server: self.current_server(), body: response.into_body(), buffer: BytesMut::new(), moved })
+    pub fn frames<'a>(&'a self, path: &'a str, request: Bytes) -> BoxFuture<'a, Result<Frames, ClientError>> {
+        Box::pin(async move {
+            let moved = self.inner.moved.subscribe();
+            let response = self.stream(Method::POST, path, "*/*", Some(("application/json", request))).await?;
+            let status = response.status().as_u16();
+            if status != 200 {
+                let body = response.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+                return Err(refusal(status, &body));
+            }
+            Ok(Frames { server: self.current_server(), body: response.into_body(), buffer: BytesMut::new(), moved })
+        })
     }
 }
 

@@ -6,6 +6,7 @@ use crate::conn::Client;
 use crate::target::Server;
 use crate::websocket::{Socket, unreadable};
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value as Tree, json};
@@ -52,31 +53,36 @@ pub struct SessionOutput {
 impl Client {
     /// Opens a session at `path`, which ends in `exec` or `attach` and a query. One server after the other is asked while
     /// they cannot be reached or cannot serve; a refusal is [`ClientError::Api`].
-    pub async fn session(&self, path: &str) -> Result<(SessionInput, SessionOutput), ClientError> {
-        let (socket, server) = self.websocket(path, PROTOCOL).await?;
-        let (sink, stream) = socket.split();
-        let input = SessionInput { socket: sink, server: server.clone() };
-        Ok((input, SessionOutput { socket: stream, server }))
+    pub fn session<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(SessionInput, SessionOutput), ClientError>> {
+        Box::pin(async move {
+            let (socket, server) = self.websocket(path, PROTOCOL).await?;
+            let (sink, stream) = socket.split();
+            let input = SessionInput { socket: sink, server: server.clone() };
+            Ok((input, SessionOutput { socket: stream, server }))
+        })
     }
 }
 
 impl SessionInput {
     /// Gives the program something to read.
-    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
-        for piece in bytes.chunks(PIECE_BYTES) {
-            self.send(STDIN, piece).await?;
-        }
-        Ok(())
+    pub fn write<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            for piece in bytes.chunks(PIECE_BYTES) {
+                self.send(STDIN, piece).await?;
+            }
+            Ok(())
+        })
     }
 
     /// Tells that the terminal has this size, in characters.
-    pub async fn resize(&mut self, width: u16, height: u16) -> Result<(), ClientError> {
-        self.send(RESIZE, json!({"Width": width, "Height": height}).to_string().as_bytes()).await
+    pub fn resize(&mut self, width: u16, height: u16) -> BoxFuture<'_, Result<(), ClientError>> {
+        let size = json!({"Width": width, "Height": height}).to_string();
+        Box::pin(async move { self.send(RESIZE, size.as_bytes()).await })
     }
 
     /// Ends the program's input.
-    pub async fn end(&mut self) -> Result<(), ClientError> {
-        self.send(CLOSE, &[STDIN]).await
+    pub fn end(&mut self) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(self.send(CLOSE, &[STDIN]))
     }
 
     async fn send(&mut self, channel: u8, bytes: &[u8]) -> Result<(), ClientError> {

@@ -3,6 +3,7 @@
 use crate::conn::{Client, accepted};
 use crate::{ClientError, Watcher};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Tree;
@@ -35,8 +36,8 @@ impl Client {
     }
 
     /// Reads what is at `path` in another JSON form than the object's own, such as a `Table`.
-    pub async fn get_as(&self, path: &str, accept: &str) -> Result<Tree, ClientError> {
-        self.decode(&self.read(path, accept).await?)
+    pub fn get_as<'a>(&'a self, path: &'a str, accept: &'a str) -> BoxFuture<'a, Result<Tree, ClientError>> {
+        Box::pin(async move { self.decode(&self.read(path, accept).await?) })
     }
 
     /// Creates an object in the collection at `path`.
@@ -70,8 +71,13 @@ impl Client {
     }
 
     /// Sends a request and decodes a JSON answer; fails as [`Client::text`] does.
-    pub async fn json(&self, method: Method, path: &str, body: Option<(&str, Bytes)>) -> Result<Tree, ClientError> {
-        self.decode(&self.text(method, path, body).await?)
+    pub fn json<'a>(
+        &'a self,
+        method: Method,
+        path: &'a str,
+        body: Option<(&'a str, Bytes)>,
+    ) -> BoxFuture<'a, Result<Tree, ClientError>> {
+        Box::pin(async move { self.decode(&self.text(method, path, body).await?) })
     }
 
     /// Sends a request and gives the JSON text of the answer; a refusal is [`ClientError::Api`], a broken connection under

@@ -4,6 +4,7 @@ use crate::ClientError;
 use crate::conn::{Body, Client};
 use crate::error::refusal;
 use bytes::BytesMut;
+use futures_util::future::BoxFuture;
 use http::Method;
 use http_body_util::BodyExt;
 use std::io::BufRead;
@@ -20,16 +21,18 @@ pub struct WatchLines {
 
 impl Client {
     /// Opens a watch, whose path and query say what it tells. Unlike [`Client::watch`] it ends with its connection.
-    pub async fn watch_lines(&self, path: &str) -> Result<WatchLines, ClientError> {
-        let connection = self.connection().await?;
-        let server = connection.server.url.clone();
-        let response = self.send(connection, Method::GET, path, "application/json", None).await?;
-        let status = response.status().as_u16();
-        if status != 200 {
-            let body = response.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-            return Err(refusal(status, &body));
-        }
-        Ok(WatchLines { server, body: response.into_body(), buffer: BytesMut::new() })
+    pub fn watch_lines<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<WatchLines, ClientError>> {
+        Box::pin(async move {
+            let connection = self.connection().await?;
+            let server = connection.server.url.clone();
+            let response = self.send(connection, Method::GET, path, "application/json", None).await?;
+            let status = response.status().as_u16();
+            if status != 200 {
+                let body = response.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+                return Err(refusal(status, &body));
+            }
+            Ok(WatchLines { server, body: response.into_body(), buffer: BytesMut::new() })
+        })
     }
 }
 

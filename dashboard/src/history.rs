@@ -1,5 +1,6 @@
 //! The last hour of usage figures, in bounded memory.
 
+use dhow_types::ColdSort;
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -74,7 +75,7 @@ impl History {
         let excess = self.series.len().saturating_sub(SERIES_MAX);
         // The youngest series are dropped, so that the others keep their past.
         let mut candidates: Vec<_> = self.series.iter().filter(|(subject, _)| !self.wanted.contains(subject)).collect();
-        candidates.sort_by_key(|(subject, series)| (!matches!(subject, Subject::Pod { .. }), series.len()));
+        candidates.cold_sort_by_key(|(subject, series)| (!matches!(subject, Subject::Pod { .. }), series.len()));
         let dropped: Vec<Subject> = candidates[..excess].iter().map(|(subject, _)| (*subject).clone()).collect();
         dropped.iter().for_each(|subject| drop(self.series.remove(subject)));
     }

@@ -7,6 +7,7 @@ use crate::response::Failure;
 use crate::watch::{self, Form, Update};
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, escape, resource_path};
+use dhow_tasks::boxed;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -134,7 +135,7 @@ impl Readers<'_> {
                 container: container.clone(),
                 last_time: String::new(),
             };
-            self.tasks.spawn(reader.run(source.run.subscribe(), self.refused.clone()));
+            self.tasks.spawn(boxed(reader.run(source.run.subscribe(), self.refused.clone())));
         }
         let is_full = self.sources.len() > CONTAINERS_MAX;
         if !std::mem::replace(&mut self.is_full, is_full) && is_full {

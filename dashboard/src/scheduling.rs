@@ -23,7 +23,7 @@ pub(crate) async fn explain(client: &Client, query: &Query<'_>) -> Result<Tree, 
         }
     }
     // With thousands of Pods this takes a while.
-    let judged = tokio::task::spawn_blocking(move || {
+    let judged = dhow_tasks::spawn_blocking(move || {
         dhow_controllers::explain(&Config::default(), now(), &objects, (meta::namespace(&pod), meta::name(&pod)))
     });
     let judged = judged.await.map_err(|error| Failure::new(500, "InternalError", error.to_string()))?;

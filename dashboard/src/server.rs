@@ -9,7 +9,7 @@ use crate::usage::Usage;
 use crate::{api, assets, exec, scheduling, streams};
 use dhow_client::Client;
 use dhow_gate::Query;
-use dhow_tasks::Tasks;
+use dhow_tasks::{BoxFuture, Tasks};
 use dhow_types::Time;
 use http::HeaderValue;
 use hyper::server::conn::http1;
@@ -115,7 +115,11 @@ impl Dashboard {
     }
 
     /// Serves for the rest of the process's life.
-    pub async fn serve(self) -> Infallible {
+    pub fn serve(self) -> BoxFuture<'static, Infallible> {
+        Box::pin(self.accept_connections())
+    }
+
+    async fn accept_connections(self) -> Infallible {
         let shared = &self.shared;
         tokio::select! {
             never = self.accept() => never,

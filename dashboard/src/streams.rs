@@ -9,6 +9,7 @@ use crate::watch::{self, Form};
 use crate::{api, logs};
 use dhow_api::{Tree, meta};
 use dhow_client::Client;
+use dhow_tasks::boxed;
 use futures_util::{SinkExt, StreamExt};
 use serde::Deserialize;
 use serde_json::json;
@@ -86,7 +87,7 @@ async fn serve(shared: Arc<Shared>, socket: Socket) {
                     sink.end(&failure);
                 }
             };
-            running.insert(id, tasks.spawn(stream));
+            running.insert(id, tasks.spawn(boxed(stream)));
         }
     };
     tokio::select! {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use dhow_types::{Revision, Time};
+use dhow_types::{ColdSort, Revision, Time};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -580,7 +580,7 @@ impl Definition {
     /// The served versions, the preferred one first.
     pub(super) fn served(&self) -> Vec<usize> {
         let mut served: Vec<usize> = (0..self.versions.len()).filter(|at| self.versions[*at].is_served).collect();
-        served.sort_by_key(|at| Reverse(priority(&self.versions[*at].name)));
+        served.cold_sort_by_key(|at| Reverse(priority(&self.versions[*at].name)));
         served
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
+use dhow_types::ColdSort;
 
 use super::custom::Definition;
 use super::{BUILT_IN, Kind};
@@ -114,7 +115,7 @@ impl Kinds {
     fn lists(&self) -> &Lists {
         self.0.lists.get_or_init(|| {
             let mut custom: Vec<&Arc<Defined>> = self.0.custom.values().collect();
-            custom.sort_by_key(|defined| (defined.definition.group(), defined.definition.resource()));
+            custom.cold_sort_by_key(|defined| (defined.definition.group(), defined.definition.resource()));
             let served = custom.iter().flat_map(|defined| &defined.served);
             let all: Vec<Kind> = self.0.built_in.iter().chain(served).cloned().collect();
             let mut stored: Vec<Kind> = Vec::new();

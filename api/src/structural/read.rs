@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
+use dhow_types::ColdSort;
 use serde_json::Number;
 
 use super::formats;
@@ -28,7 +29,7 @@ impl Reader {
             let node = self.node(schema);
             fields.push((self.name(name), node));
         }
-        fields.sort_by(|(a, _), (b, _)| a.cmp(b));
+        fields.cold_sort_by(|(a, _), (b, _)| a.cmp(b));
         let ty = text("type").and_then(value_type);
         let mut node = Node {
             ty,

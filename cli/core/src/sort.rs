@@ -3,6 +3,7 @@
 use crate::goform;
 use crate::jsonpath::{Template, TemplateError};
 use dhow_api::quantity::Quantity;
+use dhow_types::ColdSort;
 use serde_json::Value as Tree;
 
 /// The places of the objects when they are sorted by what a path leads to: by amount if all of that are amounts, else
@@ -21,8 +22,8 @@ pub fn order(objects: &[&Tree], path: &Template) -> Result<Vec<usize>, TemplateE
         .collect();
     let mut places: Vec<usize> = (0..objects.len()).collect();
     match amounts {
-        Some(amounts) => places.sort_by_key(|place| amounts[*place]),
-        None => places.sort_by_key(|place| values[*place].as_deref()),
+        Some(amounts) => places.cold_sort_by_key(|place| amounts[*place]),
+        None => places.cold_sort_by_key(|place| values[*place].as_deref()),
     }
     Ok(places)
 }

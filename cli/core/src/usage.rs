@@ -1,6 +1,7 @@
 //! Builds the tables of `dhow top` from `metrics.k8s.io` responses.
 
 use dhow_api::quantity::Quantity;
+use dhow_types::ColdSort;
 use serde_json::Value as Tree;
 use std::ops::Add;
 
@@ -63,7 +64,7 @@ pub const NODE_HEADING: [&str; 5] = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(byt
 pub fn nodes(metrics: &[Tree], nodes: &[Tree], order: Order) -> Vec<Vec<String>> {
     let used = |name: &str| metrics.iter().find(|one| text(one, "name") == name).map(|one| Amount::of(&one["usage"]));
     let mut found: Vec<_> = nodes.iter().map(|node| (text(node, "name"), used(text(node, "name")), node)).collect();
-    found.sort_by_key(|(name, used, _)| (used.unwrap_or_default().key(order), *name));
+    found.cold_sort_by_key(|(name, used, _)| (used.unwrap_or_default().key(order), *name));
     let share = |part: i128, whole: i128| match whole {
         0 => "<unknown>".to_owned(),
         whole => format!("{}%", part * 100 / whole),
@@ -106,7 +107,7 @@ impl PodTable {
             containers(pod).iter().map(|one| Amount::of(&one["usage"])).fold(Amount::default(), Amount::add)
         };
         let mut pods: Vec<&Tree> = metrics.iter().collect();
-        pods.sort_by_key(|pod| (sum(pod).key(self.order), text(pod, "namespace"), text(pod, "name")));
+        pods.cold_sort_by_key(|pod| (sum(pod).key(self.order), text(pod, "namespace"), text(pod, "name")));
         let mut rows = Vec::new();
         for pod in pods {
             let mut head = Vec::new();
@@ -117,7 +118,7 @@ impl PodTable {
                 continue;
             }
             let mut containers = containers(pod);
-            containers.sort_by_key(|one| Amount::of(&one["usage"]).key(self.order));
+            containers.cold_sort_by_key(|one| Amount::of(&one["usage"]).key(self.order));
             for one in containers {
                 let name = one["name"].as_str().unwrap_or_default().to_owned();
                 rows.push([head.clone(), vec![name], Amount::of(&one["usage"]).cells().to_vec()].concat());

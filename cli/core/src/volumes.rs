@@ -3,7 +3,7 @@
 use dhow_api::table::since;
 use dhow_api::{Tree, meta};
 use dhow_replication::{PromotionError, RECORD_ANNOTATION, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Record, Reports};
-use dhow_types::{NodeName, Time};
+use dhow_types::{ColdSort, NodeName, Time};
 
 /// The reason why a copy cannot be promoted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,7 +30,7 @@ pub fn rows(volumes: &[Tree], nodes: &[Tree], namespace: Option<&str>) -> Vec<Ve
             );
         }
     }
-    rows.sort_by(|a: &Vec<String>, b| a[..2].cmp(&b[..2]));
+    rows.cold_sort_by(|a: &Vec<String>, b| a[..2].cmp(&b[..2]));
     rows.insert(0, ["NAMESPACE", "CLAIM", "VOLUME", "CLASS", "SIZE", "NODE", "STATE"].map(str::to_owned).to_vec());
     rows.into_iter().map(|row| row[usize::from(namespace.is_some())..].to_vec()).collect()
 }

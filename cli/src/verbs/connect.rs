@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use dhow_cli_core::hosts::{Host, PodPort, endpoints};
 use dhow_client::{ClientError, resource_path};
 use dhow_proxy::{Dial, DialFuture, Refusal};
+use dhow_tasks::boxed;
 use serde_json::Value as Tree;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -70,11 +71,11 @@ impl Dial for ByApi {
             let PodPort { namespace, pod, port } = found.swap_remove(turn % found.len());
             let path = format!("{}/portforward", resource_path("", "v1", "pods", Some(&namespace), Some(&pod)));
             let (near, far) = tokio::io::duplex(PIPE_BYTES);
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 if let Err(err) = session.client.forward(&path, port, far).await {
                     output::error(&anyhow::Error::new(err).context(format!("port {port} of pod `{pod}`")));
                 }
-            });
+            }));
             Ok(Box::new(near) as _)
         })
     }

@@ -74,7 +74,7 @@ impl Place<'_> {
         let is_dir = self.run(&["test", "-d", path], None, async |_| ()).await? == 0;
         let to = target(path, is_dir, name.as_deref().unwrap_or("root"));
         let (pieces, typed) = mpsc::channel(PIECES_MAX);
-        let packing = tokio::task::spawn_blocking(move || pack(&from, &to.name, Pieces(pieces)));
+        let packing = dhow_tasks::spawn_blocking(move || pack(&from, &to.name, Pieces(pieces)));
         let code = self.run(&["tar", "-xmf", "-", "-C", &to.dir], Some(typed), async |_| ()).await?;
         ended(code)?;
         packing.await.context("packing was interrupted")?
@@ -83,7 +83,7 @@ impl Place<'_> {
     async fn get(&self, path: &str, to: PathBuf) -> anyhow::Result<()> {
         let (pieces, archive) = mpsc::channel::<Bytes>(PIECES_MAX);
         let asked = path.to_owned();
-        let unpacking = tokio::task::spawn_blocking(move || unpack(Archive::new(archive), &asked, &to));
+        let unpacking = dhow_tasks::spawn_blocking(move || unpack(Archive::new(archive), &asked, &to));
         let code = self
             .run(&["tar", "cf", "-", path], None, async |bytes| {
                 // Who unpacks has stopped at an error, and tells it.

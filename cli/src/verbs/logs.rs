@@ -7,6 +7,7 @@ use crate::output;
 use anyhow::{Context as _, anyhow, bail};
 use bytes::BytesMut;
 use dhow_client::{ClientError, refusal, resource_path};
+use dhow_tasks::boxed;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt as _;
 use tokio::task::JoinSet;
@@ -70,7 +71,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         let prefix = if args.prefix { format!("[pod/{pod}] ") } else { String::new() };
         let log = print(session.client.clone(), format!("{path}/log?{query}"), prefix);
         if args.follow {
-            logs.spawn(log);
+            logs.spawn(boxed(log));
         } else {
             log.await.map_err(|error| suggest_search(error, &pod))?;
         }

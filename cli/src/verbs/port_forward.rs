@@ -5,6 +5,7 @@ use crate::{output, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::ports::{Mapping, pod_port};
 use dhow_client::{ClientError, resource_path};
+use dhow_tasks::boxed;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
@@ -52,7 +53,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let path: Arc<str> = format!("{path}/portforward").into();
     let mut listeners = JoinSet::new();
     for forward in forwards {
-        listeners.spawn(serve(forward, session.clone(), path.clone()));
+        listeners.spawn(boxed(serve(forward, session.clone(), path.clone())));
     }
     tokio::select! {
         stopped = signals::stop_requested() => stopped.context("waiting for signals"),
@@ -81,7 +82,7 @@ async fn serve(forward: Forward, session: Arc<Session>, path: Arc<str>) -> anyho
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => {
                 let (stream, _) = accepted.with_context(|| format!("accepting a connection on {local}"))?;
                 output::line(format!("Handling connection for {}", local.port()));
-                connections.spawn(one(stream, session.clone(), path.clone(), remote));
+                connections.spawn(boxed(one(stream, session.clone(), path.clone(), remote)));
             }
             Some(ended) = connections.join_next() => match ended.context("forwarding was interrupted")? {
                 Ok(()) => {}

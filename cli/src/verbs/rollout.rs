@@ -5,6 +5,7 @@ use crate::output;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use dhow_client::{Event, PatchType};
+use dhow_types::ColdSort;
 use serde_json::{Value as Tree, json};
 
 const REVISION: &str = "deployment.kubernetes.io/revision";
@@ -139,7 +140,7 @@ async fn revisions(session: &Session, deployment: &Tree) -> anyhow::Result<Vec<(
         .filter(owned)
         .filter_map(|set| Some((set["metadata"]["annotations"][REVISION].as_str()?.parse().ok()?, set.clone())))
         .collect();
-    revisions.sort_by_key(|(revision, _)| *revision);
+    revisions.cold_sort_by_key(|(revision, _)| *revision);
     Ok(revisions)
 }
 

@@ -22,6 +22,7 @@ pub use referrers::OCI_SUBJECT;
 pub use sweep::{Keep, Swept};
 
 use bytes::{Bytes, BytesMut};
+use dhow_tasks::BoxFuture;
 use disk::{Digest, Disk};
 use error::{Code, Refusal};
 use http::{Method, Request, Response, StatusCode, header};
@@ -34,6 +35,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::io::AsyncReadExt as _;
+
+/// One type for all request bodies, so that the handlers are compiled once.
+type RequestBody = UnsyncBoxBody<Bytes, String>;
 
 /// Why a response body broke off.
 pub type BodyError = io::Error;
@@ -73,30 +77,32 @@ impl Registry {
     }
 
     /// Answers one request under `/v2/`.
-    pub async fn handle<B>(&self, request: Request<B>) -> Response<RegistryBody>
+    pub fn handle<B>(&self, request: Request<B>) -> BoxFuture<'_, Response<RegistryBody>>
     where
-        B: Body<Data = Bytes> + Unpin,
+        B: Body<Data = Bytes> + Send + 'static,
         B::Error: std::fmt::Display,
     {
-        let head_only = request.method() == Method::HEAD;
-        let response = match self.answer(request).await {
-            Ok(response) => response,
-            Err(refusal) => {
-                if refusal.status.is_server_error() {
-                    tracing::error!(message = %refusal.message, "registry request failed");
-                }
-                respond(refusal.status, &[(header::CONTENT_TYPE, "application/json")], refusal.to_json())
-            }
-        };
-        // HTTP/2 takes bytes after a HEAD for a broken stream (RFC 9113 §8.1.1).
-        if head_only { response.map(|_body| empty()) } else { response }
+        self.handle_erased(request.map(|body| body.map_err(|error| error.to_string()).boxed_unsync()))
     }
 
-    async fn answer<B>(&self, request: Request<B>) -> Result<Response<RegistryBody>, Refusal>
-    where
-        B: Body<Data = Bytes> + Unpin,
-        B::Error: std::fmt::Display,
-    {
+    fn handle_erased(&self, request: Request<RequestBody>) -> BoxFuture<'_, Response<RegistryBody>> {
+        Box::pin(async move {
+            let head_only = request.method() == Method::HEAD;
+            let response = match self.answer(request).await {
+                Ok(response) => response,
+                Err(refusal) => {
+                    if refusal.status.is_server_error() {
+                        tracing::error!(message = %refusal.message, "registry request failed");
+                    }
+                    respond(refusal.status, &[(header::CONTENT_TYPE, "application/json")], refusal.to_json())
+                }
+            };
+            // HTTP/2 takes bytes after a HEAD for a broken stream (RFC 9113 §8.1.1).
+            if head_only { response.map(|_body| empty()) } else { response }
+        })
+    }
+
+    async fn answer(&self, request: Request<RequestBody>) -> Result<Response<RegistryBody>, Refusal> {
         let (head, body) = request.into_parts();
         let query = head.uri.query().unwrap_or_default();
         let read = matches!(head.method, Method::GET | Method::HEAD);
@@ -181,7 +187,7 @@ impl Registry {
     /// Does what takes many look-ups on a thread for that.
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Disk) -> T + Send + 'static) -> Result<T, Refusal> {
         let disk = self.disk.clone();
-        tokio::task::spawn_blocking(move || work(&disk)).await.map_err(|error| Refusal::internal(&error))
+        dhow_tasks::spawn_blocking(move || work(&disk)).await.map_err(|error| Refusal::internal(&error))
     }
 
     async fn has_blob(&self, name: &str, digest: &Digest) -> Result<bool, Refusal> {
@@ -256,11 +262,7 @@ impl Registry {
     }
 
     /// Appends a body to an upload; `range` is the `Content-Range` of a chunk, which must begin where the upload ends.
-    async fn append<B>(&self, upload: &str, mut body: B, range: Option<&str>) -> Result<u64, Refusal>
-    where
-        B: Body<Data = Bytes> + Unpin,
-        B::Error: std::fmt::Display,
-    {
+    async fn append(&self, upload: &str, mut body: RequestBody, range: Option<&str>) -> Result<u64, Refusal> {
         self.disk.check_free_space(body.size_hint().exact().unwrap_or_default())?;
         let mut file = self.disk.upload(upload).await?;
         let mut checked = file.length();
@@ -297,12 +299,7 @@ impl Registry {
     }
 }
 
-async fn collect<B>(body: B, bytes_max: usize) -> Result<Vec<u8>, Refusal>
-where
-    B: Body<Data = Bytes>,
-    B::Error: std::fmt::Display,
-{
-    let mut body = std::pin::pin!(body);
+async fn collect(mut body: RequestBody, bytes_max: usize) -> Result<Vec<u8>, Refusal> {
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|err| {

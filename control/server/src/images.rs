@@ -25,7 +25,7 @@ use dhow_gate::User;
 use dhow_registry::{Archive, OCI_SUBJECT, Registry, RegistryBody};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Filter, From, WatchItem};
-use dhow_types::{Backoff, Chain};
+use dhow_types::{Backoff, Chain, ColdSort};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Full};
@@ -273,7 +273,7 @@ fn forget(images: &Images, repository: &str, reference: &str) -> Vec<Op> {
 fn others(images: &Images) -> Vec<Client> {
     let mut others = images.membership.known_members();
     others.retain(|member| member.id != images.membership.member.id && !member.witness);
-    others.sort_by_key(|member| !images.membership.links.is_linked(member.id));
+    others.cold_sort_by_key(|member| !images.membership.links.is_linked(member.id));
     others.iter().filter_map(|member| client_of(&images.membership, member).ok()).collect()
 }
 
@@ -450,7 +450,7 @@ pub(crate) async fn archive(images: &Images) -> Result<(Archive, Vec<String>), A
         }
     }
     let (registry, objects) = (images.registry.clone(), sweep::objects(images));
-    let archive = tokio::task::spawn_blocking(move || registry.archive(&sweep::digests_in(&objects))).await;
+    let archive = dhow_tasks::spawn_blocking(move || registry.archive(&sweep::digests_in(&objects))).await;
     let archive = archive.map_err(|error| ApiError::internal(error.to_string()))?;
     Ok((archive.map_err(|error| ApiError::internal(format!("reading the registry's files: {error}")))?, missing))
 }

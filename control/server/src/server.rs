@@ -64,19 +64,23 @@ impl Server {
 
     /// Waits until this control node has learnt that it was removed from its cluster: there is nothing left for it to
     /// do, and the error says what to do next.
-    pub async fn removed(&self) -> ServerError {
-        follow::until_removed(&self.app.membership).await;
-        self.app.membership.removed()
+    pub fn removed(&self) -> BoxFuture<'_, ServerError> {
+        Box::pin(async move {
+            follow::until_removed(&self.app.membership).await;
+            self.app.membership.removed()
+        })
     }
 
     /// Waits until this control node cannot go on: it was removed, its cluster was replaced, or its store has failed. Its
     /// process should end with the error, which says what to do.
-    pub async fn ended(&self) -> ServerError {
-        tokio::select! {
-            removed = self.removed() => removed,
-            superseded = self.app.membership.until_superseded() => superseded,
-            failure = self.app.store.replica.failed() => self.app.membership.failed(failure),
-        }
+    pub fn ended(&self) -> BoxFuture<'_, ServerError> {
+        Box::pin(async move {
+            tokio::select! {
+                removed = self.removed() => removed,
+                superseded = self.app.membership.until_superseded() => superseded,
+                failure = self.app.store.replica.failed() => self.app.membership.failed(failure),
+            }
+        })
     }
 
     /// The reason, if this control node cannot serve current data.
@@ -120,14 +124,16 @@ impl Server {
     }
 
     /// A new join token, as text for `dhow agent --token`; valid for a day.
-    pub async fn create_join_token(&self) -> Result<String, ServerError> {
-        Ok(members::create_token(&self.app.membership, TokenFor::Agents).await?.to_string())
+    pub fn create_join_token(&self) -> BoxFuture<'_, Result<String, ServerError>> {
+        Box::pin(async move { Ok(members::create_token(&self.app.membership, TokenFor::Agents).await?.to_string()) })
     }
 
     /// A new token, as text for `dhow server --join … --token`; valid for a day. With a name it is good for that
     /// control node alone, and once.
-    pub async fn create_member_token(&self, name: Option<&str>) -> Result<String, ServerError> {
-        Ok(members::create_token(&self.app.membership, TokenFor::Member(name)).await?.to_string())
+    pub fn create_member_token<'a>(&'a self, name: Option<&'a str>) -> BoxFuture<'a, Result<String, ServerError>> {
+        Box::pin(
+            async move { Ok(members::create_token(&self.app.membership, TokenFor::Member(name)).await?.to_string()) },
+        )
     }
 
     /// The store of this member, for those who embed the server or measure it.
@@ -137,7 +143,11 @@ impl Server {
 
     /// Stops in order: no new connections, watches end, requests drain, controllers rest, the store hands its lead over
     /// and closes, the links end, the audit log is flushed.
-    pub async fn stop(self) {
+    pub fn stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.stop_in_order())
+    }
+
+    async fn stop_in_order(self) {
         let Server { app, endpoint, tasks, background, links, .. } = self;
         tasks.stop(STOP_DEADLINE).await;
         background.stop(STOP_DEADLINE).await;

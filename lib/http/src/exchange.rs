@@ -6,6 +6,7 @@ use http::header::HOST;
 use http::{HeaderValue, Request, Response, Uri};
 use http_body::Body;
 use http_body_util::BodyExt;
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -14,8 +15,44 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
+type Handshake = Pin<Box<dyn Future<Output = Result<(Sender, Connection), hyper::Error>> + Send>>;
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
 /// Sends requests over one connection.
-pub type Sender<B> = http1::SendRequest<B>;
+#[derive(Debug)]
+pub struct Sender(http1::SendRequest<UnsyncBoxBody<Bytes, BoxError>>);
+
+impl Sender {
+    /// Sends a request and waits for the head of its response.
+    pub fn send_request<B>(
+        &mut self,
+        request: Request<B>,
+    ) -> impl Future<Output = hyper::Result<Response<Incoming>>> + Send + use<B>
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+        B::Error: Into<BoxError>,
+    {
+        self.0.send_request(request.map(|body| body.map_err(Into::into).boxed_unsync()))
+    }
+
+    /// Waits until the connection can take a request. Fails if it is closed.
+    pub async fn ready(&mut self) -> hyper::Result<()> {
+        self.0.ready().await
+    }
+
+    /// Returns whether the connection can take a request now.
+    pub fn is_ready(&self) -> bool {
+        self.0.is_ready()
+    }
+
+    /// Returns whether the connection is closed.
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
+}
 
 /// Does a connection's I/O until it is closed or upgraded. Requests make progress only while it is polled.
 pub type Connection = Pin<Box<dyn Future<Output = Result<(), hyper::Error>> + Send>>;
@@ -46,14 +83,17 @@ where
 }
 
 /// Starts HTTP/1.1 on a stream, with upgrades enabled. The caller drives the [`Connection`], usually in a task.
-pub async fn handshake<S, B>(stream: S) -> Result<(Sender<B>, Connection), hyper::Error>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    B: Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<BoxError>,
-{
-    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    Ok((sender, Box::pin(connection.with_upgrades())))
+pub fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Handshake {
+    handshake_erased(Box::new(stream))
+}
+
+/// Streams and bodies are boxed, because hyper's client is compiled once for each pair of their types.
+fn handshake_erased(stream: Box<dyn Stream>) -> Handshake {
+    Box::pin(async move {
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        let connection: Connection = Box::pin(connection.with_upgrades());
+        Ok((Sender(sender), connection))
+    })
 }
 
 /// Reduces an absolute URI to its path and query, and moves its authority to the `Host` header unless that is set.

@@ -1,7 +1,7 @@
 //! Requests to a URL, each over a new connection, through the environment's proxy if one applies.
 
 use crate::Error;
-use crate::exchange::{BoxError, collect, send, set_host, to_origin_form};
+use crate::exchange::{BoxError, Stream, collect, send, set_host, to_origin_form};
 use bytes::Bytes;
 use dhow_outbound::Proxies;
 use http::header::PROXY_AUTHORIZATION;
@@ -10,8 +10,8 @@ use http_body::Body;
 use hyper::body::Incoming;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use std::pin::Pin;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
 /// The transport that the caller expects. A URL with the other scheme is rejected, so a URL from an untrusted source
@@ -36,9 +36,7 @@ impl Transport {
     }
 }
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+type Connecting<'a> = Pin<Box<dyn Future<Output = Result<Box<dyn Stream>, Error>> + Send + 'a>>;
 
 /// Sends a request to its absolute URL and reads a response body of at most `limit` bytes.
 pub async fn fetch<B>(request: Request<B>, transport: &Transport, limit: usize) -> Result<Response<Bytes>, Error>
@@ -51,7 +49,7 @@ where
 
 /// Sends a request to its absolute URL and passes the response to `read`.
 pub async fn fetch_with<B, F: Future>(
-    mut request: Request<B>,
+    request: Request<B>,
     transport: &Transport,
     read: impl FnOnce(Response<Incoming>) -> F,
 ) -> Result<F::Output, Error>
@@ -59,8 +57,15 @@ where
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    let stream = connect(&mut request, transport, Proxies::system()).await?;
-    send(stream, request, read).await
+    let (parts, body) = request.into_parts();
+    let mut head = Request::from_parts(parts, ());
+    let stream = connect_erased(&mut head, transport).await?;
+    send(stream, head.map(|()| body), read).await
+}
+
+/// Keeps the code for proxies and TLS out of the callers' crates.
+fn connect_erased<'a>(head: &'a mut Request<()>, transport: &'a Transport) -> Connecting<'a> {
+    Box::pin(connect(head, transport, Proxies::system()))
 }
 
 /// Opens a connection for a request, and rewrites the request for the peer at its other end.

@@ -2,6 +2,7 @@
 
 use crate::resolver::{LookupError, Resolver};
 use crate::stagger::stagger;
+use futures_util::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -16,28 +17,32 @@ const KEEP_ALIVE: Duration = Duration::from_secs(60);
 
 /// Connects to a host by its name or address. Takes no longer than the system's own time-outs; a caller with less patience
 /// drops the future.
-pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
-    let found = Resolver::system().addresses(host).await;
-    let ips = found.map_err(|error| {
-        let kind = match error {
-            LookupError::NotFound(_) => io::ErrorKind::NotFound,
-            LookupError::Unanswered(_) => io::ErrorKind::TimedOut,
-        };
-        io::Error::new(kind, error)
-    })?;
-    let addrs: Vec<SocketAddr> = ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
-    connect_any(&addrs).await
+pub fn connect(host: &str, port: u16) -> BoxFuture<'_, io::Result<TcpStream>> {
+    Box::pin(async move {
+        let found = Resolver::system().addresses(host).await;
+        let ips = found.map_err(|error| {
+            let kind = match error {
+                LookupError::NotFound(_) => io::ErrorKind::NotFound,
+                LookupError::Unanswered(_) => io::ErrorKind::TimedOut,
+            };
+            io::Error::new(kind, error)
+        })?;
+        let addrs: Vec<SocketAddr> = ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
+        connect_any(&addrs).await
+    })
 }
 
 /// Connects to whichever of a host's addresses answers first, the first ones having a head start.
-pub async fn connect_any(addrs: &[SocketAddr]) -> io::Result<TcpStream> {
-    let attempts = in_turn(addrs).into_iter().map(TcpStream::connect);
-    let socket = stagger(attempts, HEAD_START)
-        .await
-        .map_err(|errors| errors.into_iter().next_back().unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()))?;
-    socket.set_nodelay(true)?;
-    keep_alive(&socket);
-    Ok(socket)
+pub fn connect_any(addrs: &[SocketAddr]) -> BoxFuture<'_, io::Result<TcpStream>> {
+    Box::pin(async move {
+        let attempts = in_turn(addrs).into_iter().map(TcpStream::connect);
+        let socket = stagger(attempts, HEAD_START).await.map_err(|errors| {
+            errors.into_iter().next_back().unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into())
+        })?;
+        socket.set_nodelay(true)?;
+        keep_alive(&socket);
+        Ok(socket)
+    })
 }
 
 /// The addresses with IPv6 and IPv4 in turn, so that one family's fault costs one attempt.

@@ -3,6 +3,7 @@
 use crate::connect::connect;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::BoxFuture;
 use ipnet::IpNet;
 use std::io;
 use std::net::IpAddr;
@@ -74,28 +75,32 @@ impl Proxy {
     }
 
     /// Connects to a host through the proxy (`CONNECT`).
-    pub async fn tunnel(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        let mut stream = self.connect().await?;
-        let target = join(host, port);
-        let authorization =
-            self.authorization().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
-        let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{authorization}\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let refused =
-            |why: &str| io::Error::other(format!("the proxy `{}` refuses `{target}`: {why}", self.authority()));
-        let mut head = Vec::new();
-        // The host says nothing before it is spoken to, so there is nothing behind the head.
-        while !head.ends_with(b"\r\n\r\n") {
-            if stream.read_buf(&mut head).await? == 0 || head.len() > HEAD_BYTES_MAX {
-                return Err(refused("invalid HTTP response"));
+    pub fn tunnel<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<TcpStream>> {
+        Box::pin(async move {
+            let mut stream = self.connect().await?;
+            let target = join(host, port);
+            let authorization =
+                self.authorization().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
+            let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{authorization}\r\n");
+            stream.write_all(request.as_bytes()).await?;
+            let refused =
+                |why: &str| io::Error::other(format!("the proxy `{}` refuses `{target}`: {why}", self.authority()));
+            let mut head = Vec::new();
+            // The host says nothing before it is spoken to, so there is nothing behind the head.
+            while !head.ends_with(b"\r\n\r\n") {
+                if stream.read_buf(&mut head).await? == 0 || head.len() > HEAD_BYTES_MAX {
+                    return Err(refused("invalid HTTP response"));
+                }
             }
-        }
-        let line = String::from_utf8_lossy(&head).lines().next().unwrap_or_default().to_owned();
-        match line.split(' ').nth(1) {
-            Some(status) if status.len() == 3 && status.starts_with('2') => Ok(stream),
-            Some("407") => Err(refused("authentication required; set the proxy to `http://USER:PASSWORD@HOST:PORT`")),
-            _ => Err(refused(&line)),
-        }
+            let line = String::from_utf8_lossy(&head).lines().next().unwrap_or_default().to_owned();
+            match line.split(' ').nth(1) {
+                Some(status) if status.len() == 3 && status.starts_with('2') => Ok(stream),
+                Some("407") => {
+                    Err(refused("authentication required; set the proxy to `http://USER:PASSWORD@HOST:PORT`"))
+                }
+                _ => Err(refused(&line)),
+            }
+        })
     }
 }
 

@@ -95,34 +95,40 @@ impl Resolver {
     }
 
     /// The addresses of a host, the best ones first.
-    pub async fn addresses(&self, name: &str) -> Result<Vec<IpAddr>, LookupError> {
-        let settings = self.settings();
-        match self.look_up(&settings, name, settings.candidates(name)).await {
-            Err(LookupError::NotFound(_)) if self.0.follows_files => self.by_system(name).await,
-            found => found,
-        }
+    pub fn addresses<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, LookupError>> {
+        Box::pin(async move {
+            let settings = self.settings();
+            match self.look_up(&settings, name, settings.candidates(name)).await {
+                Err(LookupError::NotFound(_)) if self.0.follows_files => self.by_system(name).await,
+                found => found,
+            }
+        })
     }
 
     /// As [`Resolver::addresses`], but a single word is looked for in the search domains only: by itself it may mean
     /// something else to whoever asks.
-    pub async fn addresses_in_domains(&self, name: &str) -> Result<Vec<IpAddr>, LookupError> {
-        let settings = self.settings();
-        let mut candidates = settings.candidates(name);
-        candidates.retain(|name| name.contains('.'));
-        match self.look_up(&settings, name, candidates).await {
-            Err(LookupError::NotFound(_)) if self.0.follows_files && is_multicast_dns(name) => {
-                self.by_system(name).await
+    pub fn addresses_in_domains<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, LookupError>> {
+        Box::pin(async move {
+            let settings = self.settings();
+            let mut candidates = settings.candidates(name);
+            candidates.retain(|name| name.contains('.'));
+            match self.look_up(&settings, name, candidates).await {
+                Err(LookupError::NotFound(_)) if self.0.follows_files && is_multicast_dns(name) => {
+                    self.by_system(name).await
+                }
+                found => found,
             }
-            found => found,
-        }
+        })
     }
 
     /// Passes a question on to the machine's name servers, a DNS message of any kind, and gives their answer. `None`: they
     /// have none. One that came by TCP goes on by TCP, since its answer may be long.
-    pub async fn forward(&self, question: Bytes, tcp: bool) -> Option<Bytes> {
-        let settings = self.settings();
-        let _turn = self.0.questions.acquire().await;
-        forward(&settings, &self.servers(&settings), question, tcp || settings.tcp).await
+    pub fn forward(&self, question: Bytes, tcp: bool) -> BoxFuture<'_, Option<Bytes>> {
+        Box::pin(async move {
+            let settings = self.settings();
+            let _turn = self.0.questions.acquire().await;
+            forward(&settings, &self.servers(&settings), question, tcp || settings.tcp).await
+        })
     }
 
     /// The domains in which the machine's programs look for short names.

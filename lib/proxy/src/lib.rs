@@ -62,20 +62,22 @@ struct Target {
 }
 
 /// Serves clients until it is dropped; their connections end with it.
-pub async fn serve(listener: TcpListener, dial: Arc<dyn Dial>) {
-    let mut clients = JoinSet::new();
-    loop {
-        tokio::select! {
-            accepted = listener.accept(), if clients.len() < CLIENTS_MAX => match accepted {
-                Ok((socket, _)) => drop(clients.spawn(client(socket, dial.clone()))),
-                Err(error) => {
-                    tracing::warn!(%error, "accepting a proxy connection failed");
-                    tokio::time::sleep(ACCEPT_REST).await;
-                }
-            },
-            Some(_) = clients.join_next(), if !clients.is_empty() => {}
+pub fn serve(listener: TcpListener, dial: Arc<dyn Dial>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(async move {
+        let mut clients = JoinSet::new();
+        loop {
+            tokio::select! {
+                accepted = listener.accept(), if clients.len() < CLIENTS_MAX => match accepted {
+                    Ok((socket, _)) => drop(clients.spawn(client(socket, dial.clone()))),
+                    Err(error) => {
+                        tracing::warn!(%error, "accepting a proxy connection failed");
+                        tokio::time::sleep(ACCEPT_REST).await;
+                    }
+                },
+                Some(_) = clients.join_next(), if !clients.is_empty() => {}
+            }
         }
-    }
+    })
 }
 
 async fn client(mut socket: TcpStream, dial: Arc<dyn Dial>) {

@@ -4,6 +4,7 @@ use crate::Sender;
 use bytes::Bytes;
 use dhow_http::Transport;
 use dhow_types::Backoff;
+use futures_util::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, HeaderName, LAST_MODIFIED};
 use http::{Request, Response, StatusCode, Uri};
 use rusty_s3::{Credentials, S3Action, UrlStyle};
@@ -106,26 +107,31 @@ impl Bucket {
     }
 
     /// Returns an object's metadata, or `None` if the object or the bucket does not exist.
-    pub async fn head(&self, key: &str) -> Result<Option<Object>, Error> {
-        let key = self.full_key(key)?;
-        let response =
-            self.exchange(signed(&self.api.head_object(Some(&self.credentials), &key)), Bytes::new()).await?;
-        if response.status() == StatusCode::NOT_FOUND {
-            return Ok(None);
-        }
-        let response = self.successful(response)?;
-        let size = header(&response, CONTENT_LENGTH).and_then(|size| size.parse().ok());
-        let modified = header(&response, LAST_MODIFIED).and_then(|date| httpdate::parse_http_date(date).ok());
-        let modified_s = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default().as_secs();
-        Ok(Some(Object { size: size.ok_or_else(|| self.failed("an object has no Content-Length"))?, modified_s }))
+    pub fn head<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Option<Object>, Error>> {
+        Box::pin(async move {
+            let key = self.full_key(key)?;
+            let response =
+                self.exchange(signed(&self.api.head_object(Some(&self.credentials), &key)), Bytes::new()).await?;
+            if response.status() == StatusCode::NOT_FOUND {
+                return Ok(None);
+            }
+            let response = self.successful(response)?;
+            let size = header(&response, CONTENT_LENGTH).and_then(|size| size.parse().ok());
+            let modified = header(&response, LAST_MODIFIED).and_then(|date| httpdate::parse_http_date(date).ok());
+            let modified_s =
+                modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default().as_secs();
+            Ok(Some(Object { size: size.ok_or_else(|| self.failed("an object has no Content-Length"))?, modified_s }))
+        })
     }
 
     /// Deletes an object. It is not an error if there is none.
-    pub async fn delete(&self, key: &str) -> Result<(), Error> {
-        let key = self.full_key(key)?;
-        let request = signed(&self.api.delete_object(Some(&self.credentials), &key));
-        let response = self.exchange(request, Bytes::new()).await?;
-        if is_no_such_key(&response) { Ok(()) } else { self.successful(response).map(drop) }
+    pub fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let key = self.full_key(key)?;
+            let request = signed(&self.api.delete_object(Some(&self.credentials), &key));
+            let response = self.exchange(request, Bytes::new()).await?;
+            if is_no_such_key(&response) { Ok(()) } else { self.successful(response).map(drop) }
+        })
     }
 
     /// Prepends the prefix. Clients and servers normalize a URL's path, so a key that they would change is refused.
@@ -144,18 +150,21 @@ impl Bucket {
         self.successful(self.exchange(request, body).await?)
     }
 
-    pub(crate) async fn exchange(&self, request: Signed, body: Bytes) -> Result<Response<Bytes>, Error> {
-        let request = request.header(CONTENT_LENGTH, body.len()).body(body).map_err(|error| self.failed(error))?;
-        let (mut attempts, mut backoff) = (1, RETRY);
-        loop {
-            let sent = tokio::time::timeout(REQUEST_MAX, self.sender.send(request.clone(), PART_BYTES)).await;
-            let response = sent.map_err(|_| self.failed("the request timed out"))?.map_err(|why| self.failed(why))?;
-            if !response.status().is_server_error() || attempts == ATTEMPTS_MAX {
-                return Ok(response);
+    pub(crate) fn exchange(&self, request: Signed, body: Bytes) -> BoxFuture<'_, Result<Response<Bytes>, Error>> {
+        Box::pin(async move {
+            let request = request.header(CONTENT_LENGTH, body.len()).body(body).map_err(|error| self.failed(error))?;
+            let (mut attempts, mut backoff) = (1, RETRY);
+            loop {
+                let sent = tokio::time::timeout(REQUEST_MAX, self.sender.send(request.clone(), PART_BYTES)).await;
+                let response =
+                    sent.map_err(|_| self.failed("the request timed out"))?.map_err(|why| self.failed(why))?;
+                if !response.status().is_server_error() || attempts == ATTEMPTS_MAX {
+                    return Ok(response);
+                }
+                attempts += 1;
+                tokio::time::sleep(backoff.next_delay()).await;
             }
-            attempts += 1;
-            tokio::time::sleep(backoff.next_delay()).await;
-        }
+        })
     }
 
     pub(crate) fn successful(&self, response: Response<Bytes>) -> Result<Response<Bytes>, Error> {

@@ -3,6 +3,7 @@
 use crate::bucket::{PART_BYTES, header, is_no_such_key, signed};
 use crate::{Bucket, Error};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::StatusCode;
 use http::header::{CONTENT_RANGE, ETAG, RANGE};
 use std::ops::Range;
@@ -26,17 +27,19 @@ struct Version {
 
 impl Bucket {
     /// Starts to read a range of an object, as far as it exists. Returns `None` if there is no such object.
-    pub async fn download(&self, key: &str, range: Range<u64>) -> Result<Option<Download>, Error> {
-        let key = self.full_key(key)?;
-        // HTTP has no empty range.
-        let requested = range.start..range.end.max(range.start.saturating_add(1));
-        let Some((version, mut first)) = self.part(&key, &requested).await? else { return Ok(None) };
-        if range.is_empty() {
-            first.clear();
-        }
-        let rest = range.start.saturating_add(first.len() as u64)..range.end.min(version.size);
-        let first = Some(first).filter(|first| !first.is_empty());
-        Ok(Some(Download { bucket: self.clone(), key, version, first, rest }))
+    pub fn download<'a>(&'a self, key: &'a str, range: Range<u64>) -> BoxFuture<'a, Result<Option<Download>, Error>> {
+        Box::pin(async move {
+            let key = self.full_key(key)?;
+            // HTTP has no empty range.
+            let requested = range.start..range.end.max(range.start.saturating_add(1));
+            let Some((version, mut first)) = self.part(&key, &requested).await? else { return Ok(None) };
+            if range.is_empty() {
+                first.clear();
+            }
+            let rest = range.start.saturating_add(first.len() as u64)..range.end.min(version.size);
+            let first = Some(first).filter(|first| !first.is_empty());
+            Ok(Some(Download { bucket: self.clone(), key, version, first, rest }))
+        })
     }
 
     /// Reads the start of a range.

@@ -3,6 +3,7 @@
 use crate::bucket::signed;
 use crate::{Bucket, Error};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use percent_encoding::percent_decode_str;
 use rusty_s3::actions::ListObjectsV2;
 
@@ -15,42 +16,44 @@ const PAGES_MAX: usize = 10_000;
 
 impl Bucket {
     /// Returns the first `keys_max` keys that start with `prefix`, sorted.
-    pub async fn list(&self, prefix: &str, keys_max: usize) -> Result<Vec<String>, Error> {
-        let prefix = format!("{}{prefix}", self.prefix);
-        let (mut keys, mut bytes, mut token) = (Vec::new(), 0, None);
-        for _ in 0..PAGES_MAX {
-            let mut list = self.api.list_objects_v2(Some(&self.credentials));
-            list.with_prefix(prefix.as_str());
-            list.with_max_keys((keys_max - keys.len()).min(PAGE_KEYS_MAX));
-            token.take().into_iter().for_each(|token: String| list.with_continuation_token(token));
-            let response = self.send(signed(&list), Bytes::new()).await?;
-            let text = String::from_utf8_lossy(response.body());
-            // Any other document would pass for an empty listing.
-            if !text.contains("<ListBucketResult") {
-                return Err(self.failed("the response is not a listing of an S3 bucket"));
-            }
-            let page = ListObjectsV2::parse_response(response.body()).map_err(|error| self.failed(error))?;
-            // The request asks for encoded keys, because XML cannot carry every key. Not all servers comply.
-            let is_encoded = text.contains("<EncodingType>url<");
-            for object in page.contents {
-                let key = if is_encoded { decode(&object.key) } else { object.key };
-                bytes += key.len();
-                // The prefix itself is the folder marker of some tools.
-                if key.starts_with(&prefix) && key != self.prefix {
-                    keys.push(key[self.prefix.len()..].to_owned());
+    pub fn list<'a>(&'a self, prefix: &'a str, keys_max: usize) -> BoxFuture<'a, Result<Vec<String>, Error>> {
+        Box::pin(async move {
+            let prefix = format!("{}{prefix}", self.prefix);
+            let (mut keys, mut bytes, mut token) = (Vec::new(), 0, None);
+            for _ in 0..PAGES_MAX {
+                let mut list = self.api.list_objects_v2(Some(&self.credentials));
+                list.with_prefix(prefix.as_str());
+                list.with_max_keys((keys_max - keys.len()).min(PAGE_KEYS_MAX));
+                token.take().into_iter().for_each(|token: String| list.with_continuation_token(token));
+                let response = self.send(signed(&list), Bytes::new()).await?;
+                let text = String::from_utf8_lossy(response.body());
+                // Any other document would pass for an empty listing.
+                if !text.contains("<ListBucketResult") {
+                    return Err(self.failed("the response is not a listing of an S3 bucket"));
+                }
+                let page = ListObjectsV2::parse_response(response.body()).map_err(|error| self.failed(error))?;
+                // The request asks for encoded keys, because XML cannot carry every key. Not all servers comply.
+                let is_encoded = text.contains("<EncodingType>url<");
+                for object in page.contents {
+                    let key = if is_encoded { decode(&object.key) } else { object.key };
+                    bytes += key.len();
+                    // The prefix itself is the folder marker of some tools.
+                    if key.starts_with(&prefix) && key != self.prefix {
+                        keys.push(key[self.prefix.len()..].to_owned());
+                    }
+                }
+                if bytes > LISTING_BYTES_MAX {
+                    return Err(self.failed(format_args!("the listing exceeds {} MiB", LISTING_BYTES_MAX >> 20)));
+                }
+                token = page.next_continuation_token.filter(|token| !token.is_empty());
+                if token.is_none() || keys.len() >= keys_max {
+                    keys.sort_unstable();
+                    keys.truncate(keys_max);
+                    return Ok(keys);
                 }
             }
-            if bytes > LISTING_BYTES_MAX {
-                return Err(self.failed(format_args!("the listing exceeds {} MiB", LISTING_BYTES_MAX >> 20)));
-            }
-            token = page.next_continuation_token.filter(|token| !token.is_empty());
-            if token.is_none() || keys.len() >= keys_max {
-                keys.sort_unstable();
-                keys.truncate(keys_max);
-                return Ok(keys);
-            }
-        }
-        Err(self.failed(format_args!("the listing has more than {PAGES_MAX} pages")))
+            Err(self.failed(format_args!("the listing has more than {PAGES_MAX} pages")))
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::bucket::{PART_BYTES, error_code, header, signed};
 use crate::{Bucket, Error};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FusedStream;
 use futures_util::{Stream, StreamExt};
 use http::header::ETAG;
@@ -24,23 +25,29 @@ struct Parts<'a> {
 impl Bucket {
     /// Uploads an object, which appears only when it is complete. Returns its size.
     pub async fn upload(&self, key: &str, content: impl Stream<Item = io::Result<Bytes>> + Send) -> Result<u64, Error> {
-        let (key, credentials) = (self.full_key(key)?, Some(&self.credentials));
         let content = pin!(content.fuse());
-        let mut parts = Parts { content, unused: Bytes::new() };
-        let first = parts.next(self).await?;
-        if first.len() < PART_BYTES {
-            let size = first.len() as u64;
-            return self.send(signed(&self.api.put_object(credentials, &key)), first).await.map(|_| size);
-        }
-        let created = self.send(signed(&self.api.create_multipart_upload(credentials, &key)), Bytes::new()).await?;
-        let created = CreateMultipartUpload::parse_response(created.body()).map_err(|error| self.failed(error))?;
-        let uploaded = self.upload_parts(&key, created.upload_id(), first, parts).await;
-        if uploaded.is_err() {
-            let abort = signed(&self.api.abort_multipart_upload(credentials, &key, created.upload_id()));
-            // The first error is the one to report.
-            let _aborted = self.send(abort, Bytes::new()).await;
-        }
-        uploaded
+        self.upload_erased(key, content).await
+    }
+
+    fn upload_erased<'a>(&'a self, key: &'a str, content: Content<'a>) -> BoxFuture<'a, Result<u64, Error>> {
+        Box::pin(async move {
+            let (key, credentials) = (self.full_key(key)?, Some(&self.credentials));
+            let mut parts = Parts { content, unused: Bytes::new() };
+            let first = parts.next(self).await?;
+            if first.len() < PART_BYTES {
+                let size = first.len() as u64;
+                return self.send(signed(&self.api.put_object(credentials, &key)), first).await.map(|_| size);
+            }
+            let created = self.send(signed(&self.api.create_multipart_upload(credentials, &key)), Bytes::new()).await?;
+            let created = CreateMultipartUpload::parse_response(created.body()).map_err(|error| self.failed(error))?;
+            let uploaded = self.upload_parts(&key, created.upload_id(), first, parts).await;
+            if uploaded.is_err() {
+                let abort = signed(&self.api.abort_multipart_upload(credentials, &key, created.upload_id()));
+                // The first error is the one to report.
+                let _aborted = self.send(abort, Bytes::new()).await;
+            }
+            uploaded
+        })
     }
 
     async fn upload_parts(&self, key: &str, id: &str, mut part: Bytes, mut rest: Parts<'_>) -> Result<u64, Error> {

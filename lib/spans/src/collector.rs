@@ -9,6 +9,7 @@ use flate2::write::GzEncoder;
 use http::{HeaderMap, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use std::io::Write;
+use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 use tokio::time::{sleep, timeout};
 
@@ -64,30 +65,33 @@ impl Collector {
 
     /// Sends an export request in JSON, and returns the body of the response. Returns `None` if the collector refuses it
     /// with a status that rules out a retry, or after `attempts` failures.
-    pub async fn send(&mut self, body: Bytes, attempts: u32) -> Option<Bytes> {
-        let mut backoff = RETRY;
-        for attempt in 1..=attempts {
-            let posted = timeout(self.settings.answer_max, post(&self.settings, &self.transport, body.clone())).await;
-            let error = match posted.unwrap_or(Err(ExportError::Late)) {
-                Ok(answer) => {
-                    if std::mem::replace(&mut self.has_failed, false) {
-                        tracing::info!(endpoint = %self.settings.endpoint, "OTLP export recovered");
+    pub fn send(&mut self, body: Bytes, attempts: u32) -> Pin<Box<dyn Future<Output = Option<Bytes>> + Send + '_>> {
+        Box::pin(async move {
+            let mut backoff = RETRY;
+            for attempt in 1..=attempts {
+                let posted =
+                    timeout(self.settings.answer_max, post(&self.settings, &self.transport, body.clone())).await;
+                let error = match posted.unwrap_or(Err(ExportError::Late)) {
+                    Ok(answer) => {
+                        if std::mem::replace(&mut self.has_failed, false) {
+                            tracing::info!(endpoint = %self.settings.endpoint, "OTLP export recovered");
+                        }
+                        return Some(answer);
                     }
-                    return Some(answer);
+                    Err(error) => error,
+                };
+                if !std::mem::replace(&mut self.has_failed, true) {
+                    let error = Chain(&error);
+                    tracing::warn!(%error, endpoint = %self.settings.endpoint, "OTLP export failed; data may be dropped until it recovers");
                 }
-                Err(error) => error,
-            };
-            if !std::mem::replace(&mut self.has_failed, true) {
-                let error = Chain(&error);
-                tracing::warn!(%error, endpoint = %self.settings.endpoint, "OTLP export failed; data may be dropped until it recovers");
+                if !error.may_pass() || attempt == attempts {
+                    break;
+                }
+                let asked = if let ExportError::Refused { retry_after, .. } = error { retry_after } else { None };
+                sleep(backoff.next_delay().max(asked.unwrap_or_default())).await;
             }
-            if !error.may_pass() || attempt == attempts {
-                break;
-            }
-            let asked = if let ExportError::Refused { retry_after, .. } = error { retry_after } else { None };
-            sleep(backoff.next_delay().max(asked.unwrap_or_default())).await;
-        }
-        None
+            None
+        })
     }
 }
 

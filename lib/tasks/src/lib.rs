@@ -6,12 +6,13 @@
 //!
 //! Invariants: a panic in a task is logged with the task's name and ends only that task.
 
+mod erased;
 mod shares;
 
+pub use erased::{Blocking, BoxFuture, boxed, spawn_blocking};
 pub use shares::{Share, Shares};
 
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -79,7 +80,7 @@ impl Tasks {
     }
 
     /// All kinds of work are of one type for tokio, which makes 5 KB of code for each type that it is given.
-    fn start(&self, kind: &'static str, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
+    fn start(&self, kind: &'static str, work: BoxFuture<'static, ()>) {
         let group = self.inner.name;
         let inner = tokio::spawn(work);
         let abort = AbortOnDrop(inner.abort_handle());

@@ -1,5 +1,5 @@
 //! Types that all crates share: time, durations, back-off, revisions, identifiers, a seeded random number generator,
-//! and the state machine trait.
+//! a compact sort, and the state machine trait.
 //!
 //! Invariants: nothing here reads a clock, uses system randomness or does I/O. The caller supplies `Time` and the seed
 //! of an [`Rng`]. A type belongs here only if two crates must agree on it.
@@ -12,6 +12,7 @@ mod ip_pair;
 mod machine;
 mod rng;
 mod share;
+mod sort;
 mod time;
 
 pub use backoff::Backoff;
@@ -21,6 +22,7 @@ pub use ip_pair::IpPair;
 pub use machine::Machine;
 pub use rng::Rng;
 pub use share::is_within_share;
+pub use sort::ColdSort;
 pub use time::{Time, TimeError};
 
 use serde::{Deserialize, Serialize};

@@ -4,6 +4,7 @@ use crate::proxy::{Config, Event, Routing};
 use dhow_mesh::{Backends, Proto};
 use dhow_routes::{Frontend, Table};
 use dhow_switch::Switch;
+use dhow_tasks::boxed;
 use dhow_types::IpPair;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -65,8 +66,8 @@ fn open(
         switch.serve_udp(SocketAddr::new(ip, port), move |client| choose(&routing.borrow(), frontend, client))
     };
     let mut tasks = JoinSet::new();
-    tasks.spawn(serve(ips.first)?);
-    ips.second = ips.second.filter(|ip| serve(*ip).map(|task| tasks.spawn(task)).is_ok());
+    tasks.spawn(boxed(serve(ips.first)?));
+    ips.second = ips.second.filter(|ip| serve(*ip).map(|task| tasks.spawn(boxed(task))).is_ok());
     Ok((Event::Open { ips, port }, tasks))
 }
 

@@ -38,7 +38,7 @@ impl Hashing {
         let turn = self.turn(namespace)?.acquire_owned().await.map_err(|_| Busy)?;
         let place = self.running.clone().acquire_owned().await.map_err(|_| Busy)?;
         // The permits move to the thread, which goes on if the client leaves.
-        let checked = tokio::task::spawn_blocking(move || {
+        let checked = dhow_tasks::spawn_blocking(move || {
             let _permits = (turn, place);
             check()
         });

@@ -16,6 +16,7 @@ use dhow_mesh::{Backends, Proto};
 use dhow_routes::{Frontend, ObjectName, PortRef, Protocol, Source, Table};
 use dhow_spans::Tracer;
 use dhow_switch::{ServiceWatch, Switch, VacantPort};
+use dhow_tasks::boxed;
 use dhow_types::IpPair;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -191,7 +192,7 @@ impl Proxy {
             datagrams: Datagrams::default(),
             mesh_tasks: MeshTasks::default(),
         };
-        Self { routes, ports, stop, keeper: Some(tokio::spawn(keeper.run(stopped))) }
+        Self { routes, ports, stop, keeper: Some(tokio::spawn(boxed(keeper.run(stopped)))) }
     }
 
     /// Serves these routes from now on. Connections of clients and endpoints stay.
@@ -492,7 +493,7 @@ impl Keeper {
             leaves: opened.leave.subscribe(),
             closed,
         };
-        opened.tasks.push(self.tasks.spawn(acceptor.keep()));
+        opened.tasks.push(self.tasks.spawn(boxed(acceptor.keep())));
     }
 
     /// Finds the endpoints of all routes.

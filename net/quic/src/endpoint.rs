@@ -9,6 +9,7 @@ use crate::relay::socket::Socket;
 use crate::runtime::{BatchingRuntime, with_driver};
 use crate::tls::Tls;
 use crate::unread::{Readers, STREAM_WINDOW};
+use dhow_tasks::{BoxFuture, boxed};
 use parking_lot::RwLock;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{
@@ -141,8 +142,8 @@ impl Endpoint {
         let (count, strangers) = watch::channel(0);
         let readers = Readers::default();
         let callers = Callers { accepted: sender, strangers: count, readers: readers.clone() };
-        let acceptor = tokio::spawn(accept(endpoint.clone(), place, callers));
-        let sweeper = tokio::spawn(readers.clone().watch());
+        let acceptor = tokio::spawn(boxed(accept(endpoint.clone(), place, callers)));
+        let sweeper = tokio::spawn(boxed(readers.clone().watch()));
         let accepted = Mutex::new(accepted);
         let port = RwLock::new((addr, socket));
         let inner = Inner { endpoint, port, client, accepting, accepted, strangers, readers, acceptor, sweeper };
@@ -181,19 +182,23 @@ impl Endpoint {
     }
 
     /// Connects to the peer at `addr`, whose certificate must be good for `server_name`.
-    pub async fn connect(&self, addr: SocketAddr, server_name: &str) -> Result<Connection, QuicError> {
-        self.dial(addr, server_name, transport(IDLE, KEEP_ALIVE)).await
+    pub fn connect<'a>(
+        &'a self,
+        addr: SocketAddr,
+        server_name: &'a str,
+    ) -> BoxFuture<'a, Result<Connection, QuicError>> {
+        Box::pin(self.dial(addr, server_name, transport(IDLE, KEEP_ALIVE)))
     }
 
     /// Connects to a control node without keep-alives: the caller sends [`Heartbeat`](crate::Heartbeat)s. The link ends
     /// after a silence of `idle`, but not sooner than other links.
-    pub async fn connect_quiet(
-        &self,
+    pub fn connect_quiet<'a>(
+        &'a self,
         addr: SocketAddr,
-        server_name: &str,
+        server_name: &'a str,
         idle: Duration,
-    ) -> Result<Connection, QuicError> {
-        self.dial(addr, server_name, quiet_transport(idle.clamp(IDLE, QUIET_IDLE_MAX))).await
+    ) -> BoxFuture<'a, Result<Connection, QuicError>> {
+        Box::pin(self.dial(addr, server_name, quiet_transport(idle.clamp(IDLE, QUIET_IDLE_MAX))))
     }
 
     /// Connects to a node by way of the control nodes that both have a link to.
@@ -217,8 +222,12 @@ impl Endpoint {
     }
 
     /// As [`Endpoint::connect`], from control node to control node: a peer that has gone silent is given up sooner.
-    pub async fn connect_control(&self, addr: SocketAddr, server_name: &str) -> Result<Connection, QuicError> {
-        self.dial(addr, server_name, transport(CONTROL_IDLE, CONTROL_IDLE / 4)).await
+    pub fn connect_control<'a>(
+        &'a self,
+        addr: SocketAddr,
+        server_name: &'a str,
+    ) -> BoxFuture<'a, Result<Connection, QuicError>> {
+        Box::pin(self.dial(addr, server_name, transport(CONTROL_IDLE, CONTROL_IDLE / 4)))
     }
 
     async fn dial(

@@ -191,8 +191,8 @@ impl Fabric {
     }
 
     /// Serves what comes in on a connection to the control node until it ends, and says why it did.
-    pub async fn serve(&self, connection: Connection) -> QuicError {
-        serve(self.0.clone(), connection, Trust::Control).await
+    pub fn serve(&self, connection: Connection) -> BoxFuture<QuicError> {
+        Box::pin(serve(self.0.clone(), connection, Trust::Control))
     }
 
     /// Sets whether this node must expect to be cut off. If so, Services prefer the nodes that it has steady links to,

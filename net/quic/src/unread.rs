@@ -6,6 +6,7 @@
 
 use crate::connection::RESET;
 use bytes::{Buf, BytesMut};
+use dhow_types::ColdSort;
 use parking_lot::Mutex;
 use quinn::{RecvStream, VarInt};
 use std::cmp::Reverse;
@@ -105,7 +106,7 @@ impl Readers {
             }
         }
         let excess = stalled.len().saturating_sub(allowed);
-        stalled.sort_by_key(|(still, _)| Reverse(*still));
+        stalled.cold_sort_by_key(|(still, _)| Reverse(*still));
         for (still, half) in stalled.into_iter().take(excess).filter(|(still, _)| *still >= STILL_MIN) {
             tracing::warn!(seconds = still, "reset a stalled stream: too many streams have unread data");
             half.lock().reset();

@@ -8,6 +8,7 @@ mod udp;
 
 use crate::switch::Switch;
 use dhow_mesh::Proto;
+use dhow_tasks::boxed;
 use dhow_types::IpPair;
 use service_sockets::{Registration, registered};
 use std::collections::BTreeMap;
@@ -104,7 +105,7 @@ impl NodePorts {
             numbers,
             tasks: JoinSet::new(),
         };
-        let keeper = tokio::spawn(keeper.run(stopped));
+        let keeper = tokio::spawn(boxed(keeper.run(stopped)));
         (NodePorts { stop, numbers: known, keeper: Some(keeper) }, reader)
     }
 
@@ -271,7 +272,7 @@ impl Keeper {
                 let task = tcp::accept(self.switch.clone(), listener, tcp::OF_SERVICE);
                 let port = NodePort { proto: Proto::Tcp, number: tcp::OF_SERVICE };
                 let task = registered(Some(Registration::new(&self.switch, port, *at)), task);
-                self.fronts.insert(*at, self.tasks.spawn(task));
+                self.fronts.insert(*at, self.tasks.spawn(boxed(task)));
             }
         }
         self.fronts.len() == wanted.len()
@@ -319,11 +320,11 @@ impl Keeper {
         Ok(match port.proto {
             Proto::Tcp => {
                 let task = tcp::accept(switch.clone(), tcp::listen(addr)?, number);
-                self.tasks.spawn(registered(register(), task))
+                self.tasks.spawn(boxed(registered(register(), task)))
             }
             Proto::Udp => {
                 let task = udp::receive(switch.clone(), udp::open(&switch, addr, number)?, number);
-                self.tasks.spawn(registered(register(), task))
+                self.tasks.spawn(boxed(registered(register(), task)))
             }
         })
     }

@@ -489,7 +489,7 @@ impl Switch {
 
     /// Runs a task that ends with the switch at the latest.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_on(task, &self.0.runtime);
+        self.spawn_on(dhow_tasks::boxed(task), &self.0.runtime);
     }
 
     fn spawn_on(&self, task: impl Future<Output = ()> + Send + 'static, runtime: &Handle) {

@@ -156,7 +156,7 @@ where
     let code = hash.finalize().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"));
     let statement = CodeStatement { program, settings, kind: &kind, code: &code };
     verify_code(ca_pem, &statement, &signature).map_err(|error| Chain(&error).to_string())?;
-    let committed = tokio::task::spawn_blocking(move || file.commit()).await;
+    let committed = dhow_tasks::spawn_blocking(move || file.commit()).await;
     committed.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     Ok(CompiledCode { kind })
 }

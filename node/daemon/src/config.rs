@@ -13,7 +13,7 @@ use dhow_files::Access;
 use dhow_image::Registries;
 use dhow_pki::Identity;
 use dhow_spans::Tracer;
-use dhow_types::{IpPair, NodeName};
+use dhow_types::{ColdSort, IpPair, NodeName};
 
 use crate::node::address::next_address;
 use crate::{JoinError, JoinedIdentity, join};
@@ -174,7 +174,7 @@ pub async fn address_towards(server: &str) -> IpAddr {
 pub(crate) async fn address_to_server(server: &str) -> Option<IpAddr> {
     let mut addresses = addresses_of(server).await;
     // Pods have addresses of IPv4.
-    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.cold_sort_by_key(SocketAddr::is_ipv6);
     addresses.into_iter().find_map(|to| address_of_route(to).ok())
 }
 

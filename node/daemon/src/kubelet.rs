@@ -269,7 +269,7 @@ async fn report(
     make: impl FnOnce(&Shared) -> Result<Response<Body>, Refusal> + Send + 'static,
 ) -> Result<Response<Body>, Refusal> {
     let turn = shared.meters.reporting.clone().lock_owned().await;
-    let made = tokio::task::spawn_blocking(move || {
+    let made = dhow_tasks::spawn_blocking(move || {
         let _turn = turn;
         make(&shared)
     });

@@ -188,7 +188,8 @@ impl LastKnown {
             return serde_json::from_str(&text).ok();
         }
         let sealed = STANDARD.decode(text.trim_matches('"')).ok()?;
-        serde_json::from_slice(&self.key.as_ref()?.open(key, &sealed).ok()?).ok()
+        // `from_slice` would compile a second decoder for each `T`.
+        serde_json::from_str(str::from_utf8(&self.key.as_ref()?.open(key, &sealed).ok()?).ok()?).ok()
     }
 
     pub(crate) fn pods(&self) -> Vec<Arc<Pod>> {
@@ -348,7 +349,7 @@ pub(crate) async fn keep(shared: Arc<Shared>, stop: Stop) {
             shared.last_known.remove_unused(|| shared.sandboxes.known());
             shared.last_known.write().map(|()| thread_time().saturating_sub(began))
         };
-        rest = match tokio::task::spawn_blocking(write).await.map_err(io::Error::other).and_then(|written| written) {
+        rest = match dhow_tasks::spawn_blocking(write).await.map_err(io::Error::other).and_then(|written| written) {
             Ok(took) => (took * REST_TIMES).clamp(WRITE_EVERY, REST_MAX),
             Err(err) => {
                 tracing::warn!(err = %Chain(&err), "saving the state for an offline start failed");

@@ -106,7 +106,7 @@ impl AttemptDir {
         if made.is_empty() {
             return;
         }
-        let removed = tokio::task::spawn_blocking(move || {
+        let removed = dhow_tasks::spawn_blocking(move || {
             made.iter().for_each(|dir| remove(dhow_files::remove_dir_all(dir), dir));
         });
         if let Err(err) = removed.await {

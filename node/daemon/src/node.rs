@@ -479,7 +479,7 @@ impl Node {
         done("containers");
         let (layout, left) = (shared.layout.clone(), shared.sandboxes.known());
         let forget = move || left.iter().for_each(|(uid, pod)| layout.forget_secrets(uid, pod));
-        let _done = tokio::task::spawn_blocking(forget).await;
+        let _done = dhow_tasks::spawn_blocking(forget).await;
         done("secrets");
         serving.stop(STOP_DEADLINE).await;
         done("serving");

@@ -13,6 +13,7 @@ use dhow_runtime_contract::ContainerSpec;
 use dhow_spans::Tracer;
 use dhow_switch::PodNet;
 use dhow_volume::Volumes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::mpsc;
@@ -233,19 +234,19 @@ impl Engine {
 
     /// Makes the program in the file `wasm`, whose content has this digest, ready to be started. Compiles it unless
     /// that has been done before.
-    pub async fn load(&self, wasm: &Path, digest: &str) -> Result<Program, LoadError> {
-        self.inner.loader.load(wasm, digest, None).await
+    pub fn load<'a>(&'a self, wasm: &'a Path, digest: &'a str) -> BoxFuture<'a, Result<Program, LoadError>> {
+        Box::pin(self.inner.loader.load(wasm, digest, None))
     }
 
     /// As [`load`](Self::load), and sends `observer` each stage if the program has to be compiled. A stage that the
     /// channel has no room for is dropped.
-    pub async fn load_with_progress(
-        &self,
-        wasm: &Path,
-        digest: &str,
+    pub fn load_with_progress<'a>(
+        &'a self,
+        wasm: &'a Path,
+        digest: &'a str,
         observer: mpsc::Sender<CompileStage>,
-    ) -> Result<Program, LoadError> {
-        self.inner.loader.load(wasm, digest, Some(observer)).await
+    ) -> BoxFuture<'a, Result<Program, LoadError>> {
+        Box::pin(self.inner.loader.load(wasm, digest, Some(observer)))
     }
 
     /// The code that was made of programs, by their digests: bytes, and when it was made. Blocks.
@@ -254,8 +255,8 @@ impl Engine {
     }
 
     /// Removes the code of a program, unless it is in use.
-    pub async fn forget(&self, digest: &str) {
-        self.inner.loader.forget(digest).await;
+    pub fn forget<'a>(&'a self, digest: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(self.inner.loader.forget(digest))
     }
 
     /// Starts a container. What goes wrong from here on is its exit.

@@ -175,7 +175,7 @@ async fn answer(
     let said = match call {
         Ok(call) => {
             let params = params.iter().map(lift).collect::<wasmtime::Result<Vec<_>>>()?;
-            let said = tokio::task::spawn_blocking(move || call(&params)).await;
+            let said = dhow_tasks::spawn_blocking(move || call(&params)).await;
             said.unwrap_or_else(|_| Err("the device's function panicked".to_owned()))
         }
         Err(denied) => Err(denied),

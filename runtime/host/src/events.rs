@@ -9,6 +9,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use dhow_runtime_contract::{SpinComponent, SpinTrigger};
+use dhow_tasks::BoxFuture;
 use wasmtime::Store;
 use wasmtime::component::types::{ComponentFunc, ComponentItem};
 use wasmtime::component::{ComponentExportIndex, ComponentNamedList, Func, InstancePre, Lift, Lower};
@@ -138,45 +139,51 @@ impl Handler {
 /// Opens all event sources of one program: its Spin triggers, or else its messaging subscriptions. The error says which
 /// one cannot run.
 #[cfg_attr(not(any(feature = "messaging", feature = "redis")), allow(unused_variables))]
-pub async fn open_sources(
-    handlers: Option<&Handlers>,
-    template: &Template,
-    spin: Option<&SpinComponent>,
-    log: &Notes,
-) -> Result<Vec<(Handler, Source)>, String> {
-    let handler = |kind| handlers.and_then(|handlers| handlers.get(kind));
-    let mut sources = Vec::new();
-    let Some(SpinComponent { id, triggers, .. }) = spin else {
-        #[cfg(feature = "messaging")]
-        if let Some(handler) = handler(Kind::Messaging) {
-            let source = crate::services::messaging::subscribe(template, log.clone()).await?;
-            sources.extend(source.map(|source| (handler, source)));
+pub fn open_sources<'a>(
+    handlers: Option<&'a Handlers>,
+    template: &'a Template,
+    spin: Option<&'a SpinComponent>,
+    log: &'a Notes,
+) -> BoxFuture<'a, Result<Vec<(Handler, Source)>, String>> {
+    Box::pin(async move {
+        let handler = |kind| handlers.and_then(|handlers| handlers.get(kind));
+        let mut sources = Vec::new();
+        let Some(SpinComponent { id, triggers, .. }) = spin else {
+            #[cfg(feature = "messaging")]
+            if let Some(handler) = handler(Kind::Messaging) {
+                let source = crate::services::messaging::subscribe(template, log.clone()).await?;
+                sources.extend(source.map(|source| (handler, source)));
+            }
+            return Ok(sources);
+        };
+        for trigger in triggers {
+            let missing =
+                |kind, export| format!("component `{id}` has a {kind} trigger but does not export `{export}`");
+            sources.push(match trigger {
+                SpinTrigger::Cron { expression } => (
+                    handler(Kind::Cron).ok_or_else(|| missing("cron", cron::FUNCTION))?,
+                    cron::schedule(expression, log.clone()).map_err(|error| format!("component `{id}`: {error}"))?,
+                ),
+                #[cfg(feature = "redis")]
+                SpinTrigger::Redis { address, channel } => {
+                    let handler = handler(Kind::Redis).ok_or_else(|| missing("Redis", "inbound-redis"))?;
+                    let resolve = |text| template.resolve(text).map_err(|error| error.to_string());
+                    let (services, address) = (template.services().clone(), resolve(address)?);
+                    let source = crate::services::redis::trigger::subscribe(
+                        services,
+                        (&address, resolve(channel)?),
+                        log.clone(),
+                    );
+                    (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
+                }
+                #[cfg(not(feature = "redis"))]
+                SpinTrigger::Redis { .. } => {
+                    return Err(format!("component `{id}` has a Redis trigger, but this node was built without Redis"));
+                }
+            });
         }
-        return Ok(sources);
-    };
-    for trigger in triggers {
-        let missing = |kind, export| format!("component `{id}` has a {kind} trigger but does not export `{export}`");
-        sources.push(match trigger {
-            SpinTrigger::Cron { expression } => (
-                handler(Kind::Cron).ok_or_else(|| missing("cron", cron::FUNCTION))?,
-                cron::schedule(expression, log.clone()).map_err(|error| format!("component `{id}`: {error}"))?,
-            ),
-            #[cfg(feature = "redis")]
-            SpinTrigger::Redis { address, channel } => {
-                let handler = handler(Kind::Redis).ok_or_else(|| missing("Redis", "inbound-redis"))?;
-                let resolve = |text| template.resolve(text).map_err(|error| error.to_string());
-                let (services, address) = (template.services().clone(), resolve(address)?);
-                let source =
-                    crate::services::redis::trigger::subscribe(services, (&address, resolve(channel)?), log.clone());
-                (handler, source.await.map_err(|error| format!("component `{id}`: {error}"))?)
-            }
-            #[cfg(not(feature = "redis"))]
-            SpinTrigger::Redis { .. } => {
-                return Err(format!("component `{id}` has a Redis trigger, but this node was built without Redis"));
-            }
-        });
-    }
-    Ok(sources)
+        Ok(sources)
+    })
 }
 
 /// Checks that a function takes `P` and returns `result<_, E>`.

@@ -98,7 +98,7 @@ impl Files {
             Some((dir, rest)) => mode_of(&dir, &rest),
             None => self.mode_on_disk(&path),
         };
-        tokio::task::spawn_blocking(look).await.map_err(io::Error::other)?
+        dhow_tasks::spawn_blocking(look).await.map_err(io::Error::other)?
     }
 
     fn mode_on_disk(&self, path: &str) -> io::Result<u32> {

@@ -72,7 +72,7 @@ impl Device {
     async fn connect(&self, settings: Settings) -> Result<Connection, Error> {
         let permit = timeout(BUSY_MAX, self.permit.clone().acquire_owned()).await.map_err(|_| Error::Busy)?;
         let (path, permit) = (self.path.clone(), permit.expect("the semaphore is never closed"));
-        let opening = tokio::task::spawn_blocking(move || {
+        let opening = dhow_tasks::spawn_blocking(move || {
             #[allow(deprecated, reason = "it is sound with an owned descriptor, and embedders may lock an older Tokio")]
             let fd = AsyncFd::new(open_terminal(&path, settings)?).map_err(|error| classify(&error))?;
             Ok(Connection { open: Some((fd, permit)), runtime: Handle::current() })

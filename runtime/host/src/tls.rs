@@ -86,7 +86,7 @@ impl Trust {
                 Box::new(move || bundle.config(root).map_err(|error| failed(&bundle.name, error)))
             }
         };
-        tokio::task::spawn_blocking(load).await.unwrap_or_else(|error| Err(error.to_string()))
+        dhow_tasks::spawn_blocking(load).await.unwrap_or_else(|error| Err(error.to_string()))
     }
 }
 

@@ -29,6 +29,7 @@ use std::sync::{Arc, OnceLock};
 
 use dhow_client::Client;
 use dhow_outbound::{Proxies, Proxy};
+use dhow_types::ColdSort;
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::CertificateDer;
@@ -186,7 +187,7 @@ impl Registries {
             return Err(ConfigError::Setting { prefix: "garbageCollection".to_owned(), why });
         }
         let mut rules = registries.into_iter().map(|entry| rule(entry, dir)).collect::<Result<Vec<_>, _>>()?;
-        rules.sort_by_key(|rule| std::cmp::Reverse(if rule.prefix == EVERYTHING { 0 } else { rule.prefix.len() }));
+        rules.cold_sort_by_key(|rule| std::cmp::Reverse(if rule.prefix == EVERYTHING { 0 } else { rule.prefix.len() }));
         if let Some(twice) = rules.windows(2).find(|pair| pair[0].prefix == pair[1].prefix) {
             let why = "there are two entries with this prefix".to_owned();
             return Err(ConfigError::Setting { prefix: twice[0].prefix.clone(), why });

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use dhow_types::ColdSort;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
@@ -133,7 +134,7 @@ impl Keyring {
     pub(crate) fn matching(&self, authority: &str, repository: &str) -> Vec<&Credential> {
         let (host, port) = split_port(authority);
         let mut found: Vec<_> = self.entries.iter().filter(|(place, _)| place.is_for(host, port, repository)).collect();
-        found.sort_by_key(|(place, _)| std::cmp::Reverse((place.path.len(), place.host.len())));
+        found.cold_sort_by_key(|(place, _)| std::cmp::Reverse((place.path.len(), place.host.len())));
         found.into_iter().map(|(_, credential)| credential).collect()
     }
 }

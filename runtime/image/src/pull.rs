@@ -492,7 +492,7 @@ impl Pull<'_> {
         let (pieces, mut queue) = mpsc::channel::<Bytes>(PIECES_MAX);
         let target = path.to_owned();
         // Hashing and writing are work for a thread that may block.
-        let writer = tokio::task::spawn_blocking(move || {
+        let writer = dhow_tasks::spawn_blocking(move || {
             let mut file = NewFile::create(&target, Access::Public)?;
             let mut hash = Sha256::new();
             while let Some(piece) = queue.blocking_recv() {

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use dhow_client::Client;
+use dhow_tasks::BoxFuture;
 use http::{Method, StatusCode, header};
 use serde_json::{Value, json};
 
@@ -108,36 +109,38 @@ pub async fn push_spin_app(client: &Client, app: SpinApp, reference: &Reference)
 }
 
 /// Uploads layers and a configuration, each with its media type, and then their manifest.
-async fn publish(
-    client: &Client,
-    reference: &Reference,
-    (config_type, config): (&str, Value),
-    layers: Vec<(&str, Bytes)>,
-) -> Result<String, PushError> {
-    let refuse = |why| PushError::InvalidName { name: reference.to_string(), why };
-    if reference.registry.as_ref().is_some_and(|host| !client.has_server(host)) {
-        return Err(refuse("only the cluster's own registry is supported; omit the host"));
-    }
-    if reference.digest.is_some() {
-        return Err(refuse("a digest is the result of a push; specify a tag"));
-    }
-    let config = Bytes::from(config.to_string());
-    let manifest = Manifest {
-        schema_version: 2,
-        media_type: MANIFEST.to_owned(),
-        config: Descriptor::of(config_type, &config),
-        layers: layers.iter().map(|(media_type, bytes)| Descriptor::of(media_type, bytes)).collect(),
-    };
-    let registry = Registry { client, repository: &reference.repository };
-    for (layer, (_, bytes)) in manifest.layers.iter().zip(layers) {
-        registry.put_blob("layer", &layer.digest, bytes).await?;
-    }
-    registry.put_blob("configuration", &manifest.config.digest, config).await?;
-    let manifest = serde_json::to_vec(&manifest).expect("plain data serializes to JSON");
-    let digest = digest_of(&manifest);
-    let path = format!("/v2/{}/manifests/{}", reference.repository, reference.wanted());
-    registry.send("manifest", Method::PUT, &path, Some((MANIFEST, manifest.into()))).await?;
-    Ok(digest)
+fn publish<'a>(
+    client: &'a Client,
+    reference: &'a Reference,
+    (config_type, config): (&'a str, Value),
+    layers: Vec<(&'a str, Bytes)>,
+) -> BoxFuture<'a, Result<String, PushError>> {
+    Box::pin(async move {
+        let refuse = |why| PushError::InvalidName { name: reference.to_string(), why };
+        if reference.registry.as_ref().is_some_and(|host| !client.has_server(host)) {
+            return Err(refuse("only the cluster's own registry is supported; omit the host"));
+        }
+        if reference.digest.is_some() {
+            return Err(refuse("a digest is the result of a push; specify a tag"));
+        }
+        let config = Bytes::from(config.to_string());
+        let manifest = Manifest {
+            schema_version: 2,
+            media_type: MANIFEST.to_owned(),
+            config: Descriptor::of(config_type, &config),
+            layers: layers.iter().map(|(media_type, bytes)| Descriptor::of(media_type, bytes)).collect(),
+        };
+        let registry = Registry { client, repository: &reference.repository };
+        for (layer, (_, bytes)) in manifest.layers.iter().zip(layers) {
+            registry.put_blob("layer", &layer.digest, bytes).await?;
+        }
+        registry.put_blob("configuration", &manifest.config.digest, config).await?;
+        let manifest = serde_json::to_vec(&manifest).expect("plain data serializes to JSON");
+        let digest = digest_of(&manifest);
+        let path = format!("/v2/{}/manifests/{}", reference.repository, reference.wanted());
+        registry.send("manifest", Method::PUT, &path, Some((MANIFEST, manifest.into()))).await?;
+        Ok(digest)
+    })
 }
 
 /// What the program calls its system: the WASI version of a component, or preview 1 for a bare module.

@@ -85,7 +85,7 @@ impl<'a> Resource<'a> {
 /// An open connection.
 struct Connection {
     origin: (bool, String),
-    sender: dhow_http::Sender<Full<Bytes>>,
+    sender: dhow_http::Sender,
     _driver: Driver,
 }
 

@@ -14,6 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
 use dhow_spin::{AllowedHosts, HostError, VariableError, Variables};
+use dhow_tasks::BoxFuture;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
@@ -64,8 +65,10 @@ impl SpinApp {
     }
 
     /// Reads a manifest and everything that it refers to. The same files give the same image.
-    pub async fn pack(manifest: &Path) -> Result<Self, SpinAppError> {
-        pack(manifest).await.map_err(|problem| SpinAppError { manifest: manifest.to_owned(), problem })
+    pub fn pack(manifest: &Path) -> BoxFuture<'_, Result<Self, SpinAppError>> {
+        Box::pin(async move {
+            pack(manifest).await.map_err(|problem| SpinAppError { manifest: manifest.to_owned(), problem })
+        })
     }
 }
 

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use dhow_files::{Access, NewFile};
 use dhow_runtime_contract::PullPolicy;
+use dhow_tasks::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::config::file_name;
@@ -153,37 +154,44 @@ impl Store {
     }
 
     /// The program that `reference` names.
-    pub async fn pull(&self, reference: &str, policy: PullPolicy, sources: Sources<'_>) -> Result<Image, PullError> {
-        if let Some(path) = reference.strip_prefix(FILE_SCHEME) {
-            return self.read_file(reference, path, sources).await;
-        }
-        let parsed = Reference::parse(reference)?;
-        let name = parsed.to_string();
-        if policy == PullPolicy::IfNotPresent {
-            self.reread(&parsed, &name, sources).await;
-        }
-        if policy != PullPolicy::Always
-            && let Some(image) = self.present(&parsed, &name, sources).await?
-        {
-            return Ok(image);
-        }
-        if policy == PullPolicy::Never {
-            return Err(PullError::NotPresent { name });
-        }
-        let turn = self.inner.fetching.lock().entry(name.clone()).or_default().clone();
-        let held = turn.lock().await;
-        // Whoever held the turn before has fetched it.
-        let fetched = match policy {
-            PullPolicy::IfNotPresent => self.present(&parsed, &name, sources).await?,
-            _ => None,
-        };
-        let image = match fetched {
-            Some(image) => Ok(image),
-            None => pull::fetch(self, sources, &parsed, name).await,
-        };
-        drop(held);
-        self.inner.fetching.lock().retain(|_, turn| Arc::strong_count(turn) > 1);
-        image
+    pub fn pull<'a>(
+        &'a self,
+        reference: &'a str,
+        policy: PullPolicy,
+        sources: Sources<'a>,
+    ) -> BoxFuture<'a, Result<Image, PullError>> {
+        Box::pin(async move {
+            if let Some(path) = reference.strip_prefix(FILE_SCHEME) {
+                return self.read_file(reference, path, sources).await;
+            }
+            let parsed = Reference::parse(reference)?;
+            let name = parsed.to_string();
+            if policy == PullPolicy::IfNotPresent {
+                self.reread(&parsed, &name, sources).await;
+            }
+            if policy != PullPolicy::Always
+                && let Some(image) = self.present(&parsed, &name, sources).await?
+            {
+                return Ok(image);
+            }
+            if policy == PullPolicy::Never {
+                return Err(PullError::NotPresent { name });
+            }
+            let turn = self.inner.fetching.lock().entry(name.clone()).or_default().clone();
+            let held = turn.lock().await;
+            // Whoever held the turn before has fetched it.
+            let fetched = match policy {
+                PullPolicy::IfNotPresent => self.present(&parsed, &name, sources).await?,
+                _ => None,
+            };
+            let image = match fetched {
+                Some(image) => Ok(image),
+                None => pull::fetch(self, sources, &parsed, name).await,
+            };
+            drop(held);
+            self.inner.fetching.lock().retain(|_, turn| Arc::strong_count(turn) > 1);
+            image
+        })
     }
 
     /// The digest of an image whose record predates grants, unless its registry has been tried recently.
@@ -210,20 +218,27 @@ impl Store {
     }
 
     /// What a pull by this policy would come to.
-    pub async fn prospect(&self, reference: &str, policy: PullPolicy, sources: Sources<'_>) -> PullPlan {
-        if reference.starts_with(FILE_SCHEME) {
-            return PullPlan::AsksNobody;
-        }
-        let Ok(parsed) = Reference::parse(reference) else { return PullPlan::AsksNobody };
-        let rereads = policy == PullPolicy::IfNotPresent && self.to_reread(&parsed.to_string()).is_some();
-        if policy == PullPolicy::Always || rereads {
-            return PullPlan::Asks;
-        }
-        match self.present(&parsed, &parsed.to_string(), sources).await {
-            Ok(Some(image)) => PullPlan::Here(Box::new(image)),
-            Ok(None) if policy == PullPolicy::IfNotPresent => PullPlan::Asks,
-            _ => PullPlan::AsksNobody,
-        }
+    pub fn prospect<'a>(
+        &'a self,
+        reference: &'a str,
+        policy: PullPolicy,
+        sources: Sources<'a>,
+    ) -> BoxFuture<'a, PullPlan> {
+        Box::pin(async move {
+            if reference.starts_with(FILE_SCHEME) {
+                return PullPlan::AsksNobody;
+            }
+            let Ok(parsed) = Reference::parse(reference) else { return PullPlan::AsksNobody };
+            let rereads = policy == PullPolicy::IfNotPresent && self.to_reread(&parsed.to_string()).is_some();
+            if policy == PullPolicy::Always || rereads {
+                return PullPlan::Asks;
+            }
+            match self.present(&parsed, &parsed.to_string(), sources).await {
+                Ok(Some(image)) => PullPlan::Here(Box::new(image)),
+                Ok(None) if policy == PullPolicy::IfNotPresent => PullPlan::Asks,
+                _ => PullPlan::AsksNobody,
+            }
+        })
     }
 
     /// The image under a full name, if it is known and whole, and who asks may have it.
@@ -555,7 +570,7 @@ fn hex(digest: &str) -> &str {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+    dhow_tasks::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
 pub(crate) fn io_at(path: &Path) -> impl FnOnce(io::Error) -> PullError {

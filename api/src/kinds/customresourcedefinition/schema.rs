@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use dhow_types::ColdSort;
+
 use super::{paths, shape};
 use crate::field::{Fault, Faults, Path, quote};
 use crate::structural::{self, Reader, ValueType};
@@ -45,7 +47,7 @@ pub(super) fn check(path: &Path<'_>, schema: &Tree, has_status: bool, faults: &m
     }
     let before = faults.len();
     shape::check(path, schema, faults);
-    faults[before..].sort_by_key(ToString::to_string);
+    faults[before..].cold_sort_by_key(ToString::to_string);
     if faults.len() == before {
         check_defaults(path, schema, faults);
     }

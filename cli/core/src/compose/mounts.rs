@@ -6,6 +6,7 @@ use super::{Entry, FILE_BYTES_MAX, Project, Reader, VOLUME_ANNOTATION, object_na
 use crate::run::extras::{claim_spec, is_dns_name};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dhow_types::ColdSort;
 use serde_json::{Value as Tree, json};
 use std::path::Path;
 
@@ -30,7 +31,7 @@ impl Mounts {
         let mut mounts = Self::default();
         let mut volumes = service.get("volumes").items();
         // Named volumes get their names first: programs find SQLite databases and buckets by them.
-        volumes.sort_by_key(|entry| entry.raw()["type"] != "volume" || entry.raw()["source"].is_null());
+        volumes.cold_sort_by_key(|entry| entry.raw()["type"] != "volume" || entry.raw()["source"].is_null());
         for entry in &volumes {
             if mounts.add_volume(context, name, entry).is_none() {
                 entry.skip();

@@ -3,7 +3,7 @@
 use super::page::Page;
 use dhow_api::table::human_duration;
 use dhow_api::{Tree, meta};
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
@@ -35,7 +35,7 @@ pub(super) fn list(tree: &Tree) -> &[Tree] {
 pub(super) fn sorted(tree: &Tree) -> Vec<(&str, &Tree)> {
     let mut fields: Vec<(&str, &Tree)> =
         tree.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value)).collect();
-    fields.sort_by_key(|(key, _)| *key);
+    fields.cold_sort_by_key(|(key, _)| *key);
     fields
 }
 
@@ -141,7 +141,7 @@ pub(super) fn events(page: &mut Page, events: &[Tree], now: Time) {
     page.line(1, "----\t------\t----\t----\t-------");
     let mut sorted: Vec<&Tree> = events.iter().collect();
     let at = |event: &Tree| Time::parse(text(&event["lastTimestamp"])).ok();
-    sorted.sort_by_key(|event| at(event));
+    sorted.cold_sort_by_key(|event| at(event));
     for event in sorted {
         let component = match text(&event["source"]["component"]) {
             "" => text(&event["reportingComponent"]),

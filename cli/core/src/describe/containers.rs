@@ -4,6 +4,7 @@ use super::common::{NONE, list, scalar, sorted, text, text_or_none, time, truth}
 use super::page::Page;
 use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort;
 
 /// The object that a list of containers belongs to.
 #[derive(Clone, Copy)]
@@ -240,7 +241,7 @@ fn amount(reference: &Tree, container: &Tree) -> String {
 
 fn mounts(page: &mut Page, container: &Tree) {
     let mut mounts: Vec<&Tree> = list(&container["volumeMounts"]).iter().collect();
-    mounts.sort_by_key(|mount| text(&mount["mountPath"]));
+    mounts.cold_sort_by_key(|mount| text(&mount["mountPath"]));
     page.line(2, if mounts.is_empty() { format!("Mounts:\t{NONE}") } else { "Mounts:".to_owned() });
     for mount in mounts {
         let access = if mount["readOnly"] == true { "ro" } else { "rw" };

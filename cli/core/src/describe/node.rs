@@ -5,6 +5,7 @@ use super::common::{NONE, age, annotations, labels, list, names, scalar, sorted,
 use super::page::Page;
 use dhow_api::quantity::Quantity;
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort;
 
 const ROLE: &str = "node-role.kubernetes.io/";
 
@@ -129,7 +130,7 @@ fn pods(page: &mut Page, object: &Object<'_>) {
         _ => Allocatable(&object.tree["status"]["capacity"]),
     };
     let mut pods: Vec<&Tree> = object.related(0).iter().collect();
-    pods.sort_by_key(|pod| (meta::namespace(pod), meta::name(pod)));
+    pods.cold_sort_by_key(|pod| (meta::namespace(pod), meta::name(pod)));
     page.line(0, format!("Non-terminated Pods:\t({} in total)", pods.len()));
     page.line(1, "Namespace\tName\t\tCPU Requests\tCPU Limits\tMemory Requests\tMemory Limits\tAge");
     page.line(1, "---------\t----\t\t------------\t----------\t---------------\t-------------\t---");

@@ -6,6 +6,7 @@ use super::containers::{self, ContainerContext};
 use super::page::Page;
 use super::volumes;
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort;
 
 pub(super) fn pod(page: &mut Page, object: &Object<'_>) {
     let tree = object.tree;
@@ -98,7 +99,7 @@ pub(super) fn template(page: &mut Page, template: &Tree) {
 
 fn tolerations(page: &mut Page, title: &str, tolerations: &Tree) {
     let mut tolerations: Vec<&Tree> = list(tolerations).iter().collect();
-    tolerations.sort_by_key(|toleration| text(&toleration["key"]));
+    tolerations.cold_sort_by_key(|toleration| text(&toleration["key"]));
     if tolerations.is_empty() {
         page.line(0, format!("{title}:\t{NONE}"));
     }

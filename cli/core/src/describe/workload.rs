@@ -6,6 +6,7 @@ use super::page::Page;
 use super::pod;
 use crate::selector;
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort;
 
 const REVISION: &str = "deployment.kubernetes.io/revision";
 
@@ -58,7 +59,7 @@ pub(super) fn deployment(page: &mut Page, object: &Object<'_>) {
     pod::template(page, &spec["template"]);
     conditions(page, status);
     let mut owned: Vec<&Tree> = object.related(0).iter().filter(|set| is_controlled_by(set, tree)).collect();
-    owned.sort_by_key(|set| meta::creation_timestamp(set));
+    owned.cold_sort_by_key(|set| meta::creation_timestamp(set));
     let revision = |tree: &Tree| meta::annotation(tree, REVISION).map(str::to_owned);
     let (new, old): (Vec<&Tree>, Vec<&Tree>) = owned.into_iter().partition(|set| revision(set) == revision(tree));
     page.line(0, format!("OldReplicaSets:\t{}", named_sets(&old)));

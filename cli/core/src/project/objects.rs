@@ -1,6 +1,7 @@
 //! Turns a project's manifests and its built images into the objects to apply.
 
 use crate::run::{Application, RunOptions};
+use dhow_types::ColdSort;
 use serde_json::Value as Tree;
 use std::collections::BTreeMap;
 
@@ -48,7 +49,7 @@ pub fn plan(mut objects: Vec<Tree>, images: &Images) -> Plan {
             }
         });
     }
-    objects.sort_by_key(|object| FIRST.iter().position(|kind| object["kind"] == *kind).unwrap_or(FIRST.len()));
+    objects.cold_sort_by_key(|object| FIRST.iter().position(|kind| object["kind"] == *kind).unwrap_or(FIRST.len()));
     Plan { objects, unused }
 }
 

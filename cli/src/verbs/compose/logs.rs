@@ -7,6 +7,7 @@ use crate::verbs::logs::print;
 use anyhow::Context as _;
 use dhow_cli_core::compose::status::{has_ended, has_run, service_of};
 use dhow_client::Event;
+use dhow_tasks::boxed;
 use serde_json::Value as Tree;
 use std::collections::BTreeMap;
 use tokio::task::JoinSet;
@@ -85,7 +86,7 @@ pub(super) async fn follow(stack: &Stack, services: &[String], query: &str) -> a
             may_end = true;
             if has_run(pod) && *followed != run {
                 *followed = run;
-                logs.spawn(log(stack, pod, &query));
+                logs.spawn(boxed(log(stack, pod, &query)));
             }
         }
     }

@@ -9,6 +9,7 @@ use dhow_cli_core::project::development::{Development, Existing, OWNER, claim_pr
 use dhow_cli_core::project::objects::Images;
 use dhow_client::{ClientError, Method, resource_path};
 use dhow_image::DEVELOPMENT_REPOSITORIES;
+use dhow_types::ColdSort;
 use serde_json::{Value as Tree, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -154,7 +155,7 @@ impl Owned {
         if !self.development.keeps_volumes {
             self.remove_claims(&others).await?;
         }
-        containers.sort_by_key(|at| at.resource.kind == "Namespace");
+        containers.cold_sort_by_key(|at| at.resource.kind == "Namespace");
         for at in containers {
             match inventory::content(&self.session, at).await? {
                 Some(other) => output::note(format!("{} is kept, because of {other}", at.label())),

@@ -8,6 +8,7 @@ use dhow_cli_core::project::endpoint::{Endpoint, Kind, Protocol, is_local_host};
 use dhow_cli_core::project::rollout::is_serving;
 use dhow_cli_core::selector;
 use dhow_client::resource_path;
+use dhow_tasks::boxed;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
@@ -84,7 +85,7 @@ impl Proxy {
         let port = listener.local_addr().context("getting the local port")?.port();
         let shared = Arc::new(Shared { session, destination: watch::Sender::default(), gate: Arc::default() });
         let mut accepting = JoinSet::new();
-        accepting.spawn(accept(listener, shared.clone()));
+        accepting.spawn(boxed(accept(listener, shared.clone())));
         Ok(Self { port, shared, _accepting: accepting })
     }
 
@@ -125,7 +126,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     loop {
         tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => drop(connections.spawn(shared.clone().serve(stream))),
+                Ok((stream, _)) => drop(connections.spawn(boxed(shared.clone().serve(stream)))),
                 Err(_) => sleep(RETRY).await,
             },
             // The client sees its own connection fail.
@@ -198,10 +199,10 @@ impl Shared {
         let mut response = sender.send_request(request).await.context("the Pod did not respond")?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let server = hyper::upgrade::on(&mut response);
-            tokio::spawn(async {
+            tokio::spawn(boxed(async {
                 copy_bidirectional(&mut TokioIo::new(client.await?), &mut TokioIo::new(server.await?)).await?;
                 anyhow::Ok(())
-            });
+            }));
         }
         Ok(response)
     }
@@ -230,11 +231,11 @@ impl Shared {
         let port = pod_port(&Mapping { local: 0, remote: Port::Number(*port) }, Some(&service), pod)?;
         let (client, path) = (client.clone(), format!("{collection}/{}/portforward", name_of(pod)));
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             if let Err(err @ dhow_client::ClientError::Forward(_)) = client.forward(&path, port, far).await {
                 crate::output::note(format!("warning: connecting to port {port} of the Pod failed: {err}"));
             }
-        });
+        }));
         Ok(Box::new(near))
     }
 }

@@ -5,6 +5,7 @@ use crate::output;
 use crate::project::rollout::{Location, present, uid};
 use dhow_cli_core::project::rollout::container_statuses;
 use dhow_client::{Event, Method, resource_path};
+use dhow_tasks::boxed;
 use http_body_util::BodyExt as _;
 use serde_json::Value as Tree;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,7 @@ pub(super) struct Stream {
 impl Stream {
     pub(super) fn new(session: Arc<Session>, selector: String) -> Self {
         let mut tasks = JoinSet::new();
-        tasks.spawn(outages(session.clone()));
+        tasks.spawn(boxed(outages(session.clone())));
         Self { session, selector, objects: watch::Sender::default(), namespaces: BTreeSet::new(), tasks }
     }
 
@@ -45,13 +46,13 @@ impl Stream {
         let namespaces: Vec<String> = objects.iter().map(|at| at.namespace.clone()).collect();
         self.objects.send_replace(objects);
         for namespace in namespaces.into_iter().filter(|namespace| self.namespaces.insert(namespace.clone())) {
-            self.tasks.spawn(
+            self.tasks.spawn(boxed(
                 events(self.session.clone(), namespace.clone(), self.objects.subscribe())
                     .with_subscriber(NoSubscriber::new()),
-            );
-            self.tasks.spawn(
+            ));
+            self.tasks.spawn(boxed(
                 logs(self.session.clone(), namespace, self.selector.clone()).with_subscriber(NoSubscriber::new()),
-            );
+            ));
         }
     }
 }
@@ -138,7 +139,7 @@ async fn logs(session: Arc<Session>, namespace: String, selector: String) {
                     continue;
                 }
                 let path = format!("{pods}/{}/log?follow=true&container={}", name_of(&pod), escape(&container));
-                tasks.spawn(print_log(session.clone(), path, container));
+                tasks.spawn(boxed(print_log(session.clone(), path, container)));
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Compilation errors, with the wording and source snippet that clients expect.
 
+use dhow_types::ColdSort;
 use std::fmt;
 
 /// More faults than these are counted and not told.
@@ -24,7 +25,7 @@ pub struct Issues {
 
 impl Issues {
     pub(crate) fn new(text: &str, mut found: Vec<Issue>) -> Issues {
-        found.sort_by_key(|issue| issue.at);
+        found.cold_sort_by_key(|issue| issue.at);
         Issues { text: text.to_owned(), found }
     }
 

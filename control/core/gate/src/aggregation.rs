@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::kinds::{DEFINITIONS, Kinds};
 use dhow_api::{Tree, discovery, meta};
+use dhow_types::ColdSort;
 use serde_json::{Map, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -49,7 +50,7 @@ impl Remotes {
     pub fn read(view: &dyn View) -> Remotes {
         let mut all: Vec<Remote> =
             view.list(API_SERVICES).iter().filter_map(|object| Remote::read(&object.tree())).collect();
-        all.sort_by_key(|remote| (Reverse(remote.priority.0), remote.group.clone(), Reverse(remote.priority.1)));
+        all.cold_sort_by_key(|remote| (Reverse(remote.priority.0), remote.group.clone(), Reverse(remote.priority.1)));
         Remotes(all)
     }
 

@@ -14,6 +14,7 @@ use crate::audit::verb;
 use crate::request::{RequestInfo, Target};
 use crate::view::View;
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort;
 use std::sync::Arc;
 
 const FLOW_SCHEMAS: &str = "flowschemas.flowcontrol.apiserver.k8s.io";
@@ -140,7 +141,7 @@ impl Flows {
         let schemas = all(FLOW_SCHEMAS, "FlowSchema");
         // One whose level is not there speaks of nothing.
         let mut schemas: Vec<(i64, Schema)> = schemas.iter().filter_map(|tree| Schema::read(tree, &levels)).collect();
-        schemas.sort_by(|one, other| (one.0, &one.1.name).cmp(&(other.0, &other.1.name)));
+        schemas.cold_sort_by(|one, other| (one.0, &one.1.name).cmp(&(other.0, &other.1.name)));
         Flows { schemas: schemas.into_iter().map(|(_, schema)| schema).collect(), levels }
     }
 

@@ -5,6 +5,7 @@ use crate::streams::service::{self, Connection};
 use bytes::Bytes;
 use dhow_api::{Tree, meta};
 use dhow_gate::webhook::{ClientConfig, Endpoint};
+use dhow_http::Sender;
 use dhow_pki::Trust;
 use http::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Request, Response, StatusCode, Uri};
@@ -26,7 +27,6 @@ const IDLE_MAX: usize = 25;
 /// How long they wait.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-type Sender = dhow_http::Sender<Full<Bytes>>;
 /// A connection, and since when it waits.
 type Idle = (Instant, Sender);
 

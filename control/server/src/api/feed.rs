@@ -87,7 +87,7 @@ impl Feeds {
         work: impl FnOnce(&mut Hub) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let mut hub = self.hub.clone().lock_owned().await;
-        tokio::task::spawn_blocking(move || work(&mut hub)).await.map_err(internal)
+        dhow_tasks::spawn_blocking(move || work(&mut hub)).await.map_err(internal)
     }
 
     async fn frame(&self, had: Vec<u64>, wanted: Vec<Line>) -> Result<Bytes, ApiError> {
@@ -96,7 +96,7 @@ impl Feeds {
             let _turn = turn;
             feed::frame(&had, &wanted)
         };
-        tokio::task::spawn_blocking(compress).await.map_err(internal)?.map_err(internal)
+        dhow_tasks::spawn_blocking(compress).await.map_err(internal)?.map_err(internal)
     }
 
     /// Builds the catalog and keeps it current, until it has missed changes.

@@ -79,7 +79,7 @@ pub(super) fn stream(
 ) -> mpsc::Receiver<io::Result<Bytes>> {
     let (send, pieces) = mpsc::channel(PIECES_QUEUE_MAX);
     // It ends when the client does: then nobody takes its pieces.
-    drop(tokio::task::spawn_blocking(move || {
+    drop(dhow_tasks::spawn_blocking(move || {
         let mut out = io::BufWriter::with_capacity(PIECE_BYTES, Pieces(send));
         if let Err(error) = file::write(&mut out, snapshot, images.as_ref(), volumes) {
             let (Pieces(send), _unsent) = out.into_parts();
@@ -129,7 +129,7 @@ impl Stream for Download {
                 if let Some(backups) = self.backups.take() {
                     let bytes = self.bytes;
                     // It is written to the disk: not on a thread that answers requests.
-                    drop(tokio::task::spawn_blocking(move || backups.note_fetched(now(), bytes)));
+                    drop(dhow_tasks::spawn_blocking(move || backups.note_fetched(now(), bytes)));
                 }
             }
         }

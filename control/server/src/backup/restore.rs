@@ -40,7 +40,16 @@ pub fn restore(backup: &Path, data_dir: &Path, key_file: Option<&Path>) -> Resul
 
 /// Restores as [`restore`] does, from a stream that errors call `backup`.
 pub fn restore_from(
-    file: impl Read,
+    mut file: impl Read,
+    backup: &Path,
+    data_dir: &Path,
+    key_file: Option<&Path>,
+) -> Result<Restored, ServerError> {
+    restore_erased(&mut file, backup, data_dir, key_file)
+}
+
+fn restore_erased(
+    file: &mut dyn Read,
     backup: &Path,
     data_dir: &Path,
     key_file: Option<&Path>,

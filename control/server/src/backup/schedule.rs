@@ -71,7 +71,7 @@ async fn repeat<F: Future<Output = Result<(), String>>>(
 async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), String> {
     let (snapshot, writer) = (membership.store.replica.snapshot().await, backups.clone());
     let written =
-        tokio::task::spawn_blocking(move || writer.write(snapshot, now())).await.map_err(|error| error.to_string())?;
+        dhow_tasks::spawn_blocking(move || writer.write(snapshot, now())).await.map_err(|error| error.to_string())?;
     let file = written.map_err(|error| format!("`{}`: {}", backups.dir.display(), Chain(&error)))?;
     info!(file = %file.display(), "wrote a backup of the state, without images");
     Ok(())

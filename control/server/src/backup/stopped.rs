@@ -84,10 +84,10 @@ impl StoppedNode {
     }
 
     /// Writes a backup. Blocks.
-    pub fn back_up(&self, out: &mut impl Write, with_images: bool) -> std::io::Result<()> {
+    pub fn back_up(&self, mut out: &mut dyn Write, with_images: bool) -> std::io::Result<()> {
         let archive = || Registry::open(self.dir.join("registry"))?.archive(&images::digests_of(self.store.state()));
         file::write(
-            out,
+            &mut out,
             self.store.snapshot(),
             with_images.then(archive).transpose()?.as_ref(),
             file::Volumes::default(),

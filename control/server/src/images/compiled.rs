@@ -360,7 +360,7 @@ fn if_there<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = dhow_tasks::spawn_blocking(work).await;
     done.unwrap_or_else(|error| Err(ApiError::internal(format!("the compiler task failed: {error}"))))
 }
 

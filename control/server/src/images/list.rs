@@ -5,6 +5,7 @@ use crate::images::Images;
 use crate::protocol::response::{self, ApiResponse, Style};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort;
 use serde_json::json;
 
 /// The images that a tag names, by name and tag.
@@ -13,7 +14,7 @@ pub(super) fn tagged(images: &Images) -> Vec<Record> {
     let mut records: Vec<Record> = state.list(IMAGES, None).map(|object| Record::read(&object.tree())).collect();
     drop(state);
     records.retain(|record| record.reference != record.digest);
-    records.sort_by(|a, b| (&a.repository, &a.reference).cmp(&(&b.repository, &b.reference)));
+    records.cold_sort_by(|a, b| (&a.repository, &a.reference).cmp(&(&b.repository, &b.reference)));
     records
 }
 

@@ -41,7 +41,7 @@ async fn sweep(images: &Arc<Images>) {
         return;
     }
     let (registry, objects) = (images.registry.clone(), objects(images));
-    let swept = tokio::task::spawn_blocking(move || {
+    let swept = dhow_tasks::spawn_blocking(move || {
         let untagged = if registry.is_low_on_space() { Duration::ZERO } else { UNTAGGED_AGE_MAX };
         registry.sweep(Keep { used: &digests_in(&objects), untagged })
     });

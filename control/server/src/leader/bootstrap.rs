@@ -16,6 +16,7 @@ use dhow_gate::options::DeleteOptions;
 use dhow_gate::rbac::refresh_default_role;
 use dhow_gate::write::{self as plan, Name, Part};
 use dhow_state::Key;
+use dhow_tasks::boxed;
 use futures_util::future::try_join_all;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -38,7 +39,7 @@ pub(crate) async fn ensure(leader: &Arc<Leader>) -> Result<(), ApiError> {
     }
     // In a task of their own, for another processor: they cost as much as all the others.
     let mut definitions = JoinSet::new();
-    definitions.spawn(define_kinds(leader.clone()));
+    definitions.spawn(boxed(define_kinds(leader.clone())));
     let namespace = |name| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
     let namespaces = try_join_all(NAMESPACES.map(|name| create_missing(leader, namespace(name))));
     try_join!(

@@ -20,7 +20,7 @@ use dhow_gate::user::{CONTROL_NODES, CONTROL_USER_PREFIX};
 use dhow_pki::KeyId;
 use dhow_quic::{BiStream, Connection, Endpoint, Opened, QuicError, StreamHeader};
 use dhow_store::{Peers, Replica, Snapshot, ThreadHandle};
-use dhow_tasks::{Stop, Tasks};
+use dhow_tasks::{Stop, Tasks, boxed};
 use dhow_types::Backoff;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -430,7 +430,7 @@ impl Links {
         loop {
             tokio::select! {
                 opened = connection.opened() => match opened {
-                    Ok(opened) => drop(streams.spawn(self.clone().receive(from, opened))),
+                    Ok(opened) => drop(streams.spawn(boxed(self.clone().receive(from, opened)))),
                     Err(error) => return error,
                 },
                 Some(_) = streams.join_next(), if !streams.is_empty() => {}

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dhow_gate::write::{ServiceRanges, claims};
 use dhow_pki::{KeyId, San};
 use dhow_state::{Expect, Key, Object, Op, State};
+use dhow_types::ColdSort;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::fmt;
@@ -138,7 +139,7 @@ pub(crate) fn read(object: &Object) -> Option<Member> {
 /// All members, by number.
 pub(crate) fn all(state: &State) -> Vec<Member> {
     let mut members: Vec<Member> = state.list(MEMBERS, None).filter_map(|object| read(object)).collect();
-    members.sort_by_key(|member| member.id);
+    members.cold_sort_by_key(|member| member.id);
     members
 }
 

@@ -18,6 +18,7 @@ use dhow_gate::options::{At, list_options};
 use dhow_gate::write::{Name, key_of};
 use dhow_gate::{Query, ResourceRequest, Verb};
 use dhow_state::Object;
+use dhow_tasks::boxed;
 use futures_util::{StreamExt, stream};
 use http::HeaderMap;
 use http::header::ACCEPT;
@@ -83,7 +84,7 @@ impl NodeSummaries {
             }
         };
         *kept = Some((Instant::now(), summary.clone()));
-        drop(tokio::spawn(release_when_stale(slot.clone())));
+        drop(tokio::spawn(boxed(release_when_stale(slot.clone()))));
         Some(summary)
     }
 
@@ -114,7 +115,7 @@ async fn ask(metrics: &Metrics, node: &str) -> Result<Summary, ApiError> {
     }
     let body = Limited::new(answer.into_body(), SUMMARY_BYTES_MAX).collect().await;
     let body = body.map_err(|error| ApiError::internal(error.to_string()))?;
-    let parsed = tokio::task::spawn_blocking(move || Summary::parse(&body.to_bytes())).await;
+    let parsed = dhow_tasks::spawn_blocking(move || Summary::parse(&body.to_bytes())).await;
     parsed
         .map_err(|error| ApiError::internal(error.to_string()))?
         .map_err(|error| ApiError::internal(error.to_string()))

@@ -638,10 +638,10 @@ async fn open_store(
     store.encryption = Some(keys.encryption.clone());
     if !member.witness {
         // Read while the disk works: the first write needs it.
-        drop(tokio::task::spawn_blocking(dhow_api::schema::table));
+        drop(dhow_tasks::spawn_blocking(dhow_api::schema::table));
     }
     let peers = Arc::new(links.clone());
-    let opening = tokio::task::spawn_blocking(move || Replica::open_on(thread, store, peers)).await;
+    let opening = dhow_tasks::spawn_blocking(move || Replica::open_on(thread, store, peers)).await;
     let opened = opening.map_err(|error| ServerError::Refused(format!("opening the store: {error}")))?;
     match opened {
         Ok(replica) => Ok((replica, links, keys)),

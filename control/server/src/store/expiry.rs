@@ -19,7 +19,7 @@ pub(crate) async fn sweep(store: Arc<Store>) {
         while store.is_leader() && store.clock.is_steady() {
             let reader = store.clone();
             // Many take a while to read: not on a thread that answers requests.
-            let Ok(ops) = tokio::task::spawn_blocking(move || expired(&reader)).await else { return };
+            let Ok(ops) = dhow_tasks::spawn_blocking(move || expired(&reader)).await else { return };
             let more = ops.len() == SWEEP_MAX;
             if ops.is_empty() {
                 break;

@@ -15,6 +15,7 @@ use dhow_logs::{
     NODE_SEARCH_PATH, Newest, NodePage, NodeSearch, PAGE_BYTES_MAX, Page, Query, Scope, Warning, WarningReason, record,
 };
 use dhow_state::Key;
+use dhow_tasks::boxed;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -166,12 +167,12 @@ fn holding(shares: impl Send + 'static, body: Body) -> Body {
     let unsent = Arc::new(Mutex::new(Some(Box::pin(pieces.try_flatten()))));
     let expiring = Arc::downgrade(&unsent);
     // The body is not polled while the client does not read.
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         sleep(SEND_MAX).await;
         if let Some(unsent) = expiring.upgrade() {
             *unsent.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
-    });
+    }));
     response::streamed(stream::poll_fn(move |context| {
         match unsent.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
             Some(pieces) => pieces.poll_next_unpin(context),

@@ -4,6 +4,7 @@ use crate::streams::spdy;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use dhow_tasks::boxed;
 use futures_util::{Sink, SinkExt, Stream, StreamExt};
 use std::future::Future;
 use std::io;
@@ -164,7 +165,7 @@ where
         }
         let (input, pieces) = mpsc::channel(MESSAGES_QUEUE_MAX);
         inputs.push(input);
-        tasks.spawn(forward(dial(port), channel, pieces, send.clone()));
+        tasks.spawn(boxed(forward(dial(port), channel, pieces, send.clone())));
     }
     drop(send);
     let down = async {

@@ -10,7 +10,7 @@ use crate::{
     Owners, Path, Source, Table,
 };
 use dhow_api::{Tree, meta};
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -192,7 +192,7 @@ impl Objects {
         self.add_ingresses(&mut parts, &owners);
         self.add_gateways(&mut parts, &owners, facts);
         let Parts { mut builder, mut built, mut keys } = parts;
-        keys.sort_by(|one, other| (one.since, &one.owner.name).cmp(&(other.since, &other.owner.name)));
+        keys.cold_sort_by(|one, other| (one.since, &one.owner.name).cmp(&(other.since, &other.owner.name)));
         for KeyUse { port, host, secret, client_check, owner, .. } in keys {
             let (one_label, by) = (owner.kind == "Ingress", owner.name.clone());
             let certificate = HostCertificate { host, one_label, secret: secret.clone(), client_check, by };
@@ -229,7 +229,7 @@ impl Objects {
     pub(crate) fn served_ingresses(&self) -> Vec<&Ingress> {
         let classes = IngressClasses::read(self.classes.values());
         let mut served: Vec<&Ingress> = self.ingresses.values().filter(|ingress| classes.have(ingress)).collect();
-        served.sort_by_key(|ingress| ingress.created);
+        served.cold_sort_by_key(|ingress| ingress.created);
         served
     }
 

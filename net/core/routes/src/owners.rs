@@ -6,7 +6,7 @@
 
 use crate::{Host, ObjectName, Problem};
 use dhow_api::{Tree, meta};
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -139,7 +139,7 @@ impl Owners {
     /// Decides between claims. The result is valid for each host whose overlapping claims are all given.
     pub fn new<'a>(claims: impl IntoIterator<Item = &'a HostClaim>, is_strict: impl Fn(&str) -> bool) -> Self {
         let mut claims: Vec<&HostClaim> = claims.into_iter().filter(|claim| claim.host != Host::Any).collect();
-        claims.sort_by_key(|claim| (claim.since, &claim.by));
+        claims.cold_sort_by_key(|claim| (claim.since, &claim.by));
         let mut oldest: BTreeMap<&str, HostOwner> = BTreeMap::new();
         for claim in claims {
             let owner = oldest.entry(claim.host.key()).or_insert_with(|| HostOwner {

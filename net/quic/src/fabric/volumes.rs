@@ -1,6 +1,7 @@
 //! Streams that carry replicated volumes between nodes.
 
 use dhow_switch::NetError;
+use dhow_tasks::BoxFuture;
 use dhow_types::NodeName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -29,18 +30,25 @@ impl Fabric {
     }
 
     /// Opens a stream to the copy of a volume on another node.
-    pub async fn open_volume(&self, node: &NodeName, handle: &str, epoch: u64) -> Result<BiStream, NetError> {
-        let header = &StreamHeader::Volume { epoch, handle: handle.to_owned() };
-        let open = |connection: Connection| async move {
-            let mut stream = connection.open(header).await?;
-            match stream.read_u8().await {
-                Ok(_) => Ok(Some(stream)),
-                // A refusal resets the stream. That is no reason to give up the connection.
-                Err(_) if !connection.is_closed() => Ok(None),
-                Err(error) => Err(lost(error)),
-            }
-        };
-        self.0.ask(node, open).await?.ok_or(NetError::Refused)
+    pub fn open_volume<'a>(
+        &'a self,
+        node: &'a NodeName,
+        handle: &'a str,
+        epoch: u64,
+    ) -> BoxFuture<'a, Result<BiStream, NetError>> {
+        Box::pin(async move {
+            let header = &StreamHeader::Volume { epoch, handle: handle.to_owned() };
+            let open = |connection: Connection| async move {
+                let mut stream = connection.open(header).await?;
+                match stream.read_u8().await {
+                    Ok(_) => Ok(Some(stream)),
+                    // A refusal resets the stream. That is no reason to give up the connection.
+                    Err(_) if !connection.is_closed() => Ok(None),
+                    Err(error) => Err(lost(error)),
+                }
+            };
+            self.0.ask(node, open).await?.ok_or(NetError::Refused)
+        })
     }
 }
 

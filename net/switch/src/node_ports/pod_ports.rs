@@ -7,7 +7,7 @@ use crate::pod::PodNet;
 use crate::policy::{Contact, Verdict};
 use crate::switch::Switch;
 use dhow_mesh::{Backends, Proto};
-use dhow_tasks::Shares;
+use dhow_tasks::{Shares, boxed};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -58,7 +58,7 @@ impl HostPorts {
         let (mut tasks, tell) = (JoinSet::new(), Arc::new(tell));
         for port in ports {
             let (net, tell) = (net.clone(), tell.clone());
-            tasks.spawn(async move { keep_open(&net, port, |event| tell(port, event)).await });
+            tasks.spawn(boxed(async move { keep_open(&net, port, |event| tell(port, event)).await }));
         }
         Self { _tasks: tasks }
     }

@@ -1,7 +1,7 @@
 //! Selects the images to remove when the disk fills. Like a kubelet, it removes unused images, least recently used
 //! first, until enough space is free.
 
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 
 /// How full the disk is that the images lie on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub fn reclaim(now: Time, disk: Disk, policy: Policy, mut images: Vec<StoredImag
     let wished_free = (u128::from(disk.capacity) * u128::from(100 - policy.low_percent.min(100)) / 100) as u64;
     let mut plan = Reclaim { wanted: wished_free.saturating_sub(disk.available), ..Reclaim::default() };
     images.retain(|image| !image.in_use && now.ms_since(image.used) >= policy.min_age_ms);
-    images.sort_by(|a, b| (a.used, &a.digest).cmp(&(b.used, &b.digest)));
+    images.cold_sort_by(|a, b| (a.used, &a.digest).cmp(&(b.used, &b.digest)));
     for image in images {
         if plan.freed >= plan.wanted {
             break;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
-use dhow_types::{IpPair, Uid};
+use dhow_types::{ColdSort, IpPair, Uid};
 use ipnet::{Ipv4Net, Ipv6Net};
 
 /// The pod addresses of one node.
@@ -45,7 +45,7 @@ impl Ipam {
         let mut ranges = vec![usable(first).ok_or_else(bad)?];
         let next = ranges[0].start;
         ranges.extend(texts.filter_map(|text| usable(text.parse().ok()?)));
-        ranges.sort_by_key(|range| range.start);
+        ranges.cold_sort_by_key(|range| range.start);
         Ok(Self { ranges, next, second, taken: BTreeMap::new(), by_pod: BTreeMap::new() })
     }
 

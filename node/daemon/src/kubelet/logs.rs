@@ -176,7 +176,7 @@ impl LogReader {
         loop {
             // Asked before reading: what was written before the end is read after it.
             let may_grow = self.options.follow && running();
-            let work = tokio::task::spawn_blocking(move || {
+            let work = dhow_tasks::spawn_blocking(move || {
                 let step = self.step();
                 (step, self)
             });

@@ -161,7 +161,7 @@ impl Exporter {
             return;
         }
         let exporter = self.clone();
-        let work = tokio::task::spawn_blocking(move || logs.iter().for_each(|log| exporter.read_log(log, writer)));
+        let work = dhow_tasks::spawn_blocking(move || logs.iter().for_each(|log| exporter.read_log(log, writer)));
         if let Err(err) = work.await {
             tracing::error!(%err, "reading logs for export panicked");
         }
@@ -203,7 +203,7 @@ impl Exporter {
         }
         let records: u64 = batch.iter().map(|chunk| chunk.records).sum();
         let (node, common) = (node.clone(), collector.settings().attributes.clone());
-        let response = match tokio::task::spawn_blocking(move || otlp::encode(&batch, node.as_str(), &common)).await {
+        let response = match dhow_tasks::spawn_blocking(move || otlp::encode(&batch, node.as_str(), &common)).await {
             Ok(body) => collector.send(body.into(), u32::MAX).await,
             Err(_) => None,
         };

@@ -17,7 +17,7 @@ use dhow_api::Tree;
 use dhow_logs::{FairQueue, Retention, Source};
 use dhow_metrics::{Page, plain};
 use dhow_tasks::Stop;
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
@@ -108,7 +108,7 @@ impl Retained {
             return;
         }
         // Every log's newest file comes first, and small ones before large ones: a verbose sidecar displaces nothing.
-        files.sort_by_key(|file| (file.rotation, file.bytes, Reverse(file.attempt)));
+        files.cold_sort_by_key(|file| (file.rotation, file.bytes, Reverse(file.attempt)));
         let metadata = Metadata { version: VERSION, deleted_ms: now.as_ms(), pod: source };
         let (path, text) =
             (self.metadata_path(&metadata.pod), serde_json::to_vec(&metadata).expect("it is serializable"));
@@ -151,7 +151,7 @@ impl Retained {
     pub(super) async fn keep_expiring(self: Arc<Self>, stop: Stop) {
         loop {
             let retained = self.clone();
-            if let Err(err) = tokio::task::spawn_blocking(move || retained.expire(now())).await {
+            if let Err(err) = dhow_tasks::spawn_blocking(move || retained.expire(now())).await {
                 tracing::error!(%err, "removing expired logs panicked");
             }
             if stop.or(tokio::time::sleep(EXPIRE_EVERY)).await.is_none() {
@@ -194,7 +194,7 @@ impl Retained {
                 None => remove(fs::remove_file(&path), &path),
             }
         }
-        pods.sort_by_key(|(metadata, _)| metadata.deleted_ms);
+        pods.cold_sort_by_key(|(metadata, _)| metadata.deleted_ms);
         for (metadata, bytes) in pods {
             let files = logs.remove(&metadata.pod.uid).unwrap_or_default();
             self.insert(index, metadata, bytes, files);

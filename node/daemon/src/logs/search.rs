@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use dhow_logs::record::{Record, first_boundary, records, stamp};
 use dhow_logs::{Filter, Line, Newest, NodePage, NodeSearch, QueryError, Scope, Source};
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 
 use crate::clock::now;
 use crate::logs::files::{self, LogFile};
@@ -68,7 +68,7 @@ pub(crate) async fn run(shared: Arc<Shared>, search: NodeSearch) -> Result<Strin
     };
     let cancel = CancelOnDrop::default();
     let cancelled = cancel.0.clone();
-    let work = tokio::task::spawn_blocking(move || {
+    let work = dhow_tasks::spawn_blocking(move || {
         let _share = share;
         let scan = Scan::new(&filter, Instant::now() + TIME_MAX, BYTES_MAX, &cancelled);
         let page = scan.run(select(&shared, &filter, &scopes), shared.logs.retained.dir());
@@ -118,7 +118,7 @@ impl<'a> Scan<'a> {
     }
 
     fn run(mut self, mut files: Vec<(Arc<Source>, LogFile)>, retained: &Path) -> NodePage {
-        files.sort_by_key(|(_, file)| (Reverse(file.modified), file.rotation));
+        files.cold_sort_by_key(|(_, file)| (Reverse(file.modified), file.rotation));
         let mut incomplete = None;
         for (source, log) in &files {
             if self.is_too_old(&stamp(log.modified + MODIFIED_SLACK_MS)) {

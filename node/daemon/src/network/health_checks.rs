@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dhow_mesh::{HealthCheck, ServiceId};
 use dhow_switch::Switch;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, boxed};
 use dhow_types::IpPair;
 use http::{Request, Response, StatusCode, header};
 use http_body_util::Full;
@@ -52,7 +52,7 @@ pub(crate) async fn serve(switch: Switch, host: IpPair, stop: Stop) {
             match dhow_switch::listen(*at) {
                 Ok(listener) => {
                     let mut tasks = JoinSet::new();
-                    tasks.spawn(accept(switch.clone(), listener, (service.clone(), at.port())));
+                    tasks.spawn(boxed(accept(switch.clone(), listener, (service.clone(), at.port()))));
                     entry.insert(tasks);
                 }
                 Err(error) => {
@@ -82,7 +82,7 @@ async fn accept(switch: Switch, listener: TcpListener, port: (ServiceId, u16)) {
             continue;
         };
         let (switch, port) = (switch.clone(), port.clone());
-        askers.spawn(async move {
+        askers.spawn(boxed(async move {
             let service = service_fn(move |_: Request<Incoming>| {
                 let mut checks = switch.health_checks().into_iter();
                 let check = checks.find(|check| (&check.service, check.port) == (&port.0, port.1));
@@ -95,7 +95,7 @@ async fn accept(switch: Switch, listener: TcpListener, port: (ServiceId, u16)) {
                 tracing::debug!(%error, "health check connection failed");
             }
             drop(slot);
-        });
+        }));
     }
 }
 

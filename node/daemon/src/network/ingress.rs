@@ -15,7 +15,7 @@ use dhow_ingress::{Config, Event as PortEvent, Proxy, Routes};
 use dhow_routes::gateway::{AssumeResolved, GROUP, RouteKind};
 use dhow_routes::{Frontend, HostPorts, INGRESS_PORTS, Kind, ObjectName, Objects, SERVICE_PORTS};
 use dhow_switch::{NodePort, Switch};
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, boxed};
 use dhow_types::Chain;
 use futures_util::future::{Fuse, FutureExt as _};
 use serde_json::json;
@@ -59,7 +59,7 @@ pub(crate) async fn serve(
     let mut watches = JoinSet::new();
     let (changed, mut changes) = mpsc::channel(CHANGES_MAX);
     for &kind in kinds {
-        watches.spawn(follow(shared.feed.clone(), kind, changed.clone()));
+        watches.spawn(boxed(follow(shared.feed.clone(), kind, changed.clone())));
     }
     saved::keep_only(&shared.last_known, kinds);
     let mut has_waited = false;

@@ -17,7 +17,7 @@ use dhow_client::{Client, jitter};
 use dhow_files::Access;
 use dhow_quic::{Connection, Endpoint, Fabric, Heartbeat};
 use dhow_switch::Switch;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, boxed};
 use dhow_types::{Backoff, Chain, NodeName};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
@@ -216,7 +216,7 @@ impl ControlNodes {
             });
             for control in wanted {
                 let link = links.clone().stay_connected(control.clone(), self.clone());
-                kept.entry(control).or_insert_with(|| tasks.spawn(link));
+                kept.entry(control).or_insert_with(|| tasks.spawn(boxed(link)));
             }
             while tasks.try_join_next().is_some() {}
             if !matches!(stop.or(known.changed()).await, Some(Ok(()))) {

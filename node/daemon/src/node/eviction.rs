@@ -99,7 +99,7 @@ async fn observe(shared: &Arc<Shared>, mut live: Vec<LivePod>, all: bool) -> Obs
     });
     let work: Vec<(usize, PodPaths)> = due.collect();
     if !work.is_empty() {
-        let walked = tokio::task::spawn_blocking(move || {
+        let walked = dhow_tasks::spawn_blocking(move || {
             let mut scan = Scan::default();
             work.into_iter().map(|(at, places)| (at, measure(&places, &mut scan))).collect::<Vec<_>>()
         });

@@ -9,7 +9,7 @@ use dhow_agent::EventKind;
 use dhow_agent::images::{self, Disk, Policy, StoredImage};
 use dhow_image::{Kept, Store, Thresholds};
 use dhow_tasks::Stop;
-use dhow_types::{Chain, Time};
+use dhow_types::{Chain, ColdSort, Time};
 use serde_json::{Value, json};
 
 use crate::clock::now;
@@ -83,7 +83,7 @@ async fn collect(shared: &Shared) {
 pub(crate) async fn reclaim(shared: &Shared) {
     let (layout, attempts) = (shared.layout.clone(), shared.sandboxes.attempts());
     let retained = shared.logs.retained.clone();
-    let pruned = tokio::task::spawn_blocking(move || {
+    let pruned = dhow_tasks::spawn_blocking(move || {
         retained.relieve_pressure();
         for (pod, container, attempt, runs) in attempts {
             let first_kept = if runs { attempt } else { attempt.saturating_add(1) };
@@ -106,7 +106,7 @@ async fn free(shared: &Shared, thresholds: Thresholds) -> Option<(Disk, u64, u64
     let in_use = shared.sandboxes.images();
     in_use.iter().for_each(|digest| store.touch(digest));
     let (listing, engine) = (store.clone(), shared.engine.clone());
-    let found = tokio::task::spawn_blocking(move || {
+    let found = dhow_tasks::spawn_blocking(move || {
         let disk = disk_of(listing.dir());
         Ok::<_, std::io::Error>((disk, listing.list()?, engine.compiled()?))
     });
@@ -169,7 +169,7 @@ fn disk_of(dir: &Path) -> Option<Disk> {
 /// `status.images` of the node.
 pub(crate) fn node_images(store: &Store) -> Value {
     let mut images = store.images();
-    images.sort_by(|a, b| b.size.cmp(&a.size).then_with(|| a.names.cmp(&b.names)));
+    images.cold_sort_by(|a, b| b.size.cmp(&a.size).then_with(|| a.names.cmp(&b.names)));
     images.truncate(TOLD_MAX);
     let told = images.into_iter().map(|image| {
         // As a kubelet: by digest first.

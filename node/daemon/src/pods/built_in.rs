@@ -46,7 +46,7 @@ impl BuiltIn {
                 dhow_files::write(&file, &wasm, Access::Public)?;
                 Ok::<_, io::Error>(wasm.len() as u64)
             };
-            let size = tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??;
+            let size = dhow_tasks::spawn_blocking(write).await.map_err(io::Error::other)??;
             let digest = (self.digest)();
             Ok::<_, io::Error>(Image {
                 reference: self.name.to_owned(),

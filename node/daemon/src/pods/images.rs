@@ -219,7 +219,7 @@ impl Images {
 
     /// A program that lies in a container's files.
     pub(crate) async fn in_container(&self, file: WritableFile) -> Result<Image, String> {
-        let found = tokio::task::spawn_blocking(move || file.open()).await.map_err(|err| err.to_string())?;
+        let found = dhow_tasks::spawn_blocking(move || file.open()).await.map_err(|err| err.to_string())?;
         let found = found.map_err(|err| format!("cannot read the program: {err}"))?;
         // It stays open until it has been read, so this is the file that was found.
         let name = format!("file://{}", found.path().display());

@@ -48,7 +48,7 @@ pub(crate) async fn program(
     }
     let path = dir.join(FILE);
     let turn = LINKING.acquire().await.expect("the semaphore is never closed");
-    let linking = tokio::task::spawn_blocking({
+    let linking = dhow_tasks::spawn_blocking({
         let (path, alone) = (path.clone(), alone.clone());
         move || {
             let _turn = turn;

@@ -21,7 +21,7 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, ContainerRef, In, Out, PodRef};
 use dhow_client::Event;
 use dhow_runtime_contract::Exit;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, boxed};
 use dhow_types::{Machine, NodeName, Time, Uid};
 use futures_util::FutureExt;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -131,12 +131,12 @@ pub(crate) async fn keep_running(shared: Arc<Shared>, mut ipam: Ipam, stop: Stop
     while !stop.is_stopped() {
         let mut work = JoinSet::new();
         let (events, pods) = mpsc::channel(PODS_QUEUE_MAX);
-        work.spawn(watch_pods(shared.feed.clone(), shared.node.clone(), events, stop.clone()));
+        work.spawn(boxed(watch_pods(shared.feed.clone(), shared.node.clone(), events, stop.clone())));
         let runner = Runner::new(shared.clone(), ipam.clone());
         let evictor = Evictor::new(shared.thresholds.clone());
-        work.spawn(eviction::run(shared.clone(), evictor, runner.answers.clone(), stop.clone()));
-        work.spawn(usage::sample(shared.clone(), runner.answers.clone(), stop.clone()));
-        work.spawn(runner.run(pods, stop.clone()));
+        work.spawn(boxed(eviction::run(shared.clone(), evictor, runner.answers.clone(), stop.clone())));
+        work.spawn(boxed(usage::sample(shared.clone(), runner.answers.clone(), stop.clone())));
+        work.spawn(boxed(runner.run(pods, stop.clone())));
         let pause = tokio::select! {
             ended = work.join_next() => {
                 if !matches!(ended, Some(Err(_))) {

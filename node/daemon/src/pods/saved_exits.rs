@@ -41,7 +41,7 @@ pub(crate) async fn save(shared: &Shared, at: &ContainerRef, attempt: u32, exit:
         std::fs::write(&path, record).map(|()| path)
     };
     let turn = WRITES.acquire().await.expect("the semaphore is never closed");
-    let written = tokio::task::spawn_blocking(write).await.ok()?;
+    let written = dhow_tasks::spawn_blocking(write).await.ok()?;
     drop(turn);
     let path = written.inspect_err(|err| tracing::debug!(%err, "saving a container's exit failed")).ok()?;
     if exit.code == 0 && init_containers(&pod).last() == Some(&*at.container) && !volumes::in_memory(&pod) {
@@ -57,7 +57,7 @@ pub(crate) async fn save(shared: &Shared, at: &ContainerRef, attempt: u32, exit:
 pub(crate) async fn sync(path: PathBuf) {
     // The file, its directory, and the parent of that directory, which may be new.
     let sync = move || path.ancestors().take(3).try_for_each(|path| std::fs::File::open(path)?.sync_all());
-    if let Ok(Err(err)) = tokio::task::spawn_blocking(sync).await {
+    if let Ok(Err(err)) = dhow_tasks::spawn_blocking(sync).await {
         tracing::debug!(%err, "syncing a container's exit failed");
     }
 }

@@ -88,7 +88,7 @@ pub(crate) async fn tear_down(shared: &Arc<Shared>, pod: PodRef, object: Option<
     }
     let removal = Removal { layout: shared.layout.clone(), pod: pod.clone(), keep };
     let (retaining, object) = (shared.clone(), object.filter(|_| keep == Keep::Nothing));
-    let removed = tokio::task::spawn_blocking(move || {
+    let removed = dhow_tasks::spawn_blocking(move || {
         object.iter().for_each(|object| retaining.logs.retain(&retaining.layout, object));
         match volumes {
             Some(volumes) => volumes.remove(removal),

@@ -28,7 +28,7 @@ impl TerminationMessage {
         // Most never looked at their files: nothing was made.
         let left = match file.filter(WritableFile::may_exist) {
             None => String::new(),
-            Some(file) => tokio::task::spawn_blocking(move || file.read_end()).await.unwrap_or_default(),
+            Some(file) => dhow_tasks::spawn_blocking(move || file.read_end()).await.unwrap_or_default(),
         };
         let log = match log.filter(|_| left.is_empty() && exit.code != 0) {
             None => String::new(),

@@ -132,7 +132,7 @@ async fn tell(shared: &Shared, at: &ContainerRef, attempt: u32) -> Option<Mount>
     let sockets = net.listeners().into_iter().map(|(proto, addr)| format!("{proto}\t{addr}\n").to_lowercase());
     let sockets: String = sockets.collect();
     let (layout, known, container) = (shared.layout.clone(), shared.sandboxes.disk_of(&at.uid), at.container.clone());
-    let rooms = tokio::task::spawn_blocking(move || rooms(&pod, &container, &volumes, &layout, &known));
+    let rooms = dhow_tasks::spawn_blocking(move || rooms(&pod, &container, &volumes, &layout, &known));
     let written = async {
         write(&dir, dhow_toolbox::VOLUMES_FILE, rooms.await?).await?;
         write(&dir, dhow_toolbox::SOCKETS_FILE, sockets).await?;

@@ -136,7 +136,7 @@ async fn reclaim(
         if shared.sandboxes.uses(&dir) {
             return Err("a Pod on this node still uses it".to_owned());
         }
-        let removed = tokio::task::spawn_blocking(move || remove_dir(&dir)).await;
+        let removed = dhow_tasks::spawn_blocking(move || remove_dir(&dir)).await;
         removed.map_err(|err| err.to_string())?.map_err(|err| err.to_string())?;
     }
     release(&shared.client, name, volume).await

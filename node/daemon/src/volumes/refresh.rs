@@ -14,7 +14,7 @@ use dhow_agent::volumes::{self, TokenRequest};
 use dhow_agent::{EventKind, PodEvent, PodRef, granted};
 use dhow_api::Tree;
 use dhow_client::Client;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, boxed};
 use dhow_types::Uid;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -181,7 +181,7 @@ impl Refresher {
         watched.pods.insert(uid.clone());
         if watched.task.is_none() && !watched.immutable && watching < WATCHES_MAX {
             let task = watch(self.shared.client.clone(), source.clone(), self.news.clone());
-            watched.task = Some(self.watches.spawn(task));
+            watched.task = Some(self.watches.spawn(boxed(task)));
         }
     }
 

@@ -22,7 +22,7 @@ use dhow_agent::volumes::PersistentVolume;
 use dhow_client::Event;
 use dhow_quic::{Fabric, VolumeStream};
 use dhow_replication::Record;
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, boxed};
 use dhow_volume::CopyError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
@@ -155,7 +155,7 @@ impl Drivers {
         };
         let ((view, views), (streams, queue)) = (watch::channel(view), mpsc::channel(STREAMS_QUEUED_MAX));
         let context = driver::Context::new(self.shared.clone(), self.fabric.clone(), handle.clone(), settings, paths);
-        self.tasks.spawn(driver::run(context, views, queue, self.stop.clone()));
+        self.tasks.spawn(boxed(driver::run(context, views, queue, self.stop.clone())));
         self.handles.insert(handle, Handle { view, streams });
     }
 
@@ -181,5 +181,5 @@ impl Handle {
 async fn blocking<T: Send + 'static, E: From<io::Error> + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, E> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    dhow_tasks::spawn_blocking(work).await.map_err(io::Error::other)?
 }

@@ -242,7 +242,7 @@ pub(crate) async fn on_disk<R: Send + 'static>(
     work: impl FnOnce() -> Result<R, String> + Send + 'static,
 ) -> Result<R, String> {
     let _permit = shared.disk.acquire().await.expect("the semaphore is never closed");
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = dhow_tasks::spawn_blocking(work).await;
     done.unwrap_or_else(|err| Err(format!("the task that writes the Pod's files failed: {err}")))
 }
 

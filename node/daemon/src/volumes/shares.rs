@@ -109,7 +109,7 @@ impl Share {
     ) -> Result<T, String> {
         let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");
         let (dir, volume) = (self.dir.clone(), volume.clone());
-        let done = tokio::task::spawn_blocking(move || (work(&dir, &volume), permit).0).await;
+        let done = dhow_tasks::spawn_blocking(move || (work(&dir, &volume), permit).0).await;
         done.map_err(|error| error.to_string())?
     }
 }

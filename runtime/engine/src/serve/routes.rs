@@ -9,6 +9,7 @@ use bytes::Bytes;
 use dhow_host::CallOrigin;
 use dhow_runtime_contract::{SpinComponent, StaticResponse};
 use dhow_spin::INTERNAL_DOMAIN;
+use dhow_types::ColdSort;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use wasmtime_wasi_http::WasiBody;
@@ -73,7 +74,7 @@ impl Routes {
             public.extend(component.static_responses.iter().map(|it| Route::new(&it.route, Target::fixed(it))));
             internal.push((component.id.clone(), Route::new(REST, Target::Program(number))));
         }
-        public.sort_by(|one, other| one.ranks().cmp(other.ranks()));
+        public.cold_sort_by(|one, other| one.ranks().cmp(other.ranks()));
         (!internal.is_empty()).then_some(Self { public, internal })
     }
 

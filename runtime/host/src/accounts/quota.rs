@@ -107,7 +107,7 @@ impl Quota {
             let _turn = turn;
             self.take_counted(need)
         };
-        tokio::task::spawn_blocking(count).await.unwrap_or_default()
+        dhow_tasks::spawn_blocking(count).await.unwrap_or_default()
     }
 
     /// The same. Blocks while it counts, which takes as long as there are files.

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use dhow_tasks::boxed;
 use dhow_types::Backoff;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -39,7 +40,7 @@ impl Source {
         task: impl FnOnce(Stop) -> F,
     ) -> Self {
         let ((stop, stopped), mut tasks) = (oneshot::channel(), JoinSet::new());
-        tasks.spawn(task(Stop(stopped)));
+        tasks.spawn(boxed(task(Stop(stopped))));
         Self { name, concurrency, events, stop: Some(stop), _task: tasks }
     }
 

@@ -44,7 +44,7 @@ impl Listing {
                     Err(error) => return (Vec::new(), Err(ErrorCode::from(&error))),
                 },
             };
-            let listed = timeout(OPERATION_MAX, tokio::task::spawn_blocking(move || list(&dir))).await;
+            let listed = timeout(OPERATION_MAX, dhow_tasks::spawn_blocking(move || list(&dir))).await;
             let failed = || (Vec::new(), Err(ErrorCode::Io));
             listed.map_or_else(|_| failed(), |listed| listed.unwrap_or_else(|_| failed()))
         };

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use dhow_files::Access;
+use dhow_tasks::BoxFuture;
 
 use super::{BLOBS, NAMES, Record, Store, blocking, hex, io_at};
 use crate::DEVELOPMENT_REPOSITORIES;
@@ -93,40 +94,42 @@ impl Store {
 
     /// Takes a program or the files of an image away, with all names that lead there, unless it was asked for after `used`.
     /// Says whether it is gone. Files whose last name goes with their program go as well.
-    pub async fn remove(&self, digest: &str, used: SystemTime) -> Result<bool, PullError> {
-        let path = self.path(digest);
-        let names = self.inner.dir.join(NAMES);
-        let (store, digest, target) = (self.clone(), digest.to_owned(), path.clone());
-        let removed = blocking(move || {
-            // Emptied last, when others have the lock again.
-            let unnamed = store.scratch()?;
-            let mut state = store.inner.state.lock();
-            if state.used.get(&digest).is_some_and(|later| *later > used) {
-                return Ok(false);
-            }
-            match fs::remove_file(&target) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-            let before = files_of(&state.names);
-            state.names.retain(|_, record| !record.parts.kept().contains_key(digest.as_str()));
-            // Each in one step, so that none is ever there in part.
-            for files in before.difference(&files_of(&state.names)) {
-                match fs::rename(store.files_at(files), unnamed.path().join(hex(files))) {
+    pub fn remove<'a>(&'a self, digest: &'a str, used: SystemTime) -> BoxFuture<'a, Result<bool, PullError>> {
+        Box::pin(async move {
+            let path = self.path(digest);
+            let names = self.inner.dir.join(NAMES);
+            let (store, digest, target) = (self.clone(), digest.to_owned(), path.clone());
+            let removed = blocking(move || {
+                // Emptied last, when others have the lock again.
+                let unnamed = store.scratch()?;
+                let mut state = store.inner.state.lock();
+                if state.used.get(&digest).is_some_and(|later| *later > used) {
+                    return Ok(false);
+                }
+                match fs::remove_file(&target) {
                     Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                     _ => {}
                 }
-                state.used.remove(files);
-            }
-            state.files.retain(|_, seen| seen.digest != digest);
-            state.checked.remove(&digest);
-            state.used.remove(&digest);
-            dhow_files::write(&names, &serde_json::to_vec_pretty(&state.names)?, Access::Public)?;
-            Ok(true)
-        });
-        let removed = removed.await.map_err(io_at(&path))?;
-        self.changed();
-        Ok(removed)
+                let before = files_of(&state.names);
+                state.names.retain(|_, record| !record.parts.kept().contains_key(digest.as_str()));
+                // Each in one step, so that none is ever there in part.
+                for files in before.difference(&files_of(&state.names)) {
+                    match fs::rename(store.files_at(files), unnamed.path().join(hex(files))) {
+                        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                        _ => {}
+                    }
+                    state.used.remove(files);
+                }
+                state.files.retain(|_, seen| seen.digest != digest);
+                state.checked.remove(&digest);
+                state.used.remove(&digest);
+                dhow_files::write(&names, &serde_json::to_vec_pretty(&state.names)?, Access::Public)?;
+                Ok(true)
+            });
+            let removed = removed.await.map_err(io_at(&path))?;
+            self.changed();
+            Ok(removed)
+        })
     }
 }
 

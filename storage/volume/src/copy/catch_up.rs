@@ -38,20 +38,21 @@ pub fn catch_up(
     manifest: &[u8],
     from: Position,
     limits: Limits,
-    changes: impl FnMut() -> io::Result<Vec<Record>>,
+    mut changes: impl FnMut() -> io::Result<Vec<Record>>,
     mut send: impl FnMut(Frame) -> io::Result<()>,
 ) -> Result<Seq> {
     let base = Checkpoint::from_manifest(manifest, limits)?;
-    send_differences(plain, base, from, limits, changes, |frame| Ok(send(frame)?))
+    send_differences(plain, base, from, limits, &mut changes, &mut |frame| Ok(send(frame)?))
 }
 
+/// Not generic, so that hashing is compiled once, at this crate's optimization level.
 pub(super) fn send_differences(
     plain: &Path,
     base: Checkpoint,
     from: Position,
     limits: Limits,
-    changes: impl FnMut() -> io::Result<Vec<Record>>,
-    send: impl FnMut(Frame) -> Result<()>,
+    changes: &mut dyn FnMut() -> io::Result<Vec<Record>>,
+    send: &mut dyn FnMut(Frame) -> Result<()>,
 ) -> Result<Seq> {
     let root = open_root(plain)?;
     let mut feed = Feed { changes, last: from.seq };

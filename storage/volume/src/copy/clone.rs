@@ -21,8 +21,10 @@ pub fn snapshot(volume: &Volume, to: &Path, limits: Limits) -> Result<u64> {
     build(to, limits, |replica| {
         let subscription = volume.subscribe()?;
         let from = Position { epoch: 0, seq: subscription.start() };
-        let changes = || subscription.take_all().map_err(io::Error::other);
-        send_differences(volume.dir(), Checkpoint::empty(), from, limits, changes, |frame| replica.append(&frame))?;
+        let changes = &mut || subscription.take_all().map_err(io::Error::other);
+        send_differences(volume.dir(), Checkpoint::empty(), from, limits, changes, &mut |frame| {
+            replica.append(&frame)
+        })?;
         // A fenced primary may have been replaced.
         Ok(volume.check()?)
     })
@@ -75,8 +77,8 @@ pub fn read_archive(mut input: impl Read, to: &Path, limits: Limits) -> Result<u
     })
 }
 
-fn send_all(dir: &Path, limits: Limits, send: impl FnMut(Frame) -> Result<()>) -> Result<()> {
-    send_differences(dir, Checkpoint::empty(), Position::default(), limits, || Ok(Vec::new()), send).map(drop)
+fn send_all(dir: &Path, limits: Limits, mut send: impl FnMut(Frame) -> Result<()>) -> Result<()> {
+    send_differences(dir, Checkpoint::empty(), Position::default(), limits, &mut || Ok(Vec::new()), &mut send).map(drop)
 }
 
 fn build(to: &Path, limits: Limits, fill: impl FnOnce(&mut Replica) -> Result<()>) -> Result<u64> {

@@ -5,6 +5,7 @@ use crate::schema::{Decl, REQUEST_BYTES_MAX, Resource};
 use crate::{Program, Type};
 use dhow_api::field::{Fault, Faults, Path};
 use dhow_api::{Tree, meta};
+use dhow_types::ColdSort;
 use serde_json::json;
 
 /// The most that one rule may cost for one object, by estimate.
@@ -20,7 +21,7 @@ pub fn check(path: &Path<'_>, schema: &Tree) -> Faults {
     checker.visit(path, schema, Place { resource: Resource::Root, count: Some(1), lost: None });
     let Checker { mut faults, total, mut expensive } = checker;
     if total > SCHEMA_COST_MAX {
-        expensive.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
+        expensive.cold_sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
         let words = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
         faults.extend(expensive.into_iter().take(NAMED_MAX).map(|(_, path)| Fault::forbidden(path, words)));
         let what = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";

@@ -10,6 +10,7 @@ use crate::views::resource;
 use dhow_api::kinds::Kind;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
+use dhow_types::ColdSort;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -115,7 +116,7 @@ fn content<'a>(cache: &'a Cache, namespace: &str) -> Vec<Remaining<'a>> {
             content.push(Remaining { kind, objects });
         }
     }
-    content.sort_by_key(|group| group.kind.resource() != resource::PODS);
+    content.cold_sort_by_key(|group| group.kind.resource() != resource::PODS);
     content
 }
 

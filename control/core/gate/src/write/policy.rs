@@ -12,7 +12,7 @@ use dhow_api::{Tree, meta};
 use dhow_cel::Type;
 use dhow_cel::admission::{self, Conditions, Params, Policy};
 use dhow_state::{Key, Op};
-use dhow_types::Rng;
+use dhow_types::{ColdSort, Rng};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -156,7 +156,7 @@ fn checked_kinds<'k>(policy: &Tree, kinds: &'k Kinds) -> Vec<&'k Kind> {
         };
         found.extend(kinds.all().iter().filter(is_named));
     }
-    found.sort_by(|a, b| (a.group(), a.version(), a.kind()).cmp(&(b.group(), b.version(), b.kind())));
+    found.cold_sort_by(|a, b| (a.group(), a.version(), a.kind()).cmp(&(b.group(), b.version(), b.kind())));
     found.dedup();
     found.truncate(CHECKED_TYPES_MAX);
     found

@@ -5,7 +5,7 @@ use super::{API_VERSION, ClusterLookup, Condition, GROUP, Gateways, ParentStatus
 use crate::{AltName, ObjectName, Owner, PortRef, ServerCheck};
 use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,7 +74,7 @@ impl<'a> BackendTls<'a> {
     /// Gives each port of a Service to its oldest policy. An invalid policy keeps its ports, whose connections fail.
     pub(super) fn new(all: &'a Gateways, facts: &dyn ClusterLookup) -> Self {
         let mut oldest_first: Vec<&TlsPolicy> = all.policies.values().collect();
-        oldest_first.sort_by_key(|policy| policy.created);
+        oldest_first.cold_sort_by_key(|policy| policy.created);
         let mut ports: BTreeMap<&ObjectName, BTreeMap<&str, (&TlsPolicy, Arc<ServerCheck>)>> = BTreeMap::new();
         let mut policies = Vec::new();
         for policy in oldest_first {

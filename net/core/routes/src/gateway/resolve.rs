@@ -7,6 +7,7 @@ use super::{ClusterLookup, Gateway, Gateways, ListenerProtocol, ParentKind, Rout
 use crate::frontend::Place;
 use crate::objects::KeyUse;
 use crate::{Budgets, Draft, Frontend, Host, Kind, ObjectName, Owner, Owners, Problem, Source};
+use dhow_types::ColdSort;
 use std::collections::BTreeMap;
 
 /// The result of [`Gateways::resolve`].
@@ -58,14 +59,14 @@ impl Gateways {
         };
         let mut all: Vec<(&Gateway, &Gateway)> = self.members().collect();
         // A Gateway comes directly before its ListenerSets.
-        all.sort_by_key(|(one, gateway)| (gateway.created, &gateway.name, one.kind, one.created));
+        all.cold_sort_by_key(|(one, gateway)| (gateway.created, &gateway.name, one.kind, one.created));
         let mut members = Members::new();
         for group in all.chunk_by(|one, other| one.1.name == other.1.name) {
             let examined = resolver.examine(group[0].1, group.iter().map(|(one, _)| *one));
             members.extend(examined.into_iter().map(|member| ((member.object.kind, &member.object.name), member)));
         }
         let mut routes: Vec<&Route> = self.routes.values().collect();
-        routes.sort_by_key(|route| route.created);
+        routes.cold_sort_by_key(|route| route.created);
         for route in routes {
             let parents = resolver.attach(route, &mut members);
             resolver.resolved.statuses.routes.push((route.kind, route.name.clone(), parents));

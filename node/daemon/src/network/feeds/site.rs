@@ -79,7 +79,7 @@ async fn volumes(shared: &Shared) -> Vec<String> {
         let entries = dirs.iter().flat_map(std::fs::read_dir).flatten().flatten();
         entries.filter_map(|entry| entry.file_name().into_string().ok()).collect::<BTreeSet<_>>()
     };
-    let mut handles = tokio::task::spawn_blocking(list).await.unwrap_or_default();
+    let mut handles = dhow_tasks::spawn_blocking(list).await.unwrap_or_default();
     handles.extend(shared.shares.features().next().map(|_| SHARES.to_owned()));
     handles.into_iter().filter(|handle| !handle.starts_with('.')).collect()
 }

@@ -10,6 +10,7 @@ use dhow_api::Tree;
 use dhow_client::{Client, resource_path};
 use dhow_ingress::{Authorities, Key, Passwords, Routes};
 use dhow_routes::{Built, ObjectName, Owner, Source, SourceKind};
+use dhow_tasks::boxed;
 use dhow_types::{Chain, Time, is_within_share};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -114,8 +115,8 @@ impl Secrets {
             let is_watched = has_room(watched, &name.name);
             let (client, tell) = (self.shared.client.clone(), self.tell.clone());
             let task = match is_watched {
-                true => self.watches.spawn(watch(client, name.clone(), tell)),
-                false => self.watches.spawn(look(client, name.clone(), tell)),
+                true => self.watches.spawn(boxed(watch(client, name.clone(), tell))),
+                false => self.watches.spawn(boxed(look(client, name.clone(), tell))),
             };
             let known = Known {
                 task,
@@ -146,14 +147,14 @@ impl Secrets {
             tracing::warn!(object = %fault.owner.name, fault.message, "cannot use a Secret of an Ingress");
             let path = resource_path("", "v1", "events", Some(&fault.owner.name.namespace), None);
             let (client, event) = (self.shared.client.clone(), fault.event(now(), self.shared.node.as_str()));
-            self.watches.spawn(async move {
+            self.watches.spawn(boxed(async move {
                 match client.create(&path, &event).await {
                     Err(error) if !error.is(409) => {
                         tracing::debug!(error = %Chain(&error), "writing an event failed");
                     }
                     _ => {}
                 }
-            });
+            }));
         }
     }
 

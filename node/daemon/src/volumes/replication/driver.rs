@@ -11,7 +11,7 @@ use std::time::Duration;
 use dhow_agent::eviction::Signal;
 use dhow_quic::{BiStream, Fabric, VolumeStream};
 use dhow_replication::{Content, In, LinkId, Member, Request, Seq, Stored, StreamId};
-use dhow_tasks::Stop;
+use dhow_tasks::{Stop, boxed};
 use dhow_types::{Backoff, Machine as _, Time};
 use dhow_volume::{CopyError, Limits, Scrub, Volume};
 use parking_lot::Mutex;
@@ -376,13 +376,14 @@ impl<'a> Driver<'a> {
         let is_in_sync = record.in_sync.contains(node);
         if !std::mem::replace(&mut self.is_inspecting, true) {
             let (context, scrub) = (self.context.clone(), content == Content::Whole && self.scrub_at <= Instant::now());
-            self.tasks.spawn(async move { Event::Inspected(context.on_disk(move |disk| disk.inspect(scrub)).await) });
+            self.tasks
+                .spawn(boxed(async move { Event::Inspected(context.on_disk(move |disk| disk.inspect(scrub)).await) }));
         }
         if self.leading.as_ref().is_some_and(|leading| leading.volume.check().is_ok()) {
             self.note_current();
         }
         if let Some(report) = self.reporter.due(self.member.silent(), self.synced_at.filter(|_| !is_in_sync)) {
-            self.tasks.spawn(async move { Event::Reported(report.await) });
+            self.tasks.spawn(boxed(async move { Event::Reported(report.await) }));
         }
         let stored_at = self.state.as_ref().and_then(|state| state.synced_at).unwrap_or(0);
         if self.synced_at.is_some_and(|at| at - stored_at >= SYNCED_AT_EVERY_S) {

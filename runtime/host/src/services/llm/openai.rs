@@ -1,5 +1,6 @@
 //! The settings, requests and responses of an OpenAI-compatible endpoint.
 
+use dhow_types::ColdSort;
 use http::{StatusCode, Uri};
 use serde::Deserialize;
 use serde_json::json;
@@ -152,7 +153,7 @@ pub(super) fn embeddings(body: &[u8], count: usize) -> Result<Embeddings, Error>
     if data.len() != count {
         return Err(malformed(format!("it has {} embeddings for {count} texts", data.len())));
     }
-    data.sort_by_key(|item| item.index);
+    data.cold_sort_by_key(|item| item.index);
     let usage = EmbeddingsUsage { prompt_tokens: usage.unwrap_or_default().prompt_tokens };
     Ok(Embeddings { embeddings: data.into_iter().map(|item| item.embedding).collect(), usage })
 }

@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 
 use dhow_switch::{Listener, NetError, PodNet, Stream};
+use dhow_tasks::boxed;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::io::BufReader;
@@ -108,7 +109,7 @@ impl Hub {
         if listener.is_none() {
             let bound = self.net.listen(SocketAddr::from((Ipv6Addr::UNSPECIFIED, PORT)), BACKLOG);
             let bound = bound.map_err(|error| format!("listening on port {PORT}: {error}"))?;
-            listener.insert((bound, JoinSet::new())).1.spawn(accept(Arc::downgrade(self)));
+            listener.insert((bound, JoinSet::new())).1.spawn(boxed(accept(Arc::downgrade(self))));
         }
         Ok(subscribed)
     }
@@ -229,7 +230,7 @@ async fn accept(hub: Weak<Hub>) {
         tokio::select! {
             Some(_) = publishers.join_next() => {}
             accepted = accepted, if publishers.len() < PUBLISHERS_MAX => match accepted {
-                Ok(stream) => drop(publishers.spawn(serve(hub.clone(), stream))),
+                Ok(stream) => drop(publishers.spawn(boxed(serve(hub.clone(), stream)))),
                 Err(_) => return,
             },
         }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use dhow_tasks::boxed;
 use serde_json::{Value, json};
 use tokio::io::BufReader;
 use tokio::sync::{Mutex, Semaphore};
@@ -152,7 +153,7 @@ impl Nats {
             false => Box::new(plain),
         });
         let ((link, link_driver), mut driver) = (Link::new(), JoinSet::new());
-        driver.spawn(async move { link_driver.run(wire, &Semaphore::new(MESSAGE_BYTES_MAX), handle).await });
+        driver.spawn(boxed(async move { link_driver.run(wire, &Semaphore::new(MESSAGE_BYTES_MAX), handle).await }));
         let has_headers = info["headers"] == true;
         let mut options = json!({
             "verbose": true, "pedantic": false, "tls_required": is_tls, "lang": "dhow", "protocol": 0,

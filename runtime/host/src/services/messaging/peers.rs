@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dhow_switch::PodNet;
+use dhow_tasks::boxed;
 use dhow_types::Backoff;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -99,7 +100,7 @@ impl Peer {
     fn start(hub: &Arc<Hub>, ip: IpAddr) -> Self {
         let ((sender, state), mut task) = (watch::channel(State::Connecting), JoinSet::new());
         let (hub, net, reading) = (Arc::downgrade(hub), hub.net().clone(), hub.reading.clone());
-        task.spawn(async move {
+        task.spawn(boxed(async move {
             let mut backoff = RECONNECT;
             while net.namespace_endpoints(PORT).contains(&ip) {
                 let started = tokio::time::Instant::now();
@@ -111,7 +112,7 @@ impl Peer {
                 }
                 sleep(backoff.next_delay()).await;
             }
-        });
+        }));
         Self { state, _task: task }
     }
 }

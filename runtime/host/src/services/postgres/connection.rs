@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::{fmt, io};
 
 use bytes::{BufMut, BytesMut};
+use dhow_types::ColdSort;
 use postgres_protocol::message::frontend::{self, BindError};
 use postgres_protocol::{IsNull, Oid};
 use tokio_postgres::config::{LoadBalanceHosts, TargetSessionAttrs};
@@ -95,7 +96,7 @@ impl Backend for Connection {
         let mut servers = address.servers.to_vec();
         if address.config.get_load_balance_hosts() == LoadBalanceHosts::Random {
             let random = RandomState::new();
-            servers.sort_by_key(|server| random.hash_one((&server.host, server.port)));
+            servers.cold_sort_by_key(|server| random.hash_one((&server.host, server.port)));
         }
         let mut errors = Vec::new();
         for server in &servers {

@@ -3,6 +3,7 @@
 use super::address_pool::Pool;
 use dhow_api::{Tree, meta};
 use dhow_routes::gateway::Addresses;
+use dhow_types::ColdSort;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -28,7 +29,7 @@ pub(super) fn assign(ranges: &[String], gateways: &[&Tree]) -> Vec<Assignment> {
     let mut all: Vec<Request<'_>> =
         gateways.iter().zip(held).map(|(gateway, held)| Request::new(gateway, held)).collect();
     let mut oldest_first: Vec<&mut Request<'_>> = all.iter_mut().collect();
-    oldest_first.sort_by_key(|request| meta::creation_timestamp(request.gateway));
+    oldest_first.cold_sort_by_key(|request| meta::creation_timestamp(request.gateway));
     // Named addresses come first, and every Gateway gets one address before any gets several.
     oldest_first.iter_mut().for_each(|request| request.grant_named(&mut pool));
     oldest_first

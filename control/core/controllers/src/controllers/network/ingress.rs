@@ -10,6 +10,7 @@ use dhow_api::{Tree, meta};
 use dhow_net_types::Proto;
 use dhow_routes::{Budgets, IngressClasses, PortRef, Problem, REPORTED_MAX, Upstream};
 use dhow_state::Key;
+use dhow_types::ColdSort;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -96,7 +97,7 @@ fn charge(cache: &Cache, classes: &IngressClasses, ingress: &Ingress) -> Result<
     let all = cache.all::<Ingress>(namespace).map(|other| &other.routes);
     let mut older: Vec<_> =
         all.filter(|other| classes.have(other) && (other.created, &other.name) < (own.created, &own.name)).collect();
-    older.sort_by_key(|other| other.created);
+    older.cold_sort_by_key(|other| other.created);
     let mut budgets = Budgets::default();
     for other in older {
         let _reported_there = budgets.charge(namespace, other.cost);

@@ -12,7 +12,7 @@ use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{ConditionStatus, Node, evicts_by_condition, is_condition_taint, taints_of_condition};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let may_go = |node: &&&Arc<Node>| node.ready != Some(ConditionStatus::Unknown) || ctx.is_lost(node);
     let waiting = peers.iter().filter(|node| !is_ready(node) && evicts_by_condition(node).is_none());
     let mut waiting: Vec<&&Arc<Node>> = waiting.filter(may_go).collect();
-    waiting.sort_by_key(|node| (node.ready_changed, &node.object.key.name));
+    waiting.cold_sort_by_key(|node| (node.ready_changed, &node.object.key.name));
     let zone = Zone {
         nodes: peers.len(),
         not_ready: peers.iter().filter(|node| !serves(ctx, node)).count(),

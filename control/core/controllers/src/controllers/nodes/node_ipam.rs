@@ -18,6 +18,7 @@ use crate::views::{Node, Pod, resource};
 use dhow_api::{Tree, meta};
 use dhow_net_types::{Cidr, EXTRA_POD_RANGES, NODE_PREFIXES, PodRanges, extra_ranges};
 use dhow_state::Key;
+use dhow_types::ColdSort;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
@@ -202,7 +203,7 @@ fn taken_ranges(cache: &Cache, plan: &mut Plan) -> BTreeSet<Cidr> {
     for node in cache.all::<Node>("") {
         taken.extend(node.pod_ranges.iter().map(|range| (*range, &**node)));
     }
-    taken.sort_by_key(|(range, _)| *range);
+    taken.cold_sort_by_key(|(range, _)| *range);
     for ((range, other), (next, node)) in taken.iter().zip(taken.iter().skip(1)) {
         if range.overlaps(*next) {
             let message = format!(

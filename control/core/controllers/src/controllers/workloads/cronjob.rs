@@ -11,8 +11,8 @@ use crate::views::{Concurrency, CronJob, Job, controller_ref, resource};
 use dhow_api::cron::{Schedule, Zone};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
-use dhow_types::Time;
 use dhow_types::clocks::SKEW_MAX_MS;
+use dhow_types::{ColdSort, Time};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -122,7 +122,7 @@ fn forget_old(cron: &CronJob, jobs: &[&Arc<Job>], plan: &mut Plan) {
         let Some(max) = max else { continue };
         let mut ended: Vec<&&Arc<Job>> =
             jobs.iter().filter(|job| job.ended.is_some_and(|ended| ended.complete == complete)).collect();
-        ended.sort_by_key(|job| (job.started.is_none(), job.started, job.name().to_owned()));
+        ended.cold_sort_by_key(|job| (job.started.is_none(), job.started, job.name().to_owned()));
         let surplus = ended.len().saturating_sub(max);
         for job in ended.into_iter().take(surplus).filter(|job| !job.object.index.deleting) {
             remove(cron, job, plan);

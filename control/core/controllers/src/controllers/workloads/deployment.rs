@@ -18,6 +18,7 @@ use crate::plan::{Controller, Ctx, Plan};
 use crate::views::{Deployment, Pod, ReplicaSet, resource};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
+use dhow_types::ColdSort;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use steps::Stage;
@@ -127,7 +128,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
 impl<'a> Rollout<'a> {
     fn new(ctx: &'a Ctx<'a>, deployment: &'a Deployment) -> Self {
         let mut sets: Vec<Arc<ReplicaSet>> = ctx.cache.sets_of(&deployment.object).cloned().collect();
-        sets.sort_by(|a, b| (a.created, a.name()).cmp(&(b.created, b.name())));
+        sets.cold_sort_by(|a, b| (a.created, a.name()).cmp(&(b.created, b.name())));
         let new = sets.iter().find(|set| set.template == deployment.template).map(|set| set.uid().to_owned());
         Self {
             ctx,

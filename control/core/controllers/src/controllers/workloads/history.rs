@@ -8,6 +8,7 @@ use crate::views::{REVISION_HASH, Revision, Template, controller_ref, resource, 
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
+use dhow_types::ColdSort;
 use serde_json::json;
 use std::sync::Arc;
 
@@ -44,7 +45,7 @@ pub(super) fn of<'a>(ctx: &Ctx<'a>, owner: &Owner<'_>, plan: &mut Plan) -> Optio
     }
     let is_own = |revision: &&Arc<Revision>| revision.controller.as_deref() == Some(object.index.uid.as_str());
     let mut revisions: Vec<&Arc<Revision>> = all().filter(is_own).collect();
-    revisions.sort_by_key(|revision| (revision.number, revision.created, revision.name().to_owned()));
+    revisions.cold_sort_by_key(|revision| (revision.number, revision.created, revision.name().to_owned()));
     let next = revisions.last().map_or(1, |last| last.number.saturating_add(1));
     let present = revisions.iter().rev().find(|revision| revision.template == *owner.template).copied();
     match present {

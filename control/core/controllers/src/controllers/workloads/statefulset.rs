@@ -18,6 +18,7 @@ use crate::views::{Claim, Pod, REVISION_HASH, Revision, StatefulSet, resource};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
+use dhow_types::ColdSort;
 use std::sync::Arc;
 
 /// Writes of one round.
@@ -117,7 +118,7 @@ impl<'a> Round<'a> {
                 None => condemned.push((ordinal, pod)),
             }
         }
-        condemned.sort_by_key(|(ordinal, _)| std::cmp::Reverse(*ordinal));
+        condemned.cold_sort_by_key(|(ordinal, _)| std::cmp::Reverse(*ordinal));
         let former = history.revisions.iter().find(|revision| revision.name() == set.current_revision);
         Self {
             ctx,

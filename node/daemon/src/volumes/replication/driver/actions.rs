@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use dhow_replication::{Call, In, LinkId, Out, Record, Request, StreamId};
+use dhow_tasks::boxed;
 use dhow_types::NodeName;
 use dhow_volume::{CopyError, Replicated, Volume};
 use tokio::sync::{Notify, watch};
@@ -37,7 +38,7 @@ impl Driver<'_> {
                     local::create(&dir).map_err(|error| io::Error::other(dhow_types::Chain(&error).to_string()))
                 })
                 .await?;
-                self.tasks.spawn(std::future::ready(Event::Input(In::Created)));
+                self.tasks.spawn(boxed(std::future::ready(Event::Input(In::Created))));
             }
             Out::Remove => {
                 self.context.on_disk(|disk| Ok(disk.remove()?)).await?;
@@ -101,12 +102,12 @@ impl Driver<'_> {
 
     fn request(&mut self, request: Request) {
         let context = self.context.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn(boxed(async move {
             let call = Call { volume: context.settings.volume.clone(), request: Some(request), report: None };
             reports::call(&context, &call).await.map_or(Event::Wake, |answer| {
                 Event::Input(In::Answer { record: answer.record, accepted: answer.refused.is_none() })
             })
-        });
+        }));
     }
 
     async fn lead(&mut self) -> Result<(), CopyError> {
@@ -178,7 +179,7 @@ impl Driver<'_> {
         self.context.status.links.lock().insert(to.clone(), Arc::downgrade(&status));
         let (context, volume, inputs) = (self.context.clone(), volume.clone(), self.inputs.0.clone());
         let sender = Sender { context, volume, id, epoch, flush: flush.clone(), status, inputs };
-        let task = self.tasks.spawn(async move {
+        let task = self.tasks.spawn(boxed(async move {
             let volume = &sender.context.settings.volume;
             match sender.run(&to).await {
                 Ok(()) => {}
@@ -190,7 +191,7 @@ impl Driver<'_> {
                 }
             }
             Event::Input(In::LinkClosed(id))
-        });
+        }));
         links.insert(id, (task, flush));
     }
 
@@ -199,12 +200,12 @@ impl Driver<'_> {
         let (disk, inputs, (acks, acked)) = (self.context.disk.clone(), self.inputs.0.clone(), watch::channel(0));
         *disk.writer.lock() = Some(id);
         let receiver = Receiver { disk, id, content: self.member.content(), inputs };
-        let task = self.tasks.spawn(async move {
+        let task = self.tasks.spawn(boxed(async move {
             match receiver.run(stream, acked).await {
                 Err(Failure::Data(error)) => Event::CopyFailed(error),
                 Ok(()) | Err(Failure::Link(_)) => Event::Wake,
             }
-        });
+        }));
         self.receiving = Some(Receiving { id, task, acks });
     }
 

@@ -8,7 +8,7 @@ use dhow_api::{Tree, meta};
 use dhow_routes::gateway::GATEWAY_CONTROLLER;
 use dhow_routes::{Host, IngressClasses, Problem};
 use dhow_state::{Key, Object};
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl<'a> WantedCertificate<'a> {
     pub(super) fn find(cache: &'a Cache, secret: &Key) -> Option<Self> {
         let mut all = of_ingresses(cache, secret);
         all.extend(of_gateways(cache, secret));
-        all.sort_by_key(|asked| (asked.created, asked.asker.key.clone()));
+        all.cold_sort_by_key(|asked| (asked.created, asked.asker.key.clone()));
         let asker = all.first()?.asker;
         let mut hosts: BTreeSet<String> = all.into_iter().flat_map(|asked| asked.hosts).collect();
         let (_, owners) = hosts::related(cache, &hosts.iter().map(|host| Host::parse(host)).collect());

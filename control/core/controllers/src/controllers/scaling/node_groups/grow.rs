@@ -7,6 +7,7 @@ use crate::cache::Cache;
 use crate::events::Note;
 use crate::scheduler::{Placed, Row, Simulation};
 use crate::views::{Node, Pod};
+use dhow_types::ColdSort;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +39,7 @@ fn pending<'a>(cache: &'a Cache, simulation: &Simulation<'_>) -> Vec<&'a Arc<Pod
             && !simulation.gets_room(pod)
     };
     let mut pods: Vec<&Arc<Pod>> = cache.everywhere::<Pod>().filter(waits).collect();
-    pods.sort_by_key(|pod| {
+    pods.cold_sort_by_key(|pod| {
         (Reverse(pod.priority), Reverse(pod.requests.cpu_m), Reverse(pod.requests.memory), pod.created)
     });
     pods.truncate(PODS_MAX);

@@ -10,7 +10,7 @@ use crate::io::Write;
 use crate::scheduler::{Placed, Row, Simulation};
 use crate::views::{Node, Pod, Volume};
 use dhow_api::{Tree, meta};
-use dhow_types::Time;
+use dhow_types::{ColdSort, Time};
 use serde_json::json;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -125,8 +125,8 @@ impl<'a> Round<'a> {
                 }
             }
         }
-        known.sort_by_key(|(since, name, _)| (*since, *name));
-        others.sort_by_key(|(load, name, _)| (*load, *name));
+        known.cold_sort_by_key(|(since, name, _)| (*since, *name));
+        others.cold_sort_by_key(|(load, name, _)| (*load, *name));
         if others.len() > TRIED_MAX {
             let turn = self.memory.turn % others.len();
             others.rotate_left(turn);

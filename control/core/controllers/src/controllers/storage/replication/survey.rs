@@ -8,7 +8,7 @@ use crate::views::{Claim, ConditionStatus, Node, Phase, Pod, Volume, resource, s
 use dhow_api::meta;
 use dhow_replication::{Parameters, Record};
 use dhow_state::{Key, Object};
-use dhow_types::NodeName;
+use dhow_types::{ColdSort, NodeName};
 use std::sync::Arc;
 
 /// The fault of a copy whose node has lost the feature.
@@ -45,7 +45,7 @@ impl<'a> Survey<'a> {
         let pods = claim.into_iter().flat_map(|claim| ctx.cache.pods_with(&claim.object.key));
         let user = |pod: &'a Arc<Pod>| pod.node.as_ref().map(|node| User { pod, node, health: health(ctx, node) });
         let mut users: Vec<User<'a>> = pods.filter(|pod| !pod.phase.is_terminal()).filter_map(user).collect();
-        users.sort_by_key(|user| user.pod.created);
+        users.cold_sort_by_key(|user| user.pod.created);
         let parameters = match volume.local_node {
             Some(_) => Parameters { copies: 1, ..Parameters::default() },
             None => replicated::parameters(&volume.attributes).unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 use super::Rollout;
 use crate::views::ReplicaSet;
+use dhow_types::ColdSort;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -54,9 +55,9 @@ impl Rollout<'_> {
         let mut active: Vec<Arc<ReplicaSet>> = self.sets.iter().filter(|set| set.replicas > 0).cloned().collect();
         // The largest first; among equals, growth goes to newer sets and loss to older ones.
         if to_add > 0 {
-            active.sort_by_key(|set| (Reverse(set.replicas), Reverse(set.created)));
+            active.cold_sort_by_key(|set| (Reverse(set.replicas), Reverse(set.created)));
         } else {
-            active.sort_by_key(|set| (Reverse(set.replicas), set.created));
+            active.cold_sort_by_key(|set| (Reverse(set.replicas), set.created));
         }
         let mut added = 0;
         let mut sizes: Vec<i64> = Vec::new();

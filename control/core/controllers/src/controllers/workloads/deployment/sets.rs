@@ -9,6 +9,7 @@ use crate::plan::{Ctx, Plan, Planned, delete};
 use crate::views::{Deployment, Marks, POD_TEMPLATE_HASH, ReplicaSet, annotation, controller_ref, resource};
 use dhow_api::{Tree, meta};
 use dhow_state::Key;
+use dhow_types::ColdSort;
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -222,7 +223,7 @@ impl Rollout<'_> {
         let mut old = self.old_sets();
         old.retain(|set| !set.deleting());
         let surplus = old.len().saturating_sub(self.deployment.history_max);
-        old.sort_by_key(|set| (set.revision, set.created));
+        old.cold_sort_by_key(|set| (set.revision, set.created));
         for set in old.iter().filter(|set| spent(set)).take(surplus) {
             self.plan.write(delete(&set.object, Propagation::Background));
         }
