@@ -9,7 +9,7 @@ mod oci;
 mod pack;
 
 use crate::{cargo, docs};
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use pack::{Entry, gzip, tar};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,10 @@ use std::process::Command;
 
 /// The version of the workspace, which this crate shares.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The largest binaries that are packaged, in bytes: about 5 % above the sizes in `docs/benchmarks.md`.
+const BINARY_BYTES_MAX: u64 = 80_000_000;
+const AGENT_BYTES_MAX: u64 = 19_300_000;
 
 /// The units, and the files with their options.
 const UNITS: [(&str, &str); 2] = [
@@ -67,6 +71,7 @@ pub fn run(binary: Option<PathBuf>, only: Option<Only>, say: impl Fn(&str)) -> a
         anyhow::Ok(())
     };
     if only != Some(Only::Agent) {
+        check_size(&binary, BINARY_BYTES_MAX)?;
         let parts = Parts::of(&binary, &out)?;
         let machine = std::env::consts::ARCH;
         let name = format!("dhow-{VERSION}-{machine}-linux");
@@ -76,10 +81,22 @@ pub fn run(binary: Option<PathBuf>, only: Option<Only>, say: impl Fn(&str)) -> a
     }
     if with_agent {
         let agent = agent::build()?;
+        check_size(&agent, AGENT_BYTES_MAX)?;
         agent::test(&agent, &binary, &say).context("testing the agent for AArch64")?;
         write(agent::archive(&agent)?)?;
     }
     Ok("done".to_owned())
+}
+
+fn check_size(binary: &Path, bytes_max: u64) -> anyhow::Result<()> {
+    let bytes = fs::metadata(binary).with_context(|| format!("reading `{}`", binary.display()))?.len();
+    ensure!(
+        bytes <= bytes_max,
+        "`{}` has {bytes} bytes, and the limit is {bytes_max}\n\
+         hint: docs/contributing/build.md explains how to find what grew; the limit is in xtask/src/dist.rs",
+        binary.display()
+    );
+    Ok(())
 }
 
 impl Parts {
@@ -131,6 +148,16 @@ mod tests {
             manual: vec![("dhow.1".to_owned(), b".TH dhow 1".to_vec())],
             completions: vec![("bash", b"complete".to_vec()), ("zsh", Vec::new()), ("fish", Vec::new())],
         }
+    }
+
+    #[test]
+    fn a_binary_above_the_limit_is_not_packaged() {
+        let binary = tempfile::NamedTempFile::new().unwrap();
+        binary.as_file().set_len(BINARY_BYTES_MAX).unwrap();
+        check_size(binary.path(), BINARY_BYTES_MAX).unwrap();
+        binary.as_file().set_len(BINARY_BYTES_MAX + 1).unwrap();
+        let error = run(Some(binary.path().to_owned()), None, |_| {}).unwrap_err().to_string();
+        assert!(error.contains(&format!("the limit is {BINARY_BYTES_MAX}")), "{error}");
     }
 
     #[test]
