@@ -1,10 +1,23 @@
 # shellcheck shell=bash
-# Timed steps, shared by `run` and `install`.
+# The cache and the timed steps that `run` and `install` share.
+
+# Holds what outlives a clone. It is safe to delete.
+cache=$(realpath -m "${DHOW_TEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/dhow-tests}")
+
+# cache_dir NAME: creates and prints the directory of the cache for the versions on standard input. Directories for other
+# versions are removed after two weeks without use.
+cache_dir() {
+    local dir
+    dir=$cache/$1-$(sha256sum | cut -c-16)
+    mkdir -p "$dir" && touch "$dir" || return
+    find "$cache" -mindepth 1 -maxdepth 1 -regextype posix-extended -regex ".*/$1-[0-9a-f]{16}" -mtime +14 -exec rm -rf {} +
+    echo "$dir"
+}
 
 # The lines that `step` has printed, for a summary.
 timings=()
 
-# step NAME COMMAND...: runs a command and prints how long it took. Exits the script if the command fails.
+# step NAME COMMAND...: runs a command and prints how long it took. Returns its status.
 step() {
     local name=$1 started=$SECONDS status=0
     shift
@@ -15,5 +28,5 @@ step() {
         timings[-1]+=": FAILED with status $status"
     fi
     echo "${timings[-1]}"
-    ((status == 0)) || exit "$status"
+    return "$status"
 }

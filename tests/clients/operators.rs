@@ -1,7 +1,7 @@
 //! Tests operators written with third-party frameworks. Each reconciles the same custom resource with the permissions
 //! of its ServiceAccount. `operators/build.sh` builds them.
 
-use crate::harness::{self, Cluster, Lines, eventually};
+use crate::harness::{self, Cluster, Lines, eventually, tools};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use dhow_testing::{ChildExt as _, skip};
@@ -15,7 +15,7 @@ const HERE: &str = "tests/clients/operators";
 /// An operator, as its framework wants it.
 struct Operator {
     language: &'static str,
-    /// Below `target/operators`.
+    /// Below `operators` in the directory of the tools.
     program: &'static str,
     /// The arguments of the two processes.
     args: [&'static str; 2],
@@ -68,10 +68,10 @@ fn kopf_serves_a_kind() {
 
 fn serves_greetings(operator: &Operator) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let program = root.join("target/operators").join(operator.program);
+    let program = tools().join("operators").join(operator.program);
     if !program.exists() {
         let language = operator.language;
-        return skip(format!("the operator is not built: run `{HERE}/build.sh {language}`"));
+        return skip(format!("the operator is not built: run `.ci/install operator-{language}`"));
     }
     let dir = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(dir.path(), &[]);

@@ -18,7 +18,7 @@ const FLOOD_LINES: u32 = 3000;
 fn logs_reach_a_collector_after_its_outage() {
     let receiver = tool("otlp-receiver");
     if !Path::new(&receiver).exists() {
-        return skip("the OTLP receiver is not installed: run `tests/guests/toolchains.sh otlp`");
+        return skip("the OTLP receiver is not installed: run `.ci/install otlp`");
     }
     let dir = tempfile::tempdir().unwrap();
     let address = TcpListener::bind((own_address(dir.path()), 0)).unwrap().local_addr().unwrap().to_string();

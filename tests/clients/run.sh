@@ -9,7 +9,7 @@ case $1 in
         go=$(tool go) || missing "\`go\` is not installed"
         cd go
         said=$("$go" mod download 2>&1) || missing "client-go could not be downloaded: $said"
-        "$go" run .
+        "$go" run "${go_flags[@]}" .
         ;;
     python)
         python=$(tool python) || missing "\`python\` is not installed"

@@ -13,7 +13,7 @@ use crate::harness::{Cluster, eventually, find_kubectl, has_programs, own_addres
 struct Running(Child);
 
 impl Running {
-    /// Starts one of those that `tests/guests/toolchains.sh acme` installs; `None` if it is not there.
+    /// Starts one of those that `.ci/install acme` installs; `None` if it is not there.
     fn start(name: &str, args: &[&str]) -> Option<Self> {
         let mut command = Command::new(tool(name));
         command.args(args).env("PEBBLE_VA_NOSLEEP", "1").stdout(Stdio::null()).stderr(Stdio::null());
@@ -56,7 +56,7 @@ fn an_ingress_gets_a_certificate_and_keeps_a_fresh_one() {
         ["-doh", ""],
     ];
     let Some(_names) = Running::start("pebble-challtestsrv", by_name.as_flattened()) else {
-        return skip("Pebble is not installed: run `tests/guests/toolchains.sh acme`");
+        return skip("Pebble is not installed: run `.ci/install acme`");
     };
     let san = format!("subjectAltName=IP:{ip}");
     let made = Command::new("openssl")

@@ -127,8 +127,10 @@ impl Browser {
 
 fn start_cluster() -> (tempfile::TempDir, Cluster) {
     let dir = tempfile::tempdir().unwrap();
-    let cluster =
-        Cluster::start(&dir.path().join("cluster"), &["--ingress-http-port", "0", "--ingress-https-port", "0"]);
+    let cluster = Cluster::start_without_code(
+        &dir.path().join("cluster"),
+        &["--ingress-http-port", "0", "--ingress-https-port", "0"],
+    );
     (dir, cluster)
 }
 

@@ -1,6 +1,6 @@
 //! Starts the built `dhow` as a child process, runs commands against it, and locates the tools that tests need.
 
-use dhow_testing::{ChildExt as _, CommandExt as _, skip};
+use dhow_testing::{ChildExt as _, CommandExt as _, SharedCode, skip};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -13,16 +13,20 @@ use std::time::{Duration, Instant};
 /// in a good run.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(20);
+const POLL_PAUSE_MAX: Duration = Duration::from_millis(750);
+
 /// No Pod has to leave because somebody else has filled the disk of the machine that runs the tests.
 pub const ON_FULL_DISKS: [&str; 2] = ["--eviction-hard", "memory.available<1Mi"];
 
 /// The oldest minor version of `kubectl` that the tests support.
 const KUBECTL_MINOR_MIN: u32 = 30;
 
-/// Keeps tests whose guests spin apart from tests that depend on timing.
+/// Keeps tests whose guests spin apart from tests that depend on timing, under `cargo test`.
 static PROCESSORS: RwLock<()> = RwLock::new(());
 
-/// For a test that keeps all processors busy. Hold the guard until its cluster has stopped.
+/// For a test that keeps all processors busy. Hold the guard until its cluster has stopped, and name the test in
+/// `.config/nextest.toml`, because nextest gives each test its own process.
 pub fn saturate_processors() -> RwLockWriteGuard<'static, ()> {
     PROCESSORS.write().unwrap_or_else(PoisonError::into_inner)
 }
@@ -32,11 +36,15 @@ pub fn reserve_processors() -> RwLockReadGuard<'static, ()> {
     PROCESSORS.read().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns the path of a tool that `tests/guests/toolchains.sh` has installed, or else its name, to be found on `PATH`.
-pub fn tool(name: &str) -> String {
+/// Returns the directory of the tools that `.ci/install` has installed.
+pub fn tools() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let tools = std::env::var_os("GUEST_TOOLS").map_or_else(|| root.join("target/guest-tools"), Into::into);
-    let installed = tools.join("bin").join(name);
+    std::env::var_os("GUEST_TOOLS").map_or_else(|| root.join("target/guest-tools"), Into::into)
+}
+
+/// Returns the path of a tool that `.ci/install` has installed, or else its name, to be found on `PATH`.
+pub fn tool(name: &str) -> String {
+    let installed = tools().join("bin").join(name);
     if installed.exists() { installed.display().to_string() } else { name.to_owned() }
 }
 
@@ -62,9 +70,7 @@ pub fn find_kubectl() -> Option<(String, u32)> {
     });
     let found = minor.filter(|minor| *minor >= KUBECTL_MINOR_MIN).map(|minor| (program, minor));
     if found.is_none() {
-        skip(format!(
-            "kubectl 1.{KUBECTL_MINOR_MIN} or newer is not installed: run `tests/guests/toolchains.sh kubectl`"
-        ));
+        skip(format!("kubectl 1.{KUBECTL_MINOR_MIN} or newer is not installed: run `.ci/install kubectl`"));
     }
     found
 }
@@ -129,17 +135,35 @@ pub fn own_address(data: &Path) -> IpAddr {
     Ipv4Addr::new(127, a, b, 1).into()
 }
 
+/// Returns the code that the built `dhow` has compiled in the tests that use this name.
+pub fn shared_code(name: &str) -> SharedCode {
+    let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join("code").join(name);
+    SharedCode::new(root, &[Path::new(env!("CARGO_BIN_EXE_dhow"))]).unwrap()
+}
+
 /// A running `dhow up`.
 pub struct Cluster {
     process: Child,
     url: String,
     address: IpAddr,
     data: PathBuf,
+    shares_code: bool,
 }
 
 impl Cluster {
-    /// Starts a cluster in `data` and waits until it says that it is ready.
+    /// Starts a cluster in `data` and waits until it says that it is ready. Its nodes get the code that other tests'
+    /// clusters have compiled, and share their own when it ends.
     pub fn start(data: &Path, more: &[&str]) -> Self {
+        let mut cluster = Self::start_without_code(data, more);
+        for cache in cluster.code_caches() {
+            shared_code("clusters").copy_to(&cache).unwrap();
+        }
+        cluster.shares_code = true;
+        cluster
+    }
+
+    /// Starts a cluster that shares no code, for tests of the compiler or its cache, and for large programs.
+    pub fn start_without_code(data: &Path, more: &[&str]) -> Self {
         Self::start_on(own_address(data), data, more)
     }
 
@@ -155,7 +179,7 @@ impl Cluster {
             .spawn()
             .unwrap();
         let lines = Lines::read("dhow up", process.stdout.take().unwrap());
-        let mut cluster = Self { process, url: String::new(), address, data: data.to_owned() };
+        let mut cluster = Self { process, url: String::new(), address, data: data.to_owned(), shares_code: false };
         cluster.url = format!("https://{}", lines.after("ready: https://"));
         cluster
     }
@@ -235,6 +259,15 @@ impl Cluster {
         }
     }
 
+    /// Empty if the test has removed its directory already.
+    fn code_caches(&self) -> impl Iterator<Item = PathBuf> {
+        std::fs::read_dir(self.data.join("nodes"))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|node| node.path().join("compiled"))
+    }
+
     /// Writes a manifest of the samples with its fixed node ports left out, so that tests do not share ports.
     pub fn sample(&self, path: &str) -> String {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -285,6 +318,12 @@ impl Drop for Cluster {
         // It may have ended: then there is nothing to kill, and nothing to reap.
         let _killed = self.process.kill();
         let _reaped = self.process.wait();
+        if self.shares_code {
+            for cache in self.code_caches() {
+                // A failure only makes another test compile.
+                let _shared = shared_code("clusters").add_from(&cache, "");
+            }
+        }
     }
 }
 
@@ -305,10 +344,12 @@ pub fn text(bytes: &[u8]) -> String {
 pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let start = Instant::now();
     loop {
+        let attempted = Instant::now();
         match attempt() {
             Ok(value) => return value,
             Err(last) if start.elapsed() > TIMEOUT => panic!("timed out after {TIMEOUT:?}: {last}"),
-            Err(_) => std::thread::sleep(Duration::from_millis(20)),
+            // Most attempts start a client, which must leave the processors to the work that it waits for.
+            Err(_) => std::thread::sleep((4 * attempted.elapsed()).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX)),
         }
     }
 }

@@ -79,7 +79,7 @@ fn a_full_disk_costs_unused_images_and_the_logs_of_what_has_ended() {
     std::fs::write(&config, "garbageCollection: {minAgeSeconds: 1}").unwrap();
     // No disk is empty: the node is short of it however large it is.
     let more = ["--eviction-hard", "nodefs.available<100%", "--registry-config", config.to_str().unwrap()];
-    let cluster = Cluster::start(dir.path(), &more);
+    let cluster = Cluster::start_without_code(dir.path(), &more);
     cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     cluster.dhow(&["push", "tests/guests/http.wasm", "http:1.0"]);
     cluster.dhow(&["apply", "-f", &cluster.manifest("once.yaml", ONCE)]);
@@ -109,7 +109,7 @@ fn a_full_disk_costs_unused_images_and_the_logs_of_what_has_ended() {
 #[test]
 fn an_image_is_seen_from_its_push_to_its_trap() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(dir.path(), &[]);
+    let cluster = Cluster::start_without_code(dir.path(), &[]);
     let pushed = cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     let digest = pushed.split_whitespace().last().unwrap().to_owned();
     cluster.dhow(&["apply", "-f", &cluster.manifest("trapping.yaml", TRAPPING)]);
@@ -268,7 +268,7 @@ impl Registry {
             json!({"prefix": self.authority, "plainHttp": true, "username": "robot", "passwordFile": "password"});
         std::fs::write(dir.join("password"), "secret").unwrap();
         std::fs::write(&rules, json!({"registries": [rule]}).to_string()).unwrap();
-        Cluster::start(&dir.join("cluster"), &["--registry-config", rules.to_str().unwrap()])
+        Cluster::start_without_code(&dir.join("cluster"), &["--registry-config", rules.to_str().unwrap()])
     }
 
     fn send(&self, method: &str, path: &str, body: &[u8]) -> String {
@@ -307,7 +307,8 @@ fn a_registry_elsewhere_lets_in_whose_pod_or_account_has_the_secret() {
     let host = &registry.authority;
     let rules = dir.path().join("registries.yaml");
     std::fs::write(&rules, json!({"registries": [{"prefix": host, "plainHttp": true}]}).to_string()).unwrap();
-    let cluster = Cluster::start(&dir.path().join("cluster"), &["--registry-config", rules.to_str().unwrap()]);
+    let cluster =
+        Cluster::start_without_code(&dir.path().join("cluster"), &["--registry-config", rules.to_str().unwrap()]);
     let auths = json!({"auths": {host: {"username": "robot", "password": "secret"}}}).to_string();
     let pod = |name: &str, more: Value| {
         let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
@@ -535,7 +536,7 @@ fn status(cluster: &Cluster, pod: &str) -> Value {
 #[test]
 fn a_pod_uses_the_full_name_under_which_tools_push() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(dir.path(), &[]);
+    let cluster = Cluster::start_without_code(dir.path(), &[]);
     let image = format!("{}/team/quiet:1", cluster.url().trim_start_matches("https://"));
     let program = wat::parse_str(r#"(module (memory (export "memory") 1) (func (export "_start")))"#).unwrap();
     cluster.dhow(&["push", &cluster.file("quiet.wasm", &program), &image]);

@@ -38,7 +38,7 @@ fn check_objects(cluster: &Cluster) {
 fn a_data_directory_of_an_earlier_version_opens_whole() {
     let dir = tempfile::tempdir().unwrap();
     unpack("9f16163/data.tar.zst", dir.path());
-    let cluster = Cluster::start(&dir.path().join("data"), &[]);
+    let cluster = Cluster::start_without_code(&dir.path().join("data"), &[]);
     check_objects(&cluster);
     assert!(http_get(cluster.node_port("hello-http"), "/x").contains("you asked for /x"));
     assert!(http_get(cluster.node_port("visits"), "/").contains("visit 4"), "its volume is as it was");
@@ -61,7 +61,7 @@ fn a_backup_of_an_earlier_version_is_restored_and_says_which_images_it_lacks() {
     let restored =
         dhow_server::restore(&fixture("9f16163/cluster.dhow-backup"), &dir.path().join("server"), None).unwrap();
     assert_eq!(restored.missing_images, ["counter:1.0", "hello-http:1.0", "visits:1.0"]);
-    let cluster = Cluster::start(dir.path(), &[]);
+    let cluster = Cluster::start_without_code(dir.path(), &[]);
     check_objects(&cluster);
     cluster.push_samples();
     assert!(http_get(cluster.node_port("hello-http"), "/x").contains("you asked for /x"));
@@ -84,7 +84,7 @@ fn check_second_release(cluster: &Cluster) {
 fn the_second_release_s_data_directory_opens_with_its_routes_and_volumes() {
     let dir = tempfile::tempdir().unwrap();
     unpack("3ec4ece/data.tar.zst", dir.path());
-    let cluster = Cluster::start(&dir.path().join("data"), &[]);
+    let cluster = Cluster::start_without_code(&dir.path().join("data"), &[]);
     check_second_release(&cluster);
     assert!(http_get((cluster.address(), 16682).into(), "/x").contains("you asked for /x"));
     let file = eventually(|| {
@@ -101,7 +101,7 @@ fn the_second_release_s_backups_are_restored() {
         let dir = tempfile::tempdir().unwrap();
         let restored = dhow_server::restore(&fixture(name), &dir.path().join("server"), None).unwrap();
         assert_eq!(restored.missing_images.is_empty(), has_images, "{name}");
-        let cluster = Cluster::start(dir.path(), &[]);
+        let cluster = Cluster::start_without_code(dir.path(), &[]);
         check_second_release(&cluster);
         assert!(cluster.stop().success());
     }
@@ -124,7 +124,7 @@ fn every_released_flag_is_still_accepted() {
 fn unreadable_objects_of_a_release_can_be_deleted_and_no_new_ones_are_stored() {
     let dir = tempfile::tempdir().unwrap();
     dhow_server::restore(&fixture("3ec4ece/unreadable.dhow-backup"), &dir.path().join("server"), None).unwrap();
-    let cluster = Cluster::start(dir.path(), &[]);
+    let cluster = Cluster::start_without_code(dir.path(), &[]);
     assert_eq!(cluster.dhow(&["get", "things", "-A"]).lines().count(), 4);
     cluster.dhow(&["delete", "thing", "t", "key"]);
     cluster.dhow(&["delete", "namespace", "deep"]);
@@ -154,7 +154,7 @@ fn unreadable_objects_of_a_release_can_be_deleted_and_no_new_ones_are_stored() {
         }
     }
     assert!(cluster.stop().success());
-    let cluster = Cluster::start(dir.path(), &[]);
+    let cluster = Cluster::start_without_code(dir.path(), &[]);
     cluster.dhow(&["delete", "thing", "new"]);
     assert!(cluster.stop().success());
 }

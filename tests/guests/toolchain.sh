@@ -4,6 +4,11 @@
 # Where `toolchains.sh` installs the tools.
 tools=${GUEST_TOOLS:-$(dirname "${BASH_SOURCE[0]}")/../../target/guest-tools}
 
+# Go compiles Kubernetes' packages faster without inlining and debug information. Its cache holds a package once for each
+# set of flags, so all clients are built and checked with these.
+# shellcheck disable=SC2034 # The scripts that source this file use it.
+go_flags=(-buildvcs=false "-gcflags=all=-l -dwarf=false")
+
 # tool NAME: prints the path of a tool, or fails if it is not installed.
 tool() {
     local at

@@ -1,16 +1,24 @@
 #!/usr/bin/env bash
 # Installs pinned versions of the tools that tests need into target/guest-tools, or into GUEST_TOOLS if that is set.
-# Usage: toolchains.sh c python js clients java kubectl helm acme operations otlp templates (or some of these). Go, Python, Node.js,
-# a JDK and Maven must be installed already, and micromamba for `helm` and `operations`.
+# Usage: toolchains.sh NAME..., with the names below. `.ci/install` calls it for each tool that its cache lacks. Go, Python,
+# Node.js, a JDK, Maven and micromamba must be installed already.
 set -euo pipefail
 cd "$(dirname "$0")"
 source toolchain.sh
 mkdir -p "$tools/bin"
 tools=$(realpath "$tools")
+# A build in the workspace's target directory would wait for its lock.
+unset CARGO_TARGET_DIR
 
 pip_install() {
     [[ -d $tools/python ]] || python3 -m venv "$tools/python"
     "$tools/python/bin/python" -m pip install --quiet --disable-pip-version-check "$@"
+}
+
+# conda_install DIRECTORY PACKAGE...
+conda_install() {
+    rm -rf "${tools:?}/$1"
+    micromamba create --quiet --yes --prefix "$tools/$1" --channel conda-forge "${@:2}"
 }
 
 # Prints the system's Debian mirror, or nothing.
@@ -69,6 +77,28 @@ assemble_wasi_sdk() {
 
 for name in "$@"; do
     case $name in
+        nextest)
+            version=0.9.132
+            if command -v micromamba >/dev/null && conda_install nextest "cargo-nextest=$version"; then
+                ln -sf ../nextest/bin/cargo-nextest "$tools/bin"
+            else
+                CARGO_PROFILE_DEV_DEBUG=0 cargo install --debug --locked --force --root "$tools" "cargo-nextest@$version"
+            fi
+            ;;
+        linters)
+            conda_install linters cargo-deny=0.19 shellcheck=0.11
+            ln -sf ../linters/bin/{cargo-deny,shellcheck} "$tools/bin"
+            ;;
+        wasi)
+            [[ -d $(rustc --print target-libdir --target wasm32-wasip2) ]] || rustup target add wasm32-wasip2 ||
+                ./rust-wasi.sh "$(debian_mirror)"
+            ;;
+        operator-go) go -C ../clients/operators/go build "${go_flags[@]}" -o "$tools/operators/bin/greeter-go" . ;;
+        operator-rust) cargo install --quiet --debug --locked --force --path ../clients/operators/rust --root "$tools/operators" ;;
+        operator-python)
+            python3 -m venv "$tools/operators/venv"
+            "$tools/operators/venv/bin/python" -m pip install --quiet --disable-pip-version-check kopf==1.45.2 kubernetes==37.0.2
+            ;;
         c)
             # Zig is the compiler. The linker comes with Rust, and libc with Debian or with Rust's WASI target.
             pip_install ziglang==0.17.1
@@ -86,7 +116,7 @@ for name in "$@"; do
             # A separate prefix, because npm would remove the packages of `js`.
             npm install --no-audit --no-fund --no-save --loglevel=error --prefix "$tools/clients" @kubernetes/client-node@1.4.0
             # Fills Go's build cache, so that the test does not have to compile client-go.
-            go -C ../clients/go build -o /dev/null .
+            go -C ../clients/go build "${go_flags[@]}" -o /dev/null .
             ;;
         java)
             # Jars of other versions must not stay on the class path.
@@ -99,23 +129,21 @@ for name in "$@"; do
             module=$(go -C ../clients/go list -m -f '{{.Version}}' k8s.io/kubectl)
             IFS=. read -r _ minor patch <<<"$module"
             git="-X k8s.io/component-base/version.git"
-            go -C ../clients/go build -o "$tools/bin/kubectl" \
+            go -C ../clients/go build "${go_flags[@]}" -o "$tools/bin/kubectl" \
                 -ldflags "-s -w ${git}Major=1 ${git}Minor=$minor ${git}Version=v1.$minor.$patch" ./kubectl
             ;;
         helm)
             for version in 3.19 4.2; do
                 program=helm${version%.*}
-                [[ -x $tools/$program/bin/helm ]] ||
-                    micromamba create --quiet --yes --prefix "$tools/$program" --channel conda-forge "kubernetes-helm=$version"
+                conda_install "$program" "kubernetes-helm=$version"
                 ln -sf "../$program/bin/helm" "$tools/bin/$program"
             done
             ;;
         operations)
             # Prometheus, and an S3-compatible store for backups.
-            [[ -x $tools/operations/bin/weed ]] ||
-                micromamba create --quiet --yes --prefix "$tools/operations" --channel conda-forge prometheus=2.34 seaweedfs=4.18
+            conda_install operations prometheus=2.34 seaweedfs=4.18
             # conda-forge's package has no promtool.
-            [[ -x $tools/operations/bin/promtool ]] || (
+            (
                 mirror=$(debian_mirror)
                 unpack_debian "${mirror:-http://deb.debian.org/debian/}" promtool
                 cp root/usr/bin/promtool "$tools/operations/bin"
@@ -127,15 +155,14 @@ for name in "$@"; do
         acme)
             # Pebble, the test CA of Let's Encrypt, and its DNS server.
             pebble=github.com/letsencrypt/pebble/v2/cmd
-            GOBIN=$tools/bin go install "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
+            GOBIN=$tools/bin go install "${go_flags[@]}" "$pebble/pebble@v2.10.3" "$pebble/pebble-challtestsrv@v2.10.3"
             ;;
         otlp)
             # The OTLP receiver of the OpenTelemetry Collector.
-            go -C ../clients/otlp build -o "$tools/bin/otlp-receiver" .
+            go -C ../clients/otlp build "${go_flags[@]}" -o "$tools/bin/otlp-receiver" .
             ;;
         templates)
-            [[ -d $(rustc --print target-libdir --target wasm32-wasip2) ]] || rustup target add wasm32-wasip2 ||
-                ./rust-wasi.sh "$(debian_mirror)"
+            ./toolchains.sh wasi
             pip_install ziglang==0.17.1 mypy==2.5.0 ruff==0.17.8
             assemble_wasi_sdk
             # The TypeScript template's packages include `tsc`, and installing them fills npm's cache for the tests.
@@ -144,7 +171,7 @@ for name in "$@"; do
             npm install --no-audit --no-fund --save-exact --loglevel=error --prefix "$tools/templates" @biomejs/biome@2.6.11
             ;;
         *)
-            echo "unknown tool \`$name\`: expected c, python, js, clients, java, kubectl, helm, acme, operations, otlp or templates" >&2
+            echo "unknown tool \`$name\`: docs/contributing/testing.md lists the names" >&2
             exit 2
             ;;
     esac

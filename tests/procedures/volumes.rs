@@ -1,13 +1,12 @@
 //! Tests snapshots, clones, and backups with volumes.
 
-use crate::harness::eventually;
+use crate::harness::{eventually, shared_code};
 use crate::machine::Machine;
 use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
+use dhow_testing::SharedCode;
 use serde_json::{Value, json};
-use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
-use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 /// Appends to `a` and then to `z` for ever. A copy that is not of one instant reads `big` between the two.
@@ -18,9 +17,9 @@ const READER: &str = "sha256sum /v/big; cat /v/d/link; wc -c < /v/a; wc -c < /v/
 /// The time that an agent allows for a compilation.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The files of the compiled toolbox. Agents compile at a low priority, so on a busy machine that takes longer than a
+/// Compiles the toolbox for all tests. Agents compile at a low priority, so on a busy machine that takes longer than a
 /// step of a test may.
-static TOOLBOX: LazyLock<Vec<(OsString, Vec<u8>)>> = LazyLock::new(|| {
+fn compile_toolbox(shared: &SharedCode) {
     let dir = tempfile::tempdir().unwrap();
     let server = Machine::server(dir.path(), "a", &[]).started();
     let agent = server.agent("n1").started();
@@ -31,19 +30,16 @@ static TOOLBOX: LazyLock<Vec<(OsString, Vec<u8>)>> = LazyLock::new(|| {
         assert!(began.elapsed() < COMPILE_TIMEOUT, "{}", server.dhow(&["describe", "pod", "any"]));
         std::thread::sleep(Duration::from_millis(500));
     }
-    let files = fs::read_dir(agent.data.join("compiled")).unwrap().map(|entry| entry.unwrap().path());
-    let code = files.filter(|path| path.extension().is_some_and(|it| it == "cwasm"));
-    code.map(|path| (path.file_name().unwrap().to_owned(), fs::read(path).unwrap())).collect()
-});
+    shared.add_from(&agent.data.join("compiled"), "").unwrap();
+}
 
 /// Starts an agent that has the toolbox compiled.
 fn agent(server: &Machine, name: &str) -> Machine {
-    let files = &*TOOLBOX;
-    let agent = server.agent(name);
+    let (agent, shared) = (server.agent(name), shared_code("toolbox"));
     let compiled = agent.data.join("compiled");
-    fs::create_dir_all(&compiled).unwrap();
-    for (name, code) in files {
-        fs::write(compiled.join(name), code).unwrap();
+    if !shared.copy_to(&compiled).unwrap() {
+        compile_toolbox(&shared);
+        assert!(shared.copy_to(&compiled).unwrap());
     }
     agent.started()
 }

@@ -1,6 +1,6 @@
 //! A project from `dhow new`, in a cluster that concurrent tests share.
 
-use crate::harness::{Cluster, eventually, has_programs, own_address, text};
+use crate::harness::{Cluster, eventually, has_programs, own_address, text, tools};
 use dhow_testing::{CommandExt as _, skip};
 use serde_json::Value as Json;
 use std::net::{SocketAddr, TcpListener};
@@ -36,7 +36,7 @@ impl Shared {
         weak.upgrade().unwrap_or_else(|| {
             let data = tempfile::tempdir().unwrap();
             let proxy = TcpListener::bind((own_address(data.path()), 0)).unwrap().local_addr().unwrap();
-            let cluster = Cluster::start(data.path(), &["--proxy-bind-address", &proxy.to_string()]);
+            let cluster = Cluster::start_without_code(data.path(), &["--proxy-bind-address", &proxy.to_string()]);
             let shared = Arc::new(Self { cluster, proxy, _data: data });
             *weak = Arc::downgrade(&shared);
             shared
@@ -55,7 +55,7 @@ impl Project {
     #[track_caller]
     pub fn created_by(command: &str, name: &str, programs: &[&str]) -> Option<Self> {
         if !tools().join("templates/node_modules/.bin/biome").exists() {
-            skip("the templates' tools are not installed: run `tests/guests/toolchains.sh templates`");
+            skip("the templates' tools are not installed: run `.ci/install templates`");
             return None;
         }
         if !has_programs(&["curl"]) || !has_programs(programs) {
@@ -149,9 +149,4 @@ impl Project {
         assert!(output.status.success(), "`{command}` failed:\n{}{}", text(&output.stdout), text(&output.stderr));
         text(&output.stdout)
     }
-}
-
-fn tools() -> PathBuf {
-    let default = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/guest-tools");
-    std::env::var_os("GUEST_TOOLS").map_or_else(default, Into::into)
 }

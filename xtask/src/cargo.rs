@@ -1,6 +1,7 @@
 //! Runs cargo from a program that cargo runs.
 
 use anyhow::{Context as _, bail};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -18,7 +19,9 @@ pub(crate) fn target_dir() -> anyhow::Result<PathBuf> {
 
 /// Builds the binary `dhow` with a profile, and returns its path.
 pub(crate) fn build(profile: &str) -> anyhow::Result<PathBuf> {
-    check(cargo()?.args(["build", "--profile", profile, "--locked", "--package", "dhow"]))?;
+    // A debug build shares its compiled dependencies with the tests.
+    let like_tests = (profile == "dev").then_some("--package=dhow-test-features");
+    check(cargo()?.args(["build", "--profile", profile, "--locked", "--package", "dhow"]).args(like_tests))?;
     // The profile `dev` has a directory of another name.
     let dir = if profile == "dev" { "debug" } else { profile };
     Ok(target_dir()?.join(dir).join("dhow"))
@@ -30,10 +33,15 @@ pub(crate) fn check(command: &mut Command) -> anyhow::Result<()> {
     if status.success() { Ok(()) } else { bail!("{command:?} exited with {status}") }
 }
 
-/// Cargo, without the variables that it has set for this program: build scripts that watch them, such as that of `ring`,
-/// would run again now, and once more at the next `cargo build` from a shell.
+/// Returns the Cargo that runs this program, as a [`command`].
 pub(crate) fn cargo() -> anyhow::Result<Command> {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// Returns a command without the variables that Cargo has set for this program: build scripts that watch them, such as
+/// that of `ring`, would run again now, and once more at the next `cargo build` from a shell.
+pub(crate) fn command(program: impl AsRef<OsStr>) -> anyhow::Result<Command> {
+    let mut command = Command::new(program);
     command.current_dir(root()?);
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(is_of_this_program) {

@@ -15,9 +15,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the demonstration; with `once` the cluster ends after the answer, else at Ctrl-C.
 pub fn run(once: bool, say: impl Fn(&str)) -> anyhow::Result<String> {
-    say("building dhow (the first build takes several minutes)");
-    let dhow = cargo::build("release")?;
-    let data = cargo::target_dir()?.join("demo");
+    say("building dhow without optimization (the first build takes several minutes)");
+    let dhow = cargo::build("demo")?;
+    let data = cargo::target_dir()?.join("demo-cluster");
     let mut cluster = Cluster::start(&dhow, &data, &["--bind", "127.0.0.1:0"], &say)?;
     cluster.client(&["push", "samples/hello-http/hello-http.wasm", "hello-http:1.0"])?;
     cluster.client(&["apply", "-f", "samples/hello-http/hello-http.yaml"])?;
@@ -28,7 +28,7 @@ pub fn run(once: bool, say: impl Fn(&str)) -> anyhow::Result<String> {
     if !once {
         let kubeconfig = cluster.kubeconfig().display();
         say(&format!("the cluster is still running; in another shell:\n  export KUBECONFIG={kubeconfig}"));
-        say("  kubectl get pods        # or, without kubectl: dhow get pods\npress Ctrl-C to stop it");
+        say(&format!("  kubectl get pods        # or: {} get pods\npress Ctrl-C to stop it", dhow.display()));
         cluster.wait()?;
     }
     Ok("done".to_owned())

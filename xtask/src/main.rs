@@ -13,6 +13,8 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Task {
+    /// Runs the tests. Without arguments, it first installs all tools that they need.
+    Test(xtask::test::Options),
     /// Generates the table of Kubernetes types (`api/schema/table.txt`) from the sources of two dependencies.
     Schema {
         /// Writes nothing; fails if the committed table differs.
@@ -61,6 +63,7 @@ enum Task {
 
 fn main() -> ExitCode {
     let outcome = match Args::parse().task {
+        Task::Test(options) => xtask::test::run(&options, say),
         Task::Schema { check: true } => xtask::schema::check(),
         Task::Schema { check: false } => xtask::schema::write(),
         Task::Samples { record: false } => xtask::samples::check(),

@@ -29,11 +29,13 @@ pub enum Capability {
 ///
 /// # Panics
 ///
-/// If `DHOW_REQUIRE_TOOLS` is `1`.
+/// If `DHOW_REQUIRE_TOOLS` is `1`, or is not set under nextest, which would hide the notice. `cargo xtask test` sets it
+/// and prints the notices itself.
 #[track_caller]
 pub fn skip(reason: impl Display) {
-    let is_required = std::env::var_os(REQUIRE_TOOLS).is_some_and(|value| value == "1");
-    assert!(!is_required, "{reason}, and {REQUIRE_TOOLS}=1 does not allow skipping this test");
+    let is_hidden = std::env::var_os("NEXTEST").is_some();
+    let is_required = std::env::var_os(REQUIRE_TOOLS).map_or(is_hidden, |value| value == "1");
+    assert!(!is_required, "{reason}; {REQUIRE_TOOLS}=0 allows skipping this test");
     report(&reason);
 }
 
@@ -79,11 +81,15 @@ mod tests {
         for (missing, required, notice) in [
             ("tool", "0", Some("`oar` is not installed")),
             ("tool", "1", None),
+            ("tool", "unset", None),
             ("capability", "0", Some("this machine has no IPv6")),
             ("capability", "1", Some("this machine has no IPv6")),
         ] {
             let mut child = Command::new(std::env::current_exe().unwrap());
-            child.args(["--exact", &name]).env(MISSING, missing).env(REQUIRE_TOOLS, required);
+            child.args(["--exact", &name]).env(MISSING, missing).env(REQUIRE_TOOLS, required).env("NEXTEST", "1");
+            if required == "unset" {
+                child.env_remove(REQUIRE_TOOLS);
+            }
             let output = child.output_in_time().unwrap();
             let stderr = String::from_utf8_lossy(&output.stderr);
             assert_eq!(output.status.success(), notice.is_some(), "{missing}, {required}: {output:?}");

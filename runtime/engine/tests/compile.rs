@@ -1,5 +1,5 @@
 //! Tests compilation in a subprocess. This test re-executes itself as that subprocess, so it has its own `main`.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "helpers of tests fail as tests do, and say what runs")]
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 #[path = "containers/rig.rs"]
 #[allow(dead_code, reason = "the container tests use the rest")]
@@ -11,9 +11,20 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use dhow_engine::{CompileLimits, CompileStage, Compiler, Config, Engine, LoadError, Worker, compile_worker};
+use libtest_mimic::{Arguments, Trial};
 use tokio::sync::mpsc;
 
 const VERB: &str = "compile-worker";
+
+/// Makes a test of each call of an async function, named after the call.
+macro_rules! trials {
+    ($($call:expr,)*) => {
+        vec![$(Trial::test(stringify!($call).trim_end_matches("()"), || {
+            tokio::runtime::Runtime::new()?.block_on($call);
+            Ok(())
+        })),*]
+    };
+}
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -23,25 +34,20 @@ fn main() -> ExitCode {
         control.iter().for_each(|control| tiers::pause_if_asked(control.as_ref(), target));
         return compile_worker(limits.parse().unwrap(), &target.parse().unwrap()).into();
     }
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(async {
-        a_child_makes_the_same_code_and_is_not_asked_again().await;
-        what_a_child_refuses_is_told_as_by_the_engine().await;
-        a_program_that_is_too_costly_ends_its_child_only().await;
-        a_refusal_stands_and_a_fault_of_the_node_does_not().await;
-        // Together, because most of their time is the pause before an optimization.
-        tokio::join!(
-            tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http.wasm"),
-            tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http3.wasm"),
-            tiers::quick_code_is_interrupted_metered_and_limited(),
-            tiers::a_program_with_a_feature_that_winch_lacks_is_optimized_at_once(),
-            tiers::a_small_program_does_not_wait_for_large_ones(),
-            tiers::optimization_gives_way_to_a_first_compile_and_outlives_its_command(),
-            tiers::a_handler_that_was_replaced_is_not_optimized(),
-        );
-    });
-    println!("test result: ok. 11 passed");
-    ExitCode::SUCCESS
+    let trials = trials![
+        a_child_makes_the_same_code_and_is_not_asked_again(),
+        what_a_child_refuses_is_told_as_by_the_engine(),
+        a_program_that_is_too_costly_ends_its_child_only(),
+        a_refusal_stands_and_a_fault_of_the_node_does_not(),
+        tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http.wasm"),
+        tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http3.wasm"),
+        tiers::quick_code_is_interrupted_metered_and_limited(),
+        tiers::a_program_with_a_feature_that_winch_lacks_is_optimized_at_once(),
+        tiers::a_small_program_does_not_wait_for_large_ones(),
+        tiers::optimization_gives_way_to_a_first_compile_and_outlives_its_command(),
+        tiers::a_handler_that_was_replaced_is_not_optimized(),
+    ];
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }
 
 /// An engine whose compiler is this very test.

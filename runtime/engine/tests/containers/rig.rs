@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dhow_engine::{Config, Container, Engine, Io, LoadError, Program};
+use dhow_engine::{Compiler, Config, Container, Engine, Io, LoadError, Program};
 use dhow_runtime_contract::{Bounds, ContainerSpec, Exit, HttpServing, Mount, PodLimits, SpinComponent};
 use dhow_switch::{PodIdentity, PodNet, Switch};
-use dhow_testing::Deadline;
+use dhow_testing::{Deadline, SharedCode};
 use dhow_types::{NodeName, Uid};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::SendRequest;
@@ -21,6 +21,8 @@ use tokio::task::JoinHandle;
 pub(crate) struct Rig {
     pub(crate) dir: TempDir,
     pub(crate) engine: Engine,
+    /// False for tests that choose a compiler, because they must see it work.
+    shares_code: bool,
 }
 
 /// The one that most tests share. Those that load an engine's threads, or end it, make their own.
@@ -44,7 +46,8 @@ impl Rig {
         let dir = tempfile::tempdir().unwrap();
         let mut config = Config::new(dir.path().join("cache"));
         settle(&mut config);
-        Self { engine: Engine::new(config).unwrap(), dir }
+        let shares_code = matches!(config.compiler, Compiler::InProcess);
+        Self { engine: Engine::new(config).unwrap(), dir, shares_code }
     }
 
     /// A program of [`guests`] by its name; a hostile one is text (`spin.wat`).
@@ -53,7 +56,7 @@ impl Rig {
             return self.load_bytes(&wat::parse_file(guests().join("hostile").join(name)).unwrap()).await.unwrap();
         }
         let path = guests().join(format!("{name}.wasm"));
-        self.engine.load(&path, &format!("sha256:{name}")).await.unwrap()
+        self.load_shared(&path, name, &[&path]).await.unwrap()
     }
 
     /// A program that is given as text.
@@ -66,7 +69,22 @@ impl Rig {
         let file = tempfile::NamedTempFile::new_in(self.dir.path()).unwrap();
         std::fs::write(&file, bytes).unwrap();
         let digest: String = Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect();
-        self.engine.load(file.path(), &format!("sha256:{digest}")).await
+        self.load_shared(file.path(), &digest, &[]).await
+    }
+
+    /// Loads a program with the code that another test has compiled for this name and these sources, if there is any.
+    async fn load_shared(&self, path: &Path, name: &str, sources: &[&Path]) -> Result<Program, LoadError> {
+        let (cache, digest) = (self.dir.path().join("cache"), format!("sha256:{name}"));
+        if !self.shares_code {
+            return self.engine.load(path, &digest).await;
+        }
+        let file_name = digest.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join("code").join(&file_name);
+        let shared = SharedCode::new(root, &[sources, &[&std::env::current_exe().unwrap()]].concat()).unwrap();
+        shared.copy_to(&cache).unwrap();
+        let program = self.engine.load(path, &digest).await?;
+        shared.add_from(&cache, &format!("{file_name}.")).unwrap();
+        Ok(program)
     }
 
     pub(crate) fn start(&self, program: &Program, spec: ContainerSpec, net: PodNet) -> Container {
