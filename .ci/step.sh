@@ -14,6 +14,13 @@ cache_dir() {
     echo "$dir"
 }
 
+# lock DIRECTORY: waits until no other script uses it, and keeps it until this shell exits. Steps do not inherit the lock,
+# so a process that they leave behind blocks nothing.
+lock() {
+    exec 9<"$1"
+    flock --nonblock 9 || { echo "waiting for another run in $1" && flock 9; }
+}
+
 # The lines that `step` has printed, for a summary.
 timings=()
 
@@ -22,7 +29,7 @@ step() {
     local name=$1 started=$SECONDS status=0
     shift
     echo "==> $name"
-    "$@" || status=$?
+    "$@" 9<&- || status=$?
     timings+=("$(printf '%5d s  %s' $((SECONDS - started)) "$name")")
     if ((status != 0)); then
         timings[-1]+=": FAILED with status $status"

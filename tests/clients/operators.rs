@@ -1,5 +1,5 @@
 //! Tests operators written with third-party frameworks. Each reconciles the same custom resource with the permissions
-//! of its ServiceAccount. `operators/build.sh` builds them.
+//! of its ServiceAccount. `.ci/install` builds them.
 
 use crate::harness::{self, Cluster, Lines, eventually, tools};
 use base64::Engine as _;

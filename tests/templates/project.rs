@@ -1,4 +1,4 @@
-//! A project from `dhow new`, in a cluster that concurrent tests share.
+//! A project from `dhow new`, in a cluster that concurrent tests of one process share.
 
 use crate::harness::{Cluster, eventually, has_programs, own_address, text, tools};
 use dhow_testing::{CommandExt as _, skip};

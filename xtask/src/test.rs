@@ -20,7 +20,7 @@ const QUICK_TARGETS: [&str; 4] = ["--lib", "--test=cel", "--test=cluster", "--te
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Runs only the tests that start no process, which need no tools.
+    /// Runs only the libraries' unit tests and the deciding crates' tables, which start no process.
     #[arg(long)]
     quick: bool,
     /// Arguments for `cargo nextest run`, such as `-p dhow-gate` or `--test e2e volumes::`.
@@ -77,6 +77,8 @@ fn selection(options: &Options) -> Vec<&str> {
         if options.quick {
             args.extend(QUICK_TARGETS);
         }
+    } else if options.quick {
+        args.push("--lib");
     }
     args.extend(options.args.iter().map(String::as_str));
     args
@@ -93,7 +95,7 @@ mod tests {
             (false, "--test e2e lost::", "--workspace --test e2e lost::"),
             (false, "--package=dhow-gate", "--package=dhow-gate"),
             (false, "--workspace", "--workspace"),
-            (true, "-p dhow-gate", "-p dhow-gate"),
+            (true, "-p dhow-gate", "--lib -p dhow-gate"),
             (true, "cron", "--workspace --lib --test=cel --test=cluster --test=kinds cron"),
         ] {
             let options = Options { quick, args: args.split_whitespace().map(str::to_owned).collect() };

@@ -294,7 +294,8 @@ impl Cache {
                     self.heartbeats.insert(name.to_owned(), now);
                 }
                 if before != after && after == Some(ConditionStatus::True) && self.is_only_ready(name) {
-                    // Nobody was heard, so the fault was ours: the others get their whole grace period again.
+                    // Nobody was heard, so the fault was ours: the others get their grace period again, unless
+                    // their links are reported as silent.
                     self.reset_heartbeats(now);
                 }
                 self.heartbeats.entry(name.to_owned()).or_insert(now);
