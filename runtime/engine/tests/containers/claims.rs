@@ -55,7 +55,9 @@ impl Claim {
 
     /// Runs a guest to its end. The copy gets changes only when a sync asks for them.
     async fn run(&mut self, guest: &str, spec: ContainerSpec) -> String {
-        let (container, mut wanted) = (start(&load(guest).await, spec, Net::new().pod(2)), self.volume.wanted());
+        // Subscribe first: the guest can ask before `start` returns.
+        let mut wanted = self.volume.wanted();
+        let container = start(&load(guest).await, spec, Net::new().pod(2));
         loop {
             tokio::select! {
                 exit = container.wait() => {
