@@ -39,6 +39,7 @@ fn main() -> ExitCode {
         what_a_child_refuses_is_told_as_by_the_engine(),
         a_program_that_is_too_costly_ends_its_child_only(),
         a_refusal_stands_and_a_fault_of_the_node_does_not(),
+        an_unprivileged_child_keeps_a_lower_priority_and_lower_limits(),
         tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http.wasm"),
         tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http3.wasm"),
         tiers::quick_code_is_interrupted_metered_and_limited(),
@@ -100,6 +101,20 @@ async fn a_child_makes_the_same_code_and_is_not_asked_again() {
     assert_eq!(sizes.keys().collect::<Vec<_>>(), ["sha256:a"]);
     engine.forget("sha256:a").await;
     assert_eq!(compiled(dir.path()), [""; 0]);
+}
+
+async fn an_unprivileged_child_keeps_a_lower_priority_and_lower_limits() {
+    let drop_privileges = r#"[ "$(id -u)" != 0 ] || set -- setpriv --bounding-set=-sys_nice,-sys_resource "$@""#;
+    for start in ["exec nice -n 15", "ulimit -t 30 && exec", "ulimit -d 900000 && exec"] {
+        let dir = tempfile::tempdir().unwrap();
+        let module = wat::parse_str(r#"(module (memory (export "memory") 1) (func (export "_start")))"#).unwrap();
+        let script = format!(r#"{drop_privileges}; {start} "$@""#);
+        let args = vec!["-c".into(), script.into(), "sh".into(), std::env::current_exe().unwrap().into(), VERB.into()];
+        let worker = Worker { program: "/bin/sh".into(), args, limits: CompileLimits::default() };
+        let config = Config { compiler: Compiler::Worker(worker), ..Config::new(dir.path().join("compiled")) };
+        let loaded = Engine::new(config).unwrap().load(&file(dir.path(), "x.wasm", &module), "sha256:a").await;
+        assert_eq!(loaded.err().map(|error| error.to_string()), None, "{start}");
+    }
 }
 
 async fn what_a_child_refuses_is_told_as_by_the_engine() {

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, Rlimit, setpriority_process, setrlimit};
+use rustix::process::{Resource, Rlimit, getpriority_process, getrlimit, setpriority_process, setrlimit};
 
 use crate::compile::features::refuse_shared_memory;
 use crate::compile::linkers::{EngineFamily, settings};
@@ -94,7 +94,8 @@ fn bound(limits: CompileLimits) -> io::Result<()> {
     // When the machine runs out of memory the kernel ends a compiler before the agent with all its guests. Only Linux has
     // this file.
     fs::write("/proc/self/oom_score_adj", "1000").ok();
-    setpriority_process(None, NICE)?;
+    // Raising an inherited priority needs privileges.
+    setpriority_process(None, getpriority_process(None)?.max(NICE))?;
     let (parent, began) = (std::os::unix::process::parent_id(), Instant::now());
     thread::Builder::new().name("watch".to_owned()).spawn(move || {
         loop {
@@ -107,6 +108,8 @@ fn bound(limits: CompileLimits) -> io::Result<()> {
     Ok(())
 }
 
+/// Sets a limit, but keeps a lower inherited one, which only a privileged process could raise.
 fn limit(resource: Resource, soft: u64, hard: u64) -> io::Result<()> {
-    Ok(setrlimit(resource, Rlimit { current: Some(soft), maximum: Some(hard) })?)
+    let hard = getrlimit(resource).maximum.map_or(hard, |inherited| inherited.min(hard));
+    Ok(setrlimit(resource, Rlimit { current: Some(soft.min(hard)), maximum: Some(hard) })?)
 }
