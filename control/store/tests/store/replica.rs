@@ -530,8 +530,8 @@ async fn a_flipped_byte_in_the_object_database_is_never_served() {
         let mut bytes = fs::read(&path).unwrap();
         bytes[rng.below(*len) as usize] ^= 0x04;
         fs::write(&path, bytes).unwrap();
-        // The log has dropped its beginning, so there is nothing to rebuild from.
-        match open(config(&target)).await {
+        // The log has dropped its beginning, so there is nothing to rebuild from. Some damage makes sled hang.
+        match open(Config { load_timeout: Duration::from_secs(2), ..config(&target) }).await {
             Ok(replica) => {
                 // The byte was in a place that nobody uses any more.
                 assert_eq!(replica.state().hash(), hash);
