@@ -27,7 +27,7 @@ const IN_FLIGHT_MS: u64 = 4_000;
 /// How long such a heartbeat outweighs the silent link: enough for the answer to one more ping.
 const DOUBTFUL_HEARTBEAT_MS: u64 = 1_000;
 /// How long any later heartbeat outweighs it. Agents renew their Leases every 10 s, so a node that has lost only its link
-/// to the leader stays ready.
+/// to the leader becomes `Unknown` only once.
 const HEARTBEAT_OVERDUE_MS: u64 = 15_000;
 
 /// A node whose pods do not count as usual for their controllers.
