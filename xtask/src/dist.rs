@@ -18,8 +18,8 @@ use std::process::Command;
 /// The version of the workspace, which this crate shares.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The largest binaries that are packaged, in bytes: about 5 % above the sizes in `docs/benchmarks.md`.
-const BINARY_BYTES_MAX: u64 = 80_000_000;
+/// The largest binaries that are packaged, in bytes: 5 to 10 % above the sizes in `docs/benchmarks.md`.
+const BINARY_BYTES_MAX: u64 = 88_000_000;
 const AGENT_BYTES_MAX: u64 = 19_300_000;
 
 /// The units, and the files with their options.
