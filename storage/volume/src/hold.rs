@@ -70,10 +70,11 @@ impl Hold {
         let last = volume.last();
         let dirty = std::mem::take(&mut *self.dirty.lock());
         let synced = match dirty {
-            Dirty::Files(files) => {
-                files.values().filter(|file| !is_removed(file)).try_for_each(|file| volume.synced(sys::fsync(file)))
-            }
-            Dirty::FileSystem => File::open(volume.dir()).and_then(|dir| volume.synced(sys::syncfs(dir))),
+            Dirty::Files(files) => files
+                .values()
+                .filter(|file| !is_removed(file))
+                .try_for_each(|file| volume.sync_with(|| sys::fsync(file))),
+            Dirty::FileSystem => File::open(volume.dir()).and_then(|dir| volume.sync_with(|| sys::syncfs(dir))),
         };
         match synced {
             Ok(()) => self.flushed.store(last, Ordering::Release),

@@ -8,13 +8,14 @@
 //!   therefore have the order in which the file system saw them, also if their callers have stopped waiting.
 //! * Records name files by number, because descriptors outlive `rename` and `unlink`.
 //! * Reads take no lock. A volume without subscribers makes no system call for the record.
-//! * A replicated volume reports no successful `sync` after a failed one.
+//! * A replicated volume reports no successful `sync` after a failed one, or after an I/O error in a change.
 //! * Nothing here knows about nodes, epochs or the network.
 
 mod change;
 #[cfg(feature = "copy")]
 mod copy;
 mod crossing;
+mod health;
 mod hold;
 mod paths;
 mod registry;

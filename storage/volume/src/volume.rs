@@ -1,11 +1,13 @@
 //! The state of one volume: the order of its changes, its subscribers, confirmations and the fence.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::{Condvar, Mutex, RwLock, RwLockWriteGuard};
@@ -13,6 +15,7 @@ use rustix::io::Errno;
 use tokio::sync::{Notify, watch};
 
 use crate::change::{Change, FileId, Record, Seq};
+use crate::health::{DiskCalls, is_disk_fault, is_out_of_space};
 use crate::hold::Hold;
 use crate::subscription::{Ended, QUEUE_BYTES_MAX, Queue, Subscription};
 
@@ -59,6 +62,10 @@ pub struct Volume {
     pub(crate) writers: Waiters,
     wanted: watch::Sender<Option<Seq>>,
     failure: watch::Sender<Option<String>>,
+    is_disk_full: AtomicBool,
+    disk_calls: DiskCalls,
+    /// The file and offset of [`keep_last_in`](Self::keep_last_in).
+    last_file: OnceLock<(File, u64)>,
 }
 
 #[derive(Debug, Default)]
@@ -115,6 +122,9 @@ impl Volume {
             writers: Waiters::default(),
             wanted: watch::Sender::new(None),
             failure: watch::Sender::new(None),
+            is_disk_full: AtomicBool::new(false),
+            disk_calls: DiskCalls::default(),
+            last_file: OnceLock::new(),
         })
     }
 
@@ -137,6 +147,12 @@ impl Volume {
     /// Returns the number of the latest recorded change.
     pub fn last(&self) -> Seq {
         self.state.lock().last
+    }
+
+    /// Writes the number of each later change to `file` before a subscriber can see the change: eight bytes at `offset`,
+    /// little-endian and not synced. Only the first call has an effect.
+    pub fn keep_last_in(&self, file: File, offset: u64) {
+        self.last_file.get_or_init(|| (file, offset));
     }
 
     /// Attaches a subscriber. Blocks until the changes in progress have ended.
@@ -190,6 +206,18 @@ impl Volume {
     pub fn close(&self) -> Seq {
         self.set_access(Access::Closed);
         let _paused = self.pause();
+        self.end_queues()
+    }
+
+    /// Closes the volume, but waits at most `patience` for a change in progress. After `None`, that change can still
+    /// reach the directory, which must not be reused until a later call succeeds.
+    pub fn close_within(&self, patience: Duration) -> Option<Seq> {
+        self.set_access(Access::Closed);
+        let _order = self.order.try_write_for(patience)?;
+        Some(self.end_queues())
+    }
+
+    fn end_queues(&self) -> Seq {
         let mut state = self.state.lock();
         for queue in state.queues.values_mut() {
             queue.ended.get_or_insert(Ended::Closed);
@@ -216,9 +244,23 @@ impl Volume {
         self.failure.subscribe()
     }
 
-    /// Ends all subscriptions, because the directory may differ from their records.
-    pub(crate) fn fail(&self, error: &io::Error) {
+    /// Tells whether the disk has had no room for a recorded change or a sync since the last call. Such a change does not
+    /// fail the volume, because guests must be able to delete files in its last copy.
+    pub fn take_disk_full(&self) -> bool {
+        self.is_disk_full.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns how long the oldest change or sync in progress on a replicated volume has been waiting for the local disk.
+    /// Never blocks.
+    pub fn stalled_for(&self) -> Duration {
+        self.disk_calls.longest()
+    }
+
+    /// Ends all subscriptions, because the directory may differ from their records. A replicated volume also fails all
+    /// further operations, and those that wait for copies. Never blocks.
+    pub fn fail(&self, error: &io::Error) {
         tracing::warn!(dir = %self.dir.display(), %error, "a volume's disk failed");
+        self.is_disk_full.fetch_or(is_out_of_space(error), Ordering::Relaxed);
         if self.is_replicated {
             self.set_access(Access::Failed);
             self.failure.send_modify(|failure| _ = failure.get_or_insert_with(|| error.to_string()));
@@ -243,8 +285,11 @@ impl Volume {
         self.wait(|| self.has_room()).await
     }
 
-    /// Runs one change, which gets a [`Recorder`] if it is to be recorded.
+    /// Runs one change, which gets a [`Recorder`] if it is to be recorded. A fault of the disk fails a replicated
+    /// volume, so that another node can take over.
     pub(crate) fn change<T>(&self, apply: impl FnOnce(Option<Recorder<'_>>) -> io::Result<T>) -> io::Result<T> {
+        // The lock may be held by a change that hangs.
+        self.check()?;
         let shared = self.order.read();
         if !self.is_recording.load(Ordering::Relaxed) {
             self.check()?;
@@ -254,22 +299,29 @@ impl Volume {
         self.wait_blocking(|state| state.queued_bytes() < 2 * QUEUE_BYTES_MAX)?;
         let _order = self.order.write();
         self.check()?;
-        apply(Some(Recorder(self)))
+        let _call = self.is_replicated.then(|| self.disk_calls.begin());
+        apply(Some(Recorder(self))).inspect_err(|error| {
+            if self.is_replicated && is_disk_fault(error) {
+                self.fail(error);
+            }
+            self.is_disk_full.fetch_or(is_out_of_space(error), Ordering::Relaxed);
+        })
     }
 
     /// Syncs a file or directory on this node's disk. Blocks.
     pub fn sync_local(&self, file: impl AsFd, flush: Flush) -> io::Result<()> {
         self.check()?;
-        self.synced(match flush {
+        self.sync_with(|| match flush {
             Flush::Data => rustix::fs::fdatasync(file),
             Flush::All => rustix::fs::fsync(file),
         })
     }
 
-    /// Takes the result of a local sync. Linux reports a failed write-back once and drops the pages, so a second attempt
+    /// Runs a local sync. Linux reports a failed write-back once and drops the pages, so a second attempt
     /// would succeed without the data.
-    pub(crate) fn synced(&self, result: Result<(), Errno>) -> io::Result<()> {
-        match result {
+    pub(crate) fn sync_with(&self, sync: impl FnOnce() -> Result<(), Errno>) -> io::Result<()> {
+        let _call = self.is_replicated.then(|| self.disk_calls.begin());
+        match sync() {
             Ok(()) => self.check(),
             // The file cannot be synced at all, such as a pipe.
             Err(errno @ (Errno::INVAL | Errno::BADF)) => Err(errno.into()),
@@ -429,6 +481,13 @@ impl Recorder<'_> {
     /// Records a change that has been applied. If `describe` fails, the history has a gap and the volume fails.
     pub(crate) fn record(self, describe: impl FnOnce() -> io::Result<Option<(SystemTime, Change)>>) -> io::Result<()> {
         let Some((modified, change)) = describe().inspect_err(|error| self.0.fail(error))? else { return Ok(()) };
+        if let Some((file, offset)) = self.0.last_file.get()
+            && let Err(error) = file.write_all_at(&(self.0.last() + 1).to_le_bytes(), *offset)
+            && !is_out_of_space(&error)
+        {
+            self.0.fail(&error);
+            return Err(error);
+        }
         let mut state = self.0.state.lock();
         state.last += 1;
         let record = Arc::new(Record { seq: state.last, modified, change });

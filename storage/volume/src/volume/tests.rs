@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 use std::pin::pin;
+use std::sync::mpsc;
 use std::task::{Context, Waker};
 use std::thread;
 
@@ -93,8 +94,10 @@ fn a_descriptor_is_followed_through_a_rename_and_until_its_last_name_is_gone() {
 
 #[test]
 fn a_full_queue_stops_writers_until_it_is_drained_dropped_or_fenced() {
-    for release in ["drain", "drop", "fence"] {
-        let (_dir, volume, file) = open(None);
+    for (release, replicated) in
+        [("drain", None), ("drop", None), ("fence", None), ("drop", Some(Replicated::default()))]
+    {
+        let (_dir, volume, file) = open(replicated);
         let (subscription, piece) = (volume.subscribe().unwrap(), vec![1; WRITE_BYTES_MAX]);
         thread::scope(|threads| {
             let pieces = 2 * QUEUE_BYTES_MAX / WRITE_BYTES_MAX + 8;
@@ -106,6 +109,7 @@ fn a_full_queue_stops_writers_until_it_is_drained_dropped_or_fenced() {
                 thread::yield_now();
             }
             assert!(!volume.has_room() && subscription.queued_bytes() <= 2 * QUEUE_BYTES_MAX + WRITE_BYTES_MAX);
+            assert_eq!(volume.stalled_for(), Duration::ZERO, "back-pressure is not a stall");
             match release {
                 "drain" => {
                     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -168,12 +172,82 @@ async fn a_failed_sync_is_final() {
     let (_dir, volume, file) = open(Some(Replicated::default()));
     let subscription = volume.subscribe().unwrap();
     volume.confirm(volume.request_sync());
-    assert!(volume.synced(Err(Errno::NOSPC)).is_err());
+    assert!(volume.sync_with(|| Err(Errno::NOSPC)).is_err());
     volume.unfence();
     assert!(volume.sync_local(&file, Flush::All).is_err() && volume.confirmed(0).await.is_err());
     assert!(volume.write(&file, Offset::End, b"x").is_err() && volume.subscribe().is_err());
     assert_eq!(subscription.try_next(), Err(Ended::Failed));
     assert!(volume.failure().borrow().as_ref().unwrap().contains("No space"));
+}
+
+#[test]
+fn a_broken_disk_fails_a_replicated_volume_and_a_full_one_is_reported() {
+    type Attempt = fn(&Volume, &File) -> io::Result<()>;
+    // The attempt, and if it is a fault, whether the disk is full.
+    let cases: [(Attempt, Option<bool>); 8] = [
+        (|volume, _| volume.write(File::options().write(true).open("/dev/full")?, Offset::At(0), b"x"), Some(true)),
+        (|volume, _| volume.change(|_| Err(Errno::DQUOT.into())), Some(true)),
+        (|volume, _| volume.change(|_| Err(Errno::IO.into())), Some(false)),
+        (|volume, _| volume.change(|_| Err(Errno::ROFS.into())), Some(false)),
+        (|volume, file| volume.write(file, Offset::At(u64::MAX), b"x"), None),
+        (|volume, _| volume.set_len(File::open(volume.dir().join("file"))?, 1), None),
+        (|volume, _| volume.create_dir(File::open(volume.dir())?, "n".repeat(256)), None),
+        (
+            |volume, file| {
+                volume.fence();
+                volume.set_len(file, 1).inspect_err(|_| volume.unfence())
+            },
+            None,
+        ),
+    ];
+    for (row, (attempt, fault)) in cases.into_iter().enumerate() {
+        for replicated in [Some(Replicated::default()), None] {
+            let (_dir, volume, file) = open(replicated);
+            let subscription = volume.subscribe().unwrap();
+            attempt(&volume, &file).unwrap_err();
+            let has_failed = replicated.is_some() && fault == Some(false);
+            assert_eq!(volume.failure().borrow().is_some(), has_failed, "row {row}");
+            assert_eq!([volume.take_disk_full(), volume.take_disk_full()], [fault == Some(true), false], "row {row}");
+            assert_eq!([volume.set_len(&file, 1).is_err(), subscription.try_next().is_err()], [has_failed; 2]);
+        }
+    }
+}
+
+#[test]
+fn a_change_is_published_only_after_its_number_is_kept() {
+    let kept = tempfile::NamedTempFile::new().unwrap();
+    for (path, is_writable) in [(kept.path(), true), (Path::new("/dev/full"), true), (kept.path(), false)] {
+        let (_dir, volume, file) = open(Some(Replicated::default()));
+        volume.keep_last_in(File::options().read(true).write(is_writable).open(path).unwrap(), 1);
+        assert_eq!([volume.set_len(&file, 1).is_ok(), volume.check().is_ok(), volume.last() == 2], [is_writable; 3]);
+    }
+    assert_eq!(fs::read(kept).unwrap()[1..], 2u64.to_le_bytes());
+}
+
+#[test]
+fn a_hung_disk_is_visible_and_does_not_block_a_failover() {
+    for is_sync in [false, true] {
+        let (_dir, volume, file) = open(Some(Replicated::default()));
+        let subscription = volume.subscribe().unwrap();
+        thread::scope(|threads| {
+            let ((enter, entered), (_release, released)) = (mpsc::channel(), mpsc::channel::<()>());
+            let hang = move || {
+                enter.send(()).unwrap();
+                released.recv().map_err(|_| Errno::INVAL)
+            };
+            threads.spawn(|| if is_sync { volume.sync_with(hang) } else { volume.change(|_| Ok(hang()?)) });
+            entered.recv().unwrap();
+            let began = Instant::now();
+            volume.sync_local(&file, Flush::Data).unwrap();
+            assert!(began.elapsed() <= volume.stalled_for(), "a later call hides the hung one");
+            volume.confirm(volume.request_sync());
+            volume.fail(&io::ErrorKind::TimedOut.into());
+            assert!(subscription.try_next().is_err() && volume.set_len(&file, 1).is_err());
+            drop(subscription);
+            assert_eq!(volume.close_within(Duration::ZERO).is_some(), is_sync);
+        });
+        assert_eq!((volume.stalled_for(), volume.close_within(Duration::ZERO)), (Duration::ZERO, Some(1)));
+    }
 }
 
 #[tokio::test]
