@@ -3,7 +3,10 @@
 use crate::harness::{ON_FULL_DISKS, eventually, own_address, text};
 use crate::members::{Member, Process};
 use std::fs::File;
+use std::io::Write as _;
+use std::os::fd::FromRawFd as _;
 use std::process::Command;
+use std::ptr::null_mut;
 
 /// A program that ends at once.
 const EMPTY: &str = r#"(module (memory (export "memory") 1) (func (export "_start")))"#;
@@ -76,7 +79,12 @@ fn a_node_is_deleted_replaced_and_removed() {
     apply(&POD.replace("NAME", "first"));
     until_contains("Succeeded", || server.dhow(&["get", "pod", "first", "-o", "jsonpath={.status.phase}"]));
 
-    server.dhow(&["delete", "node", "n1"]);
+    let warns = |args: &[&str]| {
+        let output = server.run(args);
+        assert!(output.status.success() && text(&output.stderr).contains("claim default/data"), "{output:?}");
+    };
+    assert!(!on_terminal(&server, &["node", "remove", "n1"], "\n"), "the default answer keeps the node");
+    warns(&["delete", "node", "n1"]);
     until_contains("this node was deleted", || log("old"));
     assert!(server.try_dhow(&["get", "node", "n1"]).is_err(), "a running agent does not register again");
 
@@ -84,7 +92,22 @@ fn a_node_is_deleted_replaced_and_removed() {
     apply(&POD.replace("NAME", "second"));
     until_contains("is missing on this node", || server.dhow(&["describe", "pod", "second"]));
 
-    server.dhow(&["node", "remove", "n1"]);
+    warns(&["node", "remove", "n1"]);
     assert!(server.try_dhow(&["get", "node", "n1"]).is_err() && server.try_dhow(&["get", "pod", "second"]).is_err());
     until_contains("is revoked", || log("new"));
+    assert!(on_terminal(&server, &["node", "remove", "n1"], "y\n"));
+    assert!(on_terminal(&server, &["node", "remove", "n1", "--yes"], "n\n"));
+}
+
+/// Runs the client on a terminal with this input, and returns whether it succeeds.
+fn on_terminal(server: &Member, args: &[&str], input: &str) -> bool {
+    let (mut ours, mut theirs) = (-1, -1);
+    // SAFETY: the two integers outlive the call, and the other pointers may be null.
+    assert_eq!(unsafe { libc::openpty(&mut ours, &mut theirs, null_mut(), null_mut(), null_mut()) }, 0);
+    // SAFETY: openpty has just opened both descriptors, and nothing else owns them.
+    let (mut ours, theirs) = unsafe { (File::from_raw_fd(ours), File::from_raw_fd(theirs)) };
+    ours.write_all(input.as_bytes()).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_dhow"));
+    command.env("KUBECONFIG", server.data.join("dhow.kubeconfig")).args(args);
+    command.stdin(theirs.try_clone().unwrap()).stderr(theirs).output().unwrap().status.success()
 }

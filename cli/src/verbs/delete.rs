@@ -71,6 +71,9 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         match session.client.delete(&path, Some(&options)).await {
             Ok(answer) => {
                 output::line(format!("{} \"{name}\" deleted", resource.singular()));
+                if path.starts_with("/api/v1/nodes/") {
+                    super::node::warn_of_last_copies(&session.client, name).await;
+                }
                 pending.push((resource, namespace, name, deleted_uid(&answer)));
             }
             Err(err) if err.is(404) && args.ignore_not_found => {}

@@ -1,10 +1,13 @@
 //! `dhow node`: removes nodes from the cluster.
 
-use crate::kube::{Global, escape};
-use crate::output;
-use anyhow::Context as _;
+use crate::kube::{Global, escape, items, name_of};
+use crate::{output, terminal};
+use anyhow::{Context as _, bail};
 use clap::Subcommand;
+use dhow_client::{Client, ClientError};
+use dhow_replication::LastCopy;
 use serde_json::json;
+use std::io::{IsTerminal as _, stderr, stdin};
 
 /// The subcommands of `dhow node`.
 #[derive(clap::Args)]
@@ -19,12 +22,18 @@ enum Action {
     Remove {
         /// The node's name
         name: String,
+        /// Do not ask if the node has the last current copy of a volume
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
-    let Action::Remove { name } = args.action;
+    let Action::Remove { name, yes } = args.action;
     let (client, escaped) = (global.session()?.client, escape(&name));
+    if warn_of_last_copies(&client, &name).await && !yes && terminal::is_interactive() && stderr().is_terminal() {
+        confirm(&name)?;
+    }
     // First, so that the agent cannot register again.
     client.delete(&format!("/dhow/v1/nodes/{escaped}"), None).await?;
     let again = || format!("the key of node `{name}` is revoked, but its objects remain: run the command again");
@@ -35,7 +44,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     // The machine has the service account tokens of its Pods, which are valid for as long as the Pods exist.
     let pods =
         client.get(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{escaped}")).await.with_context(again)?;
-    for pod in crate::kube::items(&pods) {
+    for pod in items(&pods) {
         let field = |name: &str| escape(pod["metadata"][name].as_str().unwrap_or_default());
         let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}});
         let path = format!("/api/v1/namespaces/{}/pods/{}", field("namespace"), field("name"));
@@ -46,5 +55,36 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         }
     }
     output::line(format!("node \"{name}\" removed"));
+    Ok(())
+}
+
+/// Names the volumes that would be lost with a node's disk, and returns whether there may be any. A failed check is only
+/// a warning, because it must not prevent the revocation of a key.
+pub(crate) async fn warn_of_last_copies(client: &Client, node: &str) -> bool {
+    let warnings = match last_copies(client, node).await {
+        Ok(copies) => {
+            let warning =
+                |copy| format!("keep the disk of node {node}: no other ready node has a current copy of {copy}");
+            copies.iter().map(warning).collect()
+        }
+        Err(err) => vec![format!("cannot check whether node {node} has the last current copy of a volume: {err}")],
+    };
+    warnings.iter().for_each(|warning| output::note(format!("warning: {warning}")));
+    !warnings.is_empty()
+}
+
+async fn last_copies(client: &Client, node: &str) -> Result<Vec<LastCopy>, ClientError> {
+    let (volumes, nodes) = tokio::try_join!(client.get("/api/v1/persistentvolumes"), client.get("/api/v1/nodes"))?;
+    let node_named = |name: &str| items(&nodes).iter().find(|node| name_of(node) == name).cloned();
+    Ok(items(&volumes).iter().filter_map(|volume| LastCopy::on(node, volume, node_named)).collect())
+}
+
+fn confirm(node: &str) -> anyhow::Result<()> {
+    output::note(format!("Remove node {node} anyway? [y/N]"));
+    let mut answer = String::new();
+    stdin().read_line(&mut answer).context("reading the answer")?;
+    if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        bail!("node `{node}` was not removed: move its volumes with `dhow volume move`, or use --yes");
+    }
     Ok(())
 }

@@ -15,6 +15,7 @@
 
 mod annotations;
 mod io;
+mod last_copy;
 mod member;
 mod parameters;
 mod primary;
@@ -28,6 +29,7 @@ pub use annotations::{
     DIVERGED, MOVE_ANNOTATION, PROMOTE_ANNOTATION, PromotionError, REPORTS_ANNOTATION, RESTORED_ANNOTATION, Reports,
 };
 pub use io::{Content, In, LinkId, Out, Seq, Stored, StreamId};
+pub use last_copy::LastCopy;
 pub use member::{Member, RETRY_MS};
 pub use parameters::{ParameterError, Parameters, REPLICATED_DRIVER};
 pub use primary::{FENCE_MS, HEARTBEAT_MS, SILENCE_MS};

@@ -1,5 +1,6 @@
 //! The parameters of a StorageClass of the replicated driver, which its volumes keep as attributes.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 /// The provisioner and CSI driver of replicated volumes.
@@ -8,7 +9,7 @@ pub const REPLICATED_DRIVER: &str = "dhow.dev/replicated";
 const COPIES: RangeInclusive<u64> = 2..=3;
 
 /// The settings of a replicated volume that the control plane acts on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parameters {
     /// The number of nodes that should hold the volume, including the primary.
     pub copies: usize,
@@ -16,6 +17,10 @@ pub struct Parameters {
     pub min_copies: usize,
     /// The time for which a node may be down before its copy is replaced.
     pub rebuild_after_s: u64,
+    /// True if copies may be outside the volume's Site.
+    pub across_sites: bool,
+    /// The labels that a node needs to hold the volume.
+    pub node_selector: BTreeMap<String, String>,
 }
 
 /// An invalid parameter.
@@ -24,15 +29,15 @@ pub enum ParameterError {
     #[error("parameters.{name} is `{value}`, but must be {expected}")]
     Invalid { name: String, value: String, expected: String },
     #[error(
-        "parameters.{0} is unknown; {REPLICATED_DRIVER} has copies, minCopies, rebuildAfterSeconds, holdResponses and \
-         enforceSize"
+        "parameters.{0} is unknown; {REPLICATED_DRIVER} has copies, minCopies, rebuildAfterSeconds, acrossSites, \
+         nodeSelector, holdResponses and enforceSize"
     )]
     Unknown(String),
 }
 
 impl Default for Parameters {
     fn default() -> Self {
-        Self { copies: 2, min_copies: 1, rebuild_after_s: 60 }
+        Self { copies: 2, min_copies: 1, rebuild_after_s: 60, across_sites: false, node_selector: BTreeMap::new() }
     }
 }
 
@@ -46,12 +51,17 @@ impl Parameters {
                 value.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| invalid(name, value, expected))
             };
             let count = |range| number(range).map(|number| usize::try_from(number).unwrap_or(usize::MAX));
+            let flag = || value.parse::<bool>().map_err(|_| invalid(name, value, "`true` or `false`".to_owned()));
             match name {
                 "copies" => parsed.copies = count(COPIES)?,
                 "minCopies" => parsed.min_copies = count(1..=*COPIES.end())?,
                 "rebuildAfterSeconds" => parsed.rebuild_after_s = number(0..=u32::MAX.into())?,
-                "holdResponses" | "enforceSize" if matches!(value, "true" | "false") => {}
-                "holdResponses" | "enforceSize" => return Err(invalid(name, value, "`true` or `false`".to_owned())),
+                "acrossSites" => parsed.across_sites = flag()?,
+                "nodeSelector" => {
+                    let expected = "KEY=VALUE pairs with distinct keys, separated by commas";
+                    parsed.node_selector = labels(value).ok_or_else(|| invalid(name, value, expected.to_owned()))?;
+                }
+                "holdResponses" | "enforceSize" => flag().map(drop)?,
                 _ => return Err(ParameterError::Unknown(name.to_owned())),
             }
         }
@@ -61,6 +71,18 @@ impl Parameters {
         }
         Ok(parsed)
     }
+}
+
+/// Parses `KEY=VALUE,KEY=VALUE`. Admission checks the syntax of each label.
+fn labels(text: &str) -> Option<BTreeMap<String, String>> {
+    let mut labels = BTreeMap::new();
+    for pair in text.split(',') {
+        let (key, value) = pair.trim().split_once('=')?;
+        if labels.insert(key.to_owned(), value.to_owned()).is_some() {
+            return None;
+        }
+    }
+    Some(labels)
 }
 
 fn invalid(name: &str, value: &str, expected: String) -> ParameterError {

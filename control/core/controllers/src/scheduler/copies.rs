@@ -5,6 +5,7 @@
 
 use super::pod_topology::Assumed;
 use crate::cache::Cache;
+use crate::drivers::replicated::Scope;
 use crate::views::{Claim, ConditionStatus, Node, Pod, Volume};
 use dhow_replication::Record;
 use dhow_types::NodeName;
@@ -20,8 +21,11 @@ pub(super) struct Copies {
     /// The nodes that need no room for a new copy.
     pub(super) members: BTreeSet<NodeName>,
     pub(super) bytes: i64,
-    /// The primary, or its successor if that is about to take over.
-    primary: NodeName,
+    /// The nodes that may get a new copy.
+    pub(super) scope: Scope,
+    /// The primary, or its successor if that is about to take over. `None` if its copy is misplaced.
+    primary: Option<NodeName>,
+    /// The nodes in sync whose copy is not misplaced.
     in_sync: BTreeSet<NodeName>,
 }
 
@@ -48,6 +52,9 @@ impl Copies {
         } else {
             None
         };
+        let scope = Scope::of_volume(cache, volume);
+        let is_misplaced = |name: &NodeName| cache.named::<Node>(name.as_str()).is_some_and(|node| !scope.admits(node));
+        let next = successor.as_ref().filter(is_current).unwrap_or(primary);
         Some(Self {
             only,
             failed: members
@@ -57,8 +64,9 @@ impl Copies {
                 .collect(),
             members: members.clone(),
             bytes: volume.offered.bytes,
-            primary: successor.as_ref().filter(is_current).unwrap_or(primary).clone(),
-            in_sync: in_sync.clone(),
+            primary: Some(next.clone()).filter(|node| !is_misplaced(node)),
+            in_sync: in_sync.iter().filter(|node| !is_misplaced(node)).cloned().collect(),
+            scope,
         })
     }
 }
@@ -71,7 +79,7 @@ pub(super) fn preferred(volumes: &[Copies]) -> Vec<BTreeSet<NodeName>> {
         members.iter().filter(|node| volumes.iter().all(|copies| holds(copies, node))).cloned().collect()
     };
     let mut sets = vec![
-        with_all(|copies, node| copies.primary == *node),
+        with_all(|copies, node| copies.primary.as_ref() == Some(node)),
         with_all(|copies, node| copies.in_sync.contains(node)),
         members,
     ];

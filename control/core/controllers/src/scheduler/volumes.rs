@@ -9,6 +9,7 @@ use super::copies::Copies;
 use super::external_stores;
 use super::pod_topology::Assumed;
 use crate::cache::Cache;
+use crate::drivers::replicated::Scope;
 use crate::drivers::{Driver, shared};
 use crate::io::Write;
 use crate::views::{Claim, Class, Node, Pod, SELECTED_NODE, Term, Volume, bound_volume};
@@ -61,10 +62,32 @@ impl VolumeNeeds {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct UnboundClaim {
     pub(super) claim: Key,
-    /// Free volumes that suit it, the smallest first, and where they can be used.
-    pub(super) free: Vec<(String, Option<Vec<Term>>)>,
+    /// Free volumes that suit it, the smallest first.
+    pub(super) free: Vec<FreeVolume>,
     /// The volume to provision, if its class does that.
     pub(super) made: Option<VolumeToProvision>,
+}
+
+/// An existing volume, and where it can be used.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FreeVolume {
+    name: String,
+    affinity: Option<Vec<Term>>,
+    scope: Scope,
+}
+
+impl FreeVolume {
+    fn of(cache: &Cache, volume: &Volume) -> Self {
+        Self {
+            name: volume.name().to_owned(),
+            affinity: volume.affinity.clone(),
+            scope: Scope::of_volume(cache, volume),
+        }
+    }
+
+    fn is_usable_on(&self, node: &Node) -> bool {
+        self.scope.admits(node) && self.affinity.as_ref().is_none_or(|terms| matches(terms, node))
+    }
 }
 
 /// A volume that is to be made.
@@ -77,6 +100,8 @@ pub(super) struct VolumeToProvision {
     pub(super) local: bool,
     /// The only node where it can be, if it is being made already.
     pub(super) node: Option<String>,
+    /// The nodes that its class allows.
+    pub(super) scope: Scope,
 }
 
 /// The volume for one claim on the chosen node.
@@ -160,15 +185,15 @@ fn wanting(cache: &Cache, binding: &Binding, claim: &Claim) -> Result<UnboundCla
     let wanting = |free, made| UnboundClaim { claim: claim.object.key.clone(), free, made };
     if let Some(volume) = cache.volumes_of(&claim.object.key).find(|volume| volume.is_of(claim)) {
         // It has one, and is about to say so.
-        return Ok(wanting(vec![(volume.name().to_owned(), volume.affinity.clone())], None));
+        return Ok(wanting(vec![FreeVolume::of(cache, volume)], None));
     }
     let mut free = Vec::new();
     for volume in cache.all::<Volume>("").filter(|volume| volume.suits(claim)) {
         match binding.chosen.get(volume.name()) {
-            None => free.push((volume.offered.bytes, volume.name(), &volume.affinity)),
+            None => free.push((volume.offered.bytes, volume.name(), volume)),
             // For another pod with this claim.
             Some(chosen) if chosen.claim == claim.object.key => {
-                return Ok(wanting(vec![(volume.name().to_owned(), volume.affinity.clone())], None));
+                return Ok(wanting(vec![FreeVolume::of(cache, volume)], None));
             }
             Some(_) => {}
         }
@@ -178,13 +203,14 @@ fn wanting(cache: &Cache, binding: &Binding, claim: &Claim) -> Result<UnboundCla
         name: claim.volume_to_make(),
         bytes: claim.wanted.bytes,
         local: class.driver.is_some_and(|driver| driver.on_node_disk),
+        scope: Scope::of_class(class),
         node: claim.selected_node.clone().or_else(|| binding.promised_at(&claim.volume_to_make())),
     });
     if made.as_ref().is_some_and(|made| binding.chosen.contains_key(&made.name)) {
         // The same with a volume that is about to be made.
         free.clear();
     }
-    let free = free.into_iter().map(|(_, name, affinity)| (name.to_owned(), affinity.clone())).collect();
+    let free = free.into_iter().map(|(_, _, volume)| FreeVolume::of(cache, volume)).collect();
     Ok(wanting(free, made))
 }
 
@@ -402,13 +428,10 @@ pub(super) fn choose(needs: &VolumeNeeds, node: &Node) -> Option<Vec<Choice>> {
     let mut chosen = BTreeSet::new();
     let mut choices = Vec::new();
     for wanting in &needs.wanting {
-        let usable = |(volume, terms): &&(String, Option<Vec<Term>>)| {
-            !chosen.contains(volume.as_str()) && terms.as_ref().is_none_or(|terms| matches(terms, node))
-        };
-        let free = wanting.free.iter().find(usable);
+        let free = wanting.free.iter().find(|free| !chosen.contains(free.name.as_str()) && free.is_usable_on(node));
         let made = wanting.made.as_ref().filter(|made| made.node.as_deref().is_none_or(|only| only == name));
         match (free, made) {
-            (Some((volume, _)), _) => {
+            (Some(FreeVolume { name: volume, .. }), _) => {
                 chosen.insert(volume.as_str());
                 choices.push(Choice::Take(wanting.claim.clone(), volume.clone()));
             }

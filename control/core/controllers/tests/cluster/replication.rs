@@ -1,5 +1,7 @@
 //! Replicated volumes and moves, with simulated nodes that change the record as agents do.
 
+mod placement;
+
 use crate::scheduling::why_not;
 use crate::world::{World, deployment, pod, reason, template};
 use dhow_api::{Tree, meta};
@@ -572,7 +574,7 @@ fn a_restored_local_volume_and_its_pod_go_to_the_node_that_has_the_data() {
 
 #[test]
 fn a_site_delays_the_failover_of_a_pod() {
-    let mut world = world(40, &["a", "b", "c"], &json!({}));
+    let mut world = world(40, &["a", "b", "c"], &json!({"acrossSites": "true"}));
     crate::sites::add_site(&mut world, &["a"], json!({"replacePodsAfter": "1m", "heartbeatInterval": "1s"}));
     start(&mut world, &["data"]);
     world.lose(&["a"], true);

@@ -72,6 +72,7 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["nodes"], default: node::enroll, ..NOTHING },
     Plugin { resources: &["nodes"], default: node::timestamp_taints, claim: pod_ranges::claim, ..NOTHING },
     Plugin { resources: &["nodes"], claim: node::restrict_ingress, ..NOTHING },
+    Plugin { resources: &["nodes"], admit: super::last_copy::admit_cordon, ..NOTHING },
     Plugin { resources: &["leases.coordination.k8s.io", "nodes"], admit: node::admit_node_restriction, ..NOTHING },
     Plugin {
         resources: &["persistentvolumeclaims"],
@@ -81,6 +82,7 @@ const ADMISSION: &[Plugin] = &[
     },
     Plugin { resources: &["persistentvolumeclaims"], admit: replication::admit_claim, ..NOTHING },
     Plugin { resources: &["storageclasses.storage.k8s.io"], admit: replication::admit_class, ..NOTHING },
+    Plugin { resources: &["storageclasses.storage.k8s.io"], admit: super::placement::admit_class, ..NOTHING },
     Plugin { resources: &[replication::VOLUMES], admit: replication::admit_volume, ..NOTHING },
     Plugin { resources: &["ingresses.networking.k8s.io"], default: classes::set_ingress_class, ..NOTHING },
     Plugin {

@@ -12,6 +12,14 @@ use serde_json::json;
 
 /// Plans a deletion.
 pub fn delete(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, options: &DeleteOptions) -> Result<Plan, ApiError> {
+    let mut plan = plan_deletion(ctx, kind, name, options)?;
+    if kind.resource() == "nodes" {
+        plan.warnings.extend(super::last_copy::warning(ctx.view, name.name));
+    }
+    Ok(plan)
+}
+
+fn plan_deletion(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, options: &DeleteOptions) -> Result<Plan, ApiError> {
     let (served, kind) = (kind, kind.stored());
     if let Some(why) = kind.keeps(name.name) {
         return Err(ApiError::refused(&kind.resource(), name.name, why));

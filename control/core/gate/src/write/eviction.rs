@@ -2,7 +2,7 @@
 //! two evictions cannot both use the last allowed disruption.
 
 use super::consult::{self, SubresourceWrite};
-use super::{Context, Name, Plan, Reply, delete, encode, existing};
+use super::{Context, Name, Plan, Reply, delete, encode, existing, last_copy};
 use crate::options::{self, DeleteOptions, Disruption};
 use crate::request::Query;
 use dhow_api::kinds::{Kind, Subresource};
@@ -39,7 +39,9 @@ pub fn evict(
         Some(Disruption { reason: "EvictionByEvictionAPI".into(), message: "Eviction API: evicting".into() });
     // Webhooks have been asked about the eviction, which is no deletion to them.
     let ctx = Context { dry_run: ctx.dry_run || options.dry_run, ..ctx.unasked() };
-    let charge = charge(&ctx, &*existing(&ctx, kind, name)?)?;
+    let pod = existing(&ctx, kind, name)?;
+    last_copy::check_eviction(ctx.view, &pod)?;
+    let charge = charge(&ctx, &pod)?;
     let mut plan = delete(&ctx, kind, name, &options)?;
     plan.reply = Reply::Tree(success(&Details::default()));
     plan.code = 201;

@@ -128,7 +128,7 @@ const OWN_LABELS: [&str; 12] = [
 ];
 
 /// Whether only others may set a label of a node: by such labels pods are kept where they are trusted.
-fn is_reserved(key: &str) -> bool {
+pub(super) fn is_reserved(key: &str) -> bool {
     let Some((domain, _)) = key.split_once('/') else { return false };
     let is_below = |root: &str| domain.strip_suffix(root).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     let is_own = is_below("kubelet.kubernetes.io") || is_below("node.kubernetes.io") || OWN_LABELS.contains(&key);

@@ -22,9 +22,7 @@ pub(super) fn admit_class(attributes: &Attributes<'_>, class: &Tree) -> Result<V
     let refused = |why: &str| ApiError::refused(&attributes.kind.resource(), meta::name(class), why);
     Parameters::parse(meta::texts(class, "parameters")).map_err(|error| refused(&error.to_string()))?;
     if !meta::list(class, "allowedTopologies").is_empty() {
-        return Err(refused(
-            "allowedTopologies is not supported; label nodes with dhow.dev/volume-copies=false instead",
-        ));
+        return Err(refused("allowedTopologies is not supported; use parameters.nodeSelector instead"));
     }
     Ok(Vec::new())
 }

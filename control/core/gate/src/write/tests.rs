@@ -18,6 +18,7 @@ mod custom;
 mod deletions;
 mod evictions;
 mod forms;
+mod last_copy;
 mod nodes;
 mod reads;
 mod routes;

@@ -81,12 +81,14 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
 /// when it is needed.
 fn change_volume(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) -> bool {
     let Survey { volume, record, situation, .. } = survey;
-    let spare = |staying: &[&NodeName]| replicated::spare(ctx.cache, volume.offered.bytes, &record.members, staying);
+    let spare = |staying: &[&NodeName]| survey.scope.spare(ctx.cache, volume.offered.bytes, &record.members, staying);
     let is_wanted_elsewhere = situation.wanted.as_ref().is_some_and(|node| *node != record.primary);
     // A move waits for the search after a restore, or for the node to confirm that the volume exists. Both need a
     // stored record.
     let needs_record = volume.record.is_none() && is_wanted_elsewhere;
-    if let Some(node) = &volume.promote {
+    if let Some(tree) = replicated::with_home(ctx.cache, volume) {
+        plan.write(Write::Update { tree });
+    } else if let Some(node) = &volume.promote {
         promote(survey, node, plan);
     } else if let Some(step) = next_step(record, situation, spare)
         && let Ok(next) = step.apply(record)

@@ -25,6 +25,9 @@ pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reas
         match &copies.only {
             Some((only, why)) if *only != name => reasons.push((*why).into()),
             _ if copies.failed.contains(&name) => reasons.push("node(s) had a failed copy of the volume".into()),
+            _ if !copies.members.contains(&name) && !copies.scope.admits(node.node) => {
+                reasons.push("node(s) were outside the Site or the nodeSelector of the replicated volume".into());
+            }
             _ => {}
         }
     }
@@ -38,6 +41,9 @@ pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reas
         reasons.push("node(s) didn't find available persistent volumes to bind".into());
         return;
     };
+    if choices.iter().any(|choice| matches!(choice, Choice::Make(_, made) if !made.scope.admits(node.node))) {
+        reasons.push("node(s) didn't match the nodeSelector of the StorageClass".into());
+    }
     let made = choices.iter().filter_map(|choice| match choice {
         Choice::Make(_, made) if made.local => Some(made.bytes),
         _ => None,

@@ -152,3 +152,36 @@ fn images_of_a_strict_namespace_are_for_its_own_pods() {
     let other = json!({"spec": {"containers": [{"name": "c", "image": "a/other"}]}});
     check(cluster.patch("pods", name, PatchType::Strategic, other), owned);
 }
+
+#[test]
+fn a_class_selects_only_labels_that_no_node_can_change() {
+    for (selector, want) in [
+        ("dhow.dev/site=shop", ""),
+        ("node-restriction.kubernetes.io/a=1, node-role.kubernetes.io/b=", ""),
+        ("dhow.dev/site=shop,disk=ssd", "`disk`, which a node can give itself"),
+        ("topology.kubernetes.io/zone=a", "which a node can give itself"),
+        ("dhow.dev/site!=shop", "invalid label"),
+        ("dhow.dev/site=a,dhow.dev/site=b", "distinct keys"),
+        ("", "must be KEY=VALUE"),
+    ] {
+        let class = json!({"metadata": {"name": "c"}, "provisioner": "dhow.dev/replicated",
+            "parameters": {"nodeSelector": selector}});
+        check(Cluster::new().create("storageclasses.storage.k8s.io", class), want);
+    }
+    let refused = "is not allowed to set the following labels";
+    for key in ["dhow.dev/site", "node-restriction.kubernetes.io/a"] {
+        let labelled = |name: &str, value: Tree| json!({"metadata": {"name": name, "labels": {key: value}}});
+        let mut cluster = Cluster::new();
+        cluster.create("nodes", labelled("n1", json!("a"))).unwrap();
+        cluster.user = Some(agent("n2"));
+        check(cluster.create("nodes", labelled("n2", json!("a"))), refused);
+        cluster.user = Some(agent("n1"));
+        for value in [json!("b"), json!(""), Tree::Null] {
+            let (name, body) = (Name { namespace: "", name: "n1" }, labelled("n1", value));
+            let status = Patch { ty: PatchType::Merge, body: &body, validation: Validation::Strict, of: Part::Status };
+            let stored = cluster.run(|ctx| patch(ctx, &dhow_api::kinds::NODE, name, status)).unwrap();
+            assert_eq!(meta::label(&stored, key), Some("a"));
+            check(cluster.merge("nodes", "n1", body), refused);
+        }
+    }
+}

@@ -10,6 +10,7 @@ use crate::io::Write;
 use crate::scheduler::{Placed, Row, Simulation};
 use crate::views::{Node, Pod, Volume};
 use dhow_api::{Tree, meta};
+use dhow_replication::LastCopy;
 use dhow_types::{ColdSort, Time};
 use serde_json::json;
 use std::cmp::Reverse;
@@ -37,7 +38,8 @@ impl<'a> Round<'a> {
     pub(super) fn release_drained(&mut self) {
         let (cache, now) = (self.ctx.cache, self.ctx.now);
         for group in &mut self.groups {
-            let is_done = |node: &Node| is_drained(node) && residents::of(cache, node).is_empty();
+            let is_done =
+                |node: &Node| is_drained(node) && residents::of(cache, node).is_empty() && !has_last_copy(cache, node);
             let drained: Vec<&Arc<Node>> =
                 group.nodes.iter().map(|(node, _)| *node).filter(|node| is_done(node)).collect();
             for node in drained.into_iter().take(usize::try_from(group.wanted - group.min).unwrap_or(0)) {
@@ -94,6 +96,7 @@ impl<'a> Round<'a> {
             if is_kept(node)
                 || self.ctx.cache.is_excused(node)
                 || has_current_copy(self.ctx.cache, node)
+                || has_last_copy(self.ctx.cache, node)
                 || candidate.pods.iter().any(|pod| residents::holds(self.ctx.cache, pod))
             {
                 continue;
@@ -171,6 +174,14 @@ fn is_kept(node: &Node) -> bool {
 fn has_current_copy(cache: &Cache, node: &Node) -> bool {
     let name = node.name();
     cache.all::<Volume>("").any(|volume| volume.record.as_ref().is_some_and(|record| record.in_sync.contains(&name)))
+}
+
+/// Returns whether a replicated volume would lose data with the node, which can also become true during its drain.
+fn has_last_copy(cache: &Cache, node: &Node) -> bool {
+    let name = &*node.object.key.name;
+    let node_named = |other: &str| cache.named::<Node>(other).map(|node| node.object.tree());
+    let held = cache.all::<Volume>("").filter(|volume| volume.holders().any(|holder| holder == name));
+    held.filter_map(|volume| LastCopy::on(name, &volume.object.tree(), node_named)).any(|copy| copy.is_replicated)
 }
 
 /// Takes a node away and places its pods elsewhere. If one has no place, everything is as before.

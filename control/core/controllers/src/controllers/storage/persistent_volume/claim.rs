@@ -146,7 +146,7 @@ fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: Option<&Arc<Class>>, plan: 
                 let words = format!("waiting for pod {} to be scheduled", waiting.join(","));
                 Note::normal(&claim.object, "WaitForPodScheduled", words)
             };
-            tell(note, plan);
+            tell(provision::check_scope(ctx.cache, claim, class).unwrap_or(note), plan);
         }
         Some(class) => provision::provide(ctx, claim, class, plan),
         None if claim.wanted.class.is_empty() => {

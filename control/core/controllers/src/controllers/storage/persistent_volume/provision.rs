@@ -3,6 +3,7 @@
 use super::{IN_TREE, PROVISIONED_BY, PROVISIONER};
 use crate::cache::Cache;
 use crate::controllers::storage::snapshots::restore::{self, Origin};
+use crate::drivers::replicated::Scope;
 use crate::drivers::{Disks, Driver, Provisioned, Request};
 use crate::events::Note;
 use crate::io::Write;
@@ -56,6 +57,15 @@ pub(super) fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: &Class, plan: &m
             plan.write_noted(Write::Update { tree }, note);
         }
     }
+}
+
+/// Warns about a claim that waits for its first consumer although its class allows no node.
+pub(super) fn check_scope(cache: &Cache, claim: &Claim, class: &Class) -> Option<Note> {
+    let scope = Scope::of_class(class);
+    (scope != Scope::default() && !cache.all::<Node>("").any(|node| scope.admits(node))).then(|| {
+        let message = format!("StorageClass \"{}\" needs a {}, and there is none", class.name(), scope.describe());
+        Note::warning(&claim.object, "ProvisioningFailed", message)
+    })
 }
 
 /// Lets a claim's volume be for as much as the claim asks for now. The directory has room as its disk has; what grows
@@ -115,7 +125,7 @@ fn provision<'a>(
     origin: Option<&Origin>,
 ) -> Result<(Option<&'a Node>, Provisioned), String> {
     check(claim, driver)?;
-    let node = place(cache, claim, driver, origin)?;
+    let node = place(cache, claim, driver, &Scope::of_class(class), origin)?;
     Ok((node, (driver.provision)(cache, &Request { claim, class, node })?))
 }
 
@@ -138,6 +148,7 @@ fn place<'a>(
     cache: &'a Cache,
     claim: &Claim,
     driver: &Driver,
+    scope: &Scope,
     origin: Option<&Origin>,
 ) -> Result<Option<&'a Node>, String> {
     let disks = Disks::of(cache);
@@ -148,11 +159,12 @@ fn place<'a>(
             Some(node) if !driver.runs_on(node) => {
                 Err(format!("the agent of node \"{name}\" does not support {}", driver.name))
             }
+            Some(node) if !scope.admits(node) => Err(format!("\"{name}\" is not a {}", scope.describe())),
             Some(node) if !room(node) => Err(format!("node \"{name}\" does not have enough free storage")),
             Some(node) => Ok(Some(node)),
         },
         None if !driver.on_node_disk => Ok(None),
-        // Of the nodes that could run a pod, the one that has the source's data, else the one with the most room.
+        // Of the nodes that could run a pod, prefer the one with the source's data, then those outside Sites.
         None => {
             let usable = |node: &&Arc<Node>| {
                 !node.unschedulable
@@ -160,18 +172,26 @@ fn place<'a>(
                     && node.ready == Some(ConditionStatus::True)
                     && driver.runs_on(node)
                     && (origin.is_none() || node.supports(transfer::FEATURE))
+                    && scope.admits(node)
                     && room(node)
             };
             let nodes = cache.all::<Node>("").filter(usable);
             let has_data = |node: &Node| origin.is_some_and(|origin| origin.node == *node.object.key.name);
-            let best = nodes
-                .max_by_key(|node| (has_data(node), disks.free_bytes(node), std::cmp::Reverse(&node.object.key.name)));
+            let best = nodes.max_by_key(|node| {
+                (
+                    has_data(node),
+                    node.site().is_none(),
+                    disks.free_bytes(node),
+                    std::cmp::Reverse(&node.object.key.name),
+                )
+            });
             let feature = driver
                 .feature
                 .or(origin.map(|_| transfer::FEATURE))
                 .map(|name| format!(" and the volume feature \"{name}\""))
                 .unwrap_or_default();
-            best.map(|node| Some(&**node)).ok_or_else(|| format!("no ready node has enough free storage{feature}"))
+            best.map(|node| Some(&**node))
+                .ok_or_else(|| format!("no ready {} has enough free storage{feature}", scope.describe()))
         }
     }
 }

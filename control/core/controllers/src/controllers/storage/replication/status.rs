@@ -2,7 +2,6 @@
 
 use super::survey::{self, Survey, UNSUPPORTED};
 use crate::conditions::{condition, remove_condition, set_condition};
-use crate::drivers::replicated;
 use crate::events::Note;
 use crate::io::Write;
 use crate::plan::{Ctx, Plan, Planned};
@@ -84,7 +83,7 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
         let advice = pinned.map(|(pod, why)| format!("Pod {pod} {why}. Delete it by force to fail over."));
         ("PrimaryLost", advice.unwrap_or_else(|| "No node with a current copy is ready.".to_owned()))
     } else if sound >= situation.copies {
-        ("InSync", String::new())
+        survey.misplaced(ctx).map_or(("InSync", String::new()), |advice| ("Misplaced", advice))
     } else if let Some(why) = copy_obstacle(survey) {
         ("CopyBlocked", format!("The primary cannot copy the volume: {why}."))
     } else if current < record.min_copies {
@@ -96,7 +95,7 @@ fn copies(ctx: &Ctx<'_>, survey: &Survey<'_>) -> Verdict {
     } else if survey.next_overdue_ms.is_some() {
         ("Degraded", "The copy of a node that does not return is rebuilt on another node.".to_owned())
     } else {
-        ("TooFewNodes", format!("No other node can hold a copy: {}.", replicated::SPARE_NEEDS))
+        ("TooFewNodes", format!("No other node can hold a copy: {}.", survey.scope.spare_needs()))
     };
     let members: Vec<String> = record.members.iter().map(|node| describe(survey, node)).collect();
     let message = format!("{current} of {} copies in sync. {}. {advice}", situation.copies, members.join("; "));

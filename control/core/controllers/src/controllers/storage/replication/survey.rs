@@ -22,6 +22,7 @@ pub(super) struct Survey<'a> {
     /// The Pods with the claim that are bound to a node and have not ended, the oldest first.
     pub(super) users: Vec<User<'a>>,
     pub(super) situation: Situation,
+    pub(super) scope: replicated::Scope,
     /// The reason why the volume cannot go to a node that needs it.
     pub(super) obstacle: Option<String>,
     /// The time until the copy on a node that is down is replaced.
@@ -62,7 +63,8 @@ impl<'a> Survey<'a> {
             used_on: users.iter().map(|user| user.node.clone()).collect(),
             ..Situation::default()
         };
-        let mut survey = Self { volume, claim, record, users, situation, obstacle: None, next_overdue_ms: None };
+        let scope = replicated::Scope::of_volume(ctx.cache, volume);
+        let mut survey = Self { volume, claim, record, users, situation, scope, obstacle: None, next_overdue_ms: None };
         record.members.iter().for_each(|name| survey.add_site(ctx, name, parameters.rebuild_after_s));
         survey.choose_primary(ctx);
         survey
@@ -93,6 +95,18 @@ impl<'a> Survey<'a> {
         self.volume.move_to.is_some() && self.volume.move_to.as_ref() == self.record.leader()
     }
 
+    /// Returns advice about a copy on a node that may not hold it, other than the target of a move.
+    pub(super) fn misplaced(&self, ctx: &Ctx<'_>) -> Option<String> {
+        let members = self.record.members.iter().filter(|name| self.volume.move_to.as_ref() != Some(*name));
+        let mut nodes = members.filter_map(|name| ctx.cache.named::<Node>(name.as_str()));
+        let name = nodes.find(|node| !self.scope.admits(node))?.name();
+        Some(if name == self.record.primary {
+            format!("The primary belongs on a {}. Restart its Pod, or use `dhow volume move`.", self.scope.describe())
+        } else {
+            format!("The copy on node {name} stays until it is replaced: {}.", self.scope.spare_needs())
+        })
+    }
+
     fn add_site(&mut self, ctx: &Ctx<'_>, name: &NodeName, rebuild_after_s: u64) {
         let Some(node) = ctx.cache.named::<Node>(name.as_str()) else { return };
         let health = health(ctx, name);
@@ -106,7 +120,7 @@ impl<'a> Survey<'a> {
             has_fault: self.volume.reports.fault(name).is_some(),
             is_unsupported: self.volume.local_node.is_none() && !node.supports(replicated::FEATURE),
             is_draining: node.unschedulable,
-            is_excluded: replicated::is_excluded(node),
+            is_excluded: self.scope.excludes(node),
             zone: node.zone().map(str::to_owned),
         };
         self.situation.sites.insert(name.clone(), site);
@@ -157,6 +171,14 @@ impl<'a> Survey<'a> {
             return Ok(());
         }
         let node = ctx.cache.named::<Node>(name.as_str()).ok_or_else(|| format!("node {name} does not exist"))?;
+        // A move may change the volume's Site. A Pod may only use a misplaced copy that exists already.
+        let is_allowed = match self.volume.move_to.as_ref() == Some(name) {
+            true => self.scope.selects(node),
+            false => self.scope.admits(node) || members.contains(name),
+        };
+        if !is_allowed {
+            return Err(format!("{name} is not a {}", self.scope.describe()));
+        }
         let ends = ctx.cache.named::<Node>(primary.as_str()).into_iter().chain([node]);
         if let Some(old) = ends.into_iter().find(|node| !node.supports(replicated::FEATURE)) {
             return Err(format!("the agent of node {} does not support replication", old.object.key.name));
