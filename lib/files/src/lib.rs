@@ -16,7 +16,7 @@ mod walk;
 pub use beneath::Found;
 pub use lock::{Lock, LockError};
 pub use remove::remove_dir_all;
-pub use walk::walk;
+pub use walk::{Entries, Entry, walk};
 
 use sha2::{Digest as _, Sha256};
 use std::fs::{File, OpenOptions};
