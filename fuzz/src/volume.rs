@@ -48,7 +48,14 @@ pub fn run(mut input: &[u8]) -> Outcome {
     match clone_dir(&plain, &root.path().join("clone"), LIMITS) {
         // The frames may have made a file unreadable.
         Err(CopyError::Io(error)) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
-        cloned => assert_eq!(cloned.expect("the directory is within the limits"), bytes),
+        cloned => {
+            // A page that several writes have filled with zeros is a hole in the clone.
+            assert!(cloned.expect("the directory is within the limits") <= bytes);
+            let [original, clone] = [plain, root.path().join("clone")].map(|dir| {
+                dhow_files::walk(&dir).flatten().filter(|meta| meta.is_file()).map(|meta| meta.len()).sum::<u64>()
+            });
+            assert_eq!(clone, original);
+        }
     }
     outcome
 }

@@ -20,6 +20,7 @@ mod disk;
 mod files;
 mod frame;
 mod log;
+mod pages;
 mod plain;
 mod replica;
 mod survey;
@@ -34,17 +35,15 @@ pub use frame::{FRAME_BYTES_MAX, Frame};
 pub use replica::{Replica, Scrub};
 
 use crate::Seq;
+use crate::shape::NAMES_MAX;
 
 /// Version of the checkpoint, the log, manifests, frames and archives.
 const FORMAT: u8 = 1;
 
-/// Default limit on names. A copy keeps about 250 bytes of memory for each.
-const NAMES_MAX: u64 = 1_000_000;
-
 /// Bounds on the state that a primary can make a copy store. Beyond them, frames fail with [`CopyError::TooLarge`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Sum of the lengths of all files, holes included.
+    /// Sum of the lengths of all files, without their holes.
     pub bytes: u64,
     /// Number of directory entries.
     pub names: u64,

@@ -9,6 +9,7 @@
 //! * Records name files by number, because descriptors outlive `rename` and `unlink`.
 //! * Reads take no lock. A volume without subscribers makes no system call for the record.
 //! * A replicated volume reports no successful `sync` after a failed one, or after an I/O error in a change.
+//! * A replicated volume accepts no tree that its copies would refuse. Holes count toward no size.
 //! * Nothing here knows about nodes, epochs or the network.
 
 mod change;
@@ -19,6 +20,8 @@ mod health;
 mod hold;
 mod paths;
 mod registry;
+mod shape;
+mod size;
 mod sqlite_locks;
 mod subscription;
 mod volume;
@@ -33,6 +36,7 @@ pub use copy::{
 pub use crossing::{Crossing, Mounted};
 pub use paths::is_unshared;
 pub use registry::Volumes;
+pub use size::{NAME_BYTES, PAGE_BYTES, Usage, pages_of};
 pub use sqlite_locks::remove_sqlite_locks;
 pub use subscription::{Ended, QUEUE_BYTES_MAX, Subscription};
 pub use volume::{Bypass, Flush, Paused, Replicated, Volume, WAIT_MAX};

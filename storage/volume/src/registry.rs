@@ -1,13 +1,18 @@
 //! The open volumes of a node, by directory.
 
 use std::collections::HashMap;
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
+use dhow_files::Entries;
 use parking_lot::Mutex;
+use rustix::fs::FileType;
 
-use crate::sqlite_locks::remove_sqlite_locks;
+use crate::shape::Names;
+use crate::sqlite_locks::remove_if_lock;
 use crate::volume::{Replicated, Volume};
 
 /// The volumes that are in use on a node. A volume stays here while a Pod or a subscription holds it.
@@ -35,8 +40,8 @@ impl Volumes {
         if let Some(old) = old {
             old.close();
         }
-        // No program can write now, so every lock is stale.
-        remove_sqlite_locks(dir)?;
+        let names = take_over(dir)?;
+        new.state.lock().names = names;
         new.unfence();
         Ok(new)
     }
@@ -45,6 +50,22 @@ impl Volumes {
     pub fn find(&self, dir: &Path) -> Option<Arc<Volume>> {
         self.0.lock().get(dir).and_then(Weak::upgrade)
     }
+}
+
+/// Removes the SQLite locks of a directory that no program can write to, and counts its other names. A failover waits for
+/// this, so it is one pass that looks only at directories and links.
+fn take_over(dir: &Path) -> io::Result<Names> {
+    // A walk takes a missing directory for an empty one.
+    dir.metadata()?;
+    let (mut entries, mut names) = (Entries::new(dir), Names::NONE);
+    while let Some(entry) = entries.next_entry().transpose()? {
+        if !remove_if_lock(&entry) {
+            let name = OsStr::from_bytes(entry.name().to_bytes());
+            let link = if entry.kind == FileType::Symlink { entry.stat()? } else { None };
+            names = names.plus(link.map_or(Names::one(name.len()), |stat| Names::of(name, &stat)));
+        }
+    }
+    Ok(names)
 }
 
 fn insert(all: &mut HashMap<PathBuf, Weak<Volume>>, dir: &Path, replicated: Option<Replicated>) -> Arc<Volume> {

@@ -9,7 +9,10 @@ use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use rustix::io::Errno;
+use dhow_files::{Entries, Entry};
+use rustix::fs::FileType;
+
+use crate::paths::path_of;
 
 const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 /// The header ends with the version of the library that wrote the database last.
@@ -20,28 +23,25 @@ const ROLLBACK_VERSION_MIN: u32 = 3_047_000;
 /// Removes each empty directory `NAME.lock` below `dir` that lies beside an SQLite database `NAME`, and returns their
 /// number. No program may be using `dir`. Symbolic links are not followed.
 pub fn remove_sqlite_locks(dir: &Path) -> io::Result<usize> {
-    let (mut pending, mut removed) = (vec![dir.to_owned()], 0);
-    while let Some(parent) = pending.pop() {
-        let entries = match fs::read_dir(&parent) {
-            // A program can nest directories deeper than a path can name. That must not prevent a failover.
-            Err(error) if Errno::from_io_error(&error) == Some(Errno::NAMETOOLONG) => continue,
-            entries => entries?,
-        };
-        for entry in entries {
-            let entry = entry?;
-            if !entry.file_type()?.is_dir() {
-                continue;
-            }
-            let path = entry.path();
-            if is_lock(&path) && fs::remove_dir(&path).is_ok() {
-                tracing::info!(path = %path.display(), "removed a stale SQLite lock");
-                removed += 1;
-            } else {
-                pending.push(path);
-            }
-        }
+    let (mut entries, mut removed) = (Entries::new(dir), 0);
+    while let Some(entry) = entries.next_entry().transpose()? {
+        removed += usize::from(remove_if_lock(&entry));
     }
     Ok(removed)
+}
+
+/// Returns whether the entry was a lock, and is removed.
+pub(crate) fn remove_if_lock(entry: &Entry<'_>) -> bool {
+    if entry.kind != FileType::Directory {
+        return false;
+    }
+    let (dir, name) = (path_of(entry.dir), OsStr::from_bytes(entry.name().to_bytes()));
+    let path = dir.join(name);
+    let is_removed = is_lock(&path) && fs::remove_dir(&path).is_ok();
+    if is_removed {
+        tracing::info!(path = %dir.read_link().unwrap_or_default().join(name).display(), "removed a stale SQLite lock");
+    }
+    is_removed
 }
 
 fn is_lock(dir: &Path) -> bool {
@@ -62,7 +62,8 @@ fn is_lock(dir: &Path) -> bool {
     let version = header.last_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes));
     let is_safe = !has_journal || version >= ROLLBACK_VERSION_MIN;
     if !is_safe {
-        tracing::warn!(path = %dir.display(), version, "kept an SQLite lock: versions before 3.47.0 skip the rollback");
+        let path = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
+        tracing::warn!(path = %path.display(), version, "kept an SQLite lock: versions before 3.47.0 skip the rollback");
     }
     is_safe
 }

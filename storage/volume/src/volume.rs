@@ -17,6 +17,7 @@ use tokio::sync::{Notify, watch};
 use crate::change::{Change, FileId, Record, Seq};
 use crate::health::{DiskCalls, is_disk_fault, is_out_of_space};
 use crate::hold::Hold;
+use crate::shape::{Names, TooManyNames};
 use crate::subscription::{Ended, QUEUE_BYTES_MAX, Queue, Subscription};
 
 /// The longest wait for a confirmation or for room in a queue, the same as for a guest's file operation. Beyond it, the
@@ -77,6 +78,8 @@ pub(crate) struct State {
     pub(crate) queues: BTreeMap<u64, Queue>,
     next_queue: u64,
     bypasses: usize,
+    /// Exact only for a replicated volume.
+    pub(crate) names: Names,
     pub(crate) mounts: usize,
     /// True if a link or descriptor in another directory may lead into the volume.
     pub(crate) is_exposed: bool,
@@ -300,11 +303,12 @@ impl Volume {
         let _order = self.order.write();
         self.check()?;
         let _call = self.is_replicated.then(|| self.disk_calls.begin());
-        apply(Some(Recorder(self))).inspect_err(|error| {
-            if self.is_replicated && is_disk_fault(error) {
-                self.fail(error);
+        apply(Some(Recorder(self))).map_err(|error| {
+            if self.is_replicated && is_disk_fault(&error) {
+                self.fail(&error);
             }
-            self.is_disk_full.fetch_or(is_out_of_space(error), Ordering::Relaxed);
+            self.is_disk_full.fetch_or(is_out_of_space(&error), Ordering::Relaxed);
+            error.downcast::<TooManyNames>().map_or_else(|other| other, |_| Errno::NOSPC.into())
         })
     }
 
@@ -478,6 +482,22 @@ impl Paused<'_> {
 pub(crate) struct Recorder<'a>(pub(crate) &'a Volume);
 
 impl Recorder<'_> {
+    /// Makes a call that adds names, unless the copies of a replicated volume would refuse them.
+    pub(crate) fn add_names<T>(self, more: Names, call: impl FnOnce() -> Result<T, Errno>) -> io::Result<T> {
+        let names = self.0.state.lock().names;
+        if self.0.is_replicated && !names.has_room_for(more) {
+            return Err(io::Error::other(TooManyNames));
+        }
+        let done = call()?;
+        self.0.state.lock().names = names.plus(more);
+        Ok(done)
+    }
+
+    pub(crate) fn remove_names(self, removed: Names) {
+        let mut state = self.0.state.lock();
+        state.names = state.names.minus(removed);
+    }
+
     /// Records a change that has been applied. If `describe` fails, the history has a gap and the volume fails.
     pub(crate) fn record(self, describe: impl FnOnce() -> io::Result<Option<(SystemTime, Change)>>) -> io::Result<()> {
         let Some((modified, change)) = describe().inspect_err(|error| self.0.fail(error))? else { return Ok(()) };

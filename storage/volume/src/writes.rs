@@ -16,6 +16,7 @@ use rustix::io::{Errno, ReadWriteFlags};
 
 use crate::change::{Change, Entry, FileId, Kind, WRITE_BYTES_MAX};
 use crate::paths::{LINKS_MAX, Place, has_trailing_slash, path_of, trimmed};
+use crate::shape::{Names, check_len, check_links};
 use crate::volume::{Recorder, Volume};
 
 /// The place of a write in its file.
@@ -60,8 +61,12 @@ impl Volume {
     pub fn create_dir(&self, dir: impl AsFd, path: impl AsRef<Path>) -> io::Result<()> {
         self.change(|recorder| {
             let place = Place::find(dir.as_fd(), trimmed(path.as_ref()))?;
-            sys::mkdirat(&place, &place.name, Mode::from_raw_mode(0o777))?;
-            recorder.map_or(Ok(()), |recorder| recorder.created(&place, Kind::Directory))
+            let create = || sys::mkdirat(&place, &place.name, Mode::from_raw_mode(0o777));
+            let Some(recorder) = recorder else { return Ok(create()?) };
+            // Programs rely on `EEXIST`, also at the limit.
+            let more = if place.stat()?.is_some() { Names::NONE } else { Names::one(place.name.len()) };
+            recorder.add_names(more, create)?;
+            recorder.created(&place, Kind::Directory)
         })
     }
 
@@ -96,8 +101,10 @@ impl Volume {
         }
         self.change(|recorder| {
             let place = Place::find(dir.as_fd(), path.as_ref())?;
-            sys::symlinkat(target, &place, &place.name)?;
-            recorder.map_or(Ok(()), |recorder| recorder.created(&place, Kind::Symlink { target: target.into() }))
+            let create = || sys::symlinkat(target, &place, &place.name);
+            let Some(recorder) = recorder else { return Ok(create()?) };
+            recorder.add_names(Names::one(place.name.len() + target.as_os_str().len()), create)?;
+            recorder.created(&place, Kind::Symlink { target: target.into() })
         })
     }
 
@@ -112,11 +119,14 @@ impl Volume {
     ) -> io::Result<()> {
         self.change(|recorder| {
             let (from, to) = (Place::find(dir.as_fd(), path.as_ref())?, Place::find(to_dir.as_fd(), to_path.as_ref())?);
-            sys::linkat(&from, &from.name, &to, &to.name, AtFlags::empty())?;
-            let Some(recorder) = recorder else { return Ok(()) };
+            let stat = existing(&from)?;
+            check_links(&stat)?;
+            let link = || sys::linkat(&from, &from.name, &to, &to.name, AtFlags::empty());
+            let Some(recorder) = recorder else { return Ok(link()?) };
+            recorder.add_names(Names::of(&to.name, &stat), link)?;
             recorder.record(|| {
                 let (modified, entry) = recorder.entry(&to)?;
-                Ok(Some((modified, Change::Link { entry, file: id(&existing(&to)?) })))
+                Ok(Some((modified, Change::Link { entry, file: id(&stat) })))
             })
         })
     }
@@ -137,14 +147,20 @@ impl Volume {
                 // The kernel then requires a directory.
                 name.push("/");
             }
-            sys::renameat(&from, &name, &to, &to.name)?;
-            let Some(recorder) = recorder else { return Ok(()) };
+            let rename = || sys::renameat(&from, &name, &to, &to.name);
+            let Some(recorder) = recorder else { return Ok(rename()?) };
+            let (old, new) = (Names::one(from.name.len()), Names::one(to.name.len()));
+            // If the name is invalid, the rename reports it.
+            let replaced = to.stat().ok().flatten().map_or(Names::NONE, |stat| Names::of(&to.name, &stat));
+            recorder.add_names(new.minus(old), rename)?;
             recorder.forget_removed();
             recorder.record(|| {
                 // A rename between two names of one file does nothing.
                 if from.stat()?.is_some() {
+                    recorder.remove_names(new.minus(old));
                     return Ok(None);
                 }
+                recorder.remove_names(old.minus(new).plus(replaced));
                 let file = id(&existing(&to)?);
                 let ((_, from), (modified, to)) = (recorder.entry(&from)?, recorder.entry(&to)?);
                 Ok(Some((modified, Change::Rename { from, to, file })))
@@ -166,12 +182,13 @@ impl Volume {
         self.change(|recorder| {
             let place = Place::find(dir, path)?;
             let Some(recorder) = recorder else { return Ok(sys::unlinkat(&place, &place.name, flags)?) };
-            let file = id(&existing(&place)?);
+            let stat = existing(&place)?;
             sys::unlinkat(&place, &place.name, flags)?;
+            recorder.remove_names(Names::of(&place.name, &stat));
             recorder.forget_removed();
             recorder.record(|| {
                 let (modified, entry) = recorder.entry(&place)?;
-                Ok(Some((modified, Change::Remove { entry, file })))
+                Ok(Some((modified, Change::Remove { entry, file: id(&stat) })))
             })
         })
     }
@@ -194,6 +211,8 @@ impl Volume {
         let file = file.as_fd();
         self.change(|recorder| {
             let bytes = if recorder.is_some() { &bytes[..bytes.len().min(WRITE_BYTES_MAX)] } else { bytes };
+            let start = if let Offset::At(offset) = at { offset } else { sys::fstat(file)?.st_size.unsigned_abs() };
+            check_len(start.saturating_add(bytes.len() as u64))?;
             let written = rustix::io::retry_on_intr(|| match at {
                 Offset::At(offset) => rustix::io::pwrite(file, bytes, offset),
                 Offset::End => append(file, bytes),
@@ -213,6 +232,7 @@ impl Volume {
     /// Truncates or extends a file.
     pub fn set_len(&self, file: impl AsFd, len: u64) -> io::Result<()> {
         self.change(|recorder| {
+            check_len(len)?;
             sys::ftruncate(&file, len)?;
             recorder.map_or(Ok(()), |recorder| recorder.changed(file.as_fd(), |file, len| Change::SetLen { file, len }))
         })
@@ -247,8 +267,9 @@ fn open_name(place: &Place<'_>, flags: OFlags, recorder: Option<Recorder<'_>>) -
     let (flags, mode) = (flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::from_raw_mode(0o666));
     let Some(recorder) = recorder else { return Ok(sys::openat(place, &place.name, flags, mode)?.into()) };
     let existed = place.stat()?.is_some();
+    let more = if !existed && flags.contains(OFlags::CREATE) { Names::one(place.name.len()) } else { Names::NONE };
     // A named pipe must not block while the volume's lock is held.
-    let file = sys::openat(place, &place.name, flags | OFlags::NONBLOCK, mode)?;
+    let file = recorder.add_names(more, || sys::openat(place, &place.name, flags | OFlags::NONBLOCK, mode))?;
     if !existed {
         recorder.created(place, Kind::File)?;
     } else if flags.contains(OFlags::TRUNC) {

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use dhow_files::walk;
+use dhow_volume::{NAME_BYTES, Usage};
 
 use crate::layout::ContainerLogs;
 use crate::small_map::SmallMap;
@@ -16,6 +17,13 @@ use crate::small_map::SmallMap;
 pub(crate) struct FileTotals {
     pub(crate) bytes: u64,
     pub(crate) files: u64,
+}
+
+impl FileTotals {
+    /// Includes the names in the bytes, as an enforced size does.
+    pub(crate) fn with_names(self) -> Self {
+        Self { bytes: self.bytes.saturating_add(self.files * NAME_BYTES), ..self }
+    }
 }
 
 impl std::ops::AddAssign for FileTotals {
@@ -125,7 +133,7 @@ pub(crate) fn measure(places: &PodPaths, scan: &mut Scan) -> DiskUse {
     let volumes =
         places.volumes.iter().map(|(name, (medium, path))| (name.clone(), (*medium, taken(walk(path).flatten()))));
     let claims = places.claims.iter().map(|(name, (claim, path))| {
-        let taken = *scan.claimed.entry(path.clone()).or_insert_with(|| taken(walk(path).flatten()));
+        let taken = *scan.claimed.entry(path.clone()).or_insert_with(|| taken(walk(path).flatten()).with_names());
         (name.clone(), ClaimUse { claim: claim.clone(), taken })
     });
     DiskUse { containers, volumes: volumes.collect(), claims: claims.collect() }
@@ -133,12 +141,9 @@ pub(crate) fn measure(places: &PodPaths, scan: &mut Scan) -> DiskUse {
 
 /// What these files and directories take.
 pub(crate) fn taken(all: impl Iterator<Item = Metadata>) -> FileTotals {
-    let mut taken = FileTotals::default();
-    for meta in all {
-        // Blocks of 512 bytes, whatever the file system's own are: what is really taken, not how long a file says it is.
-        taken += FileTotals { bytes: meta.blocks().saturating_mul(512), files: 1 };
-    }
-    taken
+    let mut usage = Usage::default();
+    all.for_each(|meta| usage.include(&meta));
+    FileTotals { bytes: usage.allocated, files: usage.names }
 }
 
 #[cfg(test)]
@@ -155,6 +160,7 @@ mod tests {
         let (data, elsewhere) = (dir.path().join("data"), dir.path().join("elsewhere"));
         std::fs::create_dir_all(data.join("a/b")).unwrap();
         std::fs::write(data.join("a/b/file"), vec![1; 1 << 20]).unwrap();
+        std::fs::hard_link(data.join("a/b/file"), data.join("second")).unwrap();
         std::fs::write(&elsewhere, vec![1; 4 << 20]).unwrap();
         std::os::unix::fs::symlink(&elsewhere, data.join("link")).unwrap();
         std::os::unix::fs::symlink(dir.path(), data.join("loop")).unwrap();
@@ -186,9 +192,9 @@ mod tests {
         let shown = found.containers.get("shown").unwrap();
         assert_eq!((shown.own, shown.logs), (FileTotals { bytes: 0, files: 1 }, FileTotals::default()));
         let logs = container.logs;
-        assert_eq!((volume.files, logs.files, container.own), (6, 2, FileTotals::default()));
+        assert_eq!((volume.files, logs.files, container.own), (7, 2, FileTotals::default()));
         assert!([volume, logs].iter().all(|taken| (1 << 20..2 << 20).contains(&taken.bytes)), "{found:?}");
         assert_eq!(found.ephemeral().bytes, volume.bytes + logs.bytes);
-        assert_eq!(found.claims.get("p"), Some(&ClaimUse { claim: "claim".to_owned(), taken: volume }));
+        assert_eq!(found.claims.get("p"), Some(&ClaimUse { claim: "claim".to_owned(), taken: volume.with_names() }));
     }
 }

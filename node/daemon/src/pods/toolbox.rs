@@ -188,7 +188,7 @@ fn rooms(pod: &Pod, container: &str, volumes: &PodVolumes, layout: &Layout, know
             Some(&capacity) => {
                 let many = known.volumes.get(name).map(|(_, taken)| *taken).filter(|taken| taken.files > FILES_MAX);
                 let taken = many.unwrap_or_else(|| disk_use::taken(walk(&path).flatten()));
-                Availability { capacity, available: capacity.saturating_sub(taken.bytes) }
+                Availability { capacity, available: capacity.saturating_sub(taken.with_names().bytes) }
             }
             None if layout.owns(&path) => host::file_system(&path)?.bytes,
             // Elsewhere on the machine there may be a disk that hangs.

@@ -25,8 +25,8 @@ pub struct FileAccount {
     read_bytes: AtomicU64,
     writes: AtomicU64,
     written_bytes: AtomicU64,
-    /// Of the volumes that are kept in memory.
-    quotas: Vec<Arc<Quota>>,
+    /// The volumes whose size is enforced, by the host side of their mounts.
+    quotas: Vec<(PathBuf, Arc<Quota>)>,
     /// The claims of the node.
     volumes: Option<Volumes>,
 }
@@ -56,7 +56,7 @@ impl FileAccount {
     /// Of a container that sees these directories, in which so many bytes may be held by it and others.
     pub fn new(node: &Quotas, size_limits: &[(PathBuf, u64)]) -> Self {
         let open = Arc::<Mutex<Open>>::default();
-        let quotas = size_limits.iter().map(|(dir, max)| node.join(dir, *max, &open)).collect();
+        let quotas = size_limits.iter().map(|(dir, max)| (dir.clone(), node.join(dir, *max, &open))).collect();
         Self { open, quotas, ..Self::default() }
     }
 
@@ -76,7 +76,12 @@ impl FileAccount {
             return Ok(None);
         }
         let path = path_of(of)?;
-        Ok(self.quotas.iter().find(|quota| quota.covers(&path)).cloned())
+        Ok(self.quotas.iter().map(|(_, quota)| quota).find(|quota| quota.covers(&path)).cloned())
+    }
+
+    /// Returns the quota of a claim, which holds for its files at any depth.
+    pub(crate) fn claim_quota(&self, volume: &Volume) -> Option<Arc<Quota>> {
+        self.quotas.iter().find(|(dir, _)| dir == volume.dir()).map(|(_, quota)| quota.clone())
     }
 
     /// What was read and written so far.

@@ -3,7 +3,7 @@
 //! Memory and disk are shared by all containers, so writing past a volume's size takes from the neighbors faster than a
 //! periodic check could detect. The write therefore fails, as on a full disk.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
@@ -13,18 +13,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use dhow_files::walk;
+use dhow_volume::{NAME_BYTES, Offset, PAGE_BYTES, Usage, pages_of};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use wasmtime_wasi::p2::{DynOutputStream, OutputStream, Pollable, StreamError, StreamResult};
 
 use crate::accounts::file_account::Open;
-
-/// Files get memory in pages.
-const PAGE_BYTES: u64 = 4096;
-/// What the kernel keeps of a file beside its content, and of its name: some 800 bytes, and as many as the name has. A guest could
-/// else make empty files until the machine has no memory left.
-const NAME_BYTES: u64 = 1024;
 
 /// The volumes with a quota that containers write to now, by their directories. All containers of a pod
 /// that mount one draw on the same room.
@@ -59,10 +53,20 @@ impl Quotas {
 pub(crate) enum SpaceNeeded {
     /// So many bytes in a file.
     Bytes(usize),
-    /// A file or directory, or another name of one.
+    /// A file, or another name of one.
     Name,
+    /// A directory, which takes a page on most disks.
+    Directory,
     /// A symbolic link. If it leads far, that takes a page.
     Link,
+}
+
+impl SpaceNeeded {
+    /// Returns the most that a write can take. In a hole, two bytes can take two pages.
+    pub(crate) fn write(at: Offset, len: usize) -> Self {
+        let offset = if let Offset::At(offset) = at { offset } else { PAGE_BYTES - 1 };
+        Self::Bytes(pages_of(offset, len).count() * PAGE_BYTES as usize)
+    }
 }
 
 /// The room of one volume.
@@ -133,7 +137,7 @@ impl Quota {
         let bytes = match need {
             SpaceNeeded::Bytes(bytes) => (bytes as u64).next_multiple_of(PAGE_BYTES),
             SpaceNeeded::Name => NAME_BYTES,
-            SpaceNeeded::Link => NAME_BYTES + PAGE_BYTES,
+            SpaceNeeded::Directory | SpaceNeeded::Link => NAME_BYTES + PAGE_BYTES,
         };
         let left = |room: u64| room.checked_sub(bytes);
         self.room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
@@ -143,17 +147,15 @@ impl Quota {
     fn count(&self) -> io::Result<u64> {
         let all: Vec<_> = self.open.lock().iter().filter_map(Weak::upgrade).collect();
         let open: Vec<_> = all.iter().flat_map(|open| open.lock().files.clone()).collect();
-        let open =
-            open.iter().filter_map(Weak::upgrade).filter(|file| path_of(&**file).is_ok_and(|path| self.covers(&path)));
-        let removed = open.map(|file| file.metadata()).filter(|meta| meta.as_ref().is_ok_and(|meta| meta.nlink() == 0));
-        let mut seen = BTreeSet::new();
-        let all = walk(&self.dir).chain(removed);
-        let bytes = all.map(|meta| {
-            let meta = meta?;
-            let first = meta.is_dir() || meta.nlink() == 1 || seen.insert(meta.ino());
-            Ok(NAME_BYTES + if first { meta.blocks().saturating_mul(512) } else { 0 })
-        });
-        bytes.sum()
+        let mut usage = Usage::of(&self.dir)?;
+        // A file whose path is too long to tell may be in the volume.
+        let inside = open
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|file| path_of(&**file).ok().is_none_or(|path| self.covers(&path)));
+        let removed = inside.filter_map(|file| file.metadata().ok()).filter(|meta| meta.nlink() == 0);
+        removed.for_each(|meta| usage.include(&meta));
+        Ok(usage.size())
     }
 }
 
@@ -169,14 +171,23 @@ type Answer = Pin<Box<dyn Future<Output = bool> + Send>>;
 pub(crate) struct Bounded {
     inner: DynOutputStream,
     quota: Arc<Quota>,
+    /// The place of the next write.
+    at: Offset,
     /// What is to be written when there is room.
     waiting: Option<(Bytes, Answer)>,
     failed: Option<StreamError>,
 }
 
 impl Bounded {
-    pub(crate) fn new(inner: DynOutputStream, quota: Arc<Quota>) -> Self {
-        Self { inner, quota, waiting: None, failed: None }
+    pub(crate) fn new(inner: DynOutputStream, quota: Arc<Quota>, at: Offset) -> Self {
+        Self { inner, quota, at, waiting: None, failed: None }
+    }
+
+    /// Moves past a write that has got its room.
+    fn advance(&mut self, bytes: &Bytes) {
+        if let Offset::At(offset) = &mut self.at {
+            *offset = offset.saturating_add(bytes.len() as u64);
+        }
     }
 
     /// Tells once what became of the last write.
@@ -195,7 +206,12 @@ impl Pollable for Bounded {
         if let Some((_, room)) = &mut self.waiting {
             let fits = room.await;
             if let Some((bytes, _)) = self.waiting.take() {
-                self.failed = if fits { self.inner.write(bytes).err() } else { Some(full()) };
+                self.failed = if fits {
+                    self.advance(&bytes);
+                    self.inner.write(bytes).err()
+                } else {
+                    Some(full())
+                };
             }
         }
         self.inner.ready().await;
@@ -209,8 +225,9 @@ impl OutputStream for Bounded {
             return Err(StreamError::trap("write not permitted: check_write not called first"));
         }
         self.check()?;
-        let need = SpaceNeeded::Bytes(bytes.len());
+        let need = SpaceNeeded::write(self.at, bytes.len());
         if self.quota.take_known(need) {
+            self.advance(&bytes);
             return self.inner.write(bytes);
         }
         let room = Box::pin(self.quota.clone().take(need));
@@ -231,9 +248,10 @@ impl OutputStream for Bounded {
     async fn blocking_write_and_flush(&mut self, bytes: Bytes) -> StreamResult<()> {
         self.ready().await;
         self.check()?;
-        if !self.quota.clone().take(SpaceNeeded::Bytes(bytes.len())).await {
+        if !self.quota.clone().take(SpaceNeeded::write(self.at, bytes.len())).await {
             return Err(full());
         }
+        self.advance(&bytes);
         self.inner.blocking_write_and_flush(bytes).await
     }
 
@@ -283,10 +301,13 @@ mod tests {
             let file = File::open(dir.path().join(path)).unwrap();
             assert_eq!(quota.covers(&path_of(&file).unwrap()), covered, "{path}");
         }
-        // What is hidden might be anything.
-        let deep = dir.path().join("deep");
-        std::fs::create_dir_all(deep.join("d/".repeat(200))).unwrap();
-        assert!(!takes(&Quotas::default().join(&deep, 1 << 30, &Arc::default()), 1));
+        // A file counts at any depth.
+        let (deep, below) = (dir.path().join("deep"), "d/".repeat(200));
+        std::fs::create_dir_all(deep.join(&below)).unwrap();
+        let has_room = || takes(&Quotas::default().join(&deep, 2 << 20, &Arc::default()), 1);
+        assert!(has_room());
+        std::fs::write(deep.join(below).join("f"), vec![1; 2 << 20]).unwrap();
+        assert!(!has_room());
     }
 
     #[test]
@@ -349,7 +370,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (file, _, quota) = volume(dir.path());
         let written = MemoryOutputPipe::new(64 * PAGE);
-        let mut stream = Bounded::new(Box::new(written.clone()), quota);
+        let mut stream = Bounded::new(Box::new(written.clone()), quota, Offset::At(0));
         let full = |result: StreamResult<usize>| matches!(result, Err(StreamError::LastOperationFailed(_)));
         stream.write(vec![2; 9 * PAGE].into()).unwrap();
         assert_eq!(stream.check_write().unwrap(), 0, "nobody has counted yet");

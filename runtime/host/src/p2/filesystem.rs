@@ -99,7 +99,7 @@ impl HostDescriptor for FilesystemView<'_> {
         set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
         read_directory() -> Resource<DirectoryEntryStream>;
         sync() -> (), changes sync(Flush::All);
-        create_directory_at(path: String) -> (), needs Name, changes create_dir(path);
+        create_directory_at(path: String) -> (), needs Directory, changes create_dir(path);
         stat() -> DescriptorStat;
         stat_at(flags: PathFlags, path: String) -> DescriptorStat;
         set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),
@@ -189,7 +189,7 @@ impl HostDescriptor for FilesystemView<'_> {
         let (quota, claimed) = (self.quota(&fd)??, self.claimed(&fd)?);
         let write = async {
             if let Some(quota) = quota
-                && !quota.take(SpaceNeeded::Bytes(buffer.len())).await
+                && !quota.take(SpaceNeeded::write(Offset::At(offset), buffer.len())).await
             {
                 return Err(ErrorCode::InsufficientSpace.into());
             }
@@ -235,7 +235,10 @@ impl FilesystemView<'_> {
         &self,
         fd: &Resource<Descriptor>,
     ) -> Result<io::Result<Option<Arc<Quota>>>, ResourceTableError> {
-        Ok(self.account.quota(file_of(self.inner.table.get(fd)?)))
+        Ok(match self.claims.volume(fd) {
+            Some(volume) => Ok(self.account.claim_quota(volume)),
+            None => self.account.quota(file_of(self.inner.table.get(fd)?)),
+        })
     }
 
     /// Returns the writer for a descriptor in a claim.
@@ -304,7 +307,7 @@ impl FilesystemView<'_> {
         let slot = self.inner.table.get_mut(&stream)?;
         let inner = std::mem::replace(slot, Box::new(wasmtime_wasi::p2::pipe::ClosedOutputStream));
         let inner = match quota {
-            Some(quota) => Box::new(Bounded::new(inner, quota)),
+            Some(quota) => Box::new(Bounded::new(inner, quota, at)),
             None => inner,
         };
         *slot = Box::new(Guarded::new(inner, &self.account));
@@ -521,6 +524,55 @@ mod tests {
         let entries = std::fs::read_dir(root.path().join("a")).unwrap().map(|entry| entry.unwrap().metadata().unwrap());
         let held: u64 = entries.filter(|meta| meta.is_symlink()).map(|meta| 1024 + meta.blocks() * 512).sum();
         assert!(links > 100 && held <= 1 << 20, "{links} links in {held} bytes");
+    }
+
+    #[tokio::test]
+    async fn a_claim_fills_to_its_size_at_any_depth_and_in_any_shape() {
+        const SIZE: u64 = 1 << 20;
+        for shape in ["write", "stream", "append", "directories"] {
+            let root = tempfile::tempdir().unwrap();
+            let host = root.path().to_owned();
+            let volume = dhow_volume::Volumes::default().open_replicated(&host, Default::default()).unwrap();
+            let account = Arc::new(FileAccount::new(&Quotas::default(), &[(host.clone(), SIZE)]));
+            let mount = Mount { host, below: PathBuf::new(), guest: "x".to_owned(), read_only: false, volume: None };
+            let (mut ctx, mut table) =
+                (Files::open(vec![mount], Vec::new(), None).unwrap().mounted(), ResourceTable::new());
+            let mut inner = WasiFilesystemCtxView { ctx: &mut ctx, table: &mut table };
+            let mut dir = preopens::Host::get_directories(&mut inner).unwrap()[0].0.rep();
+            let mut view = FilesystemView { inner, account, access: None, claims: &mut Claims::default() };
+            let (fd, name, plain) = (Resource::<Descriptor>::new_borrow, "n".repeat(255), PathFlags::empty());
+            view.claims.set(&fd(dir), Some(volume.clone()));
+            for _ in 0..110 {
+                view.create_directory_at(fd(dir), name.clone()).await.unwrap();
+                dir = view
+                    .open_at(fd(dir), plain, name.clone(), OpenFlags::DIRECTORY, DescriptorFlags::READ)
+                    .await
+                    .unwrap()
+                    .rep();
+            }
+            let file =
+                view.open_at(fd(dir), plain, name, OpenFlags::CREATE, DescriptorFlags::WRITE).await.unwrap().rep();
+            // Each write puts one byte into each of two pages.
+            for offset in (1..2000).map(|index| (index << 30) - 1) {
+                view.set_size(fd(file), offset).await.unwrap();
+                let fits = match shape {
+                    "write" => view.write(fd(file), vec![1; 2], offset).await.is_ok(),
+                    "directories" => view.create_directory_at(fd(dir), offset.to_string()).await.is_ok(),
+                    _ => {
+                        let stream =
+                            view.output(fd(file), if shape == "append" { Offset::End } else { Offset::At(offset) });
+                        let mut stream = view.inner.table.delete(stream.unwrap()).unwrap();
+                        stream.blocking_write_and_flush(vec![1; 2].into()).await.is_ok()
+                    }
+                };
+                if !fits {
+                    break;
+                }
+            }
+            let size = dhow_volume::Usage::of(root.path()).unwrap().size();
+            assert!(size.abs_diff(SIZE) <= 16 << 10, "{shape}: {size}");
+            assert!(!volume.take_disk_full(), "a full claim is not a full disk");
+        }
     }
 
     #[tokio::test]

@@ -88,7 +88,7 @@ impl HostDescriptorWithStore<Guest> for Filesystem {
         set_size(size: Filesize) -> (), changes set_size(size);
         set_times(accessed: NewTimestamp, modified: NewTimestamp) -> (), changes set_times(times_of!(accessed, modified));
         sync() -> (), changes sync(Flush::All);
-        create_directory_at(path: String) -> (), needs Name, changes create_dir(path);
+        create_directory_at(path: String) -> (), needs Directory, changes create_dir(path);
         stat() -> DescriptorStat;
         stat_at(flags: PathFlags, path: String) -> DescriptorStat;
         set_times_at(flags: PathFlags, path: String, accessed: NewTimestamp, modified: NewTimestamp) -> (),

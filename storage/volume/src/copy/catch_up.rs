@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::ops::Range;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -15,6 +14,7 @@ use rustix::fs::OFlags;
 
 use super::checkpoint::Checkpoint;
 use super::files::{BLOCK_BYTES, Content, checksum};
+use super::pages::runs;
 use super::survey::{PASSES_MAX, Step, Walk, open_root, survey, unstable};
 use super::tree::{Effect, Tree};
 use super::{CopyError, Frame, Limits, Position, Result, disk};
@@ -25,8 +25,6 @@ use crate::{Change, Entry, FileId, Record, Seq};
 const BURST_READS_MAX: u64 = 64;
 /// The cost of forwarding a change, apart from its data, in bytes of data.
 const CHANGE_COST_BYTES: u64 = 4096;
-/// The unit in which common file systems allocate space.
-const PAGE_BYTES: usize = 4096;
 
 /// Sends the frames from `Begin` to `Commit` that make a copy equal to the directory `plain`. Returns the number of the
 /// last change that they include.
@@ -174,9 +172,11 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
             let bytes = disk::read_at(opened, &mut self.buffer, start)?;
             if !bytes.is_empty() && checksum(bytes) != old_sum {
                 let bytes = Bytes::copy_from_slice(bytes);
-                // Zeros would fill a hole of the copy, which could then need 16 times the space of the original.
-                let parts =
-                    if old_sum.is_none() { data_ranges(&bytes) } else { std::iter::once(0..bytes.len()).collect() };
+                // A block that the copy has is replaced in one write, which also repairs it if it is damaged.
+                let parts: Vec<_> = match old_sum {
+                    Some(_) => std::iter::once(0..bytes.len()).collect(),
+                    None => runs(0, &bytes, 0).into_iter().filter(|run| run.is_data).map(|run| run.part).collect(),
+                };
                 for part in parts {
                     let offset = start + part.start as u64;
                     self.fill(Change::Write { file, offset, bytes: bytes.slice(part) }, UNIX_EPOCH)?;
@@ -216,18 +216,4 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         }
         (self.send)(Frame::Fill { modified, change })
     }
-}
-
-/// Returns the runs of pages that are not all zeros.
-fn data_ranges(block: &[u8]) -> Vec<Range<usize>> {
-    static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
-    let mut ranges: Vec<Range<usize>> = Vec::new();
-    for (index, page) in block.chunks(PAGE_BYTES).enumerate().filter(|(_, page)| **page != ZEROS[..page.len()]) {
-        let (start, end) = (index * PAGE_BYTES, index * PAGE_BYTES + page.len());
-        match ranges.last_mut() {
-            Some(last) if last.end == start => last.end = end,
-            _ => ranges.push(start..end),
-        }
-    }
-    ranges
 }

@@ -7,6 +7,7 @@ use bytes::BufMut as _;
 
 use super::codec::{Reader, put_entry, put_kind, put_time};
 use super::files::{Content, Contents};
+use super::pages::Pages;
 use super::tree::{Stored, Tree};
 use super::{CopyError, FORMAT, Limits, Position, Result, check_limit};
 use crate::{Change, FileId, Kind};
@@ -68,7 +69,7 @@ impl Checkpoint {
             tree.apply(&Change::Create { entry, file, kind, mode }, UNIX_EPOCH, limits)?;
             if is_file {
                 let stored = Stored(input.u64()?);
-                tree.assign(file, stored, input.u64()?)?;
+                tree.assign(file, stored, Pages::hole(input.u64()?))?;
                 contents.insert(stored, read_content(&mut input)?);
             }
         }
@@ -100,7 +101,7 @@ pub(super) fn encode(head: Head, tree: &Tree, contents: &Contents) -> Vec<u8> {
         put_time(&mut out, node.modified);
         if node.is_file() {
             out.put_u64_le(node.stored.0);
-            out.put_u64_le(node.len);
+            out.put_u64_le(node.pages.len());
             put_content(&mut out, contents.get(&node.stored).unwrap_or(&Content::default()));
         }
     }

@@ -16,7 +16,7 @@ const MAGIC: &[u8; 8] = b"dhowarch";
 const DAMAGED: CopyError = CopyError::Damaged("the volume's archive");
 
 /// Makes the new directory `to` equal to a volume at one instant during the call, while guests go on writing. `to`
-/// appears atomically and durably; `<to>.partial` is used meanwhile. Returns the sum of the lengths of its files.
+/// appears atomically and durably; `<to>.partial` is used meanwhile. Returns the size of its files without holes.
 pub fn snapshot(volume: &Volume, to: &Path, limits: Limits) -> Result<u64> {
     build(to, limits, |replica| {
         let subscription = volume.subscribe()?;

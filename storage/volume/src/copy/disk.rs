@@ -2,13 +2,15 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use rustix::fs::{Advice, CWD, RenameFlags, SeekFrom};
+use rustix::fs::{Advice, CWD, FallocateFlags, RenameFlags, SeekFrom};
 
 #[cfg(test)]
 use super::tests::power::step;
+use crate::PAGE_BYTES;
 
 /// Above this many files or directories, one `syncfs` replaces their individual syncs. It also waits for unrelated data.
 pub(super) const SINGLE_SYNCS_MAX: usize = 256;
@@ -30,6 +32,17 @@ fn step(_: Step<'_>) -> io::Result<()> {
 pub(super) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
     step(Step::Change)?;
     file.write_all_at(bytes, offset)
+}
+
+/// Frees the pages that `zeros` cover, which start at a page and end at one or at the end of the file.
+pub(super) fn write_hole(file: &File, zeros: &[u8], offset: u64) -> io::Result<()> {
+    step(Step::Change)?;
+    let (flags, len) = (FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, zeros.len() as u64);
+    match rustix::io::retry_on_intr(|| rustix::fs::fallocate(file, flags, offset, len.next_multiple_of(PAGE_BYTES))) {
+        Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => data_in(file, offset..offset + len)
+            .try_for_each(|data| file.write_all_at(&zeros[..(data.end - data.start) as usize], data.start)),
+        done => Ok(done?),
+    }
 }
 
 pub(super) fn set_len(file: &File, len: u64) -> io::Result<()> {
@@ -100,6 +113,16 @@ pub(super) fn read_at<'a>(file: &File, buffer: &'a mut [u8], offset: u64) -> io:
 /// Treats the removal of something that does not exist as a success.
 pub(super) fn removed(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// Returns the parts of a range that are not in a hole.
+pub(super) fn data_in(file: &File, mut range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    std::iter::from_fn(move || {
+        let start = next_data(file, range.start).filter(|start| range.contains(start))?;
+        let hole = rustix::fs::seek(file, SeekFrom::Hole(start)).ok().filter(|hole| *hole > start);
+        range.start = hole.map_or(range.end, |hole| hole.min(range.end));
+        Some(start..range.start)
+    })
 }
 
 /// Returns the first offset from `offset` on that is not in a hole, or `None` if there is none.

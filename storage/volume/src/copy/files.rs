@@ -10,8 +10,9 @@ use rustix::fs::{self as sys, AtFlags, Mode, OFlags};
 use rustix::io::Errno;
 
 use super::disk;
+use super::pages::{Pages, runs};
 use super::tree::Stored;
-use crate::Change;
+use crate::{Change, PAGE_BYTES};
 
 /// Unit of checksums, and of the differences that a catch-up sends.
 pub(super) const BLOCK_BYTES: u64 = 64 << 10;
@@ -140,6 +141,15 @@ impl Files {
         Ok(self.contents.get(&stored).and_then(|content| content.next_block(file, from, content.len)))
     }
 
+    /// Asks the file system which pages of a file hold data.
+    pub(super) fn pages(&mut self, stored: Stored, len: u64) -> io::Result<Pages> {
+        let (file, mut pages) = (self.file(stored)?, Pages::hole(len));
+        for data in disk::data_in(file, 0..len) {
+            pages.mark(data.start / PAGE_BYTES..data.end.div_ceil(PAGE_BYTES), true);
+        }
+        Ok(pages)
+    }
+
     /// Updates the checksums and makes all changes durable.
     pub(super) fn settle(&mut self) -> io::Result<()> {
         let dirty = std::mem::take(&mut self.dirty);
@@ -232,7 +242,14 @@ impl Files {
             }
         }
         self.content(stored).len = len.max(end);
-        disk::write_at(self.file(stored)?, bytes, offset)
+        let (file, runs) = (self.file(stored)?, runs(offset, bytes, len));
+        if end > len && runs.last().is_some_and(|run| !run.is_data) {
+            disk::set_len(file, end)?;
+        }
+        runs.into_iter().try_for_each(|run| {
+            let write = if run.is_data { disk::write_at } else { disk::write_hole };
+            write(file, &bytes[run.part.clone()], offset + run.part.start as u64)
+        })
     }
 
     fn set_len(&mut self, stored: Stored, len: u64) -> io::Result<()> {

@@ -90,8 +90,8 @@ pub(super) fn adopt(plain: &Path, files: &mut Files) -> Result<Tree> {
         walk.descend(&step, &node.entries);
         if node.is_file() {
             let stored = node.stored;
-            tree.assign(step.file, stored, metadata.len())?;
             files.adopt(stored, walk.dir(&step).map_err(io::Error::from)?, &step.name, metadata.len())?;
+            tree.assign(step.file, stored, files.pages(stored, metadata.len())?)?;
         }
     }
     Ok(tree)

@@ -135,7 +135,7 @@ impl Replica {
         self.durable
     }
 
-    /// Returns the sum of the lengths of the files.
+    /// Returns the sum of the lengths of the files, without their holes.
     pub fn bytes(&self) -> u64 {
         self.tree.bytes()
     }
@@ -277,7 +277,7 @@ impl Replica {
         self.files.recovering = true;
         self.checkpoint()?;
         self.files.recovering = false;
-        Ok(())
+        self.tree.measure(|stored, len| self.files.pages(stored, len))
     }
 
     fn accept(&mut self, frame: &Frame) -> Result<()> {
@@ -432,7 +432,7 @@ impl Staged {
         if !self.reused.insert(base.stored) {
             return Err(Refused("a file is reused twice"));
         }
-        self.tree.assign(file, base.stored, base.len)
+        self.tree.assign(file, base.stored, base.pages.clone())
     }
 
     fn write(&mut self, stored: Stored, change: &Change, files: &mut Files) -> io::Result<()> {

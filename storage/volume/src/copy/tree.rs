@@ -1,4 +1,4 @@
-//! The names, lengths and times of a volume, in memory. Every change from a primary is checked here.
+//! The names, sizes and times of a volume, in memory. Every change from a primary is checked here.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -6,19 +6,15 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::CopyError::Refused;
+use super::pages::{Pages, runs};
 use super::{Limits, Result, check_limit};
+use crate::shape::{FILE_BYTES_MAX, HARD_LINKS_MAX, TEXT_BYTES_MAX};
 use crate::{Change, Entry, FileId, Kind, WRITE_BYTES_MAX};
 
 /// Linux's `NAME_MAX`.
 const NAME_BYTES_MAX: usize = 255;
 /// Linux's `PATH_MAX`, without the terminator.
 const TARGET_BYTES_MAX: usize = 4095;
-/// Limit on all names and link targets together, which are kept in memory and rewritten with each checkpoint.
-const TEXT_BYTES_MAX: u64 = 64 << 20;
-/// Limit on one file: half of ext4's. A confirmed write that the file system refuses would make the copy unusable.
-const FILE_BYTES_MAX: u64 = 8 << 40;
-/// Limit on the names of one file. ext4 allows 65,000, and promotion needs one more than the file has.
-const LINKS_MAX: u64 = 64_000;
 
 /// The name of a file's contents in `files/`. Unlike a [`FileId`], it is never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,9 +26,9 @@ pub(super) struct Node {
     pub(super) kind: Kind,
     pub(super) mode: u32,
     pub(super) modified: SystemTime,
-    /// Unused, like `len`, unless it is a regular file.
+    /// Unused, like `pages`, unless it is a regular file.
     pub(super) stored: Stored,
-    pub(super) len: u64,
+    pub(super) pages: Pages,
     /// Empty unless it is a directory.
     pub(super) entries: BTreeMap<OsString, FileId>,
     /// Meaningful only for a directory, which has one name.
@@ -62,7 +58,7 @@ pub(super) struct Tree {
 
 impl Node {
     fn new(kind: Kind, mode: u32, modified: SystemTime, stored: Stored, parent: FileId) -> Self {
-        Self { kind, mode, modified, stored, len: 0, entries: BTreeMap::new(), parent, links: 0 }
+        Self { kind, mode, modified, stored, pages: Pages::default(), entries: BTreeMap::new(), parent, links: 0 }
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -131,7 +127,7 @@ impl Tree {
             }
             Change::Link { entry, file } => {
                 let node = self.get(*file).filter(|node| !node.is_dir()).ok_or(Refused("a link to an unknown file"))?;
-                check_limit(node.links + 1, LINKS_MAX, "links to one file")?;
+                check_limit(node.links + 1, HARD_LINKS_MAX, "links to one file")?;
                 self.check_new(entry, 0, limits)?;
                 self.attach(entry, *file, modified);
                 Ok(Effect::None)
@@ -146,10 +142,7 @@ impl Tree {
             Change::Write { bytes, .. } if !(1..=WRITE_BYTES_MAX).contains(&bytes.len()) => {
                 Err(Refused("a write is empty or too long"))
             }
-            Change::Write { file, offset, bytes } => {
-                self.resize(*file, |len| len.max(offset.saturating_add(bytes.len() as u64)), modified, limits)
-            }
-            Change::SetLen { file, len } => self.resize(*file, |_| *len, modified, limits),
+            Change::Write { file, .. } | Change::SetLen { file, .. } => self.modify(*file, change, modified, limits),
             Change::Touch { file } => {
                 self.touch(*file, modified);
                 Ok(Effect::None)
@@ -158,11 +151,21 @@ impl Tree {
     }
 
     /// Gives a regular file contents that are already stored. Returns its previous contents.
-    pub(super) fn assign(&mut self, file: FileId, stored: Stored, len: u64) -> Result<Stored> {
+    pub(super) fn assign(&mut self, file: FileId, stored: Stored, pages: Pages) -> Result<Stored> {
         let node = self.nodes.get_mut(&file).filter(|node| node.is_file()).ok_or(Refused("not a regular file"))?;
-        self.bytes = (self.bytes - node.len).checked_add(len).ok_or(Refused("the lengths overflow"))?;
-        node.len = len;
+        self.bytes = self.bytes - node.pages.bytes() + pages.bytes();
+        node.pages = pages;
         Ok(std::mem::replace(&mut node.stored, stored))
+    }
+
+    /// Finds the data of each regular file, given its contents and length. A checkpoint has only the lengths.
+    pub(super) fn measure(&mut self, mut pages: impl FnMut(Stored, u64) -> std::io::Result<Pages>) -> Result<()> {
+        for node in self.nodes.values_mut().filter(|node| node.pages.len() > 0) {
+            let found = pages(node.stored, node.pages.len())?;
+            self.bytes = self.bytes - node.pages.bytes() + found.bytes();
+            node.pages = found;
+        }
+        Ok(())
     }
 
     pub(super) fn touch(&mut self, file: FileId, modified: SystemTime) {
@@ -212,17 +215,29 @@ impl Tree {
         Ok(replaced.map_or(Effect::None, |replaced| self.release(replaced)))
     }
 
-    fn resize(&mut self, file: FileId, len: impl Fn(u64) -> u64, time: SystemTime, limits: Limits) -> Result<Effect> {
+    /// Applies a `Write` or a `SetLen`.
+    fn modify(&mut self, file: FileId, change: &Change, modified: SystemTime, limits: Limits) -> Result<Effect> {
         // A guest can still write to a file that has no name in the volume.
-        let Some(node) = self.get(file) else { return Ok(Effect::None) };
-        let (stored, len) = (node.stored, len(node.len));
-        if len > node.len {
-            check_limit(self.bytes.saturating_add(len - node.len), limits.bytes, "bytes")?;
+        let Some(node) = self.nodes.get_mut(&file) else { return Ok(Effect::None) };
+        let (old_len, others) = (node.pages.len(), self.bytes - node.pages.bytes());
+        let (len, runs) = match (change, &node.kind) {
+            (Change::Write { offset, bytes, .. }, Kind::File) => {
+                (old_len.max(offset.saturating_add(bytes.len() as u64)), runs(*offset, bytes, old_len))
+            }
+            (Change::SetLen { len, .. }, Kind::File) => (*len, Vec::new()),
+            _ => return Err(Refused("not a regular file")),
+        };
+        let bytes = others + node.pages.bytes_after(len.max(old_len), &runs);
+        if bytes > self.bytes {
+            check_limit(bytes, limits.bytes, "bytes")?;
+        }
+        if len > old_len {
             check_limit(len, FILE_BYTES_MAX, "bytes in one file")?;
         }
-        self.assign(file, stored, len)?;
-        self.touch(file, time);
-        Ok(Effect::Modified(stored))
+        node.pages.set_len(len);
+        runs.into_iter().for_each(|run| node.pages.mark(run.pages, run.is_data));
+        (self.bytes, node.modified) = (others + node.pages.bytes(), modified);
+        Ok(Effect::Modified(node.stored))
     }
 
     fn check_place(&self, entry: &Entry) -> Result<()> {
@@ -280,7 +295,7 @@ impl Tree {
             return Effect::None;
         }
         let node = self.nodes.remove(&file).expect("the node was looked up");
-        self.bytes -= node.len;
+        self.bytes -= node.pages.bytes();
         self.text_bytes -= target_bytes(&node.kind);
         Effect::Released(file, node.stored)
     }

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use dhow_replication::{Content, Seq, StreamId};
@@ -46,8 +45,7 @@ pub(super) struct Disk {
     paths: Paths,
     space: Box<dyn Fn() -> Space + Send>,
     replica: Option<Replica>,
-    /// The copy's data and the spare space when the stream began. Holes take their space only later, so the free space
-    /// alone would admit any number of them.
+    /// The copy's data and the spare space when the stream began.
     ceiling: u64,
     /// True if the stream has caught up.
     is_level: bool,
@@ -115,8 +113,7 @@ impl Disk {
             Replica::remove(&self.paths.copy)?;
         }
         let (manifest, bytes) = self.with_replica(|replica| Ok((replica.manifest()?, replica.bytes())))?;
-        let allocated: u64 = dhow_files::walk(&self.paths.copy).flatten().map(|meta| meta.blocks() * 512).sum();
-        (self.ceiling, self.is_level) = (bytes.min(allocated).saturating_add((self.space)().spare), false);
+        (self.ceiling, self.is_level) = (bytes.saturating_add((self.space)().spare), false);
         Ok(manifest)
     }
 
@@ -213,6 +210,7 @@ impl SharedDisk {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt as _;
     use std::sync::Arc;
     use std::sync::atomic::AtomicU64;
     use std::sync::atomic::Ordering::Relaxed;
@@ -257,8 +255,9 @@ mod tests {
             (1, 3, 3, true),
             (0, 3, 3, true),
             (9, 12, 3, true),
+            (0, 1 << 20, 3, true),
             // The holes of the last row are no reason to allow more.
-            (9, 20, 3, false),
+            (1, 20, 5, false),
             (0, 1, 1, true),
         ] {
             spare.store(spare_mib * MIB, Relaxed);
@@ -267,9 +266,10 @@ mod tests {
         }
 
         spare.store(100 * MIB, Relaxed);
-        let file = catch_up(&mut disk, MIB, 1).unwrap();
-        let mut grow = |seq, len| {
-            let record = dhow_volume::Record { seq, modified: UNIX_EPOCH, change: Change::SetLen { file, len } };
+        let file = catch_up(&mut disk, 9 * MIB, 2 * MIB as usize).unwrap();
+        let mut grow = |seq, offset| {
+            let change = Change::Write { file, offset, bytes: vec![1].into() };
+            let record = dhow_volume::Record { seq, modified: UNIX_EPOCH, change };
             disk.append(&[Frame::Change(record.into())], true)
         };
         assert_eq!(grow(1, 5 * MIB).unwrap(), Some(1));

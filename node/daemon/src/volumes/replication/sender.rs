@@ -67,8 +67,8 @@ impl Sender {
         let (volume, status, epoch, limits) =
             (self.volume.clone(), self.status.clone(), self.epoch, self.context.limits);
         let scan = blocking(move || {
-            let files = dhow_files::walk(volume.dir()).flatten().filter(|meta| meta.is_file());
-            status.rebuild_bytes.store(files.fold(1, |sum: u64, meta| sum.saturating_add(meta.len())), Relaxed);
+            let bytes = dhow_volume::Usage::of(volume.dir()).map_or(0, |usage| usage.allocated);
+            status.rebuild_bytes.store(bytes.max(1), Relaxed);
             let subscription = volume.subscribe()?;
             let changes = || match frames.is_closed() {
                 true => Err(io::ErrorKind::BrokenPipe.into()),

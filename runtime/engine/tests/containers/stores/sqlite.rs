@@ -137,6 +137,27 @@ async fn grants_read_only_mounts_and_quotas_hold() {
 }
 
 #[tokio::test]
+async fn a_database_stops_at_the_size_of_its_volume_whatever_its_blocks_are() {
+    use rustix::fs::{FallocateFlags, fallocate};
+    const SIZE: u64 = 512 << 10;
+    for has_holes in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, data) = (dir.path(), dir.path().join("data"));
+        let small = |all: &[&str]| ContainerSpec { size_limits: vec![(data.clone(), SIZE)], ..statements(root, all) };
+        check(small, &[("CREATE TABLE t (n)", "[]"), (&fill(20), "[]")]).await;
+        let file = std::fs::File::options().write(true).open(file(root, "main.db")).unwrap();
+        if has_holes {
+            file.set_len(1 << 30).unwrap();
+        } else {
+            // A block that holds no data, like the index of a fragmented file on ext4.
+            fallocate(&file, FallocateFlags::KEEP_SIZE, 1 << 30, 4096).unwrap();
+        }
+        check(small, &[(&fill(1000), "DatabaseFull"), ("SELECT count(*) FROM t", "[20]"), (&fill(20), "[]")]).await;
+        assert!(dhow_volume::Usage::of(&data).unwrap().size() <= SIZE);
+    }
+}
+
+#[tokio::test]
 async fn sql_cannot_reach_other_files_or_native_code() {
     let root = tempfile::tempdir().unwrap();
     let outside = root.path().join("outside.db").display().to_string();

@@ -12,9 +12,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::Arc;
 
-use dhow_volume::{FileId, Flush, Offset};
+use dhow_volume::{FileId, Flush, Offset, PAGE_BYTES, pages_of};
 use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_PENDING, SQLITE_LOCK_RESERVED, SQLITE_LOCK_SHARED};
-use rustix::fs::{self as sys, AtFlags, OFlags};
+use rustix::fs::{self as sys, AtFlags, OFlags, SeekFrom};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use tokio::sync::oneshot;
 
@@ -254,14 +254,7 @@ impl OpenFile {
             let volume = context.directory.dir.volume.clone();
             context.wait_for(async move { volume.room().await })?;
         }
-        context.transfer(move |dir| {
-            // Overwriting takes no room, so a rollback works on a full volume.
-            let meta = file.metadata()?;
-            if meta.blocks() * 512 < meta.len().max(offset + copy.len() as u64) {
-                dir.take(SpaceNeeded::Bytes(copy.len()))?;
-            }
-            dir.volume.write(&file, Offset::At(offset), &copy)
-        })?;
+        context.transfer(move |dir| write_within_quota(dir, &file, &copy, offset))?;
         context.directory.account.count_written(bytes.len());
         Ok(())
     }
@@ -315,6 +308,27 @@ impl OpenFile {
         let by_another = move |_: &Dir| is_free(&file, libc::F_WRLCK, RESERVED).map(|is_free| !is_free);
         Ok(self.lock > SQLITE_LOCK_SHARED || context.quick(by_another)?)
     }
+}
+
+/// Takes room for the pages that a write adds. Overwriting needs none, so a rollback works on a full volume.
+fn write_within_quota(dir: &Dir, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    let (meta, mut added) = (file.metadata()?, pages_of(offset, bytes.len()));
+    // Blocks include the file system's index, so they do not tell whether a page beyond the end is allocated.
+    let has_holes = meta.blocks() * 512 < meta.len();
+    if !has_holes {
+        added.start = added.start.max(meta.len().div_ceil(PAGE_BYTES));
+    }
+    if let Err(full) = dir.take(SpaceNeeded::Bytes(added.clone().count() * PAGE_BYTES as usize)) {
+        // A rollback also restores pages that are still holes.
+        if read_up_to(file, bytes.len(), offset)? == bytes {
+            return Ok(());
+        }
+        // Holes are looked up only now, because some file systems flush the file for it.
+        if added.map(|page| page * PAGE_BYTES).any(|start| sys::seek(file, SeekFrom::Data(start)) != Ok(start)) {
+            return Err(full);
+        }
+    }
+    dir.volume.write(file, Offset::At(offset), bytes)
 }
 
 fn read_up_to(file: &File, len: usize, offset: u64) -> io::Result<Vec<u8>> {
