@@ -243,7 +243,7 @@ mod tests {
         .unwrap();
         let text = rooms(&pod, "c", &PodVolumes::from(BTreeMap::from(places)), &layout, &DiskUse::default());
         let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split('\t').collect()).collect();
-        let (size, free) = (1 << 20, (1 << 20) - 4096);
+        let (size, free) = (1 << 20, (1 << 20) - 4096 - dhow_volume::NAME_BYTES);
         assert_eq!(lines[0], ["/fast", "fast", &size.to_string(), &free.to_string()]);
         assert_eq!((lines.len(), &lines[1][..2]), (2, &["/disk", "disk"][..]), "{text}");
         assert!(lines[1][2].parse::<u64>().unwrap() > size, "the disk's");
