@@ -282,6 +282,12 @@ impl Layout {
         self.root.join("transfers")
     }
 
+    /// Returns the directory of unfinished copies on the disk of the volumes, which may be a separate one.
+    #[cfg(feature = "snapshots")]
+    pub(crate) fn volume_transfers(&self) -> PathBuf {
+        self.local_volumes().join(".replication/transfers")
+    }
+
     /// A volume of a pod that is kept in memory, behind the directory of all that this agent keeps there; `None` if the
     /// host has no such memory, or a name could leave the directory.
     pub(crate) fn memory_volume(&self, uid: &Uid, volume: &str) -> Option<(PathBuf, PathBuf)> {

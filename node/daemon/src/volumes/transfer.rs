@@ -3,6 +3,7 @@
 mod directories;
 
 use std::io::{self, Read, Write};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,8 +90,8 @@ impl Transfers {
     /// Carries out a request. Blocks.
     fn run(&self, request: &[u8], input: Input, output: Output) -> Outcome {
         // A copy must not cause evictions.
-        let room = || {
-            let disk = host::file_system(self.shared.layout.root());
+        let room = |path: &Path| {
+            let disk = path.ancestors().find_map(host::file_system);
             disk.map_or(u64::MAX, |disk| self.shared.thresholds.room(Signal::Disk, disk.bytes))
         };
         let output = io::BufWriter::with_capacity(PIECE_BYTES, output);

@@ -1,6 +1,6 @@
 //! Creates, reads and removes the directories of volumes and snapshots for a transfer. All calls block.
 //!
-//! A directory is built below `transfers/` and then renamed, so it appears complete or not at all.
+//! A directory is built in `transfers/` on its destination's disk and then renamed, so it appears complete or not at all.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,8 +20,8 @@ use crate::volumes::open_to_all;
 /// The file that a replica has from the end of its first catch-up on. Without it, the replica has no data.
 const REPLICA_MARK: &str = "checkpoint";
 
-/// Returns the bytes of the disk that may still be used.
-type Room<'a> = &'a dyn Fn() -> u64;
+/// Returns the bytes that may still be used on the disk of a path, which need not exist.
+type Room<'a> = &'a dyn Fn(&Path) -> u64;
 
 /// The directories of one node.
 pub(super) struct Directories {
@@ -64,8 +64,8 @@ impl From<CopyError> for Fault {
 impl Directories {
     /// Starts to remove what an earlier run has left unfinished.
     pub(super) fn new(layout: Layout, volumes: Volumes) -> Self {
-        let left: Vec<PathBuf> =
-            fs::read_dir(layout.transfers()).into_iter().flatten().flatten().map(|it| it.path()).collect();
+        let entries = [layout.transfers(), layout.volume_transfers()].into_iter().flat_map(fs::read_dir).flatten();
+        let left: Vec<PathBuf> = entries.flatten().map(|it| it.path()).collect();
         let last = left.iter().filter_map(|dir| dir.file_name()?.to_str()?.parse::<u64>().ok()).max();
         if !left.is_empty() {
             std::thread::spawn(move || left.into_iter().for_each(|dir| drop(Scratch(dir))));
@@ -113,7 +113,7 @@ impl Directories {
         if self.check(place)? == Outcome::Present {
             return Ok(Outcome::Present);
         }
-        let scratch = self.scratch()?;
+        let scratch = self.scratch(&self.transfers_for(place))?;
         fill(&scratch.data())?;
         if matches!(place, Place::Volume(_)) && dhow_volume::remove_sqlite_locks(&scratch.data())? > 0 {
             dhow_files::sync_file_system(&scratch.0)?;
@@ -131,7 +131,7 @@ impl Directories {
             return Ok(open_to_all(to).map_err(io::Error::other)?);
         }
         let _turn = self.copying.lock();
-        let limits = Limits::new(room());
+        let limits = Limits::new(room(to));
         self.read(&source.place, |from| match source.place {
             Place::Volume(_) => dhow_volume::snapshot(&self.volumes.open(from), to, limits).map(drop),
             Place::Snapshot(_) => dhow_volume::clone_dir(from, to, limits).map(drop),
@@ -144,7 +144,9 @@ impl Directories {
             self.read(&source.place, |from| dhow_volume::write_archive(from, output, unlimited))?;
         } else {
             // Sent straight from the volume, a slow receiver would hold up the guests' writes.
-            let scratch = self.scratch()?;
+            let roomier =
+                std::cmp::max_by_key(self.layout.volume_transfers(), self.layout.transfers(), |dir| room(dir));
+            let scratch = self.scratch(&roomier)?;
             self.copy(source, &scratch.data(), room)?;
             dhow_volume::write_archive(&scratch.data(), output, unlimited)?;
         }
@@ -170,7 +172,7 @@ impl Directories {
     fn remove(&self, place: &Place) -> Result<Outcome, Fault> {
         let (dir, _reserved) = (self.path(place)?, self.reserve(place)?);
         if dir.try_exists()? {
-            let scratch = self.scratch()?;
+            let scratch = self.scratch(&self.transfers_for(place))?;
             fs::rename(&dir, scratch.data())?;
             dir.parent().map(dhow_files::sync_directory).transpose()?;
         }
@@ -191,15 +193,22 @@ impl Directories {
         is_free.then(|| Reserved(self, place)).ok_or_else(|| Fault::Busy(place.clone()))
     }
 
-    fn scratch(&self) -> io::Result<Scratch> {
-        let dir = self.layout.transfers().join(self.next_scratch.fetch_add(1, Ordering::Relaxed).to_string());
+    fn transfers_for(&self, place: &Place) -> PathBuf {
+        match place {
+            Place::Volume(_) => self.layout.volume_transfers(),
+            Place::Snapshot(_) => self.layout.transfers(),
+        }
+    }
+
+    fn scratch(&self, transfers: &Path) -> io::Result<Scratch> {
+        let dir = transfers.join(self.next_scratch.fetch_add(1, Ordering::Relaxed).to_string());
         fs::create_dir_all(&dir).map(|()| Scratch(dir))
     }
 }
 
 /// Unpacks an archive, and waits for the end of the input: its sender may yet find a fault in it.
 fn import(mut input: impl Read, to: &Path, room: Room<'_>) -> Result<(), Fault> {
-    dhow_volume::read_archive(WhileRoom(&mut input, room), to, Limits::new(room()))?;
+    dhow_volume::read_archive(WhileRoom(&mut input, &|| room(to)), to, Limits::new(room(to)))?;
     match input.read(&mut [0])? {
         0 => Ok(()),
         _ => Err(CopyError::Refused("data follows the archive").into()),
@@ -207,7 +216,7 @@ fn import(mut input: impl Read, to: &Path, room: Room<'_>) -> Result<(), Fault> 
 }
 
 /// An input that fails once the disk has no room. An import lasts as long as its sender likes, so it holds no lock.
-struct WhileRoom<'a, R>(R, Room<'a>);
+struct WhileRoom<'a, R>(R, &'a dyn Fn() -> u64);
 
 impl<R: Read> Read for WhileRoom<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -25,8 +25,10 @@ impl Node {
     }
 
     fn run(&self, request: &Request, room: u64, input: impl Read) -> Result<Outcome, String> {
-        let outcome = self.directories.run(request, &|| room, input, io::sink());
-        assert_eq!(self.names("transfers"), [""; 0], "{request:?} leaves no scratch data");
+        let outcome = self.directories.run(request, &|_| room, input, io::sink());
+        for dir in ["transfers", "volumes/.replication/transfers"] {
+            assert_eq!(self.names(dir), [""; 0], "{request:?} leaves no scratch data");
+        }
         outcome
     }
 
@@ -36,7 +38,7 @@ impl Node {
 
     fn archive(&self) -> Vec<u8> {
         let mut archive = Vec::new();
-        self.directories.run(&Request::Export(used(volume("a"))), &|| u64::MAX, io::empty(), &mut archive).unwrap();
+        self.directories.run(&Request::Export(used(volume("a"))), &|_| u64::MAX, io::empty(), &mut archive).unwrap();
         archive
     }
 
@@ -59,7 +61,28 @@ fn a_snapshot_is_taken_once_and_restored_without_stale_locks() {
         assert_eq!(node.run(&Request::RemoveSnapshot("s".to_owned()), 0, io::empty()), Ok(Outcome::Done));
     }
     assert_eq!(node.copy(used(snapshot()), volume("c")).unwrap_err(), "the data of snapshot \"s\" is missing");
-    assert_eq!(node.names("volumes"), ["a", "b"]);
+    assert_eq!(node.names("volumes"), [".replication", "a", "b"]);
+}
+
+#[test]
+fn a_sparse_volume_on_a_separate_disk_needs_room_only_for_its_data() {
+    let (node, disk) = (Node::new(), tempfile::tempdir_in("/dev/shm").unwrap());
+    let volumes = node.root.path().join("volumes");
+    fs::remove_dir_all(&volumes).unwrap();
+    std::os::unix::fs::symlink(disk.path(), &volumes).unwrap();
+    fs::create_dir(volumes.join("a")).unwrap();
+    let mut file = fs::File::create(volumes.join("a/sparse")).unwrap();
+    file.write_all(b"data").and_then(|()| file.set_len(2000 << 30)).unwrap();
+
+    let (room, mut archive) = (|path: &Path| if path.starts_with(&volumes) { 4096 } else { 0 }, Vec::new());
+    node.directories.run(&Request::Export(used(volume("a"))), &room, io::empty(), &mut archive).unwrap();
+    node.directories.run(&Request::Import(volume("b")), &room, &archive[..], io::sink()).unwrap();
+    let snapshot = Place::Snapshot("s".to_owned());
+    for (from, to) in [(volume("b"), snapshot.clone()), (snapshot, volume("c"))] {
+        assert_eq!(node.run(&Request::Copy { from: used(from), to }, 4096, io::empty()), Ok(Outcome::Done));
+    }
+    let copied = volumes.join("c/sparse").metadata().unwrap();
+    assert_eq!((copied.len(), copied.blocks()), (2000 << 30, file.metadata().unwrap().blocks()));
 }
 
 #[test]
@@ -68,7 +91,7 @@ fn only_an_unused_volume_is_copied_as_an_empty_one() {
     assert!(node.copy(used(volume("lost")), volume("b")).unwrap_err().contains("is missing"));
     assert_eq!(node.copy(Source { place: volume("new"), is_unused: true }, volume("c")), Ok(Outcome::Done));
     assert_eq!(node.copy(Source { place: volume("a"), is_unused: true }, volume("d")), Ok(Outcome::Done));
-    assert_eq!(node.names("volumes"), ["a", "c", "d"]);
+    assert_eq!(node.names("volumes"), [".replication", "a", "c", "d"]);
     assert_eq!([node.names("volumes/c").len(), node.names("volumes/d").len()], [0, 1]);
 }
 
@@ -94,7 +117,7 @@ fn a_faulty_import_creates_nothing() {
     for (input, room, want) in cases {
         let error = node.run(&import, room, input).unwrap_err();
         assert!(error.contains(want), "{want}: {error}");
-        assert_eq!(node.names("volumes"), ["a"]);
+        assert_eq!(node.names("volumes"), [".replication", "a"]);
     }
     assert_eq!(node.run(&import, u64::MAX, &archive[..]), Ok(Outcome::Done));
     assert_eq!(node.names("volumes/b"), ["app.db"]);
@@ -117,8 +140,9 @@ fn concurrent_copies_share_the_free_space() {
     let node = Node::new();
     let has_data = |dir: &String| node.root.path().join("transfers").join(dir).join("data").exists();
     // The disk has room for one copy.
-    let room =
-        || if node.names("transfers").iter().any(has_data) || !node.names("snapshots").is_empty() { 0 } else { 99 };
+    let room = |_: &Path| {
+        if node.names("transfers").iter().any(has_data) || !node.names("snapshots").is_empty() { 0 } else { 99 }
+    };
     std::thread::scope(|scope| {
         for name in ["s", "t", "u", "v"] {
             let (node, request) = (&node, Request::Copy { from: used(volume("a")), to: Place::Snapshot(name.into()) });
@@ -129,7 +153,7 @@ fn concurrent_copies_share_the_free_space() {
 
     let left = std::cell::Cell::new(u64::MAX);
     let import = Request::Import(volume("b"));
-    let filled = node.directories.run(&import, &|| left.replace(0), &node.archive()[..], io::sink());
+    let filled = node.directories.run(&import, &|_| left.replace(0), &node.archive()[..], io::sink());
     assert!(filled.unwrap_err().contains("the disk has no room"));
 }
 
