@@ -1,6 +1,6 @@
 //! The settings of a bucket, its keys, and single requests.
 
-use crate::Sender;
+use crate::{Sender, failure};
 use bytes::Bytes;
 use dhow_http::Transport;
 use dhow_types::Backoff;
@@ -19,9 +19,11 @@ pub(crate) const PART_BYTES: usize = 8 << 20;
 pub(crate) const KEY_BYTES_MAX: usize = 1024;
 /// Timeout of a request and lifetime of its signature, enough for one part at 15 kB/s.
 const REQUEST_MAX: Duration = Duration::from_secs(600);
-/// Maximum attempts of a request that gets a server error, with which S3 also asks clients to slow down.
+/// Maximum attempts of a request that gets no response or a temporary failure, while a program waits for it.
 const ATTEMPTS_MAX: usize = 3;
-const RETRY: Backoff = Backoff::from_ms(100, 1_000);
+/// The same on the host's network, where a failure costs a whole backup. The pauses add up to 12.7 s.
+const HOST_ATTEMPTS_MAX: usize = 8;
+const RETRY: Backoff = Backoff::from_ms(100, 6_400);
 
 /// A failed operation, or invalid settings.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +47,7 @@ pub struct Bucket {
     pub(crate) prefix: String,
     pub(crate) credentials: Credentials,
     sender: Arc<dyn Sender>,
+    attempts_max: usize,
 }
 
 impl fmt::Debug for Bucket {
@@ -61,7 +64,7 @@ impl Bucket {
         if bucket.api.base_url().scheme() == "https" {
             bucket.sender = Arc::new(Transport::with_system_roots());
         }
-        Ok(bucket)
+        Ok(Bucket { attempts_max: HOST_ATTEMPTS_MAX, ..bucket })
     }
 
     /// Like [`Bucket::new`], on another network.
@@ -83,7 +86,7 @@ impl Bucket {
         if !is_name || !is_plain(path) || authority.as_str().contains('@') || url.contains(['%', '#']) {
             return Err(invalid());
         }
-        let region = env("AWS_REGION").unwrap_or_else(|| "us-east-1".to_owned());
+        let region = env("AWS_REGION").or_else(|| env("AWS_DEFAULT_REGION")).unwrap_or_else(|| "us-east-1".to_owned());
         let endpoint = format!("{scheme}://{authority}").parse().map_err(|_| invalid())?;
         let api = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name.to_owned(), region).map_err(|_| invalid())?;
         let required = |name: &str| env(name).ok_or_else(|| Error(format!("set the environment variable {name}")));
@@ -92,7 +95,7 @@ impl Bucket {
             Some(token) => Credentials::new_with_token(key, secret, token),
             None => Credentials::new(key, secret),
         };
-        Ok(Bucket { url: url.to_owned(), api, prefix, credentials, sender })
+        Ok(Bucket { url: url.to_owned(), api, prefix, credentials, sender, attempts_max: ATTEMPTS_MAX })
     }
 
     /// The URL without a trailing slash.
@@ -111,7 +114,7 @@ impl Bucket {
         Box::pin(async move {
             let key = self.full_key(key)?;
             let response =
-                self.exchange(signed(&self.api.head_object(Some(&self.credentials), &key)), Bytes::new()).await?;
+                self.exchange(&|| signed(&self.api.head_object(Some(&self.credentials), &key)), Bytes::new()).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 return Ok(None);
             }
@@ -128,9 +131,9 @@ impl Bucket {
     pub fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let key = self.full_key(key)?;
-            let request = signed(&self.api.delete_object(Some(&self.credentials), &key));
-            let response = self.exchange(request, Bytes::new()).await?;
-            if is_no_such_key(&response) { Ok(()) } else { self.successful(response).map(drop) }
+            let request = || signed(&self.api.delete_object(Some(&self.credentials), &key));
+            let response = self.exchange(&request, Bytes::new()).await?;
+            if failure::is_not_found(&response, "NoSuchKey") { Ok(()) } else { self.successful(response).map(drop) }
         })
     }
 
@@ -146,33 +149,38 @@ impl Bucket {
     }
 
     /// Sends a request that must succeed.
-    pub(crate) async fn send(&self, request: Signed, body: Bytes) -> Result<Response<Bytes>, Error> {
+    pub(crate) async fn send(&self, request: Sign<'_>, body: Bytes) -> Result<Response<Bytes>, Error> {
         self.successful(self.exchange(request, body).await?)
     }
 
-    pub(crate) fn exchange(&self, request: Signed, body: Bytes) -> BoxFuture<'_, Result<Response<Bytes>, Error>> {
+    /// Sends a request, and repeats it after a temporary failure.
+    pub(crate) fn exchange<'a>(&'a self, sign: Sign<'a>, body: Bytes) -> BoxFuture<'a, Result<Response<Bytes>, Error>> {
         Box::pin(async move {
-            let request = request.header(CONTENT_LENGTH, body.len()).body(body).map_err(|error| self.failed(error))?;
             let (mut attempts, mut backoff) = (1, RETRY);
             loop {
-                let sent = tokio::time::timeout(REQUEST_MAX, self.sender.send(request.clone(), PART_BYTES)).await;
-                let response =
-                    sent.map_err(|_| self.failed("the request timed out"))?.map_err(|why| self.failed(why))?;
-                if !response.status().is_server_error() || attempts == ATTEMPTS_MAX {
-                    return Ok(response);
+                let request = sign().header(CONTENT_LENGTH, body.len()).body(body.clone());
+                match self.attempt(request.map_err(|error| self.failed(error))?).await {
+                    Ok(response) if !failure::is_temporary(&response) => return Ok(response),
+                    last if attempts == self.attempts_max => return last,
+                    _ => attempts += 1,
                 }
-                attempts += 1;
                 tokio::time::sleep(backoff.next_delay()).await;
             }
         })
+    }
+
+    async fn attempt(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+        let method = request.method().clone();
+        let sent = tokio::time::timeout(REQUEST_MAX, self.sender.send(request, PART_BYTES)).await;
+        let response = sent.map_err(|_| self.failed("the request timed out"))?.map_err(|why| self.failed(why))?;
+        Ok(failure::with_true_status(&method, response))
     }
 
     pub(crate) fn successful(&self, response: Response<Bytes>) -> Result<Response<Bytes>, Error> {
         if response.status().is_success() {
             return Ok(response);
         }
-        let code = error_code(response.body()).unwrap_or_default();
-        Err(self.failed(format!("{} {code}", response.status()).trim_end()))
+        Err(self.failed(failure::describe(&response, self.api.region())))
     }
 
     pub(crate) fn failed(&self, why: impl Display) -> Error {
@@ -181,7 +189,10 @@ impl Bucket {
 }
 
 /// A request with a signed URL, without its body.
-pub(crate) type Signed = http::request::Builder;
+type Signed = http::request::Builder;
+
+/// Signs each attempt anew, because a signature expires with its attempt's timeout.
+type Sign<'a> = &'a (dyn Fn() -> Signed + Sync);
 
 pub(crate) fn signed<'a, A: S3Action<'a>>(action: &A) -> Signed {
     Request::builder().method(A::METHOD.to_str()).uri(action.sign(REQUEST_MAX).as_str())
@@ -189,16 +200,6 @@ pub(crate) fn signed<'a, A: S3Action<'a>>(action: &A) -> Signed {
 
 pub(crate) fn header(response: &Response<Bytes>, name: HeaderName) -> Option<&str> {
     response.headers().get(name)?.to_str().ok()
-}
-
-pub(crate) fn is_no_such_key(response: &Response<Bytes>) -> bool {
-    response.status() == StatusCode::NOT_FOUND && error_code(response.body()).is_some_and(|code| code == "NoSuchKey")
-}
-
-/// The code of an error response, such as `NoSuchBucket`.
-pub(crate) fn error_code(body: &[u8]) -> Option<String> {
-    let (_, rest) = std::str::from_utf8(body).ok()?.split_once("<Code>")?;
-    Some(rest.split_once('<')?.0.chars().take(100).collect())
 }
 
 /// Some servers also take a backslash as a separator.

@@ -1,7 +1,7 @@
 //! Downloads, with one request for each part.
 
-use crate::bucket::{PART_BYTES, header, is_no_such_key, signed};
-use crate::{Bucket, Error};
+use crate::bucket::{PART_BYTES, header, signed};
+use crate::{Bucket, Error, failure};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::StatusCode;
@@ -47,9 +47,10 @@ impl Bucket {
         // Servers parse offsets as signed numbers.
         let start = range.start.min(i64::MAX as u64 - PART_BYTES as u64);
         let end = range.end.min(start + PART_BYTES as u64);
-        let request = signed(&self.api.get_object(Some(&self.credentials), key));
-        let response = self.exchange(request.header(RANGE, format!("bytes={start}-{}", end - 1)), Bytes::new()).await?;
-        if is_no_such_key(&response) {
+        let get = self.api.get_object(Some(&self.credentials), key);
+        let request = || signed(&get).header(RANGE, format!("bytes={start}-{}", end - 1));
+        let response = self.exchange(&request, Bytes::new()).await?;
+        if failure::is_not_found(&response, "NoSuchKey") {
             return Ok(None);
         }
         if response.status() == StatusCode::RANGE_NOT_SATISFIABLE {

@@ -25,7 +25,7 @@ impl Bucket {
                 list.with_prefix(prefix.as_str());
                 list.with_max_keys((keys_max - keys.len()).min(PAGE_KEYS_MAX));
                 token.take().into_iter().for_each(|token: String| list.with_continuation_token(token));
-                let response = self.send(signed(&list), Bytes::new()).await?;
+                let response = self.send(&|| signed(&list), Bytes::new()).await?;
                 let text = String::from_utf8_lossy(response.body());
                 // Any other document would pass for an empty listing.
                 if !text.contains("<ListBucketResult") {

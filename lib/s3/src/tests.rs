@@ -122,3 +122,36 @@ async fn listings_are_decoded_and_bounded() {
         assert!(got.contains(want), "{got:.200}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_permanent_failure_is_not_retried_and_names_the_region() {
+    let advice = "; set AWS_REGION to `eu-west-1`, and use that region's host";
+    let wrong = "<Code>Wrong</Code><Message>not &apos;us&apos;\n.</Message><Region>eu-west-1</Region>";
+    for (answer, want) in [
+        (response(400, &[], wrong), format!("400 Bad Request Wrong: not 'us'{advice}")),
+        (response(301, &[("x-amz-bucket-region", "eu-west-1")], ""), format!("301 Moved Permanently{advice}")),
+        (response(403, &[("x-amz-bucket-region", "us-east-1")], ""), "403 Forbidden".to_owned()),
+    ] {
+        let (bucket, _) = scripted(vec![answer, response(204, &[], "")]);
+        assert_eq!(bucket.delete("k").await.unwrap_err().to_string(), format!("http://s3.test/b/p: {want}"));
+    }
+    for (set, want) in [("DEFAULT_REGION", "AWS_DEFAULT_REGION"), ("REGION", "AWS_REGION")] {
+        let env = |name: &str| env(name).or_else(|| name.ends_with(set).then(|| name.to_owned()));
+        assert_eq!(Bucket::new("http://127.0.0.1:9/b", env).unwrap().api.region(), want);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_that_has_vanished_is_complete_only_if_the_object_has_its_checksum() {
+    for (etag, is_complete) in [("\"9ed977000dc166f25a9b9ef26fb3c3fc-1\"", true), ("\"older\"", false)] {
+        let (bucket, _) = scripted(vec![
+            response(200, &[], "<Result><UploadId>1</UploadId></Result>"),
+            response(200, &[("etag", "a")], ""),
+            response(200, &[], " "),
+            response(404, &[], "<Code>NoSuchUpload</Code>"),
+            response(200, &[("etag", etag)], ""),
+        ]);
+        let content = futures_util::stream::iter([Ok(vec![0; PART_BYTES].into())]);
+        assert_eq!(bucket.upload("k", content).await.is_ok(), is_complete);
+    }
+}

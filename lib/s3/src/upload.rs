@@ -1,18 +1,25 @@
 //! Uploads: one request for a small object, else a multipart upload.
 
-use crate::bucket::{PART_BYTES, error_code, header, signed};
-use crate::{Bucket, Error};
+use crate::bucket::{PART_BYTES, header, signed};
+use crate::{Bucket, Error, failure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FusedStream;
 use futures_util::{Stream, StreamExt};
+use http::Response;
 use http::header::ETAG;
+use rusty_s3::S3Action;
 use rusty_s3::actions::CreateMultipartUpload;
 use std::io;
 use std::pin::{Pin, pin};
 
 /// The most parts that S3 accepts.
 const PARTS_MAX: u16 = 10_000;
+/// The checksum that every S3-compatible store knows, and that buckets with Object Lock accept.
+const CONTENT_MD5: &str = "content-md5";
+/// The bytes that are hashed before other tasks get a turn: about half a millisecond.
+const HASHED_BYTES: usize = 256 << 10;
 
 type Content<'a> = Pin<&'a mut (dyn FusedStream<Item = io::Result<Bytes>> + Send + 'a)>;
 
@@ -36,15 +43,19 @@ impl Bucket {
             let first = parts.next(self).await?;
             if first.len() < PART_BYTES {
                 let size = first.len() as u64;
-                return self.send(signed(&self.api.put_object(credentials, &key)), first).await.map(|_| size);
+                return self
+                    .put(self.api.put_object(credentials, &key), checksum(&first).await, first)
+                    .await
+                    .map(|_| size);
             }
-            let created = self.send(signed(&self.api.create_multipart_upload(credentials, &key)), Bytes::new()).await?;
+            let created =
+                self.send(&|| signed(&self.api.create_multipart_upload(credentials, &key)), Bytes::new()).await?;
             let created = CreateMultipartUpload::parse_response(created.body()).map_err(|error| self.failed(error))?;
             let uploaded = self.upload_parts(&key, created.upload_id(), first, parts).await;
             if uploaded.is_err() {
-                let abort = signed(&self.api.abort_multipart_upload(credentials, &key, created.upload_id()));
+                let abort = || signed(&self.api.abort_multipart_upload(credentials, &key, created.upload_id()));
                 // The first error is the one to report.
-                let _aborted = self.send(abort, Bytes::new()).await;
+                let _aborted = self.send(&abort, Bytes::new()).await;
             }
             uploaded
         })
@@ -52,22 +63,53 @@ impl Bucket {
 
     async fn upload_parts(&self, key: &str, id: &str, mut part: Bytes, mut rest: Parts<'_>) -> Result<u64, Error> {
         let (mut etags, mut size, credentials) = (Vec::new(), 0, Some(&self.credentials));
+        let mut digests = Vec::new();
         while !part.is_empty() {
             size += part.len() as u64;
             let number = u16::try_from(etags.len() + 1).ok().filter(|number| *number <= PARTS_MAX);
             let number = number.ok_or_else(|| self.failed("the object is too large"))?;
-            let response = self.send(signed(&self.api.upload_part(credentials, key, number, id)), part).await?;
+            let digest = checksum(&part).await;
+            digests.extend(digest.0);
+            let response = self.put(self.api.upload_part(credentials, key, number, id), digest, part).await?;
             // An ETag is a short hash; the bound keeps a server from filling the list.
             let etag = header(&response, ETAG).filter(|etag| etag.len() <= 1024);
             etags.push(etag.ok_or_else(|| self.failed("a part got no ETag"))?.to_owned());
             part = rest.next(self).await?;
         }
-        let complete = self.api.complete_multipart_upload(credentials, key, id, etags.iter().map(String::as_str));
-        let (request, body) = (signed(&complete), complete.body());
-        let response = self.send(request, body.into()).await?;
-        // S3 reports some failures of this request with the status 200.
-        error_code(response.body()).map_or(Ok(size), |code| Err(self.failed(code)))
+        let complete = || self.api.complete_multipart_upload(credentials, key, id, etags.iter().map(String::as_str));
+        let body = complete().body().into();
+        let response = self.exchange(&|| signed(&complete()), body).await?;
+        // An attempt whose response was lost may have completed the upload.
+        if failure::is_not_found(&response, "NoSuchUpload") {
+            let found = self.exchange(&|| signed(&self.api.head_object(credentials, key)), Bytes::new()).await?;
+            let expected = format!("{:x}-{}", md5::compute(digests), etags.len());
+            if header(&found, ETAG).is_some_and(|etag| etag.trim_matches('"') == expected) {
+                return Ok(size);
+            }
+        }
+        self.successful(response).map(|_| size)
     }
+
+    /// Sends content that the store refuses unless it has this checksum.
+    async fn put<'a>(
+        &self,
+        mut action: impl S3Action<'a> + Sync,
+        digest: md5::Digest,
+        content: Bytes,
+    ) -> Result<Response<Bytes>, Error> {
+        let digest = BASE64_STANDARD.encode(digest.0);
+        action.headers_mut().insert(CONTENT_MD5, digest.clone());
+        self.send(&|| signed(&action).header(CONTENT_MD5, &digest), content).await
+    }
+}
+
+async fn checksum(content: &[u8]) -> md5::Digest {
+    let mut hash = md5::Context::new();
+    for piece in content.chunks(HASHED_BYTES) {
+        hash.consume(piece);
+        tokio::task::yield_now().await;
+    }
+    hash.finalize()
 }
 
 impl Parts<'_> {
