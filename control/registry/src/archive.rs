@@ -52,7 +52,22 @@ impl Drop for Archive {
 
 /// Writes a file of an archive below the directory of a registry that nobody uses yet. A blob must have the content that
 /// its name tells. Blocks.
-pub fn unpack(registry: &Path, name: &str, mut content: impl Read) -> io::Result<()> {
+pub fn unpack(registry: &Path, name: &str, content: impl Read) -> io::Result<()> {
+    let create = || {
+        let path = registry.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(registry))?;
+        NewFile::create(&path, Access::Public)
+    };
+    copy_checked(name, content, create)?.commit()
+}
+
+/// Makes the checks of [`unpack`], and writes nothing. Blocks.
+pub fn verify(name: &str, content: impl Read) -> io::Result<()> {
+    copy_checked(name, content, || Ok(io::sink())).map(drop)
+}
+
+/// Calls `create` only for a valid name.
+fn copy_checked<W: Write>(name: &str, mut content: impl Read, create: impl FnOnce() -> io::Result<W>) -> io::Result<W> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
     let parts: Vec<&str> = name.split('/').collect();
     let blob = match parts[..] {
@@ -68,10 +83,7 @@ pub fn unpack(registry: &Path, name: &str, mut content: impl Read) -> io::Result
         }
         _ => return Err(invalid(format!("`{name}` is not a registry file"))),
     };
-    let path = registry.join(name);
-    fs::create_dir_all(path.parent().unwrap_or(registry))?;
-    let (mut file, mut hash, mut piece) =
-        (NewFile::create(&path, Access::Public)?, Sha256::new(), vec![0; PIECE_BYTES]);
+    let (mut file, mut hash, mut piece) = (create()?, Sha256::new(), vec![0; PIECE_BYTES]);
     loop {
         let read = content.read(&mut piece)?;
         if read == 0 {
@@ -83,5 +95,5 @@ pub fn unpack(registry: &Path, name: &str, mut content: impl Read) -> io::Result
     if blob.is_some_and(|digest| digest != Digest::from_hash(hash)) {
         return Err(invalid(format!("`{name}` is damaged: use another copy of the backup")));
     }
-    file.commit()
+    Ok(file)
 }

@@ -17,7 +17,7 @@ mod referrers;
 mod route;
 mod sweep;
 
-pub use archive::{Archive, unpack};
+pub use archive::{Archive, unpack, verify};
 pub use referrers::OCI_SUBJECT;
 pub use sweep::{Keep, Swept};
 

@@ -30,7 +30,7 @@ mod tree;
 
 pub use catch_up::catch_up;
 pub use checkpoint::MANIFEST_BYTES_MAX;
-pub use clone::{clone_dir, read_archive, snapshot, write_archive};
+pub use clone::{clone_dir, read_archive, snapshot, verify_archive, write_archive};
 pub use frame::{FRAME_BYTES_MAX, Frame};
 pub use replica::{Replica, Scrub};
 

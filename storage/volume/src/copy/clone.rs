@@ -9,6 +9,7 @@ use std::path::Path;
 use super::catch_up::send_differences;
 use super::checkpoint::Checkpoint;
 use super::codec::Reader;
+use super::tree::{Stored, Tree};
 use super::{CopyError, FORMAT, FRAME_BYTES_MAX, Frame, Limits, Position, Replica, Result};
 use crate::Volume;
 
@@ -52,6 +53,26 @@ pub fn write_archive(dir: &Path, mut out: impl Write, limits: Limits) -> Result<
 
 /// Unpacks an untrusted archive into the new directory `to`, as [`snapshot`] does. Reads nothing past its end.
 pub fn read_archive(mut input: impl Read, to: &Path, limits: Limits) -> Result<u64> {
+    build(to, limits, |replica| read_frames(&mut input, &mut |frame| replica.append(frame)))
+}
+
+/// Makes the checks of [`read_archive`] for a disk of any size, and writes nothing.
+pub fn verify_archive(mut input: impl Read) -> Result<()> {
+    let mut staged: Option<Tree> = None;
+    read_frames(&mut input, &mut |frame| match (frame, &mut staged) {
+        (Frame::Begin { root, mode }, staged) => {
+            *staged = Some(Tree::new(*root, *mode, Stored(1)));
+            Ok(())
+        }
+        (Frame::Fill { modified, change }, Some(tree)) => {
+            tree.apply(change, *modified, Limits::new(u64::MAX)).map(drop)
+        }
+        (Frame::Commit { .. }, Some(_)) => Ok(()),
+        _ => Err(CopyError::Refused("a frame is out of order")),
+    })
+}
+
+fn read_frames(input: &mut dyn Read, accept: &mut dyn FnMut(&Frame) -> Result<()>) -> Result<()> {
     let mut read = |buffer: &mut [u8]| {
         input
             .read_exact(buffer)
@@ -60,21 +81,22 @@ pub fn read_archive(mut input: impl Read, to: &Path, limits: Limits) -> Result<u
     let mut start = [0; MAGIC.len() + 1];
     read(&mut start)?;
     Reader(start.strip_prefix(MAGIC).ok_or(CopyError::Refused("not an archive of a volume"))?).format()?;
-    build(to, limits, |replica| {
-        let (mut header, mut body, mut crc) = ([0; 8], Vec::new(), 0);
-        while replica.position().is_none() {
-            read(&mut header)?;
-            let mut fields = Reader(&header);
-            body.resize(Some(fields.u32()? as usize).filter(|len| *len <= FRAME_BYTES_MAX).ok_or(DAMAGED)?, 0);
-            read(&mut body)?;
-            crc = crc32c::crc32c_append(crc, &body);
-            if crc != fields.u32()? {
-                return Err(DAMAGED);
-            }
-            replica.append(&Frame::decode(&body)?)?;
+    let (mut header, mut body, mut crc) = ([0; 8], Vec::new(), 0);
+    loop {
+        read(&mut header)?;
+        let mut fields = Reader(&header);
+        body.resize(Some(fields.u32()? as usize).filter(|len| *len <= FRAME_BYTES_MAX).ok_or(DAMAGED)?, 0);
+        read(&mut body)?;
+        crc = crc32c::crc32c_append(crc, &body);
+        if crc != fields.u32()? {
+            return Err(DAMAGED);
         }
-        Ok(())
-    })
+        let frame = Frame::decode(&body)?;
+        accept(&frame)?;
+        if matches!(frame, Frame::Commit { .. }) {
+            return Ok(());
+        }
+    }
 }
 
 fn send_all(dir: &Path, limits: Limits, mut send: impl FnMut(Frame) -> Result<()>) -> Result<()> {
