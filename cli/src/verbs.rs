@@ -14,6 +14,8 @@ pub(crate) mod backup;
 #[cfg(feature = "control")]
 mod backup_place;
 #[cfg(feature = "control")]
+mod backup_verify;
+#[cfg(feature = "control")]
 pub(crate) mod build;
 #[cfg(feature = "control")]
 pub(crate) mod certificate;

@@ -2,6 +2,7 @@
 
 use crate::harness::eventually;
 use crate::machine::Machine;
+use crate::relay::{Fault, Relay};
 use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
 
 /// More than one part of an upload.
@@ -11,8 +12,9 @@ const LARGE_IMAGE_BYTES: usize = 9 << 20;
 fn a_lost_cluster_is_restored_from_s3() {
     let dir = tempfile::tempdir().unwrap();
     let Some(s3) = Seaweed::start(&dir.path().join("s3")) else { return };
+    let relay = Relay::start(&s3);
     let mut a = Machine::server(dir.path(), "a", &["--backups-kept", "2"]);
-    a.options.extend(["--backup-s3-url".to_owned(), format!("{}/prod", s3.url())]);
+    a.options.extend(["--backup-s3-url".to_owned(), format!("{}/prod", relay.url())]);
     a.env = vec![("AWS_ACCESS_KEY_ID", ACCESS_KEY.into()), ("AWS_SECRET_ACCESS_KEY", "wrong".into())];
     a.start();
     let status = a.shows(&["status"], "control node a: uploading a backup failed");
@@ -31,13 +33,35 @@ fn a_lost_cluster_is_restored_from_s3() {
     }
 
     a.env[1].1 = SECRET_KEY.into();
-    a.start();
-    a.shows(&["status"], &format!("{}/{folder}/2", s3.url()));
+    let (before, read_back) = (s3.keys(), "GET /backups/prod/");
+    let mut start = |faults: &[_], awaited: &str| {
+        relay.spoil(faults, || {
+            a.start();
+            a.shows(&["status"], awaited)
+        })
+    };
+    start(&[(read_back, Fault::FlipResponse)], "was damaged and has been deleted");
+    assert_eq!(s3.keys(), before);
+    start(&[(read_back, Fault::Refuse(403, "AccessDenied"))], "it is unverified and older backups are kept");
+    s3.curl(&s3.keys()[2], &["--request", "DELETE"]).unwrap();
+    assert_eq!(s3.keys(), before);
+    let temporary = [
+        ("POST", Fault::Refuse(429, "SlowDown")),
+        ("partNumber=1", Fault::Refuse(400, "RequestTimeout")),
+        ("partNumber=2", Fault::LoseRequest),
+        ("partNumber=2", Fault::FlipRequest),
+        ("POST", Fault::Refuse(200, "InternalError")),
+        ("POST", Fault::LoseResponse),
+        (read_back, Fault::LoseResponse),
+    ];
+    start(&temporary, &format!("{}/{folder}/2", relay.url()));
     let keys = eventually(|| Some(s3.keys()).filter(|keys| !keys.contains(&oldest)).ok_or("not pruned".to_owned()));
     let latest = keys[1].clone();
     assert_eq!(keys, [older, latest.clone(), future, manual, foreign]);
     a.is_healthy_with(&[&a]);
     a.destroy();
+    a.env.push(("AWS_ENDPOINT_URL_S3", format!("http://127.0.0.1:{}", s3.port()).into()));
+    assert!(a.dhow(&["backup", "verify", &format!("s3://backups/{latest}")]).contains("1 images"));
 
     let file = dir.path().join("download").display().to_string();
     s3.curl(&latest, &["--output", &file]).unwrap();
@@ -66,6 +90,8 @@ fn backups_survive_rotations_of_a_separate_key_file() {
     assert_eq!(std::fs::read_to_string(&key).unwrap().matches("\n# retired: ").count(), 2);
 
     for (name, backup) in [("from-before", &before), ("from-after", &after)] {
+        assert!(a.try_dhow(&["backup", "verify", backup]).unwrap_err().contains("encrypted with the key"));
+        a.dhow(&[&["backup", "verify", backup][..], &with_key].concat());
         let restored = Machine::server(dir.path(), name, &with_key);
         restored.dhow(&[&["restore", backup, "--data-dir", restored.dir()][..], &with_key].concat());
         restored.started().has("kept");
@@ -73,4 +99,26 @@ fn backups_survive_rotations_of_a_separate_key_file() {
     a.dhow(&[&["recover", "--data-dir", a.dir()][..], &with_key].concat());
     a.start();
     a.has("kept");
+}
+
+#[test]
+fn the_backups_of_all_releases_are_verified_without_a_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let (none, file) = (Machine::server(dir.path(), "none", &[]), dir.path().join("backup"));
+    let verify = |bytes: &[u8]| {
+        std::fs::write(&file, bytes).unwrap();
+        none.try_dhow(&["backup", "verify", file.to_str().unwrap(), "--skip-unavailable"])
+    };
+    let fixture = |name| std::fs::read(format!("{}/../tests/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    for mut backup in [
+        fixture("released-9f16163/cluster.dhow-backup"),
+        fixture("released-3ec4ece/cluster.dhow-backup"),
+        fixture("released-3ec4ece/no-images.dhow-backup"),
+        zstd::decode_all(&fixture("volumes.dhow-backup.zst")[..]).unwrap(),
+    ] {
+        assert!(verify(&backup).unwrap().starts_with("verified: "));
+        assert!(verify(&backup[..backup.len() - 1]).unwrap_err().contains("truncated"));
+        *backup.iter_mut().nth_back(20).unwrap() ^= 1;
+        assert!(verify(&backup).unwrap_err().contains("damaged"));
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests the S3 client and `wasi:blobstore` against a real S3 server, which `curl` inspects.
 
 use crate::harness::{Cluster, eventually};
+use crate::relay::{Fault, Relay};
 use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
 use bytes::Bytes;
 use dhow_s3::Bucket;
@@ -12,7 +13,8 @@ fn programs_keep_their_blobs_in_s3() {
     let dir = tempfile::tempdir().unwrap();
     let Some(s3) = Seaweed::start(&dir.path().join("s3")) else { return };
     eventually(|| s3.curl("theirs/logo.txt", &["--request", "PUT", "--data-binary", "from curl"]));
-    let url = s3.url().replace("127.0.0.1", "host.dhow.internal");
+    let relay = Relay::start(&s3);
+    let url = relay.url().replace("127.0.0.1", "host.dhow.internal");
     let port = url.rsplit_once(':').unwrap().1.split_once('/').unwrap().0;
     let cluster = Cluster::start(&dir.path().join("cluster"), &["--allow-loopback-port", port]);
     for guest in ["stores", "async_stores"] {
@@ -40,7 +42,9 @@ fn programs_keep_their_blobs_in_s3() {
     let all = ("DHOW_BLOBSTORE_URL", url.as_str());
     for (guest, container) in [("stores", "../photos"), ("async_stores", "videos")] {
         let on_disk = run(guest, &["blobs", container], &[]);
-        assert_eq!(run(guest, &["blobs", container], &[all]), on_disk, "{guest}");
+        let put = if guest == "stores" { "PUT /backups/%252e" } else { "PUT /backups/videos/" };
+        let faults = [(put, Fault::LoseRequest), (put, Fault::FlipRequest)];
+        assert_eq!(relay.spoil(&faults, || run(guest, &["blobs", container], &[all])), on_disk, "{guest}");
     }
     assert_eq!(s3.keys(), ["%2e.%2fphotos/d", ".containers/%2e.%2fphotos", "theirs/logo.txt"]);
 

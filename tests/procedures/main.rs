@@ -11,5 +11,6 @@ mod harness;
 mod machine;
 mod members;
 mod recovery;
+mod relay;
 mod seaweed;
 mod volumes;

@@ -56,6 +56,10 @@ impl Seaweed {
         format!("http://127.0.0.1:{}/backups", self.ports[0][0])
     }
 
+    pub fn port(&self) -> u16 {
+        self.ports[0][0]
+    }
+
     /// Sends a signed request for a key in the bucket, as `docs/procedures.md` does.
     pub fn curl(&self, key: &str, args: &[&str]) -> Result<String, String> {
         let mut command = Command::new("curl");

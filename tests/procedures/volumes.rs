@@ -1,9 +1,10 @@
 //! Tests snapshots, clones, and backups with volumes.
 
 use crate::harness::{eventually, shared_code};
-use crate::machine::Machine;
+use crate::machine::{Machine, runtime};
 use crate::seaweed::{ACCESS_KEY, SECRET_KEY, Seaweed};
 use dhow_testing::SharedCode;
+use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -140,20 +141,40 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
     old.dhow(&["backup", &url, "--volumes"]);
     assert_eq!(old.dhow(&["restore", &url, "--volumes"]).matches(": kept").count(), 3);
 
-    // An automatic backup says what it lacks. No disk has room for a copy of this file.
+    // One volume cannot be read. The rest is kept, but replaces no earlier backup.
+    let [file, whole] = ["partial", "whole"].map(|name| dir.path().join(name).display().to_string());
+    fs::write(&whole, "earlier").unwrap();
+    old.dhow(&["backup", &whole, "--volumes"]);
     let volume = old.dhow(&["get", "pvc", "one", "-o", "jsonpath={.spec.volumeName}"]);
-    let huge = n1.data.join("volumes").join(volume.trim()).join("huge");
-    fs::File::create(&huge).unwrap().set_len(15 << 40).unwrap();
-    old.set_options(&["--backup-s3-url", &format!("{}/auto", s3.url()), "--backup-volumes"]);
-    old.start();
-    old.shows(&["status"], "1 of the volumes cannot be read: claim default/one: node n1: the disk has no room");
-    assert_eq!(s3.keys().len(), 2);
-    assert!(old.try_dhow(&["backup", &url, "--volumes"]).unwrap_err().contains("has been discarded"));
-    let file = dir.path().join("partial").display().to_string();
-    old.dhow(&["backup", &file, "--volumes", "--skip-unavailable"]);
+    let (data, aside) = (n1.data.join("volumes").join(volume.trim()), dir.path().join("aside"));
+    fs::rename(&data, &aside).unwrap();
+    fs::write(&data, "no directory").unwrap();
+    let named = "1 of the volumes cannot be read: claim default/one: node n1: ";
+    for place in [&url, &whole] {
+        let error = old.try_dhow(&["backup", place, "--volumes"]).unwrap_err();
+        assert!(error.contains(named) && error.contains("was not replaced"), "{error}");
+        assert!(old.dhow(&["backup", "verify", place]).contains("3 volumes"));
+        assert!(old.try_dhow(&["backup", "verify", &format!("{place}.incomplete")]).unwrap_err().contains(named));
+    }
+    assert!(old.try_dhow(&["backup", &file, "--volumes"]).unwrap_err().contains(named));
     let error = old.try_dhow(&["restore", &file, "--volumes"]).unwrap_err();
     assert!(error.contains("default/one: not restored: the backup skipped it"), "{error}");
-    fs::remove_file(huge).unwrap();
+
+    // An automatic backup says what it lacks, and keeps only the last backup with that volume.
+    let uid = old.dhow(&["get", "namespace", "kube-system", "-o", "jsonpath={.metadata.uid}"]);
+    let earlier = [(1, &whole), (2, &whole), (3, &file)].map(|(day, source)| {
+        let key = format!("auto/old-{}/2026010{day}T000000Z.dhow-backup", &uid[..8]);
+        s3.curl(&key, &["--upload-file", source]).unwrap();
+        key
+    });
+    old.set_options(&["--backup-s3-url", &format!("{}/auto", s3.url()), "--backup-volumes", "--backups-kept", "1"]);
+    old.start();
+    old.shows(&["status"], named);
+    let keys = s3.keys();
+    assert_eq!((keys.len(), earlier.map(|key| keys.contains(&key))), (4, [false, true, false]));
+    old.set_options(&[]);
+    fs::remove_file(&data).unwrap();
+    fs::rename(&aside, &data).unwrap();
 
     // A manual backup fails without a node.
     n2.destroy();
@@ -162,9 +183,33 @@ fn the_volumes_of_a_lost_cluster_are_restored_from_s3_on_other_machines() {
         let error = old.try_dhow(&["backup", &file, "--volumes"]).unwrap_err();
         if error.contains("1 of the volumes cannot be read: claim default/two") { Ok(()) } else { Err(error) }
     });
+    // As if the node had failed before it reported the volume's first use.
+    let volume = old.dhow(&["get", "pvc", "two", "-o", "jsonpath={.spec.volumeName}"]);
+    let is_marked = |server: &Machine| {
+        server.dhow(&["get", "pv", volume.trim(), "-o", "jsonpath={.metadata.annotations}"]).contains("volume-created")
+    };
+    let client = dhow_client::Client::new(dhow_client::Config::from_kubeconfig(&old.kubeconfig()).unwrap()).unwrap();
+    let path = format!("/api/v1/persistentvolumes/{}", volume.trim());
+    let unmark = json!({"metadata": {"annotations": {"dhow.dev/volume-created": null}}});
+    let runtime = runtime();
+    runtime.block_on(client.patch(&path, dhow_client::PatchType::Merge, &unmark)).unwrap();
+    assert!(!is_marked(&old));
     old.dhow(&["backup", &file, "--volumes", "--skip-unavailable"]);
+
+    // A claim is deleted while a backup waits for its reader, in an image that exceeds all buffers.
+    old.dhow(&["delete", "pvc", "two"]);
+    old.push_image(12 << 20);
+    let request = client.stream(dhow_client::Method::GET, "/dhow/v1/backup?volumes=all", "*/*", None);
+    let body = runtime.block_on(request).unwrap().into_body();
+    old.dhow(&["delete", "pvc", "one"]);
+    eventually(|| (!data.exists()).then_some(()).ok_or("the volume is not removed".to_owned()));
+    fs::write(&whole, runtime.block_on(body.collect()).unwrap().to_bytes()).unwrap();
+    old.dhow(&["backup", "verify", &whole]);
+    assert!(old.dhow(&["restore", &whole, "--volumes"]).contains("default/one: left out, because it was deleted"));
     n1.destroy();
     old.destroy();
+    old.dhow(&["restore", &file, "--data-dir", old.dir()]);
+    assert!(is_marked(&old.started()));
 
     let mut new = Machine::server(dir.path(), "new", &[]);
     new.env = credentials;

@@ -3,81 +3,193 @@
 use super::backup_place::Object;
 use crate::kube::Global;
 use crate::output;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use bytes::Bytes;
 use dhow_cli_core::members;
-use dhow_server::{VolumePart, VolumeReader};
-use futures_util::{Stream, TryStreamExt as _};
+use dhow_server::{PieceReader, VolumeList};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use http::Method;
 use http_body_util::BodyExt as _;
-use std::io::{self, Read, Write as _};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+
+/// The word that selects a verification. It is no subcommand, because alone it is the name of an output file.
+const VERIFY: &str = "verify";
+
+/// The extension of a backup that lacks volumes and would have replaced another.
+const INCOMPLETE: &str = "incomplete";
+
+/// Pieces that wait between the check of a backup and its destination; then the download waits.
+const PIECES_QUEUE_MAX: usize = 16;
 
 /// Where to.
 #[derive(clap::Args)]
+#[command(
+    override_usage = "dhow backup [OPTIONS] <FILE>\n       dhow backup verify [OPTIONS] <BACKUP>",
+    group = clap::ArgGroup::new("reads-volumes").args(["volumes", "backup"]),
+    group = clap::ArgGroup::new("decrypts").args(["data_dir", "backup"]),
+)]
 pub(crate) struct Args {
     /// The output file, or an S3 object as `https://HOST/BUCKET[/PREFIX]/NAME`; an existing one is replaced only when the
     /// backup is complete
     file: PathBuf,
+    /// After `verify`: a file or an S3 object to check as a restore would; needs no cluster
+    #[arg(conflicts_with = "no_images")]
+    backup: Option<PathBuf>,
     /// Exclude the images in the cluster's registry
     #[arg(long)]
     no_images: bool,
     /// Include the data of local and replicated volumes
     #[arg(long, conflicts_with = "data_dir")]
     volumes: bool,
-    /// Leave out the volumes that cannot be read now, instead of failing
-    #[arg(long, requires = "volumes")]
+    /// Accept a backup that lacks volumes which could not be read, with a warning
+    #[arg(long, requires = "reads-volumes")]
     skip_unavailable: bool,
     /// Read the data directory of a stopped control node instead of calling the API; needs no quorum
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The encryption key file of that control node, if the key is stored separately
-    #[arg(long, value_name = "FILE", requires = "data_dir")]
+    /// The encryption key file of that control node or of the backup to verify, if the key is stored separately
+    #[arg(long, value_name = "FILE", requires = "decrypts")]
     encryption_key_file: Option<PathBuf>,
 }
 
+/// A backup that has reached its destination.
+struct Stored {
+    place: PathBuf,
+    /// `None` for a pipe or a device.
+    size: Option<u64>,
+    volumes: VolumeList,
+}
+
+/// What becomes of a backup that lacks a volume.
+#[derive(Clone, Copy, PartialEq)]
+enum IfIncomplete {
+    Keep,
+    Abort,
+}
+
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+    match (args.file.as_os_str() == VERIFY, &args.backup) {
+        (true, Some(backup)) => {
+            let volumes = super::backup_verify::run(backup, args.encryption_key_file.as_deref()).await?;
+            return require_complete(&args, backup, &volumes);
+        }
+        (false, Some(_)) => {
+            let message = "expected `dhow backup FILE` or `dhow backup verify BACKUP`\n";
+            clap::Error::raw(clap::error::ErrorKind::UnknownArgument, message).exit()
+        }
+        (true, None) => output::note("warning: writing to the file `verify`; to check a backup, add its name"),
+        (false, None) => {}
+    }
     let object = Object::at(&args.file)?;
     if let Some(data_dir) = &args.data_dir {
         anyhow::ensure!(object.is_none(), "--data-dir writes only to a file");
         return back_up_stopped(&args, data_dir);
     }
-    let (path, content) = (&args.file, download(&args, global).await?);
-    // Only the backup itself says which volumes it lacks.
-    let (copy, mut tee) = io::pipe()?;
-    let reading = args.skip_unavailable.then(move || std::thread::spawn(move || note_skipped(copy)));
-    let is_read = reading.is_some();
-    let content = content.and_then(move |piece| {
-        let copied = if is_read { tokio::task::block_in_place(|| tee.write_all(&piece)) } else { Ok(()) };
-        std::future::ready(copied.map(|()| piece))
-    });
-    let size = match object {
-        Some(Object { bucket, key }) => {
-            if bucket.url().starts_with("http:") {
-                output::note("warning: the backup contains the cluster's keys and is uploaded without TLS");
-            }
-            Some(bucket.upload(&key, content).await?)
-        }
-        None => write(path, content).await?,
+    let Stored { place, size, volumes } = match object {
+        Some(object) => to_object(&args, global, object).await?,
+        None => to_file(&args, global).await?,
     };
-    if let Some(Err(panic)) = reading.map(|thread| tokio::task::block_in_place(|| thread.join())) {
-        std::panic::resume_unwind(panic);
+    size.into_iter().for_each(|size| output::line(format!("backup: {}, {}", place.display(), members::bytes(size))));
+    let result = require_complete(&args, &place, &volumes);
+    if place == args.file {
+        return result;
     }
-    size.into_iter().for_each(|size| output::line(format!("backup: {}, {}", path.display(), members::bytes(size))));
+    let retried = || anyhow!("a volume failed at first, so the complete backup is in `{}`", place.display());
+    Err(result.err().unwrap_or_else(retried).context(format!("`{}` was not replaced", args.file.display())))
+}
+
+/// Names the volumes that a backup lacks, and fails unless the user accepts that.
+fn require_complete(args: &Args, place: &Path, volumes: &VolumeList) -> anyhow::Result<()> {
+    volumes.deleted.iter().for_each(|name| output::note(format!("{name} was deleted before its data was read")));
+    let lacking: Vec<_> = volumes.lacking.iter().map(|(name, why)| format!("{name}: {why}")).collect();
+    anyhow::ensure!(
+        lacking.is_empty() || args.skip_unavailable,
+        "{} of the volumes cannot be read: {}; `{}` has everything else, and --skip-unavailable accepts that",
+        lacking.len(),
+        lacking.join("; "),
+        place.display()
+    );
+    lacking.iter().for_each(|volume| output::note(format!("warning: the backup lacks {volume}")));
     Ok(())
 }
 
-/// Prints a warning for each volume that a backup lacks, and reads it to its end.
-fn note_skipped(mut backup: impl Read) {
-    // It may have no volumes, and the download reports an interruption.
-    if let Ok(mut volumes) = VolumeReader::open(&mut backup) {
-        while let Ok(Some((name, part))) = volumes.next_volume() {
-            if let VolumePart::Skipped(why) = part {
-                output::note(format!("warning: the backup lacks {name}: {why}"));
-            }
-        }
+impl Args {
+    fn needs_all_volumes(&self) -> bool {
+        self.volumes && !self.skip_unavailable
     }
-    let _ended = io::copy(&mut backup, &mut io::sink());
+}
+
+async fn to_file(args: &Args, global: &Global) -> anyhow::Result<Stored> {
+    let earlier = args.file.canonicalize().ok().filter(|path| args.needs_all_volumes() && path.is_file());
+    let mut place = earlier.as_ref().map_or_else(|| args.file.clone(), |path| path.with_added_extension(INCOMPLETE));
+    let mut volumes = VolumeList::default();
+    let size = write(&place, checked_download(args, global, IfIncomplete::Keep, &mut volumes).await?).await?;
+    if let Some(earlier) = earlier.filter(|_| volumes.lacking.is_empty()) {
+        let renamed = std::fs::rename(&place, &earlier);
+        let synced = renamed.and_then(|()| earlier.parent().map_or(Ok(()), dhow_files::sync_directory));
+        synced.with_context(|| format!("renaming `{}` to `{}`", place.display(), earlier.display()))?;
+        place.clone_from(&args.file);
+    }
+    Ok(Stored { place, size, volumes })
+}
+
+async fn to_object(args: &Args, global: &Global, Object { bucket, mut key }: Object) -> anyhow::Result<Stored> {
+    if bucket.url().starts_with("http:") {
+        output::note("warning: the backup contains the cluster's keys and is uploaded without TLS");
+    }
+    let (mut place, mut volumes) = (args.file.clone(), VolumeList::default());
+    // Credentials that may only write cannot tell whether there is an earlier backup.
+    if args.needs_all_volumes() && !matches!(bucket.head(&key).await, Ok(None)) {
+        let size = bucket.upload(&key, checked_download(args, global, IfIncomplete::Abort, &mut volumes).await?).await;
+        let Some((name, why)) = volumes.lacking.first() else {
+            return Ok(Stored { place, size: Some(size?), volumes });
+        };
+        // S3 cannot rename an upload.
+        (place, key) = (place.with_added_extension(INCOMPLETE), format!("{key}.{INCOMPLETE}"));
+        output::note(format!("starting again as `{key}`, because of {name}: {why}"));
+    }
+    let size = bucket.upload(&key, checked_download(args, global, IfIncomplete::Keep, &mut volumes).await?).await?;
+    Ok(Stored { place, size: Some(size), volumes })
+}
+
+/// Downloads the backup and checks its volumes on the way. The stream ends only once their list is in `volumes`.
+async fn checked_download<'a>(
+    args: &Args,
+    global: &Global,
+    if_incomplete: IfIncomplete,
+    volumes: &'a mut VolumeList,
+) -> anyhow::Result<BoxStream<'a, io::Result<Bytes>>> {
+    let mut content = download(args, global).await?.fuse().boxed();
+    if !args.volumes {
+        return Ok(content);
+    }
+    let (send, mut pieces) = tokio::sync::mpsc::channel(PIECES_QUEUE_MAX);
+    let (runtime, aborts) = (tokio::runtime::Handle::current(), if_incomplete == IfIncomplete::Abort);
+    let checking = tokio::task::spawn_blocking(move || {
+        let next = async |content: &mut BoxStream<'static, io::Result<Bytes>>| {
+            let piece = tokio::select! {
+                piece = content.try_next() => piece?,
+                () = send.closed() => None,
+            };
+            if let Some(piece) = &piece {
+                send.send(Ok(piece.clone())).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+            }
+            io::Result::Ok(piece)
+        };
+        let mut input = PieceReader::new(|| runtime.block_on(next(&mut content)));
+        let list = VolumeList::read(&mut input, if aborts { 1 } else { usize::MAX })?;
+        if !aborts || list.lacking.is_empty() {
+            io::copy(&mut input, &mut io::sink())?;
+        }
+        io::Result::Ok(list)
+    });
+    let verdict = async move {
+        *volumes = checking.await??;
+        if aborts && !volumes.lacking.is_empty() { Err(io::Error::other("a volume failed")) } else { Ok(Bytes::new()) }
+    };
+    Ok(stream::poll_fn(move |context| pieces.poll_recv(context)).chain(stream::once(verdict)).boxed())
 }
 
 /// Requests the backup, and prints the server's warnings.
@@ -85,11 +197,7 @@ async fn download(
     args: &Args,
     global: &Global,
 ) -> anyhow::Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>> {
-    let volumes = match (args.volumes, args.skip_unavailable) {
-        (false, _) => "",
-        (true, false) => "&volumes=all",
-        (true, true) => "&volumes=available",
-    };
+    let volumes = if args.volumes { "&volumes=available" } else { "" };
     let path = format!("/dhow/v1/backup?images={}{volumes}", !args.no_images);
     let client = global.session()?.client;
     let (head, body) = client.stream(Method::GET, &path, "application/octet-stream", None).await?.into_parts();

@@ -1,8 +1,8 @@
 //! The location of a backup: a file, or an object in S3.
 
 use anyhow::Context as _;
-use bytes::{Buf as _, Bytes};
-use dhow_s3::{Bucket, Download};
+use dhow_s3::Bucket;
+use dhow_server::PieceReader;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
@@ -27,7 +27,16 @@ impl Object {
         let invalid = "expected a URL of the form https://HOST/BUCKET[/PREFIX]/NAME";
         let (folder, key) = url.rsplit_once('/').filter(|(_, key)| !key.is_empty()).context(invalid)?;
         let env = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let bucket = Bucket::new(folder, env).context("using the S3 object https://HOST/BUCKET[/PREFIX]/NAME")?;
+        let folder = match folder.strip_prefix("s3://") {
+            // There is no default: a backup holds the cluster's keys, and must not go to a host that nobody named.
+            Some(path) => {
+                let endpoint = env("AWS_ENDPOINT_URL_S3").or_else(|| env("AWS_ENDPOINT_URL"));
+                let endpoint = endpoint.context("an s3:// URL needs a host: set AWS_ENDPOINT_URL to https://HOST")?;
+                format!("{}/{path}", endpoint.trim_end_matches('/'))
+            }
+            None => folder.to_owned(),
+        };
+        let bucket = Bucket::new(&folder, env).context("using the S3 object https://HOST/BUCKET[/PREFIX]/NAME")?;
         Ok(Some(Self { bucket, key: key.to_owned() }))
     }
 }
@@ -40,24 +49,8 @@ pub(super) async fn open(place: &Path) -> anyhow::Result<(Input, u64)> {
         let size = file.metadata().with_context(reading)?.len();
         return Ok((Box::new(BufReader::new(file)), size));
     };
-    let download = bucket.download(&key, 0..u64::MAX).await?.context("no such object").with_context(reading)?;
+    let mut download = bucket.download(&key, 0..u64::MAX).await?.context("no such object").with_context(reading)?;
     let size = download.remaining();
-    Ok((Box::new(Downloading { download, piece: Bytes::new() }), size))
-}
-
-struct Downloading {
-    download: Download,
-    piece: Bytes,
-}
-
-impl Read for Downloading {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
-            match tokio::runtime::Handle::current().block_on(self.download.next()).map_err(io::Error::other)? {
-                Some(piece) => self.piece = piece,
-                None => return Ok(0),
-            }
-        }
-        (&mut self.piece).reader().read(buffer)
-    }
+    let next = move || tokio::runtime::Handle::current().block_on(download.next()).map_err(io::Error::other);
+    Ok((Box::new(PieceReader::new(next)), size))
 }

@@ -30,14 +30,26 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::Result<()> {
-    let mut backup = block_in_place(|| VolumeReader::open(input))?;
-    let (mut unseen, mut failures) = (args.claims.clone(), 0);
-    while let Some((name, part)) = block_in_place(|| backup.next_volume())? {
+    let backup = block_in_place(|| VolumeReader::open(input))?;
+    let mut backup = backup.context("the backup has no volumes: only `dhow backup --volumes` includes them")?;
+    let (mut unseen, mut failures, mut failed) = (args.claims.clone(), 0, None::<(VolumeName, anyhow::Error)>);
+    loop {
+        let next = block_in_place(|| backup.next_volume());
+        // The entry after an unfinished archive has the real reason.
+        if let Some((name, error)) = failed.take()
+            && !matches!(&next, Ok(Some((next, _))) if *next == name)
+        {
+            failures += 1;
+            output::note(format!("{name}: not restored: {error:#}"));
+        }
+        let Some((name, part)) = next? else { break };
         let claim = format!("{}/{}", name.namespace, name.claim);
         unseen.retain(|wanted| *wanted != claim);
         if args.claims.is_empty() || args.claims.contains(&claim) {
             let restored = match (part, &args.as_snapshots) {
                 (VolumePart::Skipped(why), _) => Err(anyhow!("the backup skipped it, so use another one: {why}")),
+                (VolumePart::Deleted, _) if args.claims.is_empty() => Ok("left out, because it was deleted".to_owned()),
+                (VolumePart::Deleted, _) => Err(anyhow!("it was deleted during the backup, so use an earlier one")),
                 (VolumePart::Archive(mut archive), Some(suffix)) => {
                     as_snapshot(args, client, &name, suffix, &mut archive).await
                 }
@@ -45,10 +57,7 @@ pub(super) async fn run(args: &Args, input: Input, client: &Client) -> anyhow::R
             };
             match restored {
                 Ok(result) => output::line(format!("{name}: {result}")),
-                Err(error) => {
-                    failures += 1;
-                    output::note(format!("{name}: not restored: {error:#}"));
-                }
+                Err(error) => failed = Some((name, error)),
             }
         }
     }

@@ -3,11 +3,14 @@
 
 mod download;
 pub(crate) mod file;
+pub(crate) mod pieces;
 pub(crate) mod restore;
+mod retention;
 mod s3;
 pub(crate) mod schedule;
 pub(crate) mod stopped;
 mod upload;
+pub(crate) mod verify;
 mod volumes;
 
 pub use download::VOLUMES_HEADER;
@@ -19,13 +22,13 @@ use crate::clock::now;
 use crate::membership::status::BackupStatus;
 use dhow_api::{Tree, meta};
 use dhow_files::{Access, NewFile};
-use dhow_store::Snapshot;
+use dhow_store::{Encryption, Snapshot};
 use dhow_types::Time;
 use dhow_types::clocks::SKEW_MAX_MS;
 use serde_json::json;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tracing::warn;
 
@@ -64,6 +67,8 @@ pub(crate) struct Backups {
     bucket: Option<dhow_s3::Bucket>,
     /// `{time, file, bytes}`, or null.
     uploaded: Mutex<Tree>,
+    /// A cache of what this process has read in the bucket.
+    catalog: Mutex<retention::Catalog>,
 }
 
 impl Backups {
@@ -77,7 +82,11 @@ impl Backups {
                     .unwrap_or_default(),
             )
         });
-        Backups { dir, config, fetched, bucket, uploaded }
+        Backups { dir, config, fetched, bucket, uploaded, catalog: Mutex::default() }
+    }
+
+    fn catalog(&self) -> MutexGuard<'_, retention::Catalog> {
+        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn status(&self) -> BackupStatus {
@@ -138,8 +147,8 @@ impl Backups {
         files
     }
 
-    /// Writes one, whole and synced or not at all, and lets the oldest go.
-    fn write(&self, snapshot: Snapshot, at: Time) -> io::Result<PathBuf> {
+    /// Writes one, synced and verified or not at all, and then deletes the oldest.
+    fn write(&self, snapshot: Snapshot, at: Time, keys: Option<Encryption>) -> io::Result<PathBuf> {
         std::fs::create_dir_all(&self.dir)?;
         let path = self.dir.join(file_name(at));
         dhow_files::remove_unfinished(&self.dir)?;
@@ -147,10 +156,13 @@ impl Backups {
         // Images lie on the same disk anyway.
         file::write(&mut file, snapshot, None, file::Volumes::default())?;
         file.commit()?;
-        // Later names are from a clock that was ahead, and must not push out this backup.
-        let all: Vec<PathBuf> = self.all().into_iter().filter(|other| *other <= path).collect();
-        for old in &all[..all.len().saturating_sub(self.config.kept.max(1))] {
-            std::fs::remove_file(old)?;
+        if let Err(error) = verify::verify_with(&mut std::fs::File::open(&path)?, keys) {
+            std::fs::remove_file(&path)?;
+            return Err(io::Error::other(error));
+        }
+        let names = self.all().iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect();
+        for old in retention::series(names, &file_name(at)).iter().skip(self.config.kept.max(1)) {
+            std::fs::remove_file(self.dir.join(old))?;
         }
         Ok(path)
     }
@@ -189,8 +201,11 @@ mod tests {
         let mut made = Vec::new();
         for day in 1..=4 {
             let at = Time::parse(&format!("2026-01-0{day}T12:00:00Z")).unwrap();
-            made.push(backups.write(replica.snapshot().await, at).unwrap());
+            made.push(backups.write(replica.snapshot().await, at, None).unwrap());
         }
+        let mut headless = replica.snapshot().await;
+        headless.next();
+        backups.write(headless, Time::parse("2026-01-05T12:00:00Z").unwrap(), None).unwrap_err();
         assert_eq!(backups.all(), made[2..]);
         assert_eq!(backups.last()["file"], made[3].display().to_string());
         assert!(backups.status().targets[0].1.is_some_and(|made| now().ms_since(made) < 30_000));

@@ -85,6 +85,9 @@ pub enum ServerError {
     /// A backup cannot be restored; nothing was changed.
     #[error("restoring the backup `{}`", backup.display())]
     Restore { backup: PathBuf, source: dhow_store::SnapshotError },
+    /// A backup would not be restored.
+    #[error("the backup cannot be restored")]
+    Verify(#[source] dhow_store::SnapshotError),
     /// The store does not open.
     #[error("opening the store")]
     Store(#[from] OpenError),

@@ -32,7 +32,6 @@ use http_body_util::{BodyExt, Empty, Full};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, warn};
@@ -460,12 +459,14 @@ pub(crate) fn digests_of(state: &dhow_state::State) -> std::collections::BTreeSe
     sweep::digests_in(&state.iter().filter(|object| &*object.key.resource != IMAGES).cloned().collect::<Vec<_>>())
 }
 
-/// The tags that a restored state knows and its registry does not have.
-pub(crate) fn missing_in<'a>(registry: &Path, records: impl IntoIterator<Item = &'a Tree>) -> Vec<String> {
+/// The tags that a state knows and a registry lacks. `has_file` takes a path in the registry.
+pub(crate) fn missing_in<'a>(
+    has_file: impl Fn(&str) -> bool,
+    records: impl IntoIterator<Item = &'a Tree>,
+) -> Vec<String> {
     let records = records.into_iter().map(Record::read).filter(|record| record.reference != record.digest);
-    let is_missing = |record: &Record| {
-        !registry.join("repositories").join(&record.repository).join("_tags").join(&record.reference).exists()
-    };
+    let is_missing =
+        |record: &Record| !has_file(&format!("repositories/{}/_tags/{}", record.repository, record.reference));
     let missing =
         records.filter(is_missing).map(|Record { repository, reference, .. }| format!("{repository}:{reference}"));
     let mut missing: Vec<String> = missing.collect();

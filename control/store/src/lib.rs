@@ -53,7 +53,7 @@ pub use error::{Failure, OpenError, SnapshotError, WriteError};
 pub use image::{ImageError, Snapshot};
 pub use lock::take as lock;
 pub use replica::{Alone, Config, DiskStatus, Peers, Replica, RoleStatus, Start, Status};
-pub use restore::{Restored, restore, restore_and_inspect};
+pub use restore::{Restored, Verified, restore};
 pub use stopped::Stopped;
 pub use thread::{Thread, ThreadHandle};
 pub use watch::{AllWatch, Filter, From, Watch, WatchItem};

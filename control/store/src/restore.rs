@@ -5,7 +5,7 @@ use crate::error::{OpenError, SnapshotError};
 use crate::image::{Image, ImageError, Reader};
 use crate::objects::Objects;
 use crate::wal::{Checkpoint, Wal, failed, sync_dir};
-use dhow_consensus::Members;
+use dhow_consensus::{Members, Position};
 use dhow_state::{HistoryMax, Object, State};
 use dhow_types::Revision;
 use std::fs;
@@ -42,56 +42,62 @@ pub struct Restored {
 /// Writes a data directory that holds what the snapshot shows, as a cluster of one member. The directory may be there
 /// if it is empty. Whatever fails, nothing is changed.
 pub fn restore(snapshot: impl Read, dir: &Path, member: u64) -> Result<Restored, SnapshotError> {
-    restore_and_inspect(snapshot, dir, (member, None), |_| {})
+    Verified::read(snapshot, None)?.restore(dir, member, None)
 }
 
-/// The same for a caller who wants to see the objects. The directory is written with the keys that are given, which also
-/// open a backup whose key was kept apart.
-pub fn restore_and_inspect(
-    mut snapshot: impl Read,
-    dir: &Path,
-    (member, encryption): (u64, Option<Encryption>),
-    see: impl FnMut(&Object),
-) -> Result<Restored, SnapshotError> {
-    assert!(member > 0, "member IDs start at 1");
-    check_empty(dir)?;
-    let mut reader = Reader::with(encryption.clone());
-    let mut piece = vec![0; 256 << 10];
-    loop {
-        let len = match snapshot.read(&mut piece) {
-            Ok(0) => break,
-            Ok(len) => len,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(SnapshotError::Read(error)),
-        };
-        reader.feed(&piece[..len])?;
+/// The content of a snapshot that has passed all checks.
+#[derive(Debug)]
+pub struct Verified {
+    pub objects: Vec<Arc<Object>>,
+    pub revision: Revision,
+    position: Position,
+}
+
+impl Verified {
+    /// Reads a snapshot. The keys open one whose key was kept apart.
+    pub fn read(mut snapshot: impl Read, encryption: Option<Encryption>) -> Result<Self, SnapshotError> {
+        let mut reader = Reader::with(encryption);
+        let mut piece = vec![0; 256 << 10];
+        loop {
+            let len = match snapshot.read(&mut piece) {
+                Ok(0) => break,
+                Ok(len) => len,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(SnapshotError::Read(error)),
+            };
+            reader.feed(&piece[..len])?;
+        }
+        let Image { position, state, is_bare, .. } = reader.finish(HistoryMax::default())?;
+        if is_bare {
+            return Err(ImageError::Bare.into());
+        }
+        Ok(Self { objects: state.iter().cloned().collect(), revision: state.revision(), position })
     }
-    let Image { position, state, is_bare, .. } = reader.finish(HistoryMax::default())?;
-    if is_bare {
-        return Err(ImageError::Bare.into());
+
+    /// Writes a data directory with these keys, as [`restore`] does.
+    pub fn restore(self, dir: &Path, member: u64, encryption: Option<Encryption>) -> Result<Restored, SnapshotError> {
+        assert!(member > 0, "member IDs start at 1");
+        check_empty(dir)?;
+        let Self { objects, revision: shown, position } = self;
+        let revision = revision_after(shown, SystemTime::now());
+        // Beside its place until it is whole.
+        let making = beside(dir, "restoring");
+        if making.exists() {
+            fs::remove_dir_all(&making).map_err(failed("removing", &making))?;
+        }
+        let kept = objects.iter().map(|object| (**object).clone());
+        let hash = State::restore(HistoryMax::default(), position.index, revision, kept).hash();
+        let members = Members::founded_by(member);
+        let checkpoint = Checkpoint { applied: position, revision: revision.0, hash, members };
+        let owner = Owner { member, encryption };
+        let made = make(&making, &owner, &objects, checkpoint).and_then(|()| put_in_place(&making, dir));
+        if let Err(error) = made {
+            // What is left of it would be taken away by the next attempt, too.
+            let _ = fs::remove_dir_all(&making);
+            return Err(error.into());
+        }
+        Ok(Restored { objects: objects.len(), snapshot: shown, revision })
     }
-    let shown = state.revision();
-    let objects: Vec<_> = state.iter().cloned().collect();
-    drop(state);
-    objects.iter().map(|object| &**object).for_each(see);
-    let revision = revision_after(shown, SystemTime::now());
-    // Beside its place until it is whole.
-    let making = beside(dir, "restoring");
-    if making.exists() {
-        fs::remove_dir_all(&making).map_err(failed("removing", &making))?;
-    }
-    let kept = objects.iter().map(|object| (**object).clone());
-    let hash = State::restore(HistoryMax::default(), position.index, revision, kept).hash();
-    let members = Members::founded_by(member);
-    let checkpoint = Checkpoint { applied: position, revision: revision.0, hash, members };
-    let owner = Owner { member, encryption };
-    let made = make(&making, &owner, &objects, checkpoint).and_then(|()| put_in_place(&making, dir));
-    if let Err(error) = made {
-        // What is left of it would be taken away by the next attempt, too.
-        let _ = fs::remove_dir_all(&making);
-        return Err(error.into());
-    }
-    Ok(Restored { objects: objects.len(), snapshot: shown, revision })
 }
 
 fn make(making: &Path, owner: &Owner, objects: &[Arc<Object>], checkpoint: Checkpoint) -> Result<(), OpenError> {

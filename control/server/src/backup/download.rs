@@ -58,8 +58,7 @@ pub(crate) async fn download(
     } else {
         (None, Vec::new())
     };
-    let on_skip: file::OnSkip = Box::new(|why| warn!(why, "a backup skips a volume"));
-    let pieces = stream(snapshot, images, access.archives(found, may_skip.then_some(on_skip)));
+    let pieces = stream(snapshot, images, file::Volumes { archives: access.archives(found), may_skip });
     let download = Download { pieces, bytes: 0, backups: Some(backups.clone()) };
     let mut answer = response::new(200, "application/octet-stream", response::streamed(download));
     warnings.extend(missing.iter().map(|name| format!("image {name} is missing: no control node has it")));

@@ -10,8 +10,9 @@
 //!
 //! The part `state` is a snapshot; each part `registry/…` is a file of the registry. A backup with volumes has format 5
 //! and ends with a part `volumes/VOLUME/NAMESPACE/CLAIM` for each, which is an archive of `dhow_volume`. A volume that
-//! could not be read has a part `skipped/VOLUME/NAMESPACE/CLAIM` instead, with the reason in UTF-8. Older versions detect
-//! from the format number that they cannot read it.
+//! could not be read has a part `skipped/VOLUME/NAMESPACE/CLAIM` instead, with the reason in UTF-8. If it failed midway,
+//! that part directly follows the unfinished archive, which no node accepts. Older versions detect from the format number
+//! that they cannot read it.
 
 use bytes::Bytes;
 use dhow_registry::Archive;
@@ -19,6 +20,7 @@ use dhow_store::Snapshot;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Cursor, Read, Write};
+use tracing::warn;
 
 const MAGIC: &[u8; 8] = b"DHOWIMG\n";
 
@@ -35,10 +37,13 @@ pub(crate) const STATE: &str = "state";
 pub(crate) const REGISTRY: &str = "registry/";
 
 /// The prefix of the names of volumes.
-pub(super) const VOLUMES: &str = "volumes/";
+const VOLUMES: &str = "volumes/";
 
 /// The prefix of the names of volumes that the backup lacks.
-pub(super) const SKIPPED: &str = "skipped/";
+const SKIPPED: &str = "skipped/";
+
+/// The reason of a skipped volume that its user has deleted, which is no failure. Part of the format.
+pub(super) const DELETED: &str = "it was deleted before its data was read";
 
 /// A longer reason for a skipped volume is cut off when it is read.
 const REASON_BYTES_MAX: u64 = 4096;
@@ -51,15 +56,12 @@ const NAME_BYTES_MAX: u32 = 4096;
 /// The pieces of a volume's archive.
 pub(super) type Pieces = Box<dyn Iterator<Item = Result<Bytes, String>> + Send>;
 
-/// Receives the description of each skipped volume.
-pub(super) type OnSkip = Box<dyn Fn(String) + Send>;
-
 /// The volumes to write to a backup.
 #[derive(Default)]
 pub(crate) struct Volumes {
     pub(super) archives: Vec<(VolumeName, Pieces)>,
-    /// If set, a volume that fails before its first piece is skipped, and does not fail the backup.
-    pub(super) on_skip: Option<OnSkip>,
+    /// Whether a volume that fails is recorded as skipped. Otherwise it fails the backup.
+    pub(super) may_skip: bool,
 }
 
 /// Identifies a volume in a backup.
@@ -75,7 +77,7 @@ pub struct VolumeName {
 
 impl VolumeName {
     /// Returns `None` for a part that has another prefix.
-    pub(super) fn of_part(name: &str, prefix: &str) -> Option<Self> {
+    fn of_part(name: &str, prefix: &str) -> Option<Self> {
         let mut names = name.strip_prefix(prefix)?.splitn(3, '/').map(str::to_owned);
         Some(Self { volume: names.next()?, namespace: names.next()?, claim: names.next()? })
     }
@@ -125,20 +127,33 @@ pub(crate) fn write(
         }
     }
     for (name, pieces) in volumes.archives {
-        let mut pieces = pieces.peekable();
-        if let (Some(Err(why)), Some(on_skip)) = (pieces.peek(), &volumes.on_skip) {
-            on_skip(format!("{name}: {why}"));
-            let mut part = PartWriter::begin(out, &name.part(SKIPPED))?;
-            part.write(why.as_bytes())?;
-            part.end()?;
-            continue;
+        let Some(why) = write_volume(out, &name, pieces)? else { continue };
+        if !volumes.may_skip && why != DELETED {
+            return Err(io::Error::other(format!("{name}: {why}")));
         }
-        let mut part = PartWriter::begin(out, &name.part(VOLUMES))?;
-        pieces.try_for_each(|piece| part.write(&piece.map_err(|why| io::Error::other(format!("{name}: {why}")))?))?;
+        warn!(volume = %name, why, "a backup skips a volume");
+        let mut part = PartWriter::begin(out, &name.part(SKIPPED))?;
+        part.write(why.as_bytes())?;
         part.end()?;
     }
     out.write_all(&0u32.to_le_bytes())?;
     out.flush()
+}
+
+/// Writes as much of an archive as there is. Returns the reason if that is not all.
+fn write_volume(out: &mut impl Write, name: &VolumeName, pieces: Pieces) -> io::Result<Option<String>> {
+    let mut pieces = pieces.peekable();
+    if let Some(Err(why)) = pieces.peek() {
+        return Ok(Some(why.clone()));
+    }
+    let mut part = PartWriter::begin(out, &name.part(VOLUMES))?;
+    for piece in pieces {
+        match piece {
+            Ok(piece) => part.write(&piece)?,
+            Err(why) => return part.end().map(|()| Some(why)),
+        }
+    }
+    part.end().map(|()| None)
 }
 
 struct PartWriter<'a, W> {
@@ -182,13 +197,16 @@ impl<R: Read> Backup<R> {
     pub(crate) fn open(mut input: R) -> io::Result<Self> {
         let mut head = Vec::with_capacity(16);
         input.by_ref().take(16).read_to_end(&mut head)?;
-        let has_format = |format: u32| head.starts_with(MAGIC) && head.get(8..12) == Some(&format.to_le_bytes());
-        let has_volumes = has_format(WITH_VOLUMES);
-        Ok(if has_volumes || has_format(PARTS) {
-            Backup::Parts(Parts { part: Part { input, left: 0, crc: 0, ended: true }, has_volumes })
-        } else {
-            Backup::Snapshot(Cursor::new(head).chain(input))
-        })
+        match head.strip_prefix(MAGIC).and_then(|rest| rest.first_chunk().copied()).map(u32::from_le_bytes) {
+            Some(format @ (PARTS | WITH_VOLUMES)) => {
+                let part = Part { input, left: 0, crc: 0, ended: true };
+                Ok(Backup::Parts(Parts { part, has_volumes: format == WITH_VOLUMES }))
+            }
+            Some(format) if format > WITH_VOLUMES => Err(io::Error::other(format!(
+                "the backup has format {format}, but this version reads {WITH_VOLUMES}: run a newer dhow"
+            ))),
+            _ => Ok(Backup::Snapshot(Cursor::new(head).chain(input))),
+        }
     }
 }
 
@@ -196,24 +214,19 @@ impl<R: Read> Backup<R> {
 pub struct VolumeReader<R>(Parts<R>);
 
 impl<R: Read> VolumeReader<R> {
-    /// Fails if the backup has no volumes.
-    pub fn open(input: R) -> io::Result<Self> {
-        match Backup::open(input)? {
-            Backup::Parts(parts) if parts.has_volumes => Ok(Self(parts)),
-            _ => Err(io::Error::other("the backup has no volumes: only `dhow backup --volumes` includes them")),
-        }
+    /// Returns `None` if the backup has no volumes.
+    pub fn open(input: R) -> io::Result<Option<Self>> {
+        Ok(match Backup::open(input)? {
+            Backup::Parts(parts) if parts.has_volumes => Some(Self(parts)),
+            _ => None,
+        })
     }
 
-    /// Returns the next volume.
+    /// Returns the next entry. If it has the name of the one before, that archive is unfinished, and this says why.
     pub fn next_volume(&mut self) -> io::Result<Option<(VolumeName, VolumePart<impl Read>)>> {
-        while let Some((name, part)) = self.0.next()? {
-            if let Some(name) = VolumeName::of_part(&name, SKIPPED) {
-                let mut why = Vec::new();
-                part.take(REASON_BYTES_MAX).read_to_end(&mut why)?;
-                return Ok(Some((name, VolumePart::Skipped(String::from_utf8_lossy(&why).into_owned()))));
-            }
-            if let Some(name) = VolumeName::of_part(&name, VOLUMES) {
-                return Ok(Some((name, VolumePart::Archive(&mut self.0.part))));
+        while let Some((name, _)) = self.0.next()? {
+            if name != STATE && !name.starts_with(REGISTRY) {
+                return VolumePart::of(&name, &mut self.0.part).map(Some);
             }
         }
         Ok(None)
@@ -226,6 +239,23 @@ pub enum VolumePart<R> {
     Archive(R),
     /// The reason why the backup lacks its data.
     Skipped(String),
+    /// The backup lacks its data because its user had deleted it.
+    Deleted,
+}
+
+impl<R: Read> VolumePart<R> {
+    /// Interprets a part that is neither the state nor a file of the registry.
+    pub(super) fn of(name: &str, content: R) -> io::Result<(VolumeName, Self)> {
+        if let Some(name) = VolumeName::of_part(name, VOLUMES) {
+            return Ok((name, Self::Archive(content)));
+        }
+        let unknown = || format!("the backup has a part `{name}` that this version does not support: run a newer dhow");
+        let name = VolumeName::of_part(name, SKIPPED).ok_or_else(|| io::Error::other(unknown()))?;
+        let mut why = Vec::new();
+        content.take(REASON_BYTES_MAX).read_to_end(&mut why)?;
+        let why = String::from_utf8_lossy(&why).into_owned();
+        Ok((name, if why == DELETED { Self::Deleted } else { Self::Skipped(why) }))
+    }
 }
 
 pub(crate) struct Parts<R> {

@@ -1,15 +1,20 @@
 //! Creates a data directory from a backup (`dhow restore`).
 
-use crate::backup::file::{Backup, REGISTRY, SKIPPED, STATE, VOLUMES, VolumeName};
+use crate::backup::file::VolumeName;
+use crate::backup::verify::{self, Contents};
+use crate::backup::volumes::volume_kind;
+use crate::clock::now;
 use crate::error::ServerError;
-use crate::images::{self, IMAGES};
 use crate::membership::member::FOUNDER;
 use crate::pki::StoreKeys;
+use dhow_controllers::VolumeData;
+use dhow_state::Object;
 use dhow_store::{Encryption, SnapshotError};
 use dhow_types::Revision;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// What a backup has brought back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +73,7 @@ fn restore_erased(
     let keys = StoreKeys::open(&making, key_file)?;
     let encryption = keys.encryption.clone();
     let made = |making: &Path| {
-        let restored = unpack(Backup::open(file).map_err(SnapshotError::Read)?, making, encryption)?;
+        let restored = unpack(file, making, encryption)?;
         let parent = data_dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let in_place = || {
             sync_all(making)?;
@@ -107,57 +112,31 @@ fn sync_all(dir: &Path) -> io::Result<()> {
 
 const STORE: &str = "store";
 
-fn unpack(backup: Backup<impl Read>, data_dir: &Path, encryption: Encryption) -> Result<Restored, SnapshotError> {
-    let mut records = Vec::new();
-    let mut restore_state = |snapshot: &mut dyn Read| {
-        dhow_store::restore_and_inspect(
-            snapshot,
-            &data_dir.join(STORE),
-            (FOUNDER, Some(encryption.clone())),
-            |object| {
-                if &*object.key.resource == IMAGES {
-                    records.push(object.tree());
-                }
-            },
-        )
-    };
-    let registry = data_dir.join("registry");
-    let (mut volumes, mut skipped_volumes) = (0, Vec::new());
-    let (state, images) = match backup {
-        Backup::Snapshot(mut snapshot) => (Some(restore_state(&mut snapshot)?), 0),
-        Backup::Parts(mut parts) => {
-            let (mut state, mut images) = (None, 0);
-            while let Some((name, mut part)) = parts.next().map_err(SnapshotError::Read)? {
-                match name.strip_prefix(REGISTRY) {
-                    Some(file) => {
-                        dhow_registry::unpack(&registry, file, &mut part).map_err(SnapshotError::Read)?;
-                        images += usize::from(file.contains("/_tags/"));
-                    }
-                    None if name == STATE && state.is_none() => state = Some(restore_state(&mut part)?),
-                    None if VolumeName::of_part(&name, VOLUMES).is_some() => volumes += 1,
-                    None => {
-                        let skipped = VolumeName::of_part(&name, SKIPPED);
-                        skipped_volumes.push(skipped.ok_or_else(|| SnapshotError::Read(unknown(&name)))?);
-                    }
-                }
-            }
-            (state, images)
+fn unpack(backup: &mut dyn Read, data_dir: &Path, encryption: Encryption) -> Result<Restored, SnapshotError> {
+    let (mut state, Contents { images, missing_images, volumes, .. }) =
+        verify::read(backup, Some(encryption.clone()), Some(&data_dir.join("registry")))?;
+    let skipped_volumes: Vec<_> = volumes.lacking.into_iter().map(|(name, _)| name).chain(volumes.deleted).collect();
+    let resource = volume_kind().resource();
+    for volume in state.objects.iter_mut().filter(|object| *object.key.resource == *resource) {
+        if skipped_volumes.iter().any(|name| *name.volume == *volume.key.name) {
+            assume_data(volume);
         }
-    };
-    let state = state.ok_or_else(|| SnapshotError::Read(io::Error::other("the backup has no state")))?;
-    Ok(Restored {
-        objects: state.objects,
-        snapshot: state.snapshot,
-        revision: state.revision,
-        images,
-        volumes,
-        skipped_volumes,
-        missing_images: images::missing_in(&registry, &records),
-    })
+    }
+    let dhow_store::Restored { objects, snapshot, revision } =
+        state.restore(&data_dir.join(STORE), FOUNDER, Some(encryption))?;
+    let volumes = volumes.restorable.len();
+    Ok(Restored { objects, snapshot, revision, images, missing_images, volumes, skipped_volumes })
 }
 
-fn unknown(part: &str) -> io::Error {
-    io::Error::other(format!("the backup has a part `{part}` that this version does not support: run a newer dhow"))
+/// Keeps nodes from creating an empty directory for a skipped volume, whose node may have failed before it reported its
+/// first use. A replicated volume confirms no write before its record says that it has data.
+fn assume_data(volume: &mut Arc<Object>) {
+    if VolumeData::of(volume).is_some_and(|data| data.source.is_unused && !data.has_record) {
+        let mut tree = volume.tree();
+        VolumeData::mark_created(&mut tree, now());
+        let marked = Object::restore(volume.key.clone(), volume.revision, tree.to_string().into());
+        *volume = Arc::new(marked.expect("an annotation keeps an object well-formed"));
+    }
 }
 
 #[cfg(test)]

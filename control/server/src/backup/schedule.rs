@@ -11,6 +11,7 @@ use dhow_api::{Tree, meta};
 use dhow_s3::Bucket;
 use dhow_state::Key;
 use dhow_types::Chain;
+use futures_util::TryStreamExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
@@ -70,37 +71,56 @@ async fn repeat<F: Future<Output = Result<(), String>>>(
 
 async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), String> {
     let (snapshot, writer) = (membership.store.replica.snapshot().await, backups.clone());
-    let written =
-        dhow_tasks::spawn_blocking(move || writer.write(snapshot, now())).await.map_err(|error| error.to_string())?;
+    let keys = Some(membership.store_keys.encryption.clone());
+    let written = dhow_tasks::spawn_blocking(move || writer.write(snapshot, now(), keys))
+        .await
+        .map_err(|error| error.to_string())?;
     let file = written.map_err(|error| format!("`{}`: {}", backups.dir.display(), Chain(&error)))?;
     info!(file = %file.display(), "wrote a backup of the state, without images");
     Ok(())
 }
 
+/// Fails only if it has left no new backup in the bucket: otherwise the retries would fill it.
 async fn upload(backups: &Backups, bucket: &Bucket, images: &Images, access: &VolumeAccess) -> Result<(), String> {
     // A node that is down must not prevent the backup of everything else.
     let found = if backups.config.volumes { find_patiently(access).await } else { Found::default() };
-    let (skip, skipped) = std::sync::mpsc::channel();
-    let on_skip: file::OnSkip = Box::new(move |why| drop(skip.send(why)));
     let (at, snapshot) = (now(), images.store.replica.snapshot().await);
     let (archive, _missing) = images::archive(images).await.map_err(|error| error.message)?;
     let folder = bucket.folder(&folder(&images.membership)?).map_err(|error| error.to_string())?;
-    let (name, mut pieces) =
-        (file_name(at), download::stream(snapshot, Some(archive), access.archives(found, Some(on_skip))));
+    let volumes = file::Volumes { archives: access.archives(found), may_skip: true };
+    let (name, mut pieces, mut crc) = (file_name(at), download::stream(snapshot, Some(archive), volumes), 0);
     let content = futures_util::stream::poll_fn(move |cx| pieces.poll_recv(cx));
+    let content = content.inspect_ok(|piece| crc = crc32c::crc32c_append(crc, piece));
     let bytes = folder.upload(&name, content).await.map_err(|error| error.to_string())?;
     let url = format!("{}/{name}", folder.url());
-    info!(url, bytes, "uploaded a backup");
-    backups.note_uploaded(at, &url, bytes);
-    let lacking: Vec<String> = skipped.try_iter().collect();
-    let lacking = (!lacking.is_empty()).then(|| describe_unavailable(&lacking));
-    let warning = lacking.map(|why| format!("the last uploaded backup is incomplete, so older ones are kept: {why}"));
-    images.store.health.report("uploading volumes", warning.clone());
-    if let Some(warning) = warning {
-        warn!("{warning}");
-        return Ok(());
+    let mut problems = Vec::new();
+    match s3::verify(&folder, &name, crc, images.membership.store_keys.encryption.clone()).await {
+        Ok(volumes) => {
+            info!(url, bytes, "uploaded a backup");
+            backups.note_uploaded(at, &url, bytes);
+            if !volumes.lacking.is_empty() {
+                problems.push(format!(
+                    "the last uploaded backup is incomplete: {}",
+                    describe_unavailable(&volumes.lacking)
+                ));
+            }
+            let mut catalog = std::mem::take(&mut *backups.catalog());
+            s3::record(&mut catalog, &name, volumes);
+            let pruned = s3::prune(&folder, &name, backups.config.kept, &access.with_data(), &mut catalog).await;
+            *backups.catalog() = catalog;
+            problems.extend(pruned.err().map(|why| format!("pruning the uploaded backups failed: {why}")));
+        }
+        Err(fault) => {
+            if matches!(fault, s3::Fault::Damaged(_)) && folder.delete(&name).await.is_ok() {
+                return Err(format!("{url} was damaged and has been deleted: {fault}"));
+            }
+            problems
+                .push(format!("reading {url} back failed, so it is unverified and older backups are kept: {fault}"));
+        }
     }
-    s3::prune(&folder, &name, backups.config.kept.max(1)).await.map_err(|error| error.to_string())
+    problems.iter().for_each(|problem| warn!("{problem}"));
+    images.store.health.report("verifying and pruning uploads", (!problems.is_empty()).then(|| problems.join("; ")));
+    Ok(())
 }
 
 async fn find_patiently(access: &VolumeAccess) -> Found {

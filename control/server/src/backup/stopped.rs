@@ -9,7 +9,7 @@ use crate::membership::member::{self, FOUNDER, MemberFile};
 use crate::membership::rebuild;
 use crate::pki::StoreKeys;
 use dhow_registry::Registry;
-use dhow_store::Stopped;
+use dhow_store::{Stopped, Verified};
 use dhow_types::Revision;
 use std::fs::{self, File};
 use std::io::{BufReader, Write};
@@ -80,7 +80,7 @@ impl StoppedNode {
     /// The images, as `NAME:TAG`, that the cluster has and this directory lacks.
     pub fn missing_images(&self) -> Vec<String> {
         let records: Vec<_> = self.store.state().list(IMAGES, None).map(|record| record.tree()).collect();
-        images::missing_in(&self.dir.join("registry"), &records)
+        images::missing_in(|file| self.dir.join("registry").join(file).exists(), &records)
     }
 
     /// Writes a backup. Blocks.
@@ -99,14 +99,15 @@ impl StoppedNode {
         let StoppedNode { dir, key_file, store, .. } = self;
         let backups =
             Backups::new(dir.join("backups"), BackupConfig { every: None, kept: usize::MAX, volumes: false }, None);
-        let backup = backups.write(store.snapshot(), now()).map_err(failed(&backups.dir))?;
+        let keys = StoreKeys::existing(&dir, key_file.as_deref())?;
+        let backup = backups.write(store.snapshot(), now(), keys.clone()).map_err(failed(&backups.dir))?;
         let making = unfinished(&dir);
         if making.exists() {
             fs::remove_dir_all(&making).map_err(failed(&making))?;
         }
         let snapshot = BufReader::new(File::open(&backup).map_err(failed(&backup))?);
-        let owner = (FOUNDER, StoreKeys::existing(&dir, key_file.as_deref())?);
-        let restored = dhow_store::restore_and_inspect(snapshot, &making.join(STORE), owner, |_| {});
+        let restored =
+            Verified::read(snapshot, keys.clone()).and_then(|state| state.restore(&making.join(STORE), FOUNDER, keys));
         let restored = restored.map_err(|source| ServerError::Restore { backup, source })?;
         let set_aside = install(&dir)?;
         Ok(Recovered { objects: restored.objects, revision: restored.snapshot, set_aside })

@@ -1,7 +1,7 @@
 //! Finds the volumes that a backup includes, and reads them from their nodes.
 
 use crate::admission::Admission;
-use crate::backup::file::{OnSkip, Pieces, VolumeName, Volumes};
+use crate::backup::file::{DELETED, Pieces, VolumeName};
 use crate::streams::{Streams, transfer};
 use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::status::ApiError;
@@ -11,12 +11,18 @@ use dhow_gate::write::{self as plan, Name};
 use dhow_replication::transfer::Source;
 use dhow_state::{Key, Object};
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Questions to nodes that are open at a time.
 pub(super) const CHECKS_MAX: usize = 16;
 /// Volumes that one message names.
 const LISTED_MAX: usize = 10;
+/// The time that a node has for its snapshot of a volume, enough for 1 TB at 50 MB/s. Then the volume is skipped.
+const FIRST_PIECE_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+/// The same for each further piece, so that a disk that hangs does not stop all backups.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The parts of the server that reach the volumes.
 #[derive(Clone)]
@@ -42,9 +48,9 @@ struct Available {
 }
 
 impl Found {
-    /// Describes each volume that cannot be read now.
-    pub(super) fn unavailable(&self) -> Vec<String> {
-        self.unavailable.iter().map(|(name, why)| format!("{name}: {why}")).collect()
+    /// The volumes that still exist and cannot be read now.
+    pub(super) fn unavailable(&self) -> Vec<(VolumeName, String)> {
+        self.unavailable.iter().filter(|(_, why)| why != DELETED).cloned().collect()
     }
 
     /// Describes the volumes that no backup includes.
@@ -55,8 +61,9 @@ impl Found {
 }
 
 /// Describes the volumes that cannot be read.
-pub(super) fn describe_unavailable(volumes: &[String]) -> String {
-    format!("{} of the volumes cannot be read: {}", volumes.len(), listed(volumes))
+pub(super) fn describe_unavailable(volumes: &[(VolumeName, String)]) -> String {
+    let volumes: Vec<_> = volumes.iter().map(|(name, why)| format!("{name}: {why}")).collect();
+    format!("{} of the volumes cannot be read: {}", volumes.len(), listed(&volumes))
 }
 
 fn listed(volumes: &[String]) -> String {
@@ -81,7 +88,10 @@ impl VolumeAccess {
         for checked in futures_util::stream::iter(checks).buffered(CHECKS_MAX).collect::<Vec<_>>().await {
             match checked {
                 Ok(available) => found.available.extend(available),
-                Err(why) => found.unavailable.push(why),
+                Err((name, why)) => {
+                    let why = self.explain(&name.volume, why).await;
+                    found.unavailable.push((name, why));
+                }
             }
         }
         found
@@ -108,21 +118,52 @@ impl VolumeAccess {
     }
 
     /// Returns the archives of the volumes, to be read on a blocking thread. Each is taken when its turn comes.
-    pub(super) fn archives(&self, found: Found, on_skip: Option<OnSkip>) -> Volumes {
-        let (streams, runtime) = (self.streams.clone(), tokio::runtime::Handle::current());
-        let archive = |Available { name, node, source }| {
-            let (streams, runtime, stop) = (streams.clone(), runtime.clone(), streams.store.stop.clone());
-            let export = async move { transfer::export(&streams, &node, source).await };
-            let mut pieces = Box::pin(futures_util::stream::once(export).try_flatten());
-            let pieces = std::iter::from_fn(move || {
-                let next = runtime.block_on(stop.or(pieces.next()));
-                next.unwrap_or_else(|| Some(Err("the control node is stopping".to_owned())))
-            });
-            (name, Box::new(pieces) as Pieces)
-        };
+    pub(super) fn archives(&self, found: Found) -> Vec<(VolumeName, Pieces)> {
         let failed = |(name, why)| (name, Box::new(std::iter::once(Err(why))) as Pieces);
-        let archives = found.unavailable.into_iter().map(failed).chain(found.available.into_iter().map(archive));
-        Volumes { archives: archives.collect(), on_skip }
+        let archive = |volume: Available| (volume.name.clone(), self.clone().archive(volume));
+        found.unavailable.into_iter().map(failed).chain(found.available.into_iter().map(archive)).collect()
+    }
+
+    fn archive(self, Available { name, node, source }: Available) -> Pieces {
+        let (streams, runtime) = (self.streams.clone(), tokio::runtime::Handle::current());
+        let (stalled, mut timeout) = (format!("node {node} has stopped sending; check its disk"), FIRST_PIECE_TIMEOUT);
+        let export = async move { transfer::export(&streams, &node, source).await };
+        let mut pieces = Box::pin(futures_util::stream::once(export).try_flatten());
+        Box::new(std::iter::from_fn(move || {
+            let next = async {
+                let next = tokio::time::timeout(std::mem::replace(&mut timeout, PIECE_TIMEOUT), pieces.next()).await;
+                match next.unwrap_or_else(|_| Some(Err(stalled.clone()))) {
+                    Some(Err(why)) => Some(Err(self.explain(&name.volume, why).await)),
+                    next => next,
+                }
+            };
+            let next = runtime.block_on(self.streams.store.stop.or(next));
+            next.unwrap_or_else(|| Some(Err("the control node is stopping".to_owned())))
+        }))
+    }
+
+    /// Returns the reason to record for a volume that has failed with `why`.
+    async fn explain(&self, volume: &str, why: String) -> String {
+        // Its node may have learned of a deletion before this member.
+        let _stale = self.streams.store.barrier().await;
+        let key = plan::key_of(volume_kind(), Name { namespace: "", name: volume });
+        let volume = self.streams.store.replica.state().get(&key).cloned();
+        if volume.is_none_or(|volume| self.is_deleted(&volume)) { DELETED.to_owned() } else { why }
+    }
+
+    /// Whether a volume only waits for its removal.
+    fn is_deleted(&self, volume: &Object) -> bool {
+        let goes_with_claim = volume.part("spec.persistentVolumeReclaimPolicy") == "Delete"
+            && volume.part("spec.claimRef.uid").is_string();
+        (volume.index.deleting || goes_with_claim) && self.name_of(volume).claim.is_empty()
+    }
+
+    /// The names of the PersistentVolumes that are known to have data on the nodes' disks.
+    pub(super) fn with_data(&self) -> BTreeSet<String> {
+        let mut all: Vec<_> =
+            self.streams.store.replica.state().list(&volume_kind().resource(), None).cloned().collect();
+        all.retain(|it| VolumeData::of(it).is_some_and(|data| !data.source.is_unused) && !self.is_deleted(it));
+        all.iter().map(|volume| volume.key.name.to_string()).collect()
     }
 
     /// Names a released volume without its former claim: a new claim may have the same name.

@@ -3,7 +3,7 @@
 
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{
-    Alone, Config, DataKey, Encryption, ImageError, OpenError, Replica, SnapshotError, restore, restore_and_inspect,
+    Alone, Config, DataKey, Encryption, ImageError, OpenError, Replica, SnapshotError, Verified, restore,
 };
 use std::fs;
 use std::path::Path;
@@ -119,12 +119,15 @@ async fn a_backup_is_encrypted_and_holds_its_key_unless_that_is_kept_apart() {
         assert_eq!(backup.windows(32).any(|part| part == key.as_bytes()), !is_apart);
         if is_apart {
             for encryption in [None, Some(with(&[&other]))] {
-                let refused = restore_and_inspect(&backup[..], &at("new"), (1, encryption), |_| {}).unwrap_err();
+                let refused = Verified::read(&backup[..], encryption).unwrap_err();
                 let SnapshotError::Image(ImageError::NoKey(missing)) = refused else { panic!("{refused}") };
                 assert_eq!(missing, key.id());
                 assert!(!at("new").exists());
             }
-            restore_and_inspect(&backup[..], &at("new"), (1, Some(with(&[&key]))), |_| {}).unwrap();
+            Verified::read(&backup[..], Some(with(&[&key])))
+                .unwrap()
+                .restore(&at("new"), 1, Some(with(&[&key])))
+                .unwrap();
             assert_eq!(leaks(&at("new")), [""; 0]);
         } else {
             restore(&backup[..], &at("new"), 1).unwrap();
@@ -135,6 +138,6 @@ async fn a_backup_is_encrypted_and_holds_its_key_unless_that_is_kept_apart() {
         let mut bad = backup.clone();
         let last = bad.len() - 200;
         bad[last] ^= 1;
-        assert!(restore_and_inspect(&bad[..], &at("bad"), (1, Some(with(&[&key]))), |_| {}).is_err());
+        assert!(Verified::read(&bad[..], Some(with(&[&key]))).is_err());
     }
 }

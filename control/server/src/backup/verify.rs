@@ -1,0 +1,152 @@
+//! Reads and checks a whole backup. Restores and verifications share this code, so they accept the same backups.
+
+use crate::backup::file::{Backup, REGISTRY, STATE, VolumeName, VolumePart, VolumeReader};
+use crate::error::ServerError;
+use crate::images::{self, IMAGES};
+use crate::pki::StoreKeys;
+use dhow_store::{Encryption, SnapshotError, Verified};
+use dhow_types::Revision;
+use dhow_volume::CopyError;
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::path::Path;
+
+/// What a backup can restore.
+#[derive(Debug)]
+pub struct Contents {
+    pub objects: usize,
+    pub revision: Revision,
+    /// The number of tags in the cluster's registry.
+    pub images: usize,
+    /// The images, as `NAME:TAG`, that the cluster had and the backup does not.
+    pub missing_images: Vec<String>,
+    pub volumes: VolumeList,
+}
+
+/// The volumes of a backup.
+#[derive(Debug, Default)]
+pub struct VolumeList {
+    pub restorable: Vec<VolumeName>,
+    /// Those without usable data, each with the reason.
+    pub lacking: Vec<(VolumeName, String)>,
+    /// Those without data because their users had deleted them.
+    pub deleted: Vec<VolumeName>,
+}
+
+/// Makes the checks of a restore, and writes nothing. `key_file` names the keys if they are kept apart. Blocks.
+pub fn verify(input: &mut dyn Read, key_file: Option<&Path>) -> Result<Contents, ServerError> {
+    let encryption = key_file.map(|file| StoreKeys::existing(Path::new(""), Some(file))).transpose()?;
+    verify_with(input, encryption.flatten())
+}
+
+pub(super) fn verify_with(input: &mut dyn Read, encryption: Option<Encryption>) -> Result<Contents, ServerError> {
+    read(input, encryption, None).map(|(_, contents)| contents).map_err(ServerError::Verify)
+}
+
+/// Checks a backup and returns its state. Unpacks its images if `registry` names a directory for them.
+pub(super) fn read(
+    input: &mut dyn Read,
+    encryption: Option<Encryption>,
+    registry: Option<&Path>,
+) -> Result<(Verified, Contents), SnapshotError> {
+    let (mut state, mut tags, mut volumes) = (None, BTreeSet::new(), VolumeList::default());
+    match Backup::open(input).map_err(SnapshotError::Read)? {
+        Backup::Snapshot(snapshot) => state = Some(Verified::read(snapshot, encryption)?),
+        Backup::Parts(mut parts) => {
+            while let Some((name, part)) = parts.next().map_err(SnapshotError::Read)? {
+                if name == STATE && state.is_none() {
+                    state = Some(Verified::read(part, encryption.clone())?);
+                    continue;
+                }
+                let file = name.strip_prefix(REGISTRY);
+                tags.extend(file.filter(|file| file.contains("/_tags/")).map(str::to_owned));
+                let checked = match (file, registry) {
+                    (Some(file), Some(registry)) => dhow_registry::unpack(registry, file, part),
+                    (Some(file), None) => dhow_registry::verify(file, part),
+                    (None, _) => VolumePart::of(&name, part).and_then(|(name, part)| volumes.add(name, part)),
+                };
+                checked.map_err(SnapshotError::Read)?;
+            }
+        }
+    }
+    let state = state.ok_or_else(|| SnapshotError::Read(io::Error::other("the backup has no state")))?;
+    let records: Vec<_> = state.objects.iter().filter(|it| &*it.key.resource == IMAGES).map(|it| it.tree()).collect();
+    let missing_images = images::missing_in(|file| tags.contains(file), &records);
+    let (objects, revision) = (state.objects.len(), state.revision);
+    Ok((state, Contents { objects, revision, images: tags.len(), missing_images, volumes }))
+}
+
+impl VolumeList {
+    /// Checks the volumes of a backup, which needs no key. Stops once `skipped_max` have been skipped. Blocks.
+    pub fn read(input: &mut dyn Read, skipped_max: usize) -> io::Result<Self> {
+        let (mut list, mut skipped) = (Self::default(), 0);
+        let Some(mut reader) = VolumeReader::open(input)? else { return Ok(list) };
+        while skipped < skipped_max {
+            let Some((name, part)) = reader.next_volume()? else { break };
+            skipped += usize::from(matches!(part, VolumePart::Skipped(_)));
+            list.add(name, part)?;
+        }
+        Ok(list)
+    }
+
+    fn add(&mut self, name: VolumeName, part: VolumePart<impl Read>) -> io::Result<()> {
+        // The entry of a volume that failed midway replaces its archive.
+        self.restorable.pop_if(|last| *last == name);
+        self.lacking.pop_if(|(last, _)| *last == name);
+        match part {
+            VolumePart::Skipped(why) => self.lacking.push((name, why)),
+            VolumePart::Deleted => self.deleted.push(name),
+            VolumePart::Archive(mut archive) => match dhow_volume::verify_archive(&mut archive) {
+                Err(CopyError::Io(error)) => return Err(error),
+                // If the backup itself is damaged, the checksum at the end of the part fails.
+                Err(error) => self.lacking.push((name, error.to_string())),
+                Ok(()) if archive.read(&mut [0])? == 0 => self.restorable.push(name),
+                Ok(()) => self.lacking.push((name, "data follows the archive".to_owned())),
+            },
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::file::{self, DELETED, Pieces, Volumes};
+    use bytes::Bytes;
+    use dhow_store::{Alone, Config, Replica};
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn a_bad_volume_costs_only_itself() {
+        let [store, files] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let config = Config::new(store.path().join("store"));
+        let replica = tokio::task::spawn_blocking(|| Replica::open(config, Arc::new(Alone))).await.unwrap().unwrap();
+        std::fs::write(files.path().join("file"), [1; 1000]).unwrap();
+        let mut archive = Vec::new();
+        dhow_volume::write_archive(files.path(), &mut archive, dhow_volume::Limits::new(u64::MAX)).unwrap();
+        let (half, whole) = (|| Ok(Bytes::copy_from_slice(&archive[..500])), || Ok(Bytes::from(archive.clone())));
+        let failed = |why: &str| Err(why.to_owned());
+        let name = |volume: &str| VolumeName { volume: volume.into(), namespace: String::new(), claim: String::new() };
+        for (pieces, want) in [
+            (vec![failed("down")], Some("down")),
+            (vec![half(), failed("down")], Some("down")),
+            (vec![whole(), failed("down")], Some("down")),
+            (vec![half()], Some("the volume's archive is damaged")),
+            (vec![whole(), half()], Some("data follows the archive")),
+            (vec![failed(DELETED)], None),
+            (vec![half(), failed(DELETED)], None),
+        ] {
+            let archives = [("a", vec![whole()]), ("bad", pieces), ("z", vec![whole()])];
+            let archives = archives.map(|(volume, pieces)| (name(volume), Box::new(pieces.into_iter()) as Pieces));
+            let (mut backup, volumes) = (Vec::new(), Volumes { archives: archives.into(), may_skip: want.is_some() });
+            file::write(&mut backup, replica.snapshot().await, None, volumes).unwrap();
+            let found = verify(&mut &backup[..], None).unwrap().volumes;
+            assert_eq!(found.restorable, [name("a"), name("z")]);
+            assert_eq!(found.lacking, Vec::from_iter(want.map(|why| (name("bad"), why.to_owned()))));
+            assert_eq!(found.deleted.is_empty(), want.is_some());
+            *backup.iter_mut().nth_back(500).unwrap() ^= 1;
+            verify(&mut &backup[..], None).unwrap_err();
+        }
+        replica.close().await;
+    }
+}
