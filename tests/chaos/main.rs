@@ -15,7 +15,8 @@ fn a_cluster_survives_a_minute_of_faults() {
         Err(Missing::Namespaces) => return skip_unsupported(Capability::Namespaces),
         Err(Missing::Nftables) => return skip_unsupported(Capability::Nftables),
     }
-    let options = Options { seed: SEED, minutes: 1, volumes: false, binary: Some(env!("CARGO_BIN_EXE_dhow").into()) };
+    let binary = Some(env!("CARGO_BIN_EXE_dhow").into());
+    let options = Options { seed: SEED, minutes: 1, volumes: false, only: Vec::new(), target: None, binary };
     if let Err(error) = chaos::run(&options, |line| eprintln!("{line}")) {
         panic!("{error:#}");
     }

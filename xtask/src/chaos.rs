@@ -3,11 +3,14 @@
 //! [`schedule`] derives the [`fault`]s from a seed, and [`verdict`] judges the API's responses; both are pure.
 //! [`testbed`] connects the [`machine`]s and injects the faults. [`setup`] starts the cluster, [`load`] keeps it busy,
 //! [`ledger`] runs a database on it, [`checks`] polls it, and [`trial`] puts the steps in order.
+//! [`volumes`] replaces the schedule by scenarios for a replicated volume, some of them with a faulty [`disk`].
 //!
 //! **Invariants.** The machine's network, mounts and clock never change. No process outlives the run.
 
+mod acknowledged;
 mod api;
 mod checks;
+mod disk;
 mod fault;
 mod journal;
 mod ledger;
@@ -20,6 +23,7 @@ mod setup;
 mod testbed;
 mod trial;
 mod verdict;
+mod volumes;
 
 use anyhow::{Context as _, bail};
 use std::path::PathBuf;
@@ -27,11 +31,13 @@ use std::path::PathBuf;
 use crate::cargo;
 pub use api::{Api, CONFIG_MAPS, MEMBERS};
 pub use checks::{Cluster, Probe};
-pub use fault::{AGENTS, Direction, Fault, FaultKind, Host, Peers, SERVERS};
+pub use fault::{AGENTS, Direction, DiskFault, Fault, FaultKind, Host, Peers, Protocol, SERVERS};
 use journal::Journal;
 pub use machine::Paths;
 pub use requirements::{Missing, check_requirements};
 pub use testbed::Testbed;
+use trial::Program;
+pub use volumes::{Role, Scenario};
 
 /// The parameters of a run.
 #[derive(Debug, clap::Args)]
@@ -42,9 +48,15 @@ pub struct Options {
     /// Length of the schedule. Starting the cluster and the final checks take additional time.
     #[arg(long, value_name = "M", value_parser = clap::value_parser!(u64).range(1..=MINUTES_MAX))]
     pub minutes: u64,
-    /// Aims the faults at the nodes of the replicated volume, mostly at its primary.
+    /// Aims faults and an operator's actions at a replicated volume. Each scenario runs at least once.
     #[arg(long)]
     pub volumes: bool,
+    /// Runs only these scenarios.
+    #[arg(long, value_name = "SCENARIO", value_delimiter = ',', requires = "volumes")]
+    pub only: Vec<Scenario>,
+    /// Aims every scenario at this node of the volume, instead of at both in turn.
+    #[arg(long, value_name = "ROLE", requires = "volumes")]
+    pub target: Option<Role>,
     /// Uses this binary instead of building one.
     #[arg(long, value_name = "FILE")]
     pub binary: Option<PathBuf>,
@@ -55,8 +67,11 @@ const MINUTES_MAX: u64 = 120;
 
 /// Runs one schedule, and keeps the logs unless every check passes.
 pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
-    let Options { seed, minutes, volumes, binary } = options;
+    let Options { seed, minutes, volumes, only, target, binary } = options;
     let faketime = check_requirements()?;
+    if *volumes && !requirements::is_installed("kubectl") {
+        bail!(Missing::Tool("kubectl"));
+    }
     let binary = match binary {
         Some(path) => path.canonicalize().with_context(|| format!("finding `{}`", path.display()))?,
         None => cargo::build("release")?,
@@ -65,12 +80,17 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
     std::fs::create_dir_all(dir.parent().context("the directory has a parent")?)?;
     std::fs::create_dir(&dir).with_context(|| format!("creating `{}`", dir.display()))?;
     let journal = Journal::create(&dir.join("chaos.log"), &say)?;
-    journal.note(&format!("seed {seed}; logs in {}; schedule:", dir.display()));
-    let plan = if *volumes { schedule::plan_for_volume } else { schedule::plan };
-    let episodes = plan(*seed, std::time::Duration::from_secs(minutes * 60));
-    episodes.iter().for_each(|episode| journal.note(&format!("  {episode}")));
+    journal.note(&format!("seed {seed}; logs in {}", dir.display()));
+    let length = std::time::Duration::from_secs(minutes * 60);
+    let program = if *volumes {
+        Program::Volumes(volumes::Plan { seed: *seed, length, only: only.clone(), target: *target })
+    } else {
+        let episodes = schedule::plan(*seed, length);
+        episodes.iter().for_each(|episode| journal.note(&format!("  {episode}")));
+        Program::Cluster(episodes)
+    };
 
-    let failures = trial::run(&Paths { dir: dir.clone(), binary, faketime }, &episodes, &journal)?;
+    let failures = trial::run(&Paths { dir: dir.clone(), binary, faketime }, &program, &journal)?;
     if !failures.is_empty() {
         bail!("seed {seed} failed:\n- {}\nthe logs are in {}", failures.join("\n- "), dir.display());
     }

@@ -1,9 +1,9 @@
-//! Calls the cluster from the bridge's namespace, with `curl` and the `dhow` CLI.
+//! Calls the cluster from the bridge's namespace, with `curl`, `kubectl` and the `dhow` CLI.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 use std::sync::Arc;
 
 use super::fault::Host;
@@ -77,10 +77,28 @@ impl Api {
     }
 
     pub fn cli(&self, kubeconfig: &Path, args: &[&str]) -> anyhow::Result<String> {
+        output(self.client(kubeconfig).arg(&self.binary).args(args), "")
+            .with_context(|| format!("running `dhow {}`", args.join(" ")))
+    }
+
+    /// Runs a line of `dhow` or `kubectl` in the run's directory, and returns its output and its warnings.
+    pub(super) fn command_line(&self, kubeconfig: &Path, line: &str) -> anyhow::Result<String> {
+        let (program, args) = line.split_once(' ').context("the command has no arguments")?;
+        let program = if program == "dhow" { &self.binary } else { Path::new(program) };
+        let mut command = self.client(kubeconfig);
+        command.args(["env", "--chdir"]).arg(&self.dir).arg(program).args(args.split(' '));
+        let Output { status, stdout, stderr } = command.output()?;
+        let printed = String::from_utf8_lossy(&[stdout, stderr].concat()).trim().to_owned();
+        ensure!(status.success(), "running `{line}`: {printed} ({status})");
+        Ok(printed)
+    }
+
+    /// Returns a command that runs its arguments with a time limit, as a client of the cluster.
+    fn client(&self, kubeconfig: &Path) -> Command {
         let mut command = self.hub.command("timeout");
-        command.args(["--foreground", "--signal=KILL", CLI_TIMEOUT_S]).arg(&self.binary).args(args);
+        command.args(["--foreground", "--signal=KILL", CLI_TIMEOUT_S, "setpriv", "--pdeathsig", "KILL", "--"]);
         command.env("KUBECONFIG", kubeconfig).env("HOME", &self.dir);
-        output(&mut command, "").with_context(|| format!("running `dhow {}`", args.join(" ")))
+        command
     }
 
     fn curl(&self, url: &str) -> Command {

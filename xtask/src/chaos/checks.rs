@@ -43,7 +43,7 @@ impl Cluster {
         mut attempt: impl FnMut(&Api) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
         loop {
-            self.testbed.check_alive()?;
+            self.testbed.tend()?;
             match attempt(&self.api) {
                 Err(_) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
                 result => return result,
@@ -54,7 +54,7 @@ impl Cluster {
     /// Sleeps, but fails as soon as a process exits.
     pub(super) fn idle_until(&mut self, end: Instant) -> anyhow::Result<()> {
         while let Some(rest) = end.checked_duration_since(Instant::now()) {
-            self.testbed.check_alive()?;
+            self.testbed.tend()?;
             std::thread::sleep(rest.min(POLL_INTERVAL));
         }
         Ok(())

@@ -60,10 +60,30 @@ pub enum FaultKind {
     /// SIGSTOP, and SIGCONT at the end.
     Stop,
     Partition(Peers, Direction),
+    /// All packets of one protocol are lost, in both directions.
+    Blocked(Protocol),
     FullDisk,
+    Disk(DiskFault),
     ClockJump {
         hours: i32,
     },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    Tcp,
+    Udp,
+}
+
+/// A fault of the disk that holds an agent's volumes. Reads are not affected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskFault {
+    Slow,
+    /// Writes and syncs return only when the fault ends.
+    Hung,
+    HungSyncs,
+    FailingWrites,
+    FailingSyncs,
 }
 
 /// The other side of a partition.
@@ -90,9 +110,13 @@ pub(super) struct Route {
 }
 
 impl Fault {
-    /// Returns the routes on which this fault drops all packets.
+    /// Returns the routes on which this fault drops packets.
     pub(super) fn blocked_routes(self) -> Vec<Route> {
-        let FaultKind::Partition(peers, direction) = self.kind else { return Vec::new() };
+        let (peers, direction) = match self.kind {
+            FaultKind::Partition(peers, direction) => (peers, direction),
+            FaultKind::Blocked(_) => (Peers::Everybody, Direction::Both),
+            _ => return Vec::new(),
+        };
         let is_total = peers == Peers::Everybody;
         let others = Host::all().filter(|other| *other != self.host && (is_total || other.is_server()));
         let mut routes = Vec::new();
@@ -115,6 +139,13 @@ impl fmt::Display for Fault {
             FaultKind::Kill => write!(f, "{host} is killed"),
             FaultKind::Stop => write!(f, "{host} is stopped"),
             FaultKind::FullDisk => write!(f, "{host} has a full disk"),
+            FaultKind::Disk(DiskFault::Slow) => write!(f, "{host} has a slow disk"),
+            FaultKind::Disk(DiskFault::Hung) => write!(f, "{host}'s disk hangs"),
+            FaultKind::Disk(DiskFault::HungSyncs) => write!(f, "{host}'s syncs hang"),
+            FaultKind::Disk(DiskFault::FailingWrites) => write!(f, "{host}'s writes fail"),
+            FaultKind::Disk(DiskFault::FailingSyncs) => write!(f, "{host}'s syncs fail"),
+            FaultKind::Blocked(Protocol::Tcp) => write!(f, "{host} has no TCP"),
+            FaultKind::Blocked(Protocol::Udp) => write!(f, "{host} has no UDP"),
             FaultKind::ClockJump { hours } if hours % 24 == 0 => {
                 write!(f, "{host}'s clock jumps {:+} days", hours / 24)
             }

@@ -5,6 +5,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use super::acknowledged::Acknowledged;
 use super::api::{Api, CONFIG_MAPS, DEPLOYMENT};
 use super::fault::{AGENTS, Host, SERVERS};
 use super::ledger;
@@ -26,10 +27,10 @@ const BALLAST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Background threads, which also stop when this value is dropped.
 pub(super) struct Load {
-    /// One for each server, so that a server that hangs does not delay the writes to the others.
-    writers: Vec<Repeater<String>>,
-    rows: Vec<Repeater<usize>>,
-    rollouts: Repeater<()>,
+    pub(super) config_maps: Acknowledged<String>,
+    pub(super) rows: Acknowledged<usize>,
+    /// Each host has its own writer, so that one that hangs does not delay the writes to the others.
+    threads: Vec<Repeater>,
 }
 
 /// The acknowledged writes of a run.
@@ -40,21 +41,25 @@ pub(super) struct Written {
 
 impl Load {
     pub(super) fn start(api: &Api) -> Self {
-        let writer = |server: Host| {
-            Repeater::start(api, WRITE_INTERVAL, move |api, round| write(api, server, format!("{server}-{round}")))
-        };
-        let row_writer =
-            |agent| Repeater::start(api, ROW_INTERVAL, move |api, round| ledger::append(api, agent, round));
-        let rows = (0..AGENTS.len()).map(row_writer).collect();
-        Self { writers: SERVERS.map(writer).into(), rows, rollouts: Repeater::start(api, ROLLOUT_INTERVAL, roll_out) }
+        let (config_maps, rows) = (Acknowledged::default(), Acknowledged::default());
+        // Rollouts may fail during a fault.
+        let mut threads = vec![Repeater::start(api, ROLLOUT_INTERVAL, |api, round| drop(roll_out(api, round)))];
+        for server in SERVERS {
+            let names = config_maps.clone();
+            let step = move |api: &Api, round| names.attempt(|| write(api, server, format!("{server}-{round}")));
+            threads.push(Repeater::start(api, WRITE_INTERVAL, step));
+        }
+        for agent in 0..AGENTS.len() {
+            let rows = rows.clone();
+            let step = move |api: &Api, round| rows.attempt(|| ledger::append(api, agent, round));
+            threads.push(Repeater::start(api, ROW_INTERVAL, step));
+        }
+        Self { config_maps, rows, threads }
     }
 
     pub(super) fn stop(self) -> Written {
-        self.rollouts.stop();
-        Written {
-            config_maps: self.writers.into_iter().flat_map(Repeater::stop).collect(),
-            rows: self.rows.into_iter().flat_map(Repeater::stop).collect(),
-        }
+        self.threads.into_iter().for_each(Repeater::stop);
+        Written { config_maps: self.config_maps.values(), rows: self.rows.values() }
     }
 }
 
@@ -82,24 +87,24 @@ fn roll_out(api: &Api, round: usize) -> anyhow::Result<()> {
     api.send(SERVERS[round % SERVERS.len()], "PATCH", DEPLOYMENT, Some(&patch)).map(drop)
 }
 
-/// A thread that repeats a step, and collects the results of the steps that succeed.
-struct Repeater<T> {
+/// A thread that repeats a step.
+struct Repeater {
     stop: Sender<()>,
-    thread: JoinHandle<Vec<T>>,
+    thread: JoinHandle<()>,
 }
 
-impl<T: Send + 'static> Repeater<T> {
-    fn start(api: &Api, pause: Duration, step: impl Fn(&Api, usize) -> anyhow::Result<T> + Send + 'static) -> Self {
+impl Repeater {
+    fn start(api: &Api, pause: Duration, step: impl Fn(&Api, usize) + Send + 'static) -> Self {
         let (api, (stop, stopped)) = (api.clone(), mpsc::channel());
         let thread = std::thread::spawn(move || {
             let rounds = (0..).take_while(|_| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout));
-            rounds.filter_map(|round| step(&api, round).ok()).collect()
+            rounds.for_each(|round| step(&api, round));
         });
         Self { stop, thread }
     }
 
-    fn stop(self) -> Vec<T> {
+    fn stop(self) {
         drop(self.stop);
-        self.thread.join().expect("a step does not panic")
+        self.thread.join().expect("a step does not panic");
     }
 }

@@ -4,10 +4,11 @@ use anyhow::{Context as _, bail};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use super::fault::Host;
+use super::disk::Disk;
+use super::fault::{DiskFault, Host};
 use super::namespace::{Namespace, Process, output};
 
 /// Size of a data directory. It uses this much memory only while it is full.
@@ -24,6 +25,10 @@ pub struct Paths {
 
 pub struct Machine {
     process: Option<Process>,
+    /// The directory of the volumes, if it is a disk of its own. All disk faults then apply to that disk.
+    volumes: Option<PathBuf>,
+    /// Controls that disk for the running process.
+    disk: Option<Disk>,
     /// The arguments of the first start, which a restart repeats as a service manager would.
     args: Vec<String>,
     pub namespace: Namespace,
@@ -34,16 +39,22 @@ pub struct Machine {
 impl Machine {
     pub(super) fn create(host: Host, paths: &Paths) -> anyhow::Result<Self> {
         let namespace = Namespace::create()?;
-        let machine = Self { process: None, args: Vec::new(), namespace, host, paths: paths.clone() };
+        let machine =
+            Self { process: None, volumes: None, disk: None, args: Vec::new(), namespace, host, paths: paths.clone() };
         fs::create_dir(machine.file("data"))?;
         // A killed process leaves files in `/dev/shm`.
         for dir in [machine.file("data"), "/dev/shm".into()] {
-            let mut mount = machine.namespace.command("mount");
-            mount.args(["--no-mtab", "-t", "tmpfs", "-o", &format!("size={DISK_MB}m"), "none"]).arg(&dir);
-            output(&mut mount, "").with_context(|| format!("mounting `{}`", dir.display()))?;
+            machine.mount_tmpfs(&dir)?;
         }
         machine.set_clock(0)?;
         Ok(machine)
+    }
+
+    /// Gives the volumes a disk of their own, before the first start.
+    pub(super) fn add_volume_disk(&mut self) -> anyhow::Result<()> {
+        fs::create_dir(self.in_data("volumes"))?;
+        self.volumes = Some(self.file("data").join("volumes"));
+        self.mount_empty_disk()
     }
 
     pub fn start(&mut self, args: &[&str]) -> anyhow::Result<()> {
@@ -64,7 +75,12 @@ impl Machine {
         // A stopped process in the run's process group would get SIGHUP when the shell that started the run exits.
         command.process_group(0);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        self.process = Some(Process(command.spawn().with_context(|| format!("starting {}", self.host))?));
+        let spawned = match &self.volumes {
+            Some(dir) => Disk::spawn(command, dir.clone()).map(|(disk, child)| (Some(disk), child)),
+            None => command.spawn().map(|child| (None, child)).map_err(Into::into),
+        };
+        let (disk, child) = spawned.with_context(|| format!("starting {}", self.host))?;
+        (self.process, self.disk) = (Some(Process(child)), disk);
         Ok(())
     }
 
@@ -96,7 +112,7 @@ impl Machine {
     }
 
     pub(super) fn fill_disk(&self) -> anyhow::Result<()> {
-        let mut filler = File::options().create(true).append(true).open(self.in_data("filler"))?;
+        let mut filler = File::options().create(true).append(true).open(self.filler())?;
         let block = vec![0; 1 << 20];
         for _ in 0..=DISK_MB {
             match filler.write_all(&block) {
@@ -107,8 +123,60 @@ impl Machine {
         bail!("the disk of {} holds more than {DISK_MB} MB", self.host)
     }
 
+    /// Takes the space that an agent has freed on a full disk of volumes, as the program that has filled it would.
+    pub(super) fn keep_disk_full(&self) -> anyhow::Result<()> {
+        if self.volumes.is_some() && self.filler().exists() { self.fill_disk() } else { Ok(()) }
+    }
+
     pub(super) fn free_disk(&self) -> anyhow::Result<()> {
-        fs::remove_file(self.in_data("filler")).context("freeing a disk")
+        fs::remove_file(self.filler()).context("freeing a disk")
+    }
+
+    pub(super) fn set_disk_fault(&self, fault: Option<DiskFault>) -> anyhow::Result<()> {
+        self.disk.as_ref().context("the volumes have no disk of their own")?.set(fault)
+    }
+
+    /// Hides the disk behind an empty one, until [`Self::unmount_disk`].
+    pub(super) fn mount_empty_disk(&self) -> anyhow::Result<()> {
+        self.mount_tmpfs(&self.disk_dir())
+    }
+
+    pub(super) fn unmount_disk(&self) -> anyhow::Result<()> {
+        let mut umount = self.namespace.command("umount");
+        output(umount.args(["--no-mtab", "--lazy"]).arg(self.disk_dir()), "").map(drop).context("unmounting a disk")
+    }
+
+    pub(super) fn wipe_disk(&self) -> anyhow::Result<()> {
+        self.unmount_disk()?;
+        self.mount_empty_disk()
+    }
+
+    /// Copies the disk at one moment, as a hypervisor's snapshot does.
+    pub(super) fn save_image(&mut self) -> anyhow::Result<()> {
+        self.signal("STOP")?;
+        self.tar(&["--create", "--sparse", "."]).context("saving the image of a disk")?;
+        self.signal("CONT")
+    }
+
+    pub(super) fn restore_image(&self) -> anyhow::Result<()> {
+        self.wipe_disk()?;
+        self.tar(&["--extract"]).context("restoring the image of a disk")
+    }
+
+    /// Lists the files on the disk, with their sizes.
+    pub(super) fn list_disk(&self) -> anyhow::Result<String> {
+        output(self.namespace.command("ls").arg("-lAR").arg(self.disk_dir()), "")
+    }
+
+    /// Fills a server's empty data directory from a backup in the run's directory.
+    pub(super) fn restore(&self, backup: &str) -> anyhow::Result<()> {
+        let mut command = self.namespace.command(&self.paths.binary);
+        command.arg("restore").arg(self.paths.dir.join(backup)).arg("--data-dir").arg(self.file("data"));
+        output(&mut command, "").map(drop).context("running `dhow restore`")
+    }
+
+    pub(super) fn remove_identity(&self) -> anyhow::Result<()> {
+        fs::remove_dir_all(self.in_data("identity")).context("removing an agent's identity")
     }
 
     pub fn log(&self) -> String {
@@ -117,6 +185,26 @@ impl Machine {
 
     pub fn kubeconfig(&self) -> PathBuf {
         self.in_data("dhow.kubeconfig")
+    }
+
+    fn mount_tmpfs(&self, dir: &Path) -> anyhow::Result<()> {
+        let mut mount = self.namespace.command("mount");
+        mount.args(["--no-mtab", "-t", "tmpfs", "-o", &format!("size={DISK_MB}m"), "none"]).arg(dir);
+        output(&mut mount, "").map(drop).with_context(|| format!("mounting `{}`", dir.display()))
+    }
+
+    fn tar(&self, args: &[&str]) -> anyhow::Result<()> {
+        let mut tar = self.namespace.command("tar");
+        tar.args(["--xattrs", "--file", "/dev/shm/image", "--directory"]).arg(self.disk_dir());
+        output(tar.args(args), "").map(drop)
+    }
+
+    fn disk_dir(&self) -> PathBuf {
+        self.volumes.clone().unwrap_or_else(|| self.file("data"))
+    }
+
+    fn filler(&self) -> PathBuf {
+        self.in_data(if self.volumes.is_some() { "volumes/.filler" } else { "filler" })
     }
 
     /// Returns a path by which other mount namespaces reach a file in the data directory.

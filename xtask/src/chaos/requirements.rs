@@ -35,8 +35,6 @@ impl std::error::Error for Missing {}
 
 /// Returns the path of libfaketime if all requirements are met.
 pub fn check_requirements() -> Result<PathBuf, Missing> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_installed = |name: &str| std::env::split_paths(&path).any(|dir| dir.join(name).is_file());
     if let Some(name) = PROGRAMS.into_iter().find(|name| !is_installed(name)) {
         return Err(Missing::Tool(name));
     }
@@ -49,4 +47,8 @@ pub fn check_requirements() -> Result<PathBuf, Missing> {
         namespace.run(line).map_err(|_| Missing::Nftables)?;
     }
     Ok(faketime)
+}
+
+pub(super) fn is_installed(program: &str) -> bool {
+    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|dir| dir.join(program).is_file())
 }

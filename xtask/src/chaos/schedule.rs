@@ -11,9 +11,6 @@ const OPENING_HOLD_S: u64 = 10;
 /// The longest faults outlast the grace period of a Node's heartbeat.
 const HOLDS_S: [u64; 6] = [3, 8, 15, 20, 30, 60];
 
-/// Around the time in which a node counts as lost.
-const VOLUME_HOLDS_S: [u64; 4] = [2, 4, 8, 12];
-
 /// Pause after an episode.
 const REST_S: u64 = 5;
 
@@ -27,8 +24,6 @@ pub(super) struct Episode {
     /// The minimum duration; a pending check extends it.
     pub(super) hold: Duration,
     pub(super) faults: Vec<Fault>,
-    /// True if the faults move to the node that is the volume's primary when the episode starts.
-    pub(super) follows_primary: bool,
 }
 
 impl Episode {
@@ -45,8 +40,7 @@ impl Episode {
 
 impl fmt::Display for Episode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at {:4} s for {:2} s: {}", self.start.as_secs(), self.hold.as_secs(), self.describe())?;
-        f.write_str(if self.follows_primary { " (or the volume's primary in its place)" } else { "" })
+        write!(f, "at {:4} s for {:2} s: {}", self.start.as_secs(), self.hold.as_secs(), self.describe())
     }
 }
 
@@ -62,25 +56,8 @@ pub(super) fn plan(seed: u64, length: Duration) -> Vec<Episode> {
             }
             None => (random_faults(&mut random), random.pick(&HOLDS_S)),
         };
-        episodes.push(Episode { start, hold: Duration::from_secs(hold_s), faults, follows_primary: false });
+        episodes.push(Episode { start, hold: Duration::from_secs(hold_s), faults });
         start += Duration::from_secs(hold_s + REST_S);
-    }
-    episodes
-}
-
-/// Returns episodes that kill, stop or cut off one agent each. Those that do not follow the primary do not wait for the
-/// volume to recover, so they also interrupt a copy that is catching up.
-pub(super) fn plan_for_volume(seed: u64, length: Duration) -> Vec<Episode> {
-    let mut random = Random(seed);
-    let cut = |direction| FaultKind::Partition(Peers::Everybody, direction);
-    let kinds =
-        [FaultKind::Kill, FaultKind::Stop, cut(Direction::Both), cut(Direction::Inbound), cut(Direction::Outbound)];
-    let (mut episodes, mut start) = (Vec::new(), Duration::ZERO);
-    while start < length {
-        let faults = vec![Fault { host: random.pick(&AGENTS), kind: random.pick(&kinds) }];
-        let hold = Duration::from_secs(random.pick(&VOLUME_HOLDS_S));
-        episodes.push(Episode { start, hold, faults, follows_primary: random.below(3) > 0 });
-        start += hold + Duration::from_secs(random.pick(&[0, REST_S]));
     }
     episodes
 }
@@ -108,17 +85,17 @@ fn random_fault(random: &mut Random) -> Fault {
 }
 
 /// SplitMix64, written out so that no dependency's upgrade changes the meaning of a seed.
-struct Random(u64);
+pub(super) struct Random(pub(super) u64);
 
 impl Random {
-    fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((mixed ^ (mixed >> 31)) % bound as u64) as usize
     }
 
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.below(choices.len())]
     }
 }

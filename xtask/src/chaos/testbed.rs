@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::fault::{CLIENT_IP, Fault, FaultKind, Host, Route};
+use super::fault::{CLIENT_IP, Fault, FaultKind, Host, Protocol, Route};
 use super::machine::{Machine, Paths};
 use super::namespace::Namespace;
 
@@ -39,6 +39,12 @@ impl Testbed {
         self.machines.values_mut().try_for_each(Machine::check_alive)
     }
 
+    /// Checks the processes, and keeps up the faults that would wear off.
+    pub(super) fn tend(&mut self) -> anyhow::Result<()> {
+        self.machines.values().try_for_each(Machine::keep_disk_full)?;
+        self.check_alive()
+    }
+
     pub fn inject(&mut self, fault: Fault) -> anyhow::Result<()> {
         let machine = self.machine(fault.host);
         match fault.kind {
@@ -46,7 +52,10 @@ impl Testbed {
             FaultKind::Stop => machine.signal("STOP"),
             FaultKind::FullDisk => machine.fill_disk(),
             FaultKind::ClockJump { hours } => machine.set_clock(hours),
-            FaultKind::Partition(..) => fault.blocked_routes().iter().try_for_each(|route| self.block(route)),
+            FaultKind::Disk(fault) => machine.set_disk_fault(Some(fault)),
+            FaultKind::Partition(..) => self.block(fault, ""),
+            FaultKind::Blocked(Protocol::Tcp) => self.block(fault, "ip protocol tcp"),
+            FaultKind::Blocked(Protocol::Udp) => self.block(fault, "ip protocol udp"),
         }
     }
 
@@ -58,7 +67,8 @@ impl Testbed {
             FaultKind::Stop => machine.signal("CONT"),
             FaultKind::FullDisk => machine.free_disk(),
             FaultKind::ClockJump { .. } => machine.set_clock(0),
-            FaultKind::Partition(..) => {
+            FaultKind::Disk(_) => machine.set_disk_fault(None),
+            FaultKind::Partition(..) | FaultKind::Blocked(_) => {
                 let namespaces = self.machines.values().map(|machine| &machine.namespace);
                 namespaces.chain([&*self.hub]).try_for_each(|namespace| namespace.run("nft flush chain ip chaos input"))
             }
@@ -66,10 +76,12 @@ impl Testbed {
     }
 
     /// Drops packets at the receiver, because a rule at the sender would make its `send` calls fail.
-    fn block(&self, Route { from, to }: &Route) -> anyhow::Result<()> {
-        let receiver = self.machines.iter().find(|(host, _)| host.ip() == *to);
-        let namespace = receiver.map_or(&*self.hub, |(_, machine)| &machine.namespace);
-        namespace.run(&format!("nft add rule ip chaos input ip saddr {from} ip daddr {to} drop"))
+    fn block(&self, fault: Fault, filter: &str) -> anyhow::Result<()> {
+        fault.blocked_routes().iter().try_for_each(|Route { from, to }| {
+            let receiver = self.machines.iter().find(|(host, _)| host.ip() == *to);
+            let namespace = receiver.map_or(&*self.hub, |(_, machine)| &machine.namespace);
+            namespace.run(&format!("nft add rule ip chaos input ip saddr {from} ip daddr {to} {filter} drop"))
+        })
     }
 }
 

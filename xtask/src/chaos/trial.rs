@@ -12,7 +12,7 @@ use super::load::{self, Load, Written};
 use super::machine::Paths;
 use super::schedule::Episode;
 use super::testbed::Testbed;
-use super::{ledger, setup, verdict};
+use super::{ledger, setup, verdict, volumes};
 
 /// Time limit for a new Pod while one server is faulty, with a wide margin for debug builds on a busy machine.
 const POD_TIMEOUT: Duration = Duration::from_secs(45);
@@ -33,7 +33,8 @@ const DELAY_MAX: Duration = Duration::from_secs(600);
 const CLOCK_LATENCY: Duration = Duration::from_secs(2);
 
 /// The state that is saved after a failure.
-const DUMPS: [(&str, &str); 8] = [
+const DUMPS: [(&str, &str); 9] = [
+    ("claims", ledger::CLAIMS),
     ("volumes", ledger::VOLUMES),
     ("members", MEMBERS),
     ("nodes", "/api/v1/nodes"),
@@ -44,6 +45,12 @@ const DUMPS: [(&str, &str); 8] = [
     ("jobs", JOBS),
 ];
 
+/// The faults of a run.
+pub(super) enum Program {
+    Cluster(Vec<Episode>),
+    Volumes(volumes::Plan),
+}
+
 struct Trial<'a> {
     cluster: Cluster,
     journal: &'a Journal<'a>,
@@ -53,13 +60,20 @@ struct Trial<'a> {
 }
 
 /// Returns one message for each failure.
-pub(super) fn run(paths: &Paths, episodes: &[Episode], journal: &Journal) -> anyhow::Result<Vec<String>> {
-    let testbed = Testbed::create(paths).context("creating the network")?;
+pub(super) fn run(paths: &Paths, program: &Program, journal: &Journal) -> anyhow::Result<Vec<String>> {
+    let mut testbed = Testbed::create(paths).context("creating the network")?;
+    let class = match program {
+        Program::Cluster(_) => "replicated",
+        Program::Volumes(_) => {
+            AGENTS.into_iter().try_for_each(|agent| testbed.machine(agent).add_volume_disk())?;
+            ledger::QUICK_CLASS
+        }
+    };
     let api = Api::new(testbed.hub.clone(), paths);
     let cluster = Cluster::new(testbed, api);
     let mut trial = Trial { cluster, journal, pressure_ends: BTreeMap::new(), failures: Vec::new() };
-    match setup::start(&mut trial.cluster).context("starting the cluster") {
-        Ok(()) => trial.play_and_verify(episodes),
+    match setup::start(&mut trial.cluster, class).context("starting the cluster") {
+        Ok(()) => trial.play_and_verify(program),
         failed => trial.record(failed),
     }
     let alive = trial.cluster.testbed.check_alive();
@@ -69,16 +83,19 @@ pub(super) fn run(paths: &Paths, episodes: &[Episode], journal: &Journal) -> any
         trial.failures.extend(panic.map(|panic| format!("{host} logged a panic: {panic}")));
     }
     if !trial.failures.is_empty() {
-        dump_state(&trial.cluster.api, paths);
+        dump_state(&mut trial.cluster, paths);
     }
     Ok(trial.failures)
 }
 
 impl Trial<'_> {
-    fn play_and_verify(&mut self, episodes: &[Episode]) {
+    fn play_and_verify(&mut self, program: &Program) {
         self.journal.note("the cluster is up");
         let load = Load::start(&self.cluster.api);
-        let played = self.play(episodes);
+        let played = match program {
+            Program::Cluster(episodes) => self.play(episodes),
+            Program::Volumes(plan) => volumes::play(plan, &mut self.cluster, &load, self.journal),
+        };
         let written = load.stop();
         let converged = played.and_then(|()| self.converge());
         let is_running = converged.is_ok();
@@ -116,12 +133,7 @@ impl Trial<'_> {
                 let healthy = self.cluster.wait_until_healthy(&agents, Instant::now() + RECOVERY_TIMEOUT);
                 healthy.with_context(|| format!("no recovery within {RECOVERY_TIMEOUT:?} of the last fault"))?;
             }
-            let mut episode = episode.clone();
-            if episode.follows_primary {
-                let primary = self.cluster.poll(Instant::now() + RECOVERY_TIMEOUT, ledger::healthy_primary)?;
-                episode.faults.iter_mut().for_each(|fault| fault.host = primary);
-            }
-            self.play_episode(&episode).with_context(|| format!("while {}", episode.describe()))?;
+            self.play_episode(episode).with_context(|| format!("while {}", episode.describe()))?;
         }
         Ok(())
     }
@@ -177,7 +189,7 @@ impl Trial<'_> {
         let earlier_jobs = self.cluster.poll(deadline, |api| api.get(SERVERS[0], JOBS)).with_context(context)?;
         let mut outcomes = vec![self.cluster.wait_until_healthy(&AGENTS, deadline)];
         outcomes.push(self.cluster.wait_until_serving(deadline));
-        outcomes.push(self.cluster.poll(deadline, ledger::healthy_primary).map(drop));
+        outcomes.push(self.cluster.poll(deadline, ledger::check_healthy));
         outcomes.extend(SERVERS.map(|server| self.cluster.wait_for_kubeconfig(server, deadline)));
         outcomes.push(self.cluster.wait_for_new_job(&earlier_jobs, deadline));
         outcomes.into_iter().for_each(|outcome| self.record(outcome.with_context(context)));
@@ -191,7 +203,7 @@ impl Trial<'_> {
         Host::all().try_for_each(|host| self.cluster.testbed.machine(host).restart())?;
         let deadline = Instant::now() + RECOVERY_TIMEOUT;
         self.cluster.wait_until_healthy(&AGENTS, deadline)?;
-        self.cluster.poll(deadline, ledger::healthy_primary)?;
+        self.cluster.poll(deadline, ledger::check_healthy)?;
         self.cluster.wait_until_serving(deadline)
     }
 
@@ -210,8 +222,12 @@ impl Trial<'_> {
     }
 }
 
-/// Saves the objects next to the logs, because the data directories vanish with the run.
-fn dump_state(api: &Api, paths: &Paths) {
+/// Saves the objects and a list of the agents' files next to the logs, because the data directories vanish with the run.
+fn dump_state(Cluster { testbed, api, .. }: &mut Cluster, paths: &Paths) {
+    for agent in AGENTS {
+        let files = testbed.machine(agent).list_disk().unwrap_or_else(|error| format!("{error:#}"));
+        let _saved = std::fs::write(paths.dir.join(format!("{agent}.files")), files);
+    }
     let Some(server) = SERVERS.into_iter().find(|server| api.get(*server, JOBS).is_ok()) else { return };
     for (name, path) in DUMPS {
         let text = api.get(server, path).map_or_else(|error| format!("{error:#}"), |objects| format!("{objects:#}"));

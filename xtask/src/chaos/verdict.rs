@@ -65,7 +65,7 @@ pub(super) fn item<'a>(objects: &'a Value, name: &str) -> Option<&'a Value> {
     list(&objects["items"]).find(|item| item["metadata"]["name"] == name)
 }
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 

@@ -1,0 +1,90 @@
+//! The operator's procedures, as the documentation describes them.
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+use super::{RECOVERY_TIMEOUT, Stage, soon};
+use crate::chaos::api::{Api, NODES};
+use crate::chaos::fault::{AGENTS, Host, SERVERS};
+use crate::chaos::ledger::CLAIM;
+use crate::chaos::{setup, verdict};
+
+/// The time that an operator gives the volume to recover before stepping in.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+impl Stage<'_> {
+    /// Runs a command line of `dhow` or `kubectl` until it succeeds, and returns all that it has printed.
+    pub(super) fn command(&mut self, line: &str) -> anyhow::Result<String> {
+        self.command_until(line, soon())
+    }
+
+    pub(super) fn command_until(&mut self, line: &str, deadline: Instant) -> anyhow::Result<String> {
+        self.note(&format!("$ {line}"));
+        let kubeconfig = self.machine(SERVERS[0]).kubeconfig();
+        self.cluster.poll(deadline, |api| api.command_line(&kubeconfig, line))
+    }
+
+    pub(super) fn drain(&mut self, node: Host, deadline: Instant) -> anyhow::Result<()> {
+        self.command_until(&format!("kubectl drain {node} --force --timeout=15s"), deadline).map(drop)
+    }
+
+    pub(super) fn back_up(&mut self) -> anyhow::Result<()> {
+        self.command("dhow backup backup").map(drop)
+    }
+
+    /// Replaces all control nodes by a cluster from the last backup. The agents keep running.
+    pub(super) fn restore(&mut self) -> anyhow::Result<()> {
+        self.note("the control nodes are restored from the backup");
+        SERVERS.into_iter().try_for_each(|server| self.machine(server).kill())?;
+        SERVERS.into_iter().try_for_each(|server| self.machine(server).wipe_disk())?;
+        self.load.config_maps.give_up(None);
+        self.machine(SERVERS[0]).restore("backup")?;
+        setup::start_servers(self.cluster, Instant::now() + RECOVERY_TIMEOUT).context("starting the restored cluster")
+    }
+
+    /// Brings a removed node back, with its volumes and a new key.
+    pub(super) fn rejoin(&mut self, node: Host) -> anyhow::Result<()> {
+        self.note(&format!("{node} joins again"));
+        self.machine(node).remove_identity()?;
+        setup::start_agents(self.cluster, &[node], soon())
+    }
+
+    /// Promotes a node that has returned with the best copy, unless the volume recovers by itself.
+    pub(super) fn rescue(&mut self, node: Host) -> anyhow::Result<()> {
+        let deadline = soon();
+        while self.wait_for_write(Instant::now() + PATIENCE).is_err() {
+            match self.promote(node, Instant::now()) {
+                Err(_) if Instant::now() < deadline => {}
+                outcome => return outcome,
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn promote(&mut self, node: Host, deadline: Instant) -> anyhow::Result<()> {
+        self.command_until(&format!("dhow volume promote {CLAIM} {node} --accept-data-loss"), deadline).map(drop)
+    }
+
+    /// Deletes the copies that are set aside, which would fill the disks in a long run.
+    pub(super) fn delete_set_aside(&mut self) -> anyhow::Result<()> {
+        for node in AGENTS {
+            for name in self.cluster.poll(soon(), |api| set_aside(api, node))? {
+                self.command(&format!("dhow volume delete {node} {name} --accept-data-loss"))?;
+                self.cluster.poll(soon(), |api| {
+                    ensure!(!set_aside(api, node)?.contains(&name), "{node} still lists the deleted copy `{name}`");
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the names of the copies that a node has set aside.
+pub(super) fn set_aside(api: &Api, node: Host) -> anyhow::Result<Vec<String>> {
+    let node = api.get(SERVERS[0], &format!("{NODES}/{node}"))?;
+    let text = node["metadata"]["annotations"]["dhow.dev/set-aside-copies"].as_str();
+    let copies: Value = serde_json::from_str(text.unwrap_or("[]"))?;
+    Ok(verdict::list(&copies).filter_map(|copy| copy["name"].as_str().map(str::to_owned)).collect())
+}
