@@ -18,6 +18,7 @@ pub(crate) mod mysql;
 #[cfg(feature = "otel")]
 pub(crate) mod otel;
 #[cfg(any(feature = "mqtt", feature = "mysql", feature = "postgres", feature = "redis", feature = "sqlite"))]
+#[cfg_attr(not(feature = "services"), allow(dead_code, unused_imports))]
 pub(crate) mod pool;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;

@@ -109,6 +109,20 @@ async fn redis_commands_work_in_all_versions_and_only_clean_connections_are_reus
 }
 
 #[tokio::test]
+async fn a_hundred_requests_each_hold_a_redis_connection_and_open_another() {
+    let Some(server) = Server::start(ServerKind::Redis) else { return };
+    let net = Net::new();
+    let _cache = net.forward("cache", 6379, server.port());
+    let _container = running(&net, 2, "brokers", spec(&[])).await;
+    let open = ("redis redis://cache", "Ok");
+    let calls = [open, ("execute LPUSH here x", "Ok"), ("execute BLPOP go 0", "go"), ("redis redis://cache/1", "Ok")];
+    let go = format!("execute LPUSH go{}", " x".repeat(100));
+    let release = [&[open][..], &[("execute BLPOP here 0", "here"); 100], &[(go.as_str(), "Ok")]].concat();
+    let requests = futures_util::future::join_all((0..100).map(|_| script(&net, 2, &calls)));
+    tokio::join!(requests, script(&net, 2, &release));
+}
+
+#[tokio::test]
 async fn redis_uses_tls_and_passwords_and_obeys_allow_lists_and_policies() {
     let options = ServerOptions { tls_name: Some("cache"), config: "requirepass s@cret" };
     let Some(server) = Server::start_with(ServerKind::Redis, options) else { return };

@@ -1,14 +1,18 @@
 //! A bounded pool of connections to databases or brokers. A container has one for each protocol.
 
+mod slots;
+
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+
+pub(crate) use slots::Holder;
+use slots::{Slot, Slots};
 
 /// Connections of one pool, in use or idle. This is less than the 100 that PostgreSQL accepts by default. Further
 /// callers wait.
@@ -30,12 +34,12 @@ pub(crate) trait Connection: Send + 'static {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("all {OPEN_MAX} connections of the container were in use for {} s", WAIT_MAX.as_secs())]
+#[error("all connections of the container's pool were in use for {} s", WAIT_MAX.as_secs())]
 pub(crate) struct Exhausted;
 
 pub(crate) struct Pool<C: Connection> {
-    /// One permit for each connection that is in use or being opened.
-    slots: Arc<Semaphore>,
+    /// One for each connection that is in use or being opened.
+    slots: Arc<Slots>,
     idle: Mutex<IdleConnections<C>>,
 }
 
@@ -57,7 +61,7 @@ pub(crate) struct Lease<C: Connection> {
     connection: C,
     key: C::Key,
     pool: Weak<Pool<C>>,
-    _slot: OwnedSemaphorePermit,
+    _slot: Arc<Slot>,
 }
 
 impl<C: Connection> Default for Pool<C> {
@@ -70,17 +74,36 @@ impl<C: Connection> Pool<C> {
     /// A pool with another limit on its connections.
     pub(crate) fn new(open_max: usize) -> Self {
         let idle = IdleConnections { queue: VecDeque::new(), reaper: None };
-        Self { slots: Arc::new(Semaphore::new(open_max)), idle: Mutex::new(idle) }
+        Self { slots: Arc::new(Slots::new(open_max)), idle: Mutex::new(idle) }
     }
 
-    /// Takes an idle connection with this key, or else runs `connect`.
+    /// Takes an idle connection with this key, or else runs `connect`. The caller must not wait for another
+    /// connection while it has this one.
     pub(crate) async fn get<E: From<Exhausted>>(
         self: &Arc<Self>,
         key: &C::Key,
         connect: impl Future<Output = Result<C, E>>,
     ) -> Result<Lease<C>, E> {
-        let slot = tokio::time::timeout(WAIT_MAX, self.slots.clone().acquire_owned()).await;
-        let slot = slot.map_err(|_| Exhausted)?.expect("the semaphore is never closed");
+        self.lease(None, key, connect).await
+    }
+
+    /// Like [`Self::get`], for a connection that an instance keeps between its calls.
+    pub(crate) async fn hold<E: From<Exhausted>>(
+        self: &Arc<Self>,
+        holder: &Holder,
+        key: &C::Key,
+        connect: impl Future<Output = Result<C, E>>,
+    ) -> Result<Lease<C>, E> {
+        self.lease(Some(holder), key, connect).await
+    }
+
+    async fn lease<E: From<Exhausted>>(
+        self: &Arc<Self>,
+        holder: Option<&Holder>,
+        key: &C::Key,
+        connect: impl Future<Output = Result<C, E>>,
+    ) -> Result<Lease<C>, E> {
+        let slot = tokio::time::timeout(WAIT_MAX, self.slots.take(holder)).await.map_err(|_| Exhausted)?;
         let connection = loop {
             let Some(mut idle) = self.take_idle(key) else { break connect.await? };
             if idle.is_usable().await {
@@ -96,7 +119,7 @@ impl<C: Connection> Pool<C> {
         if let Some(at) = queue.iter().rposition(|idle| idle.key == *key) {
             return queue.remove(at).map(|idle| idle.connection);
         }
-        let excess = queue.len().saturating_sub(self.slots.available_permits());
+        let excess = queue.len().saturating_sub(self.slots.available());
         queue.drain(..excess);
         None
     }
@@ -182,6 +205,10 @@ mod tests {
             self.pool.get(&key, async { Ok(Counted { is_usable: true, _open: self.open.clone() }) }).await
         }
 
+        async fn hold(&self, holder: &Holder) -> Result<Lease<Counted>, Exhausted> {
+            self.pool.hold(holder, &1, async { Ok(Counted { is_usable: true, _open: self.open.clone() }) }).await
+        }
+
         async fn get_many(&self, key: usize, count: usize) -> Vec<Lease<Counted>> {
             futures_util::future::try_join_all((0..count).map(|_| self.get(key))).await.unwrap()
         }
@@ -216,6 +243,40 @@ mod tests {
         assert_eq!(fixture.open(), IDLE_MAX);
         let _others = fixture.get_many(2, OPEN_MAX - 1).await;
         assert_eq!(fixture.open(), OPEN_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn instances_that_open_several_connections_do_not_block_each_other() {
+        // The pools from which the even and the odd instances take connections, and the most that one pool may open.
+        for (orders, open_max) in [
+            ([&[0][..], &[0]], OPEN_MAX),
+            ([&[0, 0], &[0, 0]], OPEN_MAX + 1),
+            ([&[0, 0, 0], &[0, 0]], OPEN_MAX + 2),
+            ([&[0, 1], &[1, 0]], OPEN_MAX + 1),
+            ([&[0, 0, 1], &[1, 1, 0]], OPEN_MAX + 1),
+        ] {
+            let (pools, turns) = (&[Fixture::default(), Fixture::default()], &Arc::<slots::Turns>::default());
+            let instance = |number: usize| async move {
+                let (holder, mut leases) = (Holder::new(turns.clone()), Vec::new());
+                for pool in orders[number % 2].iter().map(|at: &usize| &pools[*at]) {
+                    leases.push(pool.hold(&holder).await?);
+                    assert!(pool.open() <= open_max, "{orders:?}");
+                    // Instances that ran one at a time would exceed the time limit.
+                    tokio::time::sleep(WAIT_MAX / 40).await;
+                }
+                Ok::<_, Exhausted>(())
+            };
+            assert!(futures_util::future::try_join_all((0..2 * OPEN_MAX).map(instance)).await.is_ok(), "{orders:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_calls_of_an_instance_share_a_bounded_reserve() {
+        let (fixture, holder) = (Fixture::default(), Holder::new(Arc::default()));
+        let mut others = fixture.get_many(1, OPEN_MAX).await;
+        let calls = futures_util::future::join_all((0..OPEN_MAX).map(|_| fixture.hold(&holder)));
+        let (leases, ()) = tokio::join!(biased; calls, async { drop(others.pop()) });
+        assert_eq!(leases.iter().flatten().count(), 1 + slots::RESERVE);
     }
 
     #[tokio::test(start_paused = true)]

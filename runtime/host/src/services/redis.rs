@@ -15,6 +15,7 @@ use crate::link::Wasi;
 use crate::optional::Row;
 use crate::services::broker::{Charge, define};
 use crate::services::dial::DialError;
+use crate::services::pool::Holder;
 use connection::Failure;
 use session::Session;
 
@@ -103,7 +104,7 @@ fn link(linker: &mut Linker<Guest>, interface: &str, wasi: Wasi) -> wasmtime::Re
     define(
         &mut l,
         ("[static]connection.open", wasi),
-        |guest, (address,): (String,)| Ok(Session::open(guest.services.clone(), address)),
+        |guest, (address,): (String,)| Ok(Session::open(guest.services.clone(), Holder::of(guest), address)),
         |guest, opened| match opened {
             Ok(session) => Ok(Ok(guest.table().push(Arc::new(session))?)),
             Err(failure) => Ok(Err(Error::from(failure))),
@@ -168,8 +169,8 @@ impl Functions<'_> {
         Result<R, UnversionedError>: Lower,
     {
         let start = move |guest: &mut Guest, params| {
-            let ((address, command), services) = (encode(params), guest.services.clone());
-            Ok(async move { decoded(Session::open(services, address).await?.call(command).await, decode) })
+            let ((address, command), services, holder) = (encode(params), guest.services.clone(), Holder::of(guest));
+            Ok(async move { decoded(Session::open(services, holder, address).await?.call(command).await, decode) })
         };
         define(&mut self.0, (name, Wasi::P2), start, |_, result| Ok(result.map_err(|_| UnversionedError::Error)))
     }

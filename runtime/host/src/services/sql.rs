@@ -24,7 +24,7 @@ use self::wire::{Message, Wire};
 use crate::accounts::memory::Charge;
 use crate::guest::{Guest, Services};
 use crate::services::dial::{DialError, Dialer};
-use crate::services::pool::Exhausted;
+use crate::services::pool::{Exhausted, Holder};
 
 /// The size of a statement with its parameters, of a result, and of one row of a stream. Spin has the same limit for
 /// results. A larger one is an error.
@@ -216,6 +216,7 @@ impl Held {
 /// The state that a call needs from its guest, so that it can go on without access to the store.
 pub(crate) struct Caller {
     services: Arc<Services>,
+    holder: Arc<Holder>,
     pub(crate) memory: Held,
     timeout: Duration,
 }
@@ -227,7 +228,7 @@ impl Caller {
             Some(Ok(seconds @ 1..)) => Duration::from_secs(seconds.into()),
             Some(_) => return Err(Error::Connection(format!("{TIMEOUT_VARIABLE} must be a positive whole number"))),
         };
-        Ok(Self { services: guest.services.clone(), memory: Held::of(guest), timeout })
+        Ok(Self { services: guest.services.clone(), holder: Holder::of(guest), memory: Held::of(guest), timeout })
     }
 }
 

@@ -8,11 +8,18 @@ use tokio::sync::Mutex;
 use super::connection::{Address, Connection, Failure};
 use crate::guest::Services;
 use crate::services::broker::{Budget, Charge};
-use crate::services::pool::{Lease, Pool};
+use crate::services::pool::{Holder, Lease, Pool};
 
 /// Commands that change how a connection treats later ones. After one of them, it does not return to the pool.
 const STATEFUL: &str = "ASKING AUTH CLIENT HELLO MONITOR MULTI PSUBSCRIBE PSYNC PUNSUBSCRIBE QUIT READONLY READWRITE \
                         REPLCONF RESET SCRIPT SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC UNSUBSCRIBE WATCH";
+
+/// Connections that a container's instances may have open: eight for each of its 128 concurrent requests, and a tenth
+/// of what Redis accepts by default. Further callers wait.
+const CONNECTIONS_MAX: usize = 1024;
+
+/// Stores in Redis have another pool, so that open sessions and blocking commands cannot stall them.
+struct SessionPool(Arc<Pool<Connection>>);
 
 pub(super) struct Session {
     budget: Arc<Budget>,
@@ -26,13 +33,13 @@ struct State {
 }
 
 impl Session {
-    pub(super) async fn open(services: Arc<Services>, address: String) -> Result<Self, Failure> {
+    pub(super) async fn open(services: Arc<Services>, holder: Arc<Holder>, address: String) -> Result<Self, Failure> {
         let budget = Budget::of(&services);
         let _charge = budget.charge(address.len())?;
         let address = Address::parse(&address)?;
         services.dialer.check(address.endpoint.scheme, &address.endpoint.host, address.endpoint.port)?;
-        let pool = services.state.get_or_init(Pool::<Connection>::default);
-        let lease = pool.get(&address, Connection::open(&services.dialer, &address, &budget)).await?;
+        let pool = services.state.get_or_init(|| SessionPool(Arc::new(Pool::new(CONNECTIONS_MAX))));
+        let lease = pool.0.hold(&holder, &address, Connection::open(&services.dialer, &address, &budget)).await?;
         Ok(Self { budget, state: Mutex::new(State { lease: Some(lease), is_reusable: true }) })
     }
 

@@ -55,7 +55,7 @@ impl<B: Backend> Session<B> {
             Ok::<_, Error>(Pooled { ready: Some(connection), reset: JoinSet::new(), since: Instant::now() })
         };
         let limit = OPEN_TIMEOUT.min(caller.timeout);
-        let mut lease = timeout(limit, pool.get(address, connect)).await.map_err(|_| {
+        let mut lease = timeout(limit, pool.hold(&caller.holder, address, connect)).await.map_err(|_| {
             Error::Connection(format!("opening a connection to the database timed out after {} s", limit.as_secs()))
         })??;
         let mut connection = lease.ready.take().expect("a new or usable connection is ready");

@@ -17,7 +17,7 @@ use crate::accounts::memory::Charge;
 use crate::drafts::stores::{Stores, blocking};
 use crate::guest::Guest;
 use crate::services::grants::Grant;
-use crate::services::pool::{self, Exhausted, Lease, Pool};
+use crate::services::pool::{self, Exhausted, Holder, Lease, Pool};
 
 /// Connections that a container may have in use: four for each of its 128 concurrent requests. Further callers wait.
 const CONNECTIONS_MAX: usize = 512;
@@ -107,13 +107,15 @@ impl Session {
     pub(super) fn open(guest: &Guest, label: String) -> impl Future<Output = Result<Arc<Self>, Error>> + Send + use<> {
         let granted = guest.services.dialer.grants.allows(Grant::Database, &label);
         let (databases, charge) = (guest.services.state.get_or_init(|| Databases::new(guest)), guest.memory.charge());
+        let holder = Holder::of(guest);
         async move {
             if !granted {
                 return Err(Error::AccessDenied);
             }
             let invalid = || Error::Io(format!("`{TIMEOUT_VARIABLE}` must be a duration between `1ms` and `24h`"));
             let timeout = databases.timeout.ok_or_else(invalid)?;
-            let lease = databases.pool.get(&label, databases.clone().connect(label.clone(), charge, timeout)).await?;
+            let connect = databases.clone().connect(label.clone(), charge, timeout);
+            let lease = databases.pool.hold(&holder, &label, connect).await?;
             Ok(Arc::new(Self { lease: Some(lease).into(), effects: Mutex::default(), timeout }))
         }
     }
