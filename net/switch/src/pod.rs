@@ -9,7 +9,7 @@ use crate::ports::Ports;
 use crate::stream::{Breaker, Ends, Stream};
 use crate::switch::{Connecting, NODE_PORTS, Resolving, Switch, connect_any};
 use crate::udp::{Mailbox, UdpSocket};
-use dhow_mesh::{Backends, Conversations, LoadGuard, Proto, Workload};
+use dhow_mesh::{Backends, Conversations, LoadGuard, Proto, Route, Workload};
 use dhow_types::{IpPair, Time, Uid};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::any::Any;
@@ -479,6 +479,17 @@ impl PodNet {
     /// The service that a host and port lead to, with its address, if it asks something of its callers.
     pub fn governed(&self, host: &str, port: u16) -> Option<(SocketAddr, Arc<Backends>)> {
         self.switch.governed(&self.pod, host, port)
+    }
+
+    /// Whether a new connection to `called` could reach the endpoint that an earlier one has `reached`.
+    pub fn leads_to(&self, called: SocketAddr, reached: SocketAddr) -> bool {
+        let has_endpoint = |backends: Arc<Backends>| backends.endpoint(reached).is_some();
+        called == reached
+            || self.switch.host_port(&self.pod, called, Proto::Tcp).is_some_and(has_endpoint)
+            || match self.switch.route(Some(&self.pod), called, Proto::Tcp) {
+                Route::Service(backends) => has_endpoint(backends),
+                _ => false,
+            }
     }
 
     /// The switch that the pod is on.

@@ -229,7 +229,8 @@ impl Template {
         let caller = cluster_api.map(|cluster| Arc::new(Caller::new(cluster, net.identity().uid.clone())));
         let access = api_access.map(|(path, node)| Arc::new(AccessDir::new(path, net.identity().uid.clone(), node)));
         let trust = Trust::new(&variables, &mounts, access.as_ref());
-        let dialer = Dialer { net: net.clone(), trust: trust.clone(), grants: grants.clone() };
+        let age_max = crate::services::route::age_max(&variables);
+        let dialer = Dialer { net: net.clone(), trust: trust.clone(), grants: grants.clone(), age_max };
         Ok(Self {
             has_large_settings: settings.bytes() > 0,
             http: Arc::new(HttpClient::new(net.clone(), trust, grants)),

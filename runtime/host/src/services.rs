@@ -24,6 +24,8 @@ pub(crate) mod pool;
 pub(crate) mod postgres;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
+#[cfg_attr(not(feature = "services"), allow(dead_code))]
+pub(crate) mod route;
 #[cfg(feature = "secrets")]
 pub(crate) mod secrets;
 pub(crate) mod spin_http;

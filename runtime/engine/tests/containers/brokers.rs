@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dhow_engine::{Container, Io};
 use dhow_runtime_contract::{ContainerSpec, ExitReason, SpinComponent, SpinTrigger};
-use dhow_testing::{Server, ServerKind, ServerOptions};
+use dhow_testing::{Deadline, Server, ServerKind, ServerOptions};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::rig::{Net, load, output, rig, spec, start, until, with_data};
@@ -43,6 +43,11 @@ pub(crate) fn trusting(server: &Server) -> ContainerSpec {
     ContainerSpec { env, ..with_data(ca.parent().unwrap(), true, &[]) }
 }
 
+/// A container whose pooled connections have this maximum age.
+fn with_age(age: &str) -> ContainerSpec {
+    ContainerSpec { env: [("DHOW_POOL_MAX_AGE".to_owned(), age.to_owned())].into(), ..spec(&[]) }
+}
+
 fn component(component: SpinComponent) -> ContainerSpec {
     ContainerSpec { spin: Some(Arc::new(SpinComponent { id: "app".into(), ..component })), ..spec(&[]) }
 }
@@ -66,7 +71,7 @@ async fn redis_commands_work_in_all_versions_and_only_clean_connections_are_reus
     for guest in GUESTS {
         let net = Net::new();
         let cache = net.forward("cache", 6379, server.port());
-        let _container = running(&net, 2, guest, spec(&[])).await;
+        let _container = running(&net, 2, guest, with_age("1h")).await;
         let calls = [
             open,
             ("get a", "Ok(None)"),
@@ -106,6 +111,40 @@ async fn redis_commands_work_in_all_versions_and_only_clean_connections_are_reus
         script(&net, 2, &[("redis redis://cache/2", "Ok"), ("get b", "Ok(None)")]).await;
         script(&net, 2, &[open, ("get b", "Ok(None)")]).await;
     }
+}
+
+#[tokio::test]
+async fn redis_connections_and_triggers_follow_a_switchover() {
+    let [Some(old), Some(new)] = [ServerKind::Redis; 2].map(Server::start) else { return };
+    let net = Net::new();
+    let (_cache, standby) = (net.forward("cache", 6379, old.port()), net.forward("standby", 6379, new.port()));
+    let _client = running(&net, 2, "brokers", with_age("1h")).await;
+    let trigger = running(&net, 3, "brokers", triggered(channel("redis://cache"))).await;
+    let open = ("redis redis://cache", "Ok");
+    script(&net, 2, &[open, ("set server old", "Ok"), ("publish news 1", "Ok")]).await;
+
+    // The Service changes, and the old server stays writable.
+    net.point("cache", &standby);
+    script(&net, 2, &[open, ("get server", "Ok(None)")]).await;
+    logged(&trigger, "moved to another server").await;
+    script(&net, 2, &[open, ("publish news 2", "Ok")]).await;
+    logged(&trigger, "got 2").await;
+    assert_eq!(output(&trigger).matches("got ").count(), 2);
+
+    // A load balancer switches back, which the node cannot see.
+    let _busy = running(&net, 4, "brokers", with_age("300ms")).await;
+    script(&net, 4, &[open, ("get server", "Ok(None)")]).await;
+    standby.redirect(old.port());
+    let deadline = Deadline::new("the connection to be replaced");
+    while !net.request("10.64.0.4:8080", "/", "redis redis://cache\nget server").await.1.contains("old") {
+        deadline.check();
+    }
+    let demote = format!("execute REPLICAOF 127.0.0.1 {}", old.port());
+    script(&net, 2, &[open, (&demote, "+OK"), ("set a 1", "read only")]).await;
+    script(&net, 2, &[open, ("set a 1", "Ok")]).await;
+
+    let _invalid = running(&net, 5, "brokers", with_age("soon")).await;
+    script(&net, 5, &[(open.0, "`DHOW_POOL_MAX_AGE` must be a duration")]).await;
 }
 
 #[tokio::test]
@@ -168,7 +207,7 @@ async fn mqtt_messages_arrive_at_each_qos_over_one_connection() {
     for guest in GUESTS {
         let net = Net::new();
         let broker = net.forward("broker", 1883, server.port());
-        let _container = running(&net, 2, guest, spec(&[])).await;
+        let _container = running(&net, 2, guest, with_age("1h")).await;
         let open = ("mqtt mqtt://broker?client_id=test user password", "Ok");
         // The subscriber does not say when it has subscribed.
         tokio::select! {
@@ -185,6 +224,11 @@ async fn mqtt_messages_arrive_at_each_qos_over_one_connection() {
             assert_eq!(line, format!("a/b {qos} {size}"));
         }
         assert!(broker.connections() <= before + 1);
+        let standby = net.forward("standby", 1883, server.port());
+        net.point("broker", &standby);
+        script(&net, 2, &[open, ("mqtt-publish ready x 1", "Ok")]).await;
+        assert_eq!(lines.next_line().await.unwrap().unwrap(), "ready 1 1");
+        assert_eq!(standby.connections(), 1);
         let invalid = [("mqtt http://broker a b", "InvalidAddress"), ("mqtt mqtt://broker?x=y a b", "not supported")];
         script(&net, 2, &[open, ("mqtt-publish a/# x 0", "wildcards"), invalid[0], invalid[1]]).await;
     }

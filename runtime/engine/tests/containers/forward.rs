@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU16, AtomicUsize, Ordering};
 
 use dhow_mesh::{Update, Workload};
 use serde_json::json;
@@ -14,10 +14,17 @@ use crate::rig::Net;
 /// A Pod that forwards connections. Dropping it resets them.
 pub(crate) struct Forwarder {
     connections: Arc<AtomicUsize>,
+    endpoint: SocketAddr,
+    host_port: Arc<AtomicU16>,
     _task: JoinSet<()>,
 }
 
 impl Forwarder {
+    /// Sends new connections to another port and keeps the open ones, as a load balancer does.
+    pub(crate) fn redirect(&self, host_port: u16) {
+        self.host_port.store(host_port, Ordering::Relaxed);
+    }
+
     /// The number of connections that it has accepted.
     pub(crate) fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
@@ -37,16 +44,16 @@ impl Net {
         let meta = json!({"name": name, "namespace": "default", "labels": {"kubernetes.io/service-name": name}});
         let spec = json!({"clusterIP": IpAddr::from([10, 43, 0, last]), "ports": [{"port": port}]});
         self.switch.apply(Update::service(&json!({"metadata": meta, "spec": spec})).unwrap());
-        let (ports, endpoints) = (json!([{"name": "", "port": port}]), json!([{"addresses": [pod.ip()]}]));
-        self.switch.apply(Update::slice(&json!({"metadata": meta, "ports": ports, "endpoints": endpoints})).unwrap());
 
-        let listener = pod.listen(SocketAddr::new(pod.ip(), port), 128).unwrap();
+        let (endpoint, host_port) = (SocketAddr::new(pod.ip(), port), Arc::new(AtomicU16::new(host_port)));
+        let listener = pod.listen(endpoint, 128).unwrap();
         let connections = Arc::new(AtomicUsize::new(0));
-        let (count, mut task) = (connections.clone(), JoinSet::new());
+        let (count, target, mut task) = (connections.clone(), host_port.clone(), JoinSet::new());
         task.spawn(async move {
             let mut splices = JoinSet::new();
             while let Ok(stream) = listener.accept().await {
                 count.fetch_add(1, Ordering::Relaxed);
+                let host_port = target.load(Ordering::Relaxed);
                 splices.spawn(async move {
                     let socket = TcpStream::connect(("127.0.0.1", host_port)).await.inspect_err(|_| stream.reset())?;
                     socket.set_nodelay(true)?;
@@ -54,7 +61,17 @@ impl Net {
                 });
             }
         });
-        Forwarder { connections, _task: task }
+        let forwarder = Forwarder { connections, endpoint, host_port, _task: task };
+        self.point(name, &forwarder);
+        forwarder
+    }
+
+    /// Makes a forwarder the only endpoint of the Service `name`.
+    pub(crate) fn point(&self, name: &str, Forwarder { endpoint, .. }: &Forwarder) {
+        let meta = json!({"name": name, "namespace": "default", "labels": {"kubernetes.io/service-name": name}});
+        let ports = json!([{"name": "", "port": endpoint.port()}]);
+        let slice = json!({"metadata": meta, "ports": ports, "endpoints": [{"addresses": [endpoint.ip()]}]});
+        self.switch.apply(Update::slice(&slice).unwrap());
     }
 
     /// Applies a network policy that admits no connection to the Pods with the label `app: NAME`.

@@ -7,7 +7,7 @@ use dhow_engine::Container;
 use dhow_mesh::{Update, Workload};
 use dhow_runtime_contract::{ContainerSpec, EntryPoint, ExitReason, FaultReason, MESSAGING_PORT};
 use dhow_switch::PodIdentity;
-use dhow_testing::{Server, ServerKind, ServerOptions};
+use dhow_testing::{Deadline, Server, ServerKind, ServerOptions};
 use dhow_types::Uid;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -108,6 +108,31 @@ async fn messages_reach_groups_and_broadcasts_through_nats() {
     let wrong = with_env(base, "NATS_URL=tls://me:wrong@nats subscriptions=a");
     let exit = start(&load("subscriber").await, wrong, net.pod(8)).running().await.unwrap_err();
     assert_eq!(exit.message, "subscription `a` at tls://nats:4222 failed: Authorization Violation");
+}
+
+#[tokio::test]
+async fn nats_publishers_and_subscribers_follow_a_name_to_another_server() {
+    let [Some(old), Some(new)] = [ServerKind::Nats; 2].map(Server::start) else { return };
+    let net = Net::new();
+    let _services = [("old", &old), ("new", &new)].map(|(name, server)| net.forward(name, 4222, server.port()));
+    let alias = |name: &str| {
+        let spec = json!({"type": "ExternalName", "externalName": format!("{name}.default.svc.cluster.local")});
+        let service = json!({"metadata": {"name": "nats", "namespace": "default"}, "spec": spec});
+        net.switch.apply(Update::service(&service).unwrap());
+    };
+    alias("old");
+    let _publisher = running(&net, 2, "brokers", env("NATS_URL=nats://nats")).await;
+    let moving = running(&net, 3, "subscriber", env("NATS_URL=nats://nats NAME=moving subscriptions=a")).await;
+    let _fixed = running(&net, 4, "subscriber", env("NATS_URL=nats://new NAME=fixed subscriptions=b")).await;
+    script(&net, 2, &[("request a x 60000", "moving x"), ("request b x 60000", "no responders")]).await;
+    alias("new");
+    logged(&moving, "moved to another server").await;
+    let deadline = Deadline::new("both publishing connections to move");
+    for (call, reply) in [("request b x 60000", "fixed x"), ("request a x 1000", "moving x")] {
+        while !net.request("10.64.0.2:8080", "/", call).await.1.contains(reply) {
+            deadline.check();
+        }
+    }
 }
 
 #[tokio::test]

@@ -14,10 +14,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use crate::forward::Forwarder;
 use crate::rig::{Net, load, request, routes, spec, start, with_data};
 
 /// The interfaces of the guest `sql7`. The others are in `sql5`.
 const ASYNC_INTERFACES: [&str; 3] = ["pg42", "mysql3", "wasmcloud2"];
+
+/// Keeps the number of connections independent of the machine's speed.
+const LONG_AGE: (&str, &str) = ("DHOW_POOL_MAX_AGE", "1h");
 
 /// A container that runs scripts through one interface.
 struct Client<'a> {
@@ -77,6 +81,21 @@ impl<'a> Client<'a> {
         let deadline = Deadline::new(format!("`{script}` to print `{expected}`"));
         while self.run(script).await != expected {
             deadline.check();
+        }
+    }
+
+    /// Checks that the pooled connection to `db` is replaced when the Service changes, and after a read-only error.
+    async fn check_switchover(&self, standby: &Forwarder) {
+        let write = "execute DELETE FROM t";
+        let read_only = match self.interface.starts_with("mysql") {
+            true => "execute SET SESSION TRANSACTION READ ONLY",
+            false => "execute SET default_transaction_read_only = on",
+        };
+        self.net.point("db", standby);
+        for connections in [1, 2] {
+            self.check(&[("query SELECT nothing", "nothing")]).await;
+            self.check(&[(read_only, ""), (write, "25006")]).await;
+            assert_eq!(standby.connections(), connections);
         }
     }
 

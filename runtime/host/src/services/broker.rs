@@ -16,6 +16,7 @@ use url::Url;
 use crate::accounts::memory::{self, MemoryAccount, MemoryMeter};
 use crate::guest::Services;
 use crate::services::dial::{DialError, Dialer};
+use crate::services::route::Route;
 
 pub(crate) use link::define;
 
@@ -76,12 +77,13 @@ impl Endpoint {
     }
 
     /// Connects, and starts TLS if the scheme has it.
-    pub(crate) async fn connect(&self, dialer: &Dialer) -> Result<Wire, DialError> {
-        let stream = dialer.connect(&self.host, self.port).await?;
-        Ok(BufReader::new(match self.is_tls {
+    pub(crate) async fn connect(&self, dialer: &Dialer) -> Result<(Wire, Route), DialError> {
+        let (stream, route) = dialer.connect(&self.host, self.port).await?;
+        let wire: Wire = BufReader::new(match self.is_tls {
             true => Box::new(dialer.start_tls(&self.host, stream).await?),
             false => Box::new(stream),
-        }))
+        });
+        Ok((wire, route))
     }
 }
 

@@ -13,6 +13,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::services::grants::Grants;
+use crate::services::route::{AGE_VARIABLE, Route};
 use crate::tls::Trust;
 
 /// The time limit for a connection, and again for its TLS handshake.
@@ -33,6 +34,8 @@ pub(crate) enum DialError {
     TimedOut(String),
     #[error("the TLS handshake with `{0}` failed: {1}")]
     Tls(String, String),
+    #[error("`{AGE_VARIABLE}` must be a duration between `0s` and `24h`")]
+    InvalidAge,
 }
 
 /// Opens connections for one program.
@@ -41,6 +44,8 @@ pub(crate) struct Dialer {
     pub(crate) net: PodNet,
     pub(crate) trust: Trust,
     pub(crate) grants: Arc<Grants>,
+    /// The age after which a pooled connection is not reused. `None` if the container's setting is invalid.
+    pub(crate) age_max: Option<Duration>,
 }
 
 impl Dialer {
@@ -53,12 +58,15 @@ impl Dialer {
     }
 
     /// Connects to an address that has passed [`Self::check`], or that the Pod's configuration names.
-    pub(crate) async fn connect(&self, host: &str, port: u16) -> Result<Stream, DialError> {
-        match tokio::time::timeout(CONNECT_TIMEOUT, self.net.connect_host(host, port)).await {
+    pub(crate) async fn connect(&self, host: &str, port: u16) -> Result<(Stream, Route), DialError> {
+        let age_max = self.age_max.ok_or(DialError::InvalidAge)?;
+        let stream = match tokio::time::timeout(CONNECT_TIMEOUT, self.net.connect_host(host, port)).await {
             Ok(Err(NetError::Refused)) if is_loopback(host) => Err(DialError::OwnLoopback(format!("{host}:{port}"))),
             Ok(connected) => connected.map_err(|error| DialError::Net(format!("{host}:{port}"), error)),
             Err(_) => Err(DialError::TimedOut(format!("{host}:{port}"))),
-        }
+        }?;
+        let route = Route::new(self.net.clone(), host, &stream, age_max);
+        Ok((stream, route))
     }
 
     /// TLS settings with the container's CAs, and without ALPN.

@@ -25,6 +25,7 @@ use crate::accounts::memory::Charge;
 use crate::guest::{Guest, Services};
 use crate::services::dial::{DialError, Dialer};
 use crate::services::pool::{Exhausted, Holder};
+use crate::services::route::Route;
 
 /// The size of a statement with its parameters, of a result, and of one row of a stream. Spin has the same limit for
 /// results. A larger one is an error.
@@ -129,6 +130,8 @@ pub(crate) trait Backend: Sized + Send + 'static {
     fn cancel(&mut self) -> impl Future<Output = Result<(), Error>> + Send;
 
     fn wire(&mut self) -> &mut Wire;
+
+    fn route(&self) -> &Route;
 }
 
 /// The types of one WIT interface.

@@ -3,7 +3,7 @@
 use dhow_runtime_contract::ContainerSpec;
 use dhow_testing::{Server, ServerKind, ServerOptions};
 
-use super::{Client, allowing, scripted_server, with_ca, with_env};
+use super::{Client, LONG_AGE, allowing, scripted_server, with_ca, with_env};
 use crate::rig::{Net, memory_limit};
 
 const URL: (&str, &str) = ("DATABASE_URL", "mysql://dhow:secret@db/dhow");
@@ -61,7 +61,7 @@ async fn a_connection_is_reused_without_its_session_and_replaced_when_it_breaks(
     let Some(mut server) = Server::start_with(ServerKind::MariaDb, options) else { return };
     let net = Net::new();
     let db = net.forward("db", 3306, server.port());
-    let client = Client::start(&net, 2, "mysql2", with_env(&[URL])).await;
+    let client = Client::start(&net, 2, "mysql2", with_env(&[URL, LONG_AGE])).await;
     let leave = [
         ("execute CREATE TABLE t (id INT)", "()"),
         ("execute CREATE TEMPORARY TABLE scratch (id INT)", "()"),
@@ -96,6 +96,8 @@ async fn a_connection_is_reused_without_its_session_and_replaced_when_it_breaks(
     server.restart();
     // The pool still has the connection to the old process.
     client.check(&[("count SELECT * FROM t", "0")]).await;
+    client.check_switchover(&net.forward("standby", 3306, server.port())).await;
+    net.point("db", &db);
     net.deny_ingress("db");
     let denied = Client::start(&net, 6, "mysql2", with_env(&[URL])).await;
     denied.check(&[("query SELECT 1", "connecting to `db:3306`")]).await;

@@ -3,7 +3,7 @@
 use dhow_runtime_contract::ContainerSpec;
 use dhow_testing::{Server, ServerKind, ServerOptions};
 
-use super::{Client, allowing, scripted_server, with_ca, with_env};
+use super::{Client, LONG_AGE, allowing, scripted_server, with_ca, with_env};
 use crate::rig::{Net, idle, memory_limit};
 
 const URL: (&str, &str) = ("DATABASE_URL", "postgres://dhow:secret@db/postgres");
@@ -169,7 +169,7 @@ async fn a_connection_is_reused_without_its_session_and_replaced_when_it_breaks(
     let Some(mut server) = Server::start(ServerKind::Postgres) else { return };
     let net = Net::new();
     let db = net.forward("db", 5432, server.port());
-    let client = Client::start(&net, 2, "pg4", with_env(&[URL])).await;
+    let client = Client::start(&net, 2, "pg4", with_env(&[URL, LONG_AGE])).await;
     let leave = [
         ("execute CREATE TABLE t (id int)", "0"),
         ("execute CREATE TEMP TABLE temporary ()", "0"),
@@ -191,7 +191,7 @@ async fn a_connection_is_reused_without_its_session_and_replaced_when_it_breaks(
     assert_eq!(db.connections(), 1);
 
     // A small result does not occupy the connection, and a dropped one is read to its end.
-    let streaming = Client::start(&net, 3, "pg42", with_env(&[URL])).await;
+    let streaming = Client::start(&net, 3, "pg42", with_env(&[URL, LONG_AGE])).await;
     for _ in 0..2 {
         let steps = [
             ("keep SELECT generate_series(1, 100)", "kept"),
@@ -214,6 +214,8 @@ async fn a_connection_is_reused_without_its_session_and_replaced_when_it_breaks(
     server.restart();
     // The pool still has the connection to the old process.
     client.check(&[("count SELECT FROM t", "0")]).await;
+    client.check_switchover(&net.forward("standby", 5432, server.port())).await;
+    net.point("db", &db);
     net.deny_ingress("db");
     Client::start(&net, 4, "pg4", with_env(&[URL])).await.check(&[("query SELECT 1", "connecting to `db:5432`")]).await;
 }

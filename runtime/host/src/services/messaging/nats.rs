@@ -1,6 +1,7 @@
 //! Messaging through a NATS server. A container has one connection for publishing and one for its subscriptions.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dhow_tasks::boxed;
 use serde_json::{Value, json};
@@ -16,6 +17,10 @@ use super::{Failure, MESSAGE_BYTES_MAX};
 use crate::events::{Event, Stop, reconnect};
 use crate::services::broker::{Endpoint, Scheme, Wire, read_line};
 use crate::services::dial::Dialer;
+use crate::services::route::Route;
+
+/// How long requests can still get their replies from the old server after a switchover.
+const LINGER: Duration = Duration::from_secs(60);
 
 const SCHEMES: &[Scheme] = &[
     Scheme { name: "nats", default_port: 4222, is_tls: false },
@@ -27,11 +32,14 @@ pub(super) struct Nats {
     pub(super) endpoint: Endpoint,
     pub(super) inboxes: Arc<Inboxes>,
     publishing: Mutex<Option<Publishing>>,
+    /// Keeps the previous connection for publishing open for [`LINGER`].
+    lingering: parking_lot::Mutex<JoinSet<()>>,
 }
 
 /// A connection that has logged in.
 pub(super) struct Connection {
     link: Link,
+    route: Route,
     payload_bytes_max: usize,
     /// Ends with the reason why the link was closed.
     driver: JoinSet<String>,
@@ -41,13 +49,21 @@ struct Publishing {
     connection: Connection,
     /// The reason that the server refused the subscription to replies, if it did.
     replies_refused: Option<String>,
+    /// Ends when the address leads to another server.
+    moved: JoinSet<()>,
 }
 
 impl Nats {
     /// The address is `nats://[user:password@|token@]host[:port]`, or `tls://` to require TLS.
     pub(super) fn new(address: &str, dialer: Dialer) -> Result<Self, String> {
         let (endpoint, _) = Endpoint::parse(address, SCHEMES)?;
-        Ok(Self { dialer, endpoint, inboxes: Arc::new(Inboxes::new()), publishing: Mutex::default() })
+        Ok(Self {
+            dialer,
+            endpoint,
+            inboxes: Arc::new(Inboxes::new()),
+            publishing: Mutex::default(),
+            lingering: Default::default(),
+        })
     }
 
     /// Returns when the server has accepted the message.
@@ -57,11 +73,14 @@ impl Nats {
             // Callers do not queue behind each other's attempts to reach a server that is down.
             let locked = timeout(TIMEOUT, self.publishing.lock()).await;
             let mut current = locked.map_err(|_| unavailable("connecting timed out".to_owned()))?;
+            if let Some(old) = current.take_if(|open| open.moved.try_join_next().is_some()) {
+                self.linger(old.connection);
+            }
             let open = match current.take().filter(|open| open.connection.link.is_open()) {
                 Some(open) => open,
                 None => self.connect_publisher().await.map_err(unavailable)?,
             };
-            let Publishing { connection, replies_refused } = current.insert(open);
+            let Publishing { connection, replies_refused, .. } = current.insert(open);
             if message.body.len() > connection.payload_bytes_max {
                 return Err(Failure::TooLarge(connection.payload_bytes_max));
             }
@@ -77,6 +96,15 @@ impl Nats {
         })
     }
 
+    fn linger(&self, connection: Connection) {
+        let mut task = JoinSet::new();
+        task.spawn(boxed(async move {
+            tokio::time::sleep(LINGER).await;
+            drop(connection);
+        }));
+        *self.lingering.lock() = task;
+    }
+
     async fn connect_publisher(&self) -> Result<Publishing, String> {
         let inboxes = self.inboxes.clone();
         let handle = move |incoming| match incoming {
@@ -90,7 +118,9 @@ impl Nats {
             Err(SendError::Refused(reason)) => Some(reason),
             Err(error) => return Err(error.to_string()),
         };
-        Ok(Publishing { connection, replies_refused })
+        let (route, mut moved) = (connection.route.clone(), JoinSet::new());
+        moved.spawn(boxed(async move { route.moved().await }));
+        Ok(Publishing { connection, replies_refused, moved })
     }
 
     /// Returns when the server has accepted all patterns.
@@ -124,25 +154,31 @@ impl Nats {
         stop: Stop,
         log: impl Fn(&str),
     ) {
+        let subscribe = || self.subscribe(&subscription, &queue);
         let restore = async {
-            while let Some(ended) = connection.driver.join_next().await {
-                let reason = ended.unwrap_or_else(|error| error.to_string());
-                connection = reconnect(reason, &log, || self.subscribe(&subscription, &queue)).await;
+            loop {
+                tokio::select! {
+                    Some(ended) = connection.driver.join_next() => {
+                        let reason = ended.unwrap_or_else(|error| error.to_string());
+                        connection = reconnect(reason, &log, subscribe).await;
+                    }
+                    next = connection.route.clone().follow(&log, subscribe) => {
+                        std::mem::replace(&mut connection, next).unsubscribe(&subscription).await;
+                    }
+                }
             }
         };
         tokio::select! {
             () = stop.requested() => {}
             () = restore => {}
         }
-        // Messages that the server has sent already arrive before these acknowledgments.
-        for id in 0..subscription.patterns.len() {
-            let _closed = connection.link.send(format!("UNSUB {id}"), None).await;
-        }
+        connection.unsubscribe(&subscription).await;
     }
 
     async fn connect(&self, handle: impl FnMut(Incoming) + Send + 'static) -> Result<Connection, String> {
         let Endpoint { host, port, is_tls, user, password, .. } = &self.endpoint;
-        let mut plain = BufReader::new(self.dialer.connect(host, *port).await.map_err(|error| error.to_string())?);
+        let (stream, route) = self.dialer.connect(host, *port).await.map_err(|error| error.to_string())?;
+        let mut plain = BufReader::new(stream);
         let greeting = timeout(TIMEOUT, read_line(&mut plain, LINE_BYTES_MAX)).await;
         let greeting = greeting.map_err(|_| "the server sent no greeting")?.map_err(|error| error.to_string())?;
         let info = greeting.strip_prefix(b"INFO ").and_then(|json| serde_json::from_slice::<Value>(json).ok());
@@ -167,6 +203,15 @@ impl Nats {
         }
         link.send(format!("CONNECT {options}"), None).await.map_err(|error| error.to_string())?;
         let payload_bytes_max = info["max_payload"].as_u64().and_then(|bytes| bytes.try_into().ok());
-        Ok(Connection { link, payload_bytes_max: payload_bytes_max.unwrap_or(MESSAGE_BYTES_MAX), driver })
+        Ok(Connection { link, route, payload_bytes_max: payload_bytes_max.unwrap_or(MESSAGE_BYTES_MAX), driver })
+    }
+}
+
+impl Connection {
+    /// Messages that the server has already sent arrive before this returns.
+    async fn unsubscribe(self, subscription: &Subscription) {
+        for id in 0..subscription.patterns.len() {
+            let _closed = self.link.send(format!("UNSUB {id}"), None).await;
+        }
     }
 }

@@ -4,15 +4,18 @@ use std::io;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Error, Qos};
 use crate::services::broker::{Endpoint, Scheme, Wire, is_quiet};
 use crate::services::dial::Dialer;
 use crate::services::pool;
+use crate::services::route::Route;
 
 /// The time limit for a login, and for a message and its acknowledgments. The connection is then closed.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long after its last message a connection that is being replaced waits for the broker to close it.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 const SCHEMES: &[Scheme] = &[
     Scheme { name: "mqtt", default_port: 1883, is_tls: false },
@@ -29,6 +32,7 @@ const PUBACK: u8 = 0x40;
 const PUBREC: u8 = 0x50;
 const PUBREL: u8 = 0x62;
 const PUBCOMP: u8 = 0x70;
+const DISCONNECT: u8 = 0xe0;
 
 /// One message is in flight at a time, so all can have the same identifier.
 const PACKET_ID: [u8; 2] = [0, 1];
@@ -109,6 +113,7 @@ impl Publication {
 
 pub(super) struct Connection {
     wire: Wire,
+    route: Route,
     keep_alive: Duration,
     last_sent: Instant,
 }
@@ -118,15 +123,22 @@ impl pool::Connection for Connection {
 
     /// Idle connections send no pings, so one is not reused after the time at which the broker expects a ping.
     async fn is_usable(&mut self) -> bool {
-        (self.keep_alive.is_zero() || self.last_sent.elapsed() < self.keep_alive) && is_quiet(&mut self.wire)
+        let is_alive = self.keep_alive.is_zero() || self.last_sent.elapsed() < self.keep_alive;
+        if is_alive && self.route.is_reusable() && is_quiet(&mut self.wire) {
+            return true;
+        }
+        // Otherwise the next connection could overtake unacknowledged messages, or cut them off by its client ID.
+        let _closed = timeout_at(self.last_sent + CLOSE_TIMEOUT, self.exchange(&[DISCONNECT, 0], DISCONNECT)).await;
+        false
     }
 }
 
 impl Connection {
     pub(super) async fn open(dialer: &Dialer, login: &Login) -> Result<Self, Error> {
-        let wire = login.endpoint.connect(dialer).await.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
+        let (wire, route) =
+            login.endpoint.connect(dialer).await.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
         let keep_alive = Duration::from_secs(login.keep_alive_secs.into());
-        let (mut connection, packet) = (Self { wire, keep_alive, last_sent: Instant::now() }, login.packet()?);
+        let (mut connection, packet) = (Self { wire, route, keep_alive, last_sent: Instant::now() }, login.packet()?);
         let [_session, code] = limited(connection.exchange(&packet, CONNACK)).await?;
         let reason = match code {
             0 => return Ok(connection),
@@ -213,7 +225,8 @@ mod tests {
             let (client, mut broker) = tokio::io::duplex(1024);
             broker.write_all(answer).await.unwrap();
             let wire: Wire = BufReader::new(Box::new(client));
-            let mut connection = Connection { wire, keep_alive: Duration::ZERO, last_sent: Instant::now() };
+            let mut connection =
+                Connection { wire, route: Route::direct(), keep_alive: Duration::ZERO, last_sent: Instant::now() };
             let result = connection.publish(&Publication::new("a", vec![0; size], Qos::AtLeastOnce).unwrap()).await;
             assert!(format!("{result:?}").contains(expected), "{result:?}");
         }

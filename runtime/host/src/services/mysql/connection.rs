@@ -1,7 +1,5 @@
 //! Runs statements on one MySQL connection.
 
-use std::net::SocketAddr;
-
 use mysql_common::Value;
 use mysql_common::constants::{Command, StatusFlags};
 use mysql_common::io::ParseBuf;
@@ -12,6 +10,7 @@ use super::address::Address;
 use super::login::{LoggedIn, log_in};
 use super::packets::{EOF, OK, Packets, parse, serialize};
 use crate::services::dial::Dialer;
+use crate::services::route::Route;
 use crate::services::sql::wire::{Message, Wire};
 use crate::services::sql::{Backend, COLUMNS_BYTES_MAX, Error, Held, Statement};
 
@@ -32,7 +31,6 @@ pub(crate) struct Connection {
     /// The row of [`IDENTITY`] after the login, if the server could run it.
     identity: Option<Vec<u8>>,
     id: u32,
-    endpoint: SocketAddr,
     address: Address,
     dialer: Dialer,
 }
@@ -120,8 +118,9 @@ impl Backend for Connection {
     }
 
     async fn cancel(&mut self) -> Result<(), Error> {
-        let (host, memory) = (self.endpoint.ip().to_string(), self.packets.wire.memory().another());
-        let mut other = Self::connect_to(&self.address, (&host, self.endpoint.port()), &self.dialer, &memory).await?;
+        let endpoint = self.packets.route.reached;
+        let (host, memory) = (endpoint.ip().to_string(), self.packets.wire.memory().another());
+        let mut other = Self::connect_to(&self.address, (&host, endpoint.port()), &self.dialer, &memory).await?;
         // Behind a load balancer, the ID could be that of an unrelated connection on another server.
         if self.identity.is_none() || other.identity != self.identity {
             return Err(Error::Connection("the second connection reached another server".to_owned()));
@@ -132,13 +131,23 @@ impl Backend for Connection {
     fn wire(&mut self) -> &mut Wire {
         &mut self.packets.wire
     }
+
+    fn route(&self) -> &Route {
+        &self.packets.route
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.packets.wire.terminate(&[1, 0, 0, 0, Command::COM_QUIT as u8]);
+    }
 }
 
 impl Connection {
     async fn connect_to(address: &Address, to: (&str, u16), dialer: &Dialer, memory: &Held) -> Result<Self, Error> {
-        let LoggedIn { packets, id, endpoint } = log_in(address, to, dialer, memory).await?;
+        let LoggedIn { packets, id } = log_in(address, to, dialer, memory).await?;
         let (address, dialer) = (address.clone(), dialer.clone());
-        let mut connection = Self { packets, prepared: None, identity: None, id, endpoint, address, dialer };
+        let mut connection = Self { packets, prepared: None, identity: None, id, address, dialer };
         match connection.run(IDENTITY).await {
             Ok(identity) => connection.identity = identity,
             // A compatible server may lack one of the functions. Its connections work, but are not reused.

@@ -1,7 +1,5 @@
 //! Opens an authenticated connection to a MySQL server.
 
-use std::net::SocketAddr;
-
 use mysql_common::auth::plugins::caching_sha2_password::scramble_sha256;
 use mysql_common::auth::plugins::mysql_native_password::scramble_native;
 use mysql_common::constants::CapabilityFlags as Flags;
@@ -41,8 +39,6 @@ const REQUEST_KEY_CACHING_SHA2: u8 = 0x02;
 pub(super) struct LoggedIn {
     pub(super) packets: Packets,
     pub(super) id: u32,
-    /// The endpoint that a Service led to.
-    pub(super) endpoint: SocketAddr,
 }
 
 /// Connects to `host` and `port`, which may be one endpoint of the address.
@@ -52,13 +48,12 @@ pub(super) async fn log_in(
     dialer: &Dialer,
     memory: &Held,
 ) -> Result<LoggedIn, Error> {
-    let stream = dialer.connect(host, port).await?;
-    let endpoint = stream.reached();
-    let packets = Packets { wire: Wire::new(Box::new(stream), memory), sequence: 0 };
+    let (stream, route) = dialer.connect(host, port).await?;
+    let packets = Packets { wire: Wire::new(Box::new(stream), memory), route, sequence: 0 };
     let (packets, id) = handshake(packets, address, dialer, memory).await.map_err(|error| {
         Error::Connection(format!("logging in to `{}:{}` failed: {error}", address.host, address.port))
     })?;
-    Ok(LoggedIn { packets, id, endpoint })
+    Ok(LoggedIn { packets, id })
 }
 
 async fn handshake(

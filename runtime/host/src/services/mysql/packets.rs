@@ -4,6 +4,7 @@ use mysql_common::constants::MAX_PAYLOAD_LEN;
 use mysql_common::io::ParseBuf;
 use mysql_common::proto::{MyDeserialize, MySerialize};
 
+use crate::services::route::Route;
 use crate::services::sql::wire::{Message, Wire};
 use crate::services::sql::{Error, error_text};
 
@@ -12,8 +13,12 @@ pub(super) const OK: u8 = 0x00;
 pub(super) const EOF: u8 = 0xfe;
 const ERR: u8 = 0xff;
 
+/// The codes of the errors with which a read-only server refuses a write.
+const READ_ONLY: [u16; 3] = [1290, 1792, 1836];
+
 pub(super) struct Packets {
     pub(super) wire: Wire,
+    pub(super) route: Route,
     /// The number of the next packet in the current exchange.
     pub(super) sequence: u8,
 }
@@ -52,6 +57,9 @@ impl Packets {
         let [ERR, low, high, ref rest @ ..] = message[..] else { return Ok(message) };
         self.wire.set_idle();
         let code = u16::from_le_bytes([low, high]);
+        if READ_ONLY.contains(&code) {
+            self.route.expire();
+        }
         Err(Error::Query(match rest.strip_prefix(b"#").and_then(|rest| rest.split_at_checked(5)) {
             Some((state, text)) => format!("ERROR {code} ({}): {}", error_text(state), error_text(text)),
             None => format!("ERROR {code}: {}", error_text(rest)),

@@ -16,6 +16,7 @@ use super::decode::{self, Reader};
 use super::login::{Canceler, log_in};
 use super::parameter::Parameter;
 use crate::services::dial::{DialError, Dialer};
+use crate::services::route::Route;
 use crate::services::sql::wire::{Message, Wire};
 use crate::services::sql::{Backend, COLUMNS_BYTES_MAX, Error, Held, Statement, error_text};
 
@@ -26,6 +27,9 @@ const TYPE_NAME_BYTES_MAX: usize = 128;
 /// The columns of a result. PostgreSQL's own limit is 1,664.
 const COLUMNS_MAX: u16 = 2048;
 const BINARY_FORMAT: i16 = 1;
+/// The code of the error with which a read-only server refuses a write.
+const READ_ONLY: &str = "25006";
+const TERMINATE: &[u8] = b"X\0\0\0\x04";
 
 // The tags of the server's messages.
 const COMMAND_COMPLETE: u8 = b'C';
@@ -52,6 +56,7 @@ const EXTRAS: [(u8, &str); 10] = [
 
 pub(crate) struct Connection {
     wire: Wire,
+    route: Route,
     canceler: Canceler,
     is_in_transaction: bool,
     rows_affected: u64,
@@ -176,14 +181,24 @@ impl Backend for Connection {
     fn wire(&mut self) -> &mut Wire {
         &mut self.wire
     }
+
+    fn route(&self) -> &Route {
+        &self.route
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.wire.terminate(TERMINATE);
+    }
 }
 
 impl Connection {
     async fn connect_to(address: &Address, server: &Server, dialer: &Dialer, memory: &Held) -> Result<Self, Error> {
-        let (stream, canceler) = log_in(dialer, address, server).await?;
+        let (stream, route, canceler) = log_in(dialer, address, server).await?;
         let wire = Wire::new(stream, memory);
         let mut connection =
-            Self { wire, canceler, is_in_transaction: false, rows_affected: 0, type_names: BTreeMap::new() };
+            Self { wire, route, canceler, is_in_transaction: false, rows_affected: 0, type_names: BTreeMap::new() };
         let wanted: &[u8] = match address.config.get_target_session_attrs() {
             TargetSessionAttrs::Any => return Ok(connection),
             TargetSessionAttrs::ReadOnly => b"on",
@@ -272,7 +287,11 @@ impl Connection {
     /// Reads the rest of a reply after an error. After a fatal one the server closes the connection instead.
     async fn recover(&mut self, error: &[u8]) -> Error {
         while !self.wire.is_idle() && self.receive().await.is_ok() {}
-        ServerError::parse(error).map_or_else(|error| error, |error| Error::Postgres(Box::new(error)))
+        let error = ServerError::parse(error);
+        if error.as_ref().is_ok_and(|error| error.code == READ_ONLY) {
+            self.route.expire();
+        }
+        error.map_or_else(|error| error, |error| Error::Postgres(Box::new(error)))
     }
 
     async fn receive(&mut self) -> Result<(u8, Message), Error> {

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -20,6 +19,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::address::{Address, Server};
 use super::describe;
 use crate::services::dial::{DialError, Dialer};
+use crate::services::route::Route;
 use crate::services::sql::Error;
 use crate::services::sql::wire::Duplex;
 
@@ -39,23 +39,23 @@ pub(super) struct Canceler {
 struct Transport {
     stream: Box<dyn Duplex>,
     binding: ChannelBinding,
-    endpoint: SocketAddr,
+    route: Route,
 }
 
 pub(super) async fn log_in(
     dialer: &Dialer,
     address: &Address,
     server: &Server,
-) -> Result<(Box<dyn Duplex>, Canceler), Error> {
-    let Transport { mut stream, binding, endpoint } = open(dialer, address, server).await?;
+) -> Result<(Box<dyn Duplex>, Route, Canceler), Error> {
+    let Transport { mut stream, binding, route } = open(dialer, address, server).await?;
     let mut config = Config::clone(&address.config);
     config.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct);
     let logged_in = config.connect_raw(Borrowed::new(&mut stream, binding), AsItIs).await;
     let token = logged_in.map(|(client, _)| client.cancel_token()).map_err(|error| {
         Error::Connection(format!("logging in to `{}:{}` failed: {}", server.name, server.port, describe(&error)))
     })?;
-    let server = Server { name: server.name.clone(), host: endpoint.ip().to_string(), port: endpoint.port() };
-    Ok((stream, Canceler { dialer: dialer.clone(), address: address.clone(), server, token }))
+    let server = Server { name: server.name.clone(), host: route.reached.ip().to_string(), port: route.reached.port() };
+    Ok((stream, route, Canceler { dialer: dialer.clone(), address: address.clone(), server, token }))
 }
 
 impl Canceler {
@@ -89,14 +89,14 @@ enum Cas {
 
 async fn open_trusting(dialer: &Dialer, address: &Address, server: &Server, cas: Cas) -> Result<Transport, DialError> {
     let failed = |reason: &dyn std::fmt::Display| DialError::Tls(server.name.clone(), reason.to_string());
-    let mut stream = dialer.connect(&server.host, server.port).await?;
-    let (endpoint, mode) = (stream.reached(), address.config.get_ssl_mode());
+    let (mut stream, route) = dialer.connect(&server.host, server.port).await?;
+    let mode = address.config.get_ssl_mode();
     let is_direct = address.config.get_ssl_negotiation() == SslNegotiation::Direct;
     if mode == SslMode::Disable || !(is_direct || request_tls(&mut stream).await.map_err(|error| failed(&error))?) {
         if mode == SslMode::Require {
             return Err(failed(&"the server does not offer TLS, and the address has `sslmode=require`"));
         }
-        return Ok(Transport { stream: Box::new(stream), binding: ChannelBinding::none(), endpoint });
+        return Ok(Transport { stream: Box::new(stream), binding: ChannelBinding::none(), route });
     }
     let mut config = match cas {
         Cas::Container => dialer.tls_config().await.map_err(|error| failed(&error))?,
@@ -110,7 +110,7 @@ async fn open_trusting(dialer: &Dialer, address: &Address, server: &Server, cas:
     let Ok(connector) =
         MakeTlsConnect::<dhow_switch::Stream>::make_tls_connect(&mut MakeRustlsConnect::new(config), &server.name);
     let stream = connector.connect(stream).await.map_err(|error| failed(&error))?;
-    Ok(Transport { binding: stream.channel_binding(), stream: Box::new(stream), endpoint })
+    Ok(Transport { binding: stream.channel_binding(), stream: Box::new(stream), route })
 }
 
 /// Returns whether the server offers TLS.

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use crate::services::broker::{Budget, Charge, Endpoint, OverBudget, Scheme, Wire, is_quiet, read_line};
 use crate::services::dial::{DialError, Dialer};
 use crate::services::pool::{self, Exhausted};
+use crate::services::route::Route;
 
 /// The time limit for a command and its reply, also for a blocking command. The connection is then closed.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,6 +21,8 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 const ELEMENT_BYTES: usize = 128;
 /// Maximum nesting of a reply's arrays. The decoder is recursive, and runs on the guest's stack.
 const DEPTH_MAX: usize = 16;
+/// The errors of a server that is not the primary, or has just stopped being it.
+const DEMOTED: [&[u8]; 3] = [b"-READONLY", b"-MASTERDOWN", b"-UNBLOCKED"];
 
 const SCHEMES: &[Scheme] = &[
     Scheme { name: "redis", default_port: 6379, is_tls: false },
@@ -77,13 +80,16 @@ impl Address {
     }
 }
 
-pub(crate) struct Connection(Wire);
+pub(crate) struct Connection {
+    wire: Wire,
+    pub(super) route: Route,
+}
 
 impl pool::Connection for Connection {
     type Key = Address;
 
     async fn is_usable(&mut self) -> bool {
-        is_quiet(&mut self.0)
+        self.route.is_reusable() && is_quiet(&mut self.wire)
     }
 }
 
@@ -91,7 +97,8 @@ impl Connection {
     /// Connects, logs in and selects the database.
     pub(crate) async fn open(dialer: &Dialer, address: &Address, budget: &Budget) -> Result<Self, Failure> {
         let Address { endpoint, database, is_resp3 } = address;
-        let (mut connection, mut charge) = (Self(endpoint.connect(dialer).await?), budget.charge(0)?);
+        let (wire, route) = endpoint.connect(dialer).await?;
+        let (mut connection, mut charge) = (Self { wire, route }, budget.charge(0)?);
         if let Some(password) = &endpoint.password {
             let user = Some(&endpoint.user).filter(|user| !user.is_empty());
             connection.call(redis::cmd("AUTH").arg(user).arg(password), &mut charge).await?;
@@ -108,16 +115,20 @@ impl Connection {
     /// Runs a command. After any failure but [`Failure::Server`], the connection must be dropped.
     pub(crate) async fn call(&mut self, command: &Cmd, charge: &mut Charge) -> Result<Value, Failure> {
         let exchange = async {
-            self.0.write_all(&command.get_packed_command()).await?;
-            self.0.flush().await?;
+            self.send(command).await?;
             self.read(charge).await
         };
         timeout(COMMAND_TIMEOUT, exchange).await.map_err(|_| Failure::TimedOut)?
     }
 
+    pub(super) async fn send(&mut self, command: &Cmd) -> io::Result<()> {
+        self.wire.write_all(&command.get_packed_command()).await?;
+        self.wire.flush().await
+    }
+
     /// Waits until there is something to read. It is cancel-safe.
     pub(super) async fn readable(&mut self) -> Result<(), Failure> {
-        self.0.fill_buf().await?;
+        self.wire.fill_buf().await?;
         Ok(())
     }
 
@@ -131,12 +142,15 @@ impl Connection {
                 continue;
             }
             *remaining -= 1;
-            let line = read_line(&mut self.0, LINE_BYTES_MAX).await?;
+            let line = read_line(&mut self.wire, LINE_BYTES_MAX).await?;
+            if DEMOTED.iter().any(|code| line.starts_with(code)) {
+                self.route.expire();
+            }
             let Follows { bytes, elements } = follows(&line).ok_or_else(|| Failure::Reply("not RESP".to_owned()))?;
             charge.grow(bytes.saturating_add(line.len() + ELEMENT_BYTES))?;
             frame.extend_from_slice(&line);
             frame.extend_from_slice(b"\r\n");
-            if bytes > 0 && (&mut self.0).take(bytes as u64).read_to_end(&mut frame).await? < bytes {
+            if bytes > 0 && (&mut self.wire).take(bytes as u64).read_to_end(&mut frame).await? < bytes {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
             if elements > 0 && expected.len() > DEPTH_MAX {
@@ -193,7 +207,7 @@ mod tests {
         ] {
             let (client, mut server) = tokio::io::duplex(1 << 20);
             server.write_all(reply.as_bytes()).await.unwrap();
-            let mut connection = Connection(BufReader::new(Box::new(client)));
+            let mut connection = Connection { wire: BufReader::new(Box::new(client)), route: Route::direct() };
             let result = connection.call(&redis::cmd("PING"), &mut budget.charge(0).unwrap()).await;
             let shown = result.map_or_else(|error| error.to_string(), |value| format!("{value:?}"));
             assert!(shown.contains(expected), "{reply:.40}: {shown}");

@@ -1,5 +1,6 @@
 //! Spin's Redis trigger: a subscription to one channel, and the exports that it calls.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +13,12 @@ use super::{Error, UnversionedError};
 use crate::events::{Event, Export, Kind, Source, call_blocking, call_concurrent, reconnect, typecheck};
 use crate::guest::{Notes, Services};
 use crate::link::Wasi;
-use crate::services::broker::{BUDGET_BYTES, Budget};
+use crate::services::broker::{BUDGET_BYTES, Budget, Charge};
 
 /// After this much silence the server is pinged, to detect a connection that died without being closed.
 const PING_AFTER: Duration = Duration::from_secs(30);
+/// How long the old server may be silent after a switchover before its remaining messages are given up.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) const EXPORTS: &[Export] = &[
     Export {
@@ -75,42 +78,83 @@ impl Subscription {
 
     async fn run(&self, mut connection: Connection, events: &mpsc::Sender<Event>, log: impl Fn(&str)) {
         loop {
-            match self.receive(&mut connection).await {
-                Ok(Some(event)) => {
-                    if events.send(event).await.is_err() {
-                        return;
+            connection = match self.serve(connection, events, &log).await {
+                Ok(next) => next,
+                Err(error) => reconnect(error, &log, || self.connect()).await,
+            };
+        }
+    }
+
+    /// Passes messages on until the address leads to another server. Returns the subscription there.
+    async fn serve(
+        &self,
+        mut connection: Connection,
+        events: &mpsc::Sender<Event>,
+        log: impl Fn(&str),
+    ) -> Result<Connection, Failure> {
+        let mut next = pin!(connection.route.clone().follow(log, || self.connect()));
+        loop {
+            let mut charge = self.budget.charge(0)?;
+            let readable = tokio::select! {
+                next = &mut next => {
+                    self.drain(connection, events).await;
+                    return Ok(next);
+                }
+                readable = timeout(PING_AFTER, connection.readable()) => readable,
+            };
+            let reply = match readable {
+                Ok(readable) => {
+                    readable?;
+                    timeout(COMMAND_TIMEOUT, connection.read(&mut charge)).await.map_err(|_| Failure::TimedOut)?
+                }
+                // A message may arrive before the answer, which the next round then skips.
+                Err(_) => {
+                    let ping = redis::cmd("PING");
+                    tokio::select! {
+                        reply = connection.call(&ping, &mut charge) => reply,
+                        next = &mut next => return Ok(next),
                     }
                 }
-                Ok(None) => {}
-                Err(error) => {
-                    drop(connection);
-                    connection = reconnect(error, &log, || self.connect()).await;
+            };
+            match reply {
+                Ok(reply) => {
+                    // A slow handler must not delay the new subscription.
+                    let mut delivered = pin!(deliver(reply, charge, events));
+                    tokio::select! {
+                        () = &mut delivered => {}
+                        next = &mut next => {
+                            tokio::join!(biased; delivered, self.drain(connection, events));
+                            return Ok(next);
+                        }
+                    }
                 }
+                // A user who may not ping gets an error, which shows as well that the server is there.
+                Err(Failure::Server(_)) => {}
+                Err(error) => return Err(error),
             }
         }
     }
 
-    /// Reads one reply, and returns it if it is a message.
-    async fn receive(&self, connection: &mut Connection) -> Result<Option<Event>, Failure> {
-        let mut charge = self.budget.charge(0)?;
-        let reply = match timeout(PING_AFTER, connection.readable()).await {
-            Ok(readable) => {
-                readable?;
-                timeout(COMMAND_TIMEOUT, connection.read(&mut charge)).await.map_err(|_| Failure::TimedOut)?
-            }
-            // A message may arrive before the answer, which the next call then skips.
-            Err(_) => connection.call(&redis::cmd("PING"), &mut charge).await,
-        };
-        let payload = match reply {
-            Ok(Value::Array(mut parts)) if parts.first() == Some(&Value::BulkString(b"message".into())) => parts.pop(),
-            Ok(Value::Push { kind: redis::PushKind::Message, mut data }) => data.pop(),
-            // A user who may not ping gets an error, which shows as well that the server is there.
-            Ok(_) | Err(Failure::Server(_)) => None,
-            Err(error) => return Err(error),
-        };
-        Ok(match payload {
-            Some(Value::BulkString(body)) => Some(Event { body: charge.attach(body), ..Event::default() }),
-            _ => None,
-        })
+    /// Ends a subscription, and passes on the messages that still wait at its server.
+    async fn drain(&self, mut connection: Connection, events: &mpsc::Sender<Event>) {
+        let Ok(Ok(())) = timeout(DRAIN_TIMEOUT, connection.send(&redis::cmd("QUIT"))).await else { return };
+        while let Ok(mut charge) = self.budget.charge(0)
+            && let Ok(Ok(reply)) = timeout(DRAIN_TIMEOUT, connection.read(&mut charge)).await
+        {
+            deliver(reply, charge, events).await;
+        }
+    }
+}
+
+/// Queues a reply for the handler if it is a message.
+async fn deliver(reply: Value, charge: Charge, events: &mpsc::Sender<Event>) {
+    let payload = match reply {
+        Value::Array(mut parts) if parts.first() == Some(&Value::BulkString(b"message".into())) => parts.pop(),
+        Value::Push { kind: redis::PushKind::Message, mut data } => data.pop(),
+        _ => None,
+    };
+    if let Some(Value::BulkString(body)) = payload {
+        // The receiver is dropped only together with this task.
+        events.send(Event { body: charge.attach(body), ..Event::default() }).await.ok();
     }
 }

@@ -155,7 +155,7 @@ impl<B: Backend> pool::Connection for Pooled<B> {
 
     async fn is_usable(&mut self) -> bool {
         let Some(Ok(Some(mut connection))) = self.reset.join_next().await else { return false };
-        if connection.wire().is_quiet() {
+        if connection.route().is_reusable() && connection.wire().is_quiet() {
             self.ready = if self.since.elapsed() < RETEST_AFTER { Some(connection) } else { reset(connection).await };
         }
         self.ready.is_some()

@@ -77,6 +77,13 @@ impl Wire {
         sent.await.map_err(|error| self.fail(&error))
     }
 
+    /// Sends the message that ends a session, if that needs no waiting. Servers log connections that end without it.
+    pub(crate) fn terminate(&mut self, message: &[u8]) {
+        if self.is_idle() && tokio::runtime::Handle::try_current().is_ok() {
+            let _best_effort = tokio::task::unconstrained(self.send(message)).now_or_never();
+        }
+    }
+
     pub(crate) async fn read_header<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         self.messages = (self.messages + 1) % MESSAGES_PER_TURN;
         if self.messages == 0 {
