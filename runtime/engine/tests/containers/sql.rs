@@ -77,6 +77,14 @@ impl<'a> Client<'a> {
         }
     }
 
+    /// Checks that a query gives the same result on a new connection and in later requests.
+    async fn check_repeatedly(&self, address: &str, query: &str, expected: &str) {
+        for request in 0..3 {
+            let output = self.run_with(&[("address", address)], query).await;
+            assert!(output.contains(expected), "request {request} to {address}: {output}");
+        }
+    }
+
     async fn wait_for(&self, script: &str, expected: &str) {
         let deadline = Deadline::new(format!("`{script}` to print `{expected}`"));
         while self.run(script).await != expected {

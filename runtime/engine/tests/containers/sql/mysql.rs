@@ -81,6 +81,16 @@ async fn a_connection_is_reused_without_its_session_and_replaced_when_it_breaks(
     assert_eq!(db.connections(), 1);
     client.check(&[("query SELECT DATABASE()", r#"Str("dhow")"#)]).await;
 
+    client
+        .check(&[("execute CREATE USER app", "()"), ("execute CREATE USER brief WITH MAX_STATEMENT_TIME 77", "()")])
+        .await;
+    client.check_repeatedly("mysql://brief@db", "query SELECT @@max_statement_time", "(77.0)").await;
+    client.check(&[(r#"execute SET GLOBAL init_connect = 'SET time_zone = "+09:00"; SET @a = "a"'"#, "()")]).await;
+    client.check_repeatedly("mysql://app@db", "query SELECT CONCAT(@@time_zone, @a)", "+09:00a").await;
+    client.check(&[(r#"execute SET GLOBAL init_connect = 'SET @a = "b"'"#, "()")]).await;
+    client.check_repeatedly("mysql://app@db", "query SELECT @a", r#"Str("b")"#).await;
+    assert!(!server.log().contains("Aborted connection"), "{}", server.log());
+
     Client::start(&net, 3, "mysql3", with_env(&[URL])).await.check_canceled_by_kill(&client, SPIN, SPINNERS).await;
     let limited = || ContainerSpec { bounds: memory_limit(16 << 20), ..with_env(&[URL]) };
     let large = "count SELECT REPEAT('x', 20000) FROM seq_1_to_1000";

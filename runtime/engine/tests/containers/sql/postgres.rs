@@ -208,6 +208,24 @@ async fn a_connection_is_reused_without_its_session_and_replaced_when_it_breaks(
     streaming.check(&[("query SELECT 7", "[[Int32(7)]]")]).await;
     streaming.check_canceled_by_kill(&client, "query SELECT pg_sleep(600)", SLEEPERS).await;
 
+    let user = [
+        ("execute CREATE USER app PASSWORD 'app' IN ROLE pg_monitor", "0"),
+        ("execute ALTER USER app SET role = pg_monitor", "0"),
+        ("execute ALTER USER app SET timezone = 'Asia/Tokyo'", "0"),
+    ];
+    client.check(&user).await;
+    let app = "host=db user=app password=app dbname=postgres options=-cmy.a=b";
+    let settings = "query SELECT concat_ws(' ', current_user, current_setting('timezone'), current_setting('my.a'))";
+    client.check_repeatedly(app, settings, "pg_monitor Asia/Tokyo b").await;
+    // Login triggers exist since PostgreSQL 17.
+    if client.run("count SELECT WHERE current_setting('server_version_num')::int >= 170000").await == "1" {
+        let function =
+            "execute CREATE FUNCTION f() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN SET my.a = c; END'";
+        client.check(&[(function, "0"), ("execute CREATE EVENT TRIGGER f ON login EXECUTE FUNCTION f()", "0")]).await;
+        client.check_repeatedly(&format!("{app} application_name=new"), settings, "Tokyo c").await;
+        client.check(&[("execute DROP EVENT TRIGGER f", "0")]).await;
+    }
+
     server.stop();
     let other = Client::start(&net, 9, "pg4", with_env(&[URL])).await;
     other.check(&[("query SELECT 1", "ConnectionFailed(")]).await;

@@ -17,8 +17,11 @@ use crate::services::sql::{Backend, COLUMNS_BYTES_MAX, Error, Held, Statement};
 const LOCAL_INFILE: u8 = 0xfb;
 /// A row in the text protocol can also start with [`EOF`], but is then longer than this.
 const EOF_BYTES_MAX: usize = 8;
-/// Selects what identifies the server, and the session state that `COM_RESET_CONNECTION` keeps.
-const IDENTITY: &str = "SELECT @@hostname, @@port, DATABASE() /*!80000 , CURRENT_ROLE() */ /*M! , CURRENT_ROLE() */";
+/// Selects the length of `init_connect`, what identifies the server, and the session state in which a connection can
+/// differ from a new one after `COM_RESET_CONNECTION`.
+const IDENTITY: &str = "SELECT COALESCE(LENGTH(@@init_connect), 0), @@collation_connection, @@hostname, @@port, \
+                        DATABASE(), @@time_zone, @@sql_mode /*!80000 , CURRENT_ROLE() */ \
+                        /*M! , CURRENT_ROLE(), @@max_statement_time */";
 /// The length of the row of [`IDENTITY`].
 const IDENTITY_BYTES_MAX: usize = 8192;
 /// The memory that the parser of `mysql_common` allocates for a named placeholder.
@@ -106,14 +109,15 @@ impl Backend for Connection {
     }
 
     async fn reset(&mut self) -> Result<(), Error> {
+        let differs = || Error::Connection("a reset does not restore the session's initial state".to_owned());
+        let set_names = self.identity.as_deref().and_then(restoring_statement).ok_or_else(differs)?;
         self.prepared = None;
         self.packets.command(&[Command::COM_RESET_CONNECTION as u8]).await?;
         self.read_result_start().await?;
-        // The reset selects the server's default character set.
-        self.run("SET NAMES utf8mb4 COLLATE utf8mb4_general_ci").await?;
+        self.run(&set_names).await?;
         match self.run(IDENTITY).await? == self.identity {
             true => Ok(()),
-            false => Err(Error::Connection("the session has changed its database or its role".to_owned())),
+            false => Err(differs()),
         }
     }
 
@@ -252,4 +256,15 @@ impl Connection {
             self.packets.wire.set_idle();
         }
     }
+}
+
+/// The statement that restores the login's character set after a reset, from the row of [`IDENTITY`].
+///
+/// Returns `None` if the server has an `init_connect`, whose effects a reset discards. Only a new login runs it
+/// correctly: it can be any list of statements, and the server skips it for some users.
+fn restoring_statement(identity: &[u8]) -> Option<String> {
+    let mut fields = ParseBuf(identity);
+    fields.checked_eat_lenenc_str().filter(|length| *length == b"0")?;
+    let collation = str::from_utf8(fields.checked_eat_lenenc_str()?).ok()?;
+    Some(format!("SET NAMES '{}' COLLATE '{collation}'", collation.split('_').next()?))
 }

@@ -29,6 +29,8 @@ const COLUMNS_MAX: u16 = 2048;
 const BINARY_FORMAT: i16 = 1;
 /// The code of the error with which a read-only server refuses a write.
 const READ_ONLY: &str = "25006";
+/// Returns a row if the database has a login trigger, whose settings `DISCARD ALL` would not restore.
+const LOGIN_TRIGGERS: &str = "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtevent = 'login' AND evtenabled <> 'D'";
 const TERMINATE: &[u8] = b"X\0\0\0\x04";
 
 // The tags of the server's messages.
@@ -59,6 +61,7 @@ pub(crate) struct Connection {
     route: Route,
     canceler: Canceler,
     is_in_transaction: bool,
+    was_reset: bool,
     rows_affected: u64,
     type_names: BTreeMap<Oid, String>,
 }
@@ -171,7 +174,17 @@ impl Backend for Connection {
         if self.is_in_transaction {
             self.run_batch("ROLLBACK").await?;
         }
-        self.run_batch("DISCARD ALL").await
+        self.run_batch("DISCARD ALL").await?;
+        if !std::mem::replace(&mut self.was_reset, true) {
+            self.start_batch(LOGIN_TRIGGERS).await?;
+            match self.next_row().await {
+                Ok(Some(_)) => self.route.expire(),
+                // A compatible server may lack the catalog.
+                Ok(None) | Err(Error::Postgres(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.finish().await
     }
 
     async fn cancel(&mut self) -> Result<(), Error> {
@@ -197,8 +210,15 @@ impl Connection {
     async fn connect_to(address: &Address, server: &Server, dialer: &Dialer, memory: &Held) -> Result<Self, Error> {
         let (stream, route, canceler) = log_in(dialer, address, server).await?;
         let wire = Wire::new(stream, memory);
-        let mut connection =
-            Self { wire, route, canceler, is_in_transaction: false, rows_affected: 0, type_names: BTreeMap::new() };
+        let mut connection = Self {
+            wire,
+            route,
+            canceler,
+            is_in_transaction: false,
+            was_reset: false,
+            rows_affected: 0,
+            type_names: BTreeMap::new(),
+        };
         let wanted: &[u8] = match address.config.get_target_session_attrs() {
             TargetSessionAttrs::Any => return Ok(connection),
             TargetSessionAttrs::ReadOnly => b"on",
