@@ -174,6 +174,11 @@ async fn redis_uses_tls_and_passwords_and_obeys_allow_lists_and_policies() {
         ("incr a", "Ok(1)"),
         ("redis rediss://:wrong@cache", "WRONGPASS"),
         ("redis rediss://other", "TLS handshake"),
+        ("redis valkeys://:s%40cret@other?family=4#insecure", "Ok"),
+        ("incr a", "Ok(2)"),
+        (open, "Ok"),
+        // The unverified connection is in the pool now.
+        ("redis valkeys://:s%40cret@other", "TLS handshake"),
         ("redis cache", "InvalidAddress"),
     ];
     script(&net, 2, &calls).await;
@@ -232,6 +237,31 @@ async fn mqtt_messages_arrive_at_each_qos_over_one_connection() {
         let invalid = [("mqtt http://broker a b", "InvalidAddress"), ("mqtt mqtt://broker?x=y a b", "not supported")];
         script(&net, 2, &[open, ("mqtt-publish a/# x 0", "wildcards"), invalid[0], invalid[1]]).await;
     }
+}
+
+#[tokio::test]
+async fn mqtt_keeps_a_persistent_session_and_obeys_the_size_limit() {
+    let Some(server) = Server::start(ServerKind::Mosquitto) else { return };
+    let in_session = async |arguments: &str| {
+        let arguments = format!("-h 127.0.0.1 -p {} -c -i kept -t a -q 1 -W 60 {arguments}", server.port());
+        tokio::process::Command::new("mosquitto_sub").args(arguments.split(' ')).output().await
+    };
+    if in_session("-E").await.is_err() {
+        return dhow_testing::skip("`mosquitto_sub` is not installed");
+    }
+    let net = Net::new();
+    let _broker = net.forward("broker", 1883, server.port());
+    let _container = running(&net, 2, "brokers", spec(&[])).await;
+    let options = "clean_session=false&inflight_num=5&max_outgoing_packet_size_bytes=1000";
+    let calls = [
+        (&*format!("mqtt mqtt://broker?{options} a b"), "needs a `client_id`"),
+        (&*format!("mqtt mqtt://broker?{options}&client_id=kept a b"), "Ok"),
+        ("mqtt-publish a x*900 2", "Ok"),
+        ("mqtt-publish a x*1000 2", "exceed `max_outgoing_packet_size_bytes=1000`"),
+        ("mqtt-publish a x 2", "Ok"),
+    ];
+    script(&net, 2, &calls).await;
+    assert_eq!(in_session("-C 2 -F %l").await.unwrap().stdout, b"900\n1\n");
 }
 
 #[tokio::test]

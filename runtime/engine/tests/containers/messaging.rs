@@ -95,7 +95,7 @@ async fn messages_reach_groups_and_broadcasts_through_nats() {
     let options = ServerOptions { tls_name: Some("nats"), config: "authorization { user: me, password: secret }" };
     let Some(mut server) = Server::start_with(ServerKind::Nats, options) else { return };
     let net = Net::new();
-    let _nats = net.forward("nats", 4222, server.port());
+    let nats = net.forward("nats", 4222, server.port());
     let base = with_env(trusting(&server), "NATS_URL=nats://me:secret@nats");
     check_delivery(&net, base.clone()).await;
     script(&net, 2, &[("send a x*1048577", "larger than 1048576 bytes")]).await;
@@ -108,6 +108,20 @@ async fn messages_reach_groups_and_broadcasts_through_nats() {
     let wrong = with_env(base, "NATS_URL=tls://me:wrong@nats subscriptions=a");
     let exit = start(&load("subscriber").await, wrong, net.pod(8)).running().await.unwrap_err();
     assert_eq!(exit.message, "subscription `a` at tls://nats:4222 failed: Authorization Violation");
+
+    // NATS has `handshake_first` since 2.10. An older server's plain greeting fails the handshake.
+    let (mut tls_first, mut expected) = (None, "the TLS handshake with `nats` failed");
+    if !server.log().contains("Version:  2.9.") {
+        let dir = server.ca_file().parent().unwrap().parent().unwrap().display().to_string();
+        let files = format!("cert_file: '{dir}/server.crt', key_file: '{dir}/server.key'");
+        let config = format!("tls {{ {files}, handshake_first: true }}").leak();
+        let options = ServerOptions { tls_name: None, config };
+        nats.redirect(tls_first.insert(Server::start_with(ServerKind::Nats, options).unwrap()).port());
+        expected = "Ok";
+    }
+    let _publisher =
+        running(&net, 9, "brokers", with_env(trusting(&server), "NATS_URL=tls://nats?tls_first=true")).await;
+    script(&net, 9, &[("send a x", expected)]).await;
 }
 
 #[tokio::test]

@@ -81,13 +81,21 @@ impl Dialer {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let failed = |reason: String| DialError::Tls(host.to_owned(), reason);
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|e| failed(e.to_string()))?;
-        let connector = TlsConnector::from(Arc::new(self.tls_config().await.map_err(failed)?));
-        match tokio::time::timeout(CONNECT_TIMEOUT, connector.connect(name, stream)).await {
-            Ok(connected) => connected.map_err(|error| failed(error.to_string())),
-            Err(_) => Err(failed("timed out".to_owned())),
-        }
+        let config = self.tls_config().await.map_err(|reason| DialError::Tls(host.to_owned(), reason))?;
+        handshake(config, host, stream).await
+    }
+}
+
+/// Starts TLS on a connection with these settings.
+pub(crate) async fn handshake<S>(config: ClientConfig, host: &str, stream: S) -> Result<TlsStream<S>, DialError>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let failed = |reason: String| DialError::Tls(host.to_owned(), reason);
+    let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|e| failed(e.to_string()))?;
+    match tokio::time::timeout(CONNECT_TIMEOUT, TlsConnector::from(Arc::new(config)).connect(name, stream)).await {
+        Ok(connected) => connected.map_err(|error| failed(error.to_string())),
+        Err(_) => Err(failed("timed out".to_owned())),
     }
 }
 

@@ -128,6 +128,7 @@ impl Publisher {
         let Services { dialer, state, .. } = &*self.services;
         let _charge = Budget::of(&self.services).charge(topic.len() + payload.len())?;
         let publication = Publication::new(&topic, payload, qos)?;
+        self.login.check_size(&publication)?;
         let busy = |_| Error::ConnectionFailed(format!("earlier messages took more than {} s", TIMEOUT.as_secs()));
         let _turn = tokio::time::timeout(TIMEOUT, self.turn.lock()).await.map_err(busy)?;
         let pool = state.get_or_init(Pool::<Connection>::default);

@@ -1,5 +1,6 @@
 //! Spin's Redis interfaces: `fermyon:spin/redis` without a version and at 2.0.0, and `spin:redis/redis@3.0.0`.
 
+mod address;
 pub(crate) mod connection;
 pub(crate) mod session;
 pub(crate) mod trigger;

@@ -124,16 +124,28 @@ async fn addresses_are_checked_and_certificates_verified() {
         ("mysql://dhow:secret@db?ssl-mode=REQUIRED", "Str(\"TLSv1."),
         ("mysql://dhow:secret@db", "Str(\"\")"),
         ("mysql://dhow:secret@alias?ssl-mode=REQUIRED", "not valid for name"),
+        ("mysql://dhow:secret@alias?ssl-mode=REQUIRED&verify_identity=false", "not valid for name"),
+        ("mysql://dhow:secret@db?verify_ca=true&built_in_roots=false", "Str(\"TLSv1."),
         ("mysql://dhow:wrong@db", "Access denied"),
         ("mysql://dhow:secret@db/nothing", "Unknown database"),
     ] {
         let output = trusting.run_with(&[("address", address)], "query SHOW STATUS LIKE 'Ssl_version'").await;
         assert!(output.contains(expected), "{address}: {output}");
     }
+    let update = "execute CREATE TEMPORARY TABLE t SELECT 1 a\nexecute UPDATE t SET a = 1\nquery SELECT ROW_COUNT()";
+    for (option, script, expected) in [
+        ("client_found_rows=false", update, "(0)"),
+        ("client_found_rows=true", update, "(1)"),
+        ("max_allowed_packet=2000", "count SELECT REPEAT('x', 2000)", "exceeds `max_allowed_packet=2000`"),
+    ] {
+        let output = trusting.run_with(&[("address", &format!("{}?{option}", URL.1))], script).await;
+        assert!(output.contains(expected), "{option}: {output}");
+    }
     let spin = Client::start(&net, 3, "mysql2", allowing("mysql://db")).await;
     spin.check_addresses(&[
         ("mysql://dhow:secret@db", "Str(\"ok\")"),
         ("mysql://dhow:secret@db?ssl-mode=REQUIRED", "the TLS handshake with `db` failed"),
+        ("mysql://dhow:secret@db?ssl-mode=REQUIRED&built_in_roots=false", "`SSL_CERT_FILE`"),
         ("mysql://dhow:secret@alias", "is not in the component's `allowed_outbound_hosts`"),
     ])
     .await;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use dhow_tasks::boxed;
 use serde_json::{Value, json};
-use tokio::io::BufReader;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -30,6 +29,8 @@ const SCHEMES: &[Scheme] = &[
 pub(super) struct Nats {
     dialer: Dialer,
     pub(super) endpoint: Endpoint,
+    /// Whether the TLS handshake comes before the server's greeting.
+    is_tls_first: bool,
     pub(super) inboxes: Arc<Inboxes>,
     publishing: Mutex<Option<Publishing>>,
     /// Keeps the previous connection for publishing open for [`LINGER`].
@@ -54,12 +55,17 @@ struct Publishing {
 }
 
 impl Nats {
-    /// The address is `nats://[user:password@|token@]host[:port]`, or `tls://` to require TLS.
+    /// The address is `nats://[user:password@|token@]host[:port][?tls_first=true]`, or `tls://` to require TLS.
     pub(super) fn new(address: &str, dialer: Dialer) -> Result<Self, String> {
-        let (endpoint, _) = Endpoint::parse(address, SCHEMES)?;
+        let (endpoint, url) = Endpoint::parse(address, SCHEMES)?;
+        let is_tls_first = match url.query_pairs().find(|(name, _)| name == "tls_first") {
+            Some((_, flag)) => flag.parse().map_err(|_| "`tls_first` must be `true` or `false`")?,
+            None => false,
+        };
         Ok(Self {
             dialer,
             endpoint,
+            is_tls_first,
             inboxes: Arc::new(Inboxes::new()),
             publishing: Mutex::default(),
             lingering: Default::default(),
@@ -178,16 +184,19 @@ impl Nats {
     async fn connect(&self, handle: impl FnMut(Incoming) + Send + 'static) -> Result<Connection, String> {
         let Endpoint { host, port, is_tls, user, password, .. } = &self.endpoint;
         let (stream, route) = self.dialer.connect(host, *port).await.map_err(|error| error.to_string())?;
-        let mut plain = BufReader::new(stream);
-        let greeting = timeout(TIMEOUT, read_line(&mut plain, LINE_BYTES_MAX)).await;
-        let greeting = greeting.map_err(|_| "the server sent no greeting")?.map_err(|error| error.to_string())?;
+        let mut wire = Wire::new(Box::new(stream));
+        if self.is_tls_first {
+            wire = self.start_tls(wire).await?;
+        }
+        let greeting = timeout(TIMEOUT, read_line(&mut wire, LINE_BYTES_MAX)).await;
+        let silent = "the server sent no greeting; if it has `handshake_first`, the address needs `?tls_first=true`";
+        let greeting = greeting.map_err(|_| silent)?.map_err(|error| error.to_string())?;
         let info = greeting.strip_prefix(b"INFO ").and_then(|json| serde_json::from_slice::<Value>(json).ok());
         let info = info.ok_or("the server is not a NATS server")?;
-        let is_tls = *is_tls || info["tls_required"] == true;
-        let wire: Wire = BufReader::new(match is_tls {
-            true => Box::new(self.dialer.start_tls(host, plain.into_inner()).await.map_err(|e| e.to_string())?),
-            false => Box::new(plain),
-        });
+        let is_tls = *is_tls || self.is_tls_first || info["tls_required"] == true;
+        if is_tls && !self.is_tls_first {
+            wire = self.start_tls(wire).await?;
+        }
         let ((link, link_driver), mut driver) = (Link::new(), JoinSet::new());
         driver.spawn(boxed(async move { link_driver.run(wire, &Semaphore::new(MESSAGE_BYTES_MAX), handle).await }));
         let has_headers = info["headers"] == true;
@@ -204,6 +213,12 @@ impl Nats {
         link.send(format!("CONNECT {options}"), None).await.map_err(|error| error.to_string())?;
         let payload_bytes_max = info["max_payload"].as_u64().and_then(|bytes| bytes.try_into().ok());
         Ok(Connection { link, route, payload_bytes_max: payload_bytes_max.unwrap_or(MESSAGE_BYTES_MAX), driver })
+    }
+
+    /// Discards buffered plaintext.
+    async fn start_tls(&self, plain: Wire) -> Result<Wire, String> {
+        let stream = self.dialer.start_tls(&self.endpoint.host, plain.into_inner()).await;
+        Ok(Wire::new(Box::new(stream.map_err(|error| error.to_string())?)))
     }
 }
 

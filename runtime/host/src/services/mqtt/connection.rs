@@ -1,4 +1,4 @@
-//! An MQTT 3.1.1 client that only publishes, one message at a time, in a clean session.
+//! An MQTT 3.1.1 client that only publishes, one message at a time.
 
 use std::io;
 use std::time::Duration;
@@ -24,6 +24,17 @@ const SCHEMES: &[Scheme] = &[
     Scheme { name: "ssl", default_port: 8883, is_tls: true },
 ];
 
+/// Numeric options of Spin's client that have no effect, because this one neither queues nor stores messages. The
+/// argument of `open` replaces `keep_alive_secs`, as in Spin.
+const TUNING_OPTIONS: [&str; 6] = [
+    "inflight_num",
+    "keep_alive_secs",
+    "max_incoming_packet_size_bytes",
+    "max_request_batch_num",
+    "pending_throttle_usecs",
+    "request_channel_capacity_num",
+];
+
 // The first byte of each packet.
 const CONNECT: u8 = 0x10;
 const CONNACK: u8 = 0x20;
@@ -36,6 +47,7 @@ const DISCONNECT: u8 = 0xe0;
 
 /// One message is in flight at a time, so all can have the same identifier.
 const PACKET_ID: [u8; 2] = [0, 1];
+const RELEASE: [u8; 4] = [PUBREL, 2, PACKET_ID[0], PACKET_ID[1]];
 
 /// Everything that a connection is opened with.
 #[derive(Clone, PartialEq, Eq)]
@@ -44,10 +56,12 @@ pub(super) struct Login {
     /// Empty if the broker assigns one.
     pub(super) client_id: String,
     keep_alive_secs: u16,
+    is_clean: bool,
+    packet_bytes_max: usize,
 }
 
 impl Login {
-    /// Takes the arguments of `open`. The address is `mqtt[s]://host[:port][?client_id=ID]`.
+    /// Takes the arguments of `open`. The address is `mqtt[s]://host[:port][?options]`.
     pub(super) fn new(
         (address, user, password, keep_alive_secs): (String, String, String, u64),
     ) -> Result<Self, Error> {
@@ -55,16 +69,23 @@ impl Login {
         if !user.is_empty() {
             (endpoint.user, endpoint.password) = (user, Some(password).filter(|password| !password.is_empty()));
         }
-        let mut client_id = String::new();
+        let (mut client_id, mut is_clean, mut packet_bytes_max) = (String::new(), true, usize::MAX);
         for (name, value) in url.query_pairs() {
             match (&*name, &*value) {
                 ("client_id", _) => client_id = value.into_owned(),
-                // The argument replaces `keep_alive_secs`, as in Spin.
-                ("clean_session", "true") | ("keep_alive_secs", _) => {}
+                ("clean_session", flag) => is_clean = flag.parse().map_err(|_| Error::InvalidAddress)?,
+                ("max_outgoing_packet_size_bytes", bytes) => {
+                    packet_bytes_max = bytes.parse().map_err(|_| Error::InvalidAddress)?;
+                }
+                (name, _) if TUNING_OPTIONS.contains(&name) => {}
                 _ => return Err(Error::Other(format!("the MQTT option `{name}={value}` is not supported"))),
             }
         }
-        let login = Self { endpoint, client_id, keep_alive_secs: keep_alive_secs.try_into().unwrap_or(u16::MAX) };
+        if !is_clean && client_id.is_empty() {
+            return Err(Error::Other("`clean_session=false` needs a `client_id`".to_owned()));
+        }
+        let keep_alive_secs = keep_alive_secs.try_into().unwrap_or(u16::MAX);
+        let login = Self { endpoint, client_id, keep_alive_secs, is_clean, packet_bytes_max };
         login.packet()?;
         Ok(login)
     }
@@ -75,10 +96,18 @@ impl Login {
         host.len() + user.len() + password.as_ref().map_or(0, String::len) + self.client_id.len()
     }
 
+    pub(super) fn check_size(&self, Publication { head, payload, .. }: &Publication) -> Result<(), Error> {
+        let (bytes, max) = (head.len() + payload.len(), self.packet_bytes_max);
+        match bytes <= max {
+            true => Ok(()),
+            false => Err(Error::Other(format!("{bytes} bytes exceed `max_outgoing_packet_size_bytes={max}`"))),
+        }
+    }
+
     fn packet(&self) -> Result<Vec<u8>, Error> {
         let user = Some(&self.endpoint.user).filter(|user| !user.is_empty());
         let password = user.and(self.endpoint.password.as_ref());
-        let flags = u8::from(user.is_some()) << 7 | u8::from(password.is_some()) << 6 | 0x02;
+        let flags = u8::from(user.is_some()) << 7 | u8::from(password.is_some()) << 6 | u8::from(self.is_clean) << 1;
         let mut body = b"\0\x04MQTT\x04".to_vec();
         body.push(flags);
         body.extend(self.keep_alive_secs.to_be_bytes());
@@ -139,7 +168,11 @@ impl Connection {
             login.endpoint.connect(dialer).await.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
         let keep_alive = Duration::from_secs(login.keep_alive_secs.into());
         let (mut connection, packet) = (Self { wire, route, keep_alive, last_sent: Instant::now() }, login.packet()?);
-        let [_session, code] = limited(connection.exchange(&packet, CONNACK)).await?;
+        let [session, code] = limited(connection.exchange(&packet, CONNACK)).await?;
+        if code == 0 && session != 0 {
+            // If the last connection broke during an exchange, the broker would take the next message for a duplicate.
+            limited(connection.exchange(&RELEASE, PUBCOMP)).await?;
+        }
         let reason = match code {
             0 => return Ok(connection),
             1 => "it does not support MQTT 3.1.1",
@@ -162,21 +195,41 @@ impl Connection {
                 Qos::AtLeastOnce => self.exchange(&[], PUBACK).await.map(drop),
                 Qos::ExactlyOnce => {
                     self.exchange(&[], PUBREC).await?;
-                    self.exchange(&[PUBREL, 2, PACKET_ID[0], PACKET_ID[1]], PUBCOMP).await.map(drop)
+                    self.exchange(&RELEASE, PUBCOMP).await.map(drop)
                 }
             }
         })
         .await
     }
 
-    /// Sends bytes and reads the answer. All that a publisher receives are packets with two bytes of content.
+    /// Sends bytes and reads the answer. All answers to a publisher have two bytes of content.
     async fn exchange(&mut self, bytes: &[u8], expected: u8) -> io::Result<[u8; 2]> {
         self.wire.write_all(bytes).await?;
         self.wire.flush().await?;
-        match self.wire.read_u32().await?.to_be_bytes() {
-            [kind, 2, first, second] if kind == expected => Ok([first, second]),
-            _ => Err(io::Error::other("the broker sent an unexpected packet")),
+        loop {
+            // A connection between Pods never makes its reader yield.
+            tokio::task::coop::consume_budget().await;
+            match (self.wire.read_u8().await?, self.read_length().await?) {
+                (kind, 2) if kind == expected => return Ok(self.wire.read_u16().await?.to_be_bytes()),
+                // Another client has subscribed in this session. Without an acknowledgment, its messages stay there.
+                (kind, length) if kind & 0xf0 == PUBLISH || kind == PUBREL => {
+                    tokio::io::copy(&mut (&mut self.wire).take(length), &mut tokio::io::sink()).await?;
+                }
+                _ => return Err(io::Error::other("the broker sent an unexpected packet")),
+            }
         }
+    }
+
+    async fn read_length(&mut self) -> io::Result<u64> {
+        let mut length = 0;
+        for shift in [0, 7, 14, 21] {
+            let byte = self.wire.read_u8().await?;
+            length |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok(length);
+            }
+        }
+        Err(io::Error::other("the broker sent a malformed packet"))
     }
 }
 

@@ -6,14 +6,16 @@ use url::Url;
 use crate::services::sql::Error;
 
 const DEFAULT_PORT: u16 = 3306;
+/// The range of `max_allowed_packet`, which ends at the largest packet that the protocol allows.
+const PACKET_BYTES_MIN: u32 = 1024;
+const PACKET_BYTES_MAX: u32 = 1 << 30;
 /// Options that tune Spin's client and do not change any result. They are accepted and have no effect.
-const TUNING_OPTIONS: [&str; 16] = [
+const TUNING_OPTIONS: [&str; 15] = [
     "abs_conn_ttl",
     "abs_conn_ttl_jitter",
     "compression",
     "conn_ttl",
     "inactive_connection_ttl",
-    "max_allowed_packet",
     "pool_max",
     "pool_min",
     "prefer_socket",
@@ -36,6 +38,11 @@ pub(crate) struct Address {
     pub(super) uses_tls: bool,
     /// Whether the server may ask for the password itself, with `mysql_clear_password`.
     pub(super) allows_cleartext: bool,
+    /// Whether the node's CAs may vouch for the server.
+    pub(super) trusts_node: bool,
+    /// Whether `ROW_COUNT()` includes rows that an update matched without changing them.
+    pub(super) counts_found_rows: bool,
+    pub(super) packet_bytes_max: u32,
 }
 
 impl Address {
@@ -59,21 +66,35 @@ fn parse(text: &str) -> Result<Address, String> {
         database: database.map(decode),
         uses_tls: false,
         allows_cleartext: false,
+        trusts_node: true,
+        counts_found_rows: false,
+        packet_bytes_max: PACKET_BYTES_MAX,
     };
     if address.user.iter().chain(address.database.iter().flatten()).any(|byte| *byte == 0) {
         return Err("the user or the database contains a NUL byte".to_owned());
     }
+    let (mut wants_verification, mut has_tls_option) = (false, false);
     for (key, value) in url.query_pairs() {
-        match (key.to_lowercase().as_str(), value.to_lowercase().as_str()) {
+        let key = key.to_lowercase();
+        has_tls_option |= matches!(key.as_str(), "ssl-mode" | "sslmode" | "require_ssl");
+        match (key.as_str(), value.to_lowercase().as_str()) {
             ("ssl-mode" | "sslmode", mode) => address.uses_tls |= mode != "disabled",
             ("require_ssl", flag @ ("true" | "false")) => address.uses_tls |= flag == "true",
             ("enable_cleartext_plugin", flag @ ("true" | "false")) => address.allows_cleartext = flag == "true",
-            ("verify_ca" | "verify_identity" | "built_in_roots", "true") | ("client_found_rows", "false") => {}
+            // As in Spin, `false` does not turn the verification off.
+            ("verify_ca" | "verify_identity", flag @ ("true" | "false")) => wants_verification |= flag == "true",
+            ("built_in_roots", flag @ ("true" | "false")) => address.trusts_node = flag == "true",
+            ("client_found_rows", flag @ ("true" | "false")) => address.counts_found_rows = flag == "true",
+            ("max_allowed_packet", bytes) => {
+                let bytes: u64 = bytes.parse().map_err(|_| "`max_allowed_packet` must be a number of bytes")?;
+                address.packet_bytes_max = bytes.clamp(PACKET_BYTES_MIN.into(), PACKET_BYTES_MAX.into()) as u32;
+            }
             ("socket", _) => return Err("Unix sockets are not available; use a host name".to_owned()),
             (key, _) if TUNING_OPTIONS.contains(&key) => {}
             _ => return Err(format!("the option `{key}`, or its value, is not supported")),
         }
     }
+    address.uses_tls |= wants_verification && !has_tls_option;
     Ok(address)
 }
 
@@ -90,7 +111,11 @@ mod tests {
             ("mysql://u@db?require_ssl=true&sslmode=disabled", "u:@db:3306 TLS"),
             ("mysql://u@db?socket=%2Frun%2Fmysqld.sock", "Unix sockets"),
             ("mysql://u@db?ssl-ca=/ca.crt", "`ssl-ca`"),
-            ("mysql://u@db?verify_ca=false", "`verify_ca`"),
+            ("mysql://u@db?verify_ca=false", "u:@db:3306 plain"),
+            ("mysql://u@db?verify_identity=true", "u:@db:3306 TLS"),
+            ("mysql://u@db?verify_ca=true&require_ssl=false", "u:@db:3306 plain"),
+            ("mysql://u@db?verify_ca=maybe", "`verify_ca`"),
+            ("mysql://u@db?max_allowed_packet=1M", "a number of bytes"),
             ("mysql://u%00x@db", "NUL"),
             ("mysql:///shop", "no host"),
             ("postgres://u@db", "must start with"),

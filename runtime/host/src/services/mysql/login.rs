@@ -14,6 +14,7 @@ use super::packets::{EOF, OK, Packets, parse, serialize};
 use crate::services::dial::{DialError, Dialer};
 use crate::services::sql::wire::Wire;
 use crate::services::sql::{Error, Held, error_text};
+use crate::tls::Trust;
 
 /// `CLIENT_LOCAL_FILES` is absent, so the server rejects `LOAD DATA LOCAL`.
 const CAPABILITIES: Flags = Flags::CLIENT_LONG_PASSWORD
@@ -24,8 +25,6 @@ const CAPABILITIES: Flags = Flags::CLIENT_LONG_PASSWORD
     .union(Flags::CLIENT_PS_MULTI_RESULTS)
     .union(Flags::CLIENT_PLUGIN_AUTH)
     .union(Flags::CLIENT_PLUGIN_AUTH_LENENC_CLIENT_DATA);
-/// The largest packet that the protocol allows. The wire applies the real limit.
-const PACKET_BYTES_MAX: u32 = 1 << 30;
 const UTF8MB4_GENERAL_CI: u8 = 45;
 /// The server's packets in one login. A change of plugin followed by full authentication needs four.
 const ROUNDS_MAX: usize = 8;
@@ -49,7 +48,12 @@ pub(super) async fn log_in(
     memory: &Held,
 ) -> Result<LoggedIn, Error> {
     let (stream, route) = dialer.connect(host, port).await?;
-    let packets = Packets { wire: Wire::new(Box::new(stream), memory), route, sequence: 0 };
+    let packets = Packets {
+        wire: Wire::new(Box::new(stream), memory),
+        route,
+        sequence: 0,
+        bytes_max: address.packet_bytes_max as usize,
+    };
     let (packets, id) = handshake(packets, address, dialer, memory).await.map_err(|error| {
         Error::Connection(format!("logging in to `{}:{}` failed: {error}", address.host, address.port))
     })?;
@@ -69,12 +73,18 @@ async fn handshake(
     }
     let mut capabilities = CAPABILITIES & greeting.capabilities();
     capabilities.set(Flags::CLIENT_CONNECT_WITH_DB, address.database.is_some());
+    capabilities.set(Flags::CLIENT_FOUND_ROWS, address.counts_found_rows);
     if address.uses_tls {
+        if !address.trusts_node && matches!(dialer.trust, Trust::Node) {
+            return Err(Error::Connection(
+                "`built_in_roots=false` needs the server's CA in `SSL_CERT_FILE`".to_owned(),
+            ));
+        }
         if !greeting.capabilities().contains(Flags::CLIENT_SSL) {
             return Err(DialError::Tls(address.host.clone(), "the server does not offer TLS".to_owned()).into());
         }
         capabilities |= Flags::CLIENT_SSL;
-        packets.send(&serialize(&SslRequest::new(capabilities, PACKET_BYTES_MAX, UTF8MB4_GENERAL_CI))).await?;
+        packets.send(&serialize(&SslRequest::new(capabilities, address.packet_bytes_max, UTF8MB4_GENERAL_CI))).await?;
         let stream = dialer.start_tls(&address.host, packets.wire.into_stream()).await?;
         packets.wire = Wire::new(Box::new(stream), memory);
     }
@@ -93,7 +103,7 @@ async fn handshake(
         Some(plugin),
         capabilities,
         None,
-        PACKET_BYTES_MAX,
+        address.packet_bytes_max,
     );
     packets.send(&serialize(&response)).await?;
     authenticate(&mut packets, nonce, address).await?;

@@ -21,6 +21,8 @@ pub(super) struct Packets {
     pub(super) route: Route,
     /// The number of the next packet in the current exchange.
     pub(super) sequence: u8,
+    /// The address's `max_allowed_packet`. The wire applies the host's own limit.
+    pub(super) bytes_max: usize,
 }
 
 impl Packets {
@@ -31,6 +33,7 @@ impl Packets {
     }
 
     pub(super) async fn send(&mut self, payload: &[u8]) -> Result<(), Error> {
+        self.check_length(payload.len())?;
         // A packet that is not full ends a payload, even if it is empty.
         let end = payload.len().is_multiple_of(MAX_PAYLOAD_LEN).then_some(&[][..]);
         for chunk in payload.chunks(MAX_PAYLOAD_LEN).chain(end) {
@@ -48,6 +51,7 @@ impl Packets {
         loop {
             let [low, middle, high, sequence] = self.wire.read_header().await?;
             let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
+            self.check_length(message.len() + length)?;
             self.wire.read_body(&mut message, length).await?;
             self.sequence = sequence.wrapping_add(1);
             if length < MAX_PAYLOAD_LEN {
@@ -64,6 +68,13 @@ impl Packets {
             Some((state, text)) => format!("ERROR {code} ({}): {}", error_text(state), error_text(text)),
             None => format!("ERROR {code}: {}", error_text(rest)),
         }))
+    }
+
+    fn check_length(&self, bytes: usize) -> Result<(), Error> {
+        match bytes <= self.bytes_max {
+            true => Ok(()),
+            false => Err(Error::Query(format!("a packet exceeds `max_allowed_packet={}`", self.bytes_max))),
+        }
     }
 }
 

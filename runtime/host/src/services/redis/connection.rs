@@ -8,7 +8,8 @@ use redis::{Cmd, Value};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::services::broker::{Budget, Charge, Endpoint, OverBudget, Scheme, Wire, is_quiet, read_line};
+pub(crate) use super::address::Address;
+use crate::services::broker::{Budget, Charge, OverBudget, Wire, is_quiet, read_line};
 use crate::services::dial::{DialError, Dialer};
 use crate::services::pool::{self, Exhausted};
 use crate::services::route::Route;
@@ -23,11 +24,6 @@ const ELEMENT_BYTES: usize = 128;
 const DEPTH_MAX: usize = 16;
 /// The errors of a server that is not the primary, or has just stopped being it.
 const DEMOTED: [&[u8]; 3] = [b"-READONLY", b"-MASTERDOWN", b"-UNBLOCKED"];
-
-const SCHEMES: &[Scheme] = &[
-    Scheme { name: "redis", default_port: 6379, is_tls: false },
-    Scheme { name: "rediss", default_port: 6379, is_tls: true },
-];
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
@@ -52,34 +48,6 @@ pub(crate) enum Failure {
     Closed,
 }
 
-/// `redis[s]://[user][:password@]host[:port][/database]`
-#[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Address {
-    pub(super) endpoint: Endpoint,
-    database: u32,
-    is_resp3: bool,
-}
-
-impl Address {
-    pub(crate) fn parse(text: &str) -> Result<Self, Failure> {
-        let invalid = |why: &str| Failure::Address(why.to_owned());
-        let (endpoint, url) = Endpoint::parse(text, SCHEMES).map_err(Failure::Address)?;
-        if url.fragment().is_some() {
-            return Err(invalid("`#insecure` is not supported; set `SSL_CERT_FILE` to the server's CA"));
-        }
-        let database = match url.path().trim_matches('/') {
-            "" => 0,
-            number => number.parse().map_err(|_| invalid("the address's path must be a database number"))?,
-        };
-        let is_resp3 = match url.query().unwrap_or_default() {
-            "" | "protocol=2" | "protocol=resp2" => false,
-            "protocol=3" | "protocol=resp3" => true,
-            _ => return Err(invalid("the address's query may only be `protocol=resp2` or `protocol=resp3`")),
-        };
-        Ok(Self { endpoint, database, is_resp3 })
-    }
-}
-
 pub(crate) struct Connection {
     wire: Wire,
     pub(super) route: Route,
@@ -96,8 +64,8 @@ impl pool::Connection for Connection {
 impl Connection {
     /// Connects, logs in and selects the database.
     pub(crate) async fn open(dialer: &Dialer, address: &Address, budget: &Budget) -> Result<Self, Failure> {
-        let Address { endpoint, database, is_resp3 } = address;
-        let (wire, route) = endpoint.connect(dialer).await?;
+        let Address { endpoint, database, is_resp3, .. } = address;
+        let (wire, route) = address.connect(dialer).await?;
         let (mut connection, mut charge) = (Self { wire, route }, budget.charge(0)?);
         if let Some(password) = &endpoint.password {
             let user = Some(&endpoint.user).filter(|user| !user.is_empty());
@@ -211,14 +179,6 @@ mod tests {
             let result = connection.call(&redis::cmd("PING"), &mut budget.charge(0).unwrap()).await;
             let shown = result.map_or_else(|error| error.to_string(), |value| format!("{value:?}"));
             assert!(shown.contains(expected), "{reply:.40}: {shown}");
-        }
-    }
-
-    #[test]
-    fn settings_that_cannot_be_honored_are_refused() {
-        assert_eq!(Address::parse("rediss://cache/3?protocol=resp3").unwrap().database, 3);
-        for address in ["rediss://cache#insecure", "redis://cache/x", "redis://cache?a=b", "unix:///run/redis.sock"] {
-            assert!(matches!(Address::parse(address), Err(Failure::Address(_))), "{address}");
         }
     }
 }
