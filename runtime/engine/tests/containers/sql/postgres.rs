@@ -118,6 +118,8 @@ async fn every_interface_passes_its_values_both_ways() {
         ("query SELECT 1 / (2 - n) FROM generate_series(1, 3) n", "[[Int32(1)]] then QueryFailed"),
         ("query SELECT 'infinity'::date FROM t", "ValueConversionFailed(\"column `date` of type `date`: infinity"),
         ("query SELECT count(*) FROM t", "[[Int64(2)]]"),
+        ("query SELECT 'hi'::bytea", "Binary("),
+        ("with SELECT $1::varchar", r#"Str("hi")"#),
         ("execute COPY t FROM STDIN", "COPY with STDIN or STDOUT is not supported"),
     ])
     .await;
@@ -149,6 +151,13 @@ async fn every_interface_passes_its_values_both_ways() {
             ("execute-with UPDATE t SET mood = NULL WHERE id IN ($1, $2)", "2"),
             ("execute UPDATE nothing SET a = 1", "42P01"),
             ("query SELECT 'ok'::mood", "cast the column to `text`"),
+            ("batch CREATE TABLE IF NOT EXISTS texts (one varchar, many text[])", "()"),
+            ("query SELECT 'hi'::bytea", "Bytea("),
+            ("with INSERT INTO texts VALUES ($1) RETURNING one::text", r#"Text("hi")"#),
+            ("query SELECT ARRAY['hi'::bytea]", "ByteaArray("),
+            ("with INSERT INTO texts (many) VALUES ($1)", "42804"),
+            ("query SELECT '{}'::bytea[]", "ByteaArray([])"),
+            ("with SELECT $1 = '{}'::bytea[]", "(true)"),
             // The statements of a transaction share a connection.
             ("batch BEGIN; DELETE FROM t", "()"),
             ("count SELECT FROM t", "0"),

@@ -30,6 +30,23 @@ impl Parameter {
         Self { oid: ty.oid(), is_binary: true, bytes: Some(bytes.into()) }
     }
 
+    /// Bytes in the binary format of the inferred type. As a `bytea`, they would reach a text column in hexadecimal.
+    pub(super) fn bytes(bytes: Vec<u8>) -> Self {
+        Self { oid: INFERRED, is_binary: true, bytes: Some(bytes) }
+    }
+
+    /// An array of `bytea`. The binary format names the type of its elements, so the server refuses it for any other.
+    pub(super) fn byte_arrays(elements: Vec<Vec<u8>>) -> Self {
+        let (dimensions, has_nulls, lower_bound) = (1, 0, 1);
+        let header = [dimensions, has_nulls, Type::BYTEA.oid(), elements.len() as u32, lower_bound];
+        let mut bytes = header.map(u32::to_be_bytes).concat();
+        for element in elements {
+            bytes.extend((element.len() as u32).to_be_bytes());
+            bytes.extend(element);
+        }
+        Self::bytes(bytes)
+    }
+
     /// An array of one dimension.
     pub(super) fn array<T: Display>(elements: impl IntoIterator<Item = Option<T>>) -> Self {
         Self::text(array(elements, ','))

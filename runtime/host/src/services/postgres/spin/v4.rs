@@ -130,7 +130,7 @@ impl Interface for V4 {
             Parameter::Float64(value) => Encoded::text(parameter::float(value)),
             Parameter::Str(text) | Parameter::Uuid(text) | Parameter::Decimal(text) => Encoded::text(text),
             Parameter::Jsonb(json) => Encoded::text(json),
-            Parameter::Binary(bytes) => Encoded::binary(&Type::BYTEA, bytes),
+            Parameter::Binary(bytes) => Encoded::bytes(bytes),
             Parameter::Date(value) => Encoded::text(date(value, "")),
             Parameter::Time(value) => Encoded::text(time(value)),
             Parameter::Datetime((year, month, day, hour, minute, second, nanos)) => {

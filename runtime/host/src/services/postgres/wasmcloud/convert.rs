@@ -81,7 +81,7 @@ fn encode(value: Value) -> Result<Parameter, Error> {
     let timestamp_tz = |value: super::types::TimestampTz| timestamp_text(value.timestamp);
     Ok(Parameter::text(match value {
         Null => return Ok(Parameter::NULL),
-        Bytea(bytes) => return Ok(Parameter::binary(&Type::BYTEA, bytes)),
+        Bytea(bytes) => return Ok(Parameter::bytes(bytes)),
         Char((_, bytes)) | Varchar((_, bytes)) => utf8(bytes)?,
         BigInt(n) | Int8(n) | BigSerial(n) | Serial8(n) | TxidSnapshot(n) => n.to_string(),
         Integer(n) | Int(n) | Int4(n) => n.to_string(),
@@ -108,7 +108,7 @@ fn encode(value: Value) -> Result<Parameter, Error> {
         BitArray(items) => all(items, |(length, bytes)| bits_text((Some(length), bytes))),
         BitVarying(bits) | Varbit(bits) => bits_text(bits),
         VarbitArray(items) => all(items, bits_text),
-        ByteaArray(items) => all(items, |bytes| format!("\\x{}", hex(&bytes))),
+        ByteaArray(items) => return Ok(Parameter::byte_arrays(items)),
         CharArray(items) => all(items.into_iter().map(|item| utf8(item.1)).collect::<Result<_, _>>()?, |text| text),
         VarcharArray(items) => all(items.into_iter().map(|item| utf8(item.1)).collect::<Result<_, _>>()?, |text| text),
         Macaddr(address) => eui48(address),
