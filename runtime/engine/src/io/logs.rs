@@ -23,7 +23,7 @@ use dhow_runtime_contract::LogConfig;
 use dhow_types::Time;
 use parking_lot::Mutex;
 
-use super::output::{BUFFER_BYTES_MAX, Chunk, LINE_BYTES_MAX};
+use super::output::{BUFFER_BYTES_MAX, Chunk, LINE_BYTES_MAX, character_boundary};
 use super::pipe::remember;
 
 /// Files that are kept open between writes. Opening one costs some 10 µs; more open files would only help as many
@@ -289,7 +289,7 @@ fn format(chunk: &Chunk, text: &mut Vec<u8>) {
         };
         let mut rest = line;
         while rest.len() > LINE_BYTES_MAX {
-            let (first, more) = rest.split_at(LINE_BYTES_MAX);
+            let (first, more) = rest.split_at(character_boundary(&rest[..LINE_BYTES_MAX]));
             part(first, 'P');
             rest = more;
         }
@@ -458,6 +458,23 @@ mod tests {
         let text = fs::read_to_string(&config.path).unwrap();
         let parts: Vec<_> = without_stamps(&text).iter().map(|part| (&part[..8], part.len() - 9)).collect();
         assert_eq!(parts, [("stdout P", LINE_BYTES_MAX), ("stdout P", 3), ("stdout F", 1)]);
+    }
+
+    #[tokio::test]
+    async fn parts_end_between_characters() {
+        for (shift, write_bytes) in (0..4).flat_map(|shift| [(shift, 1024), (shift, BUFFER_BYTES_MAX)]) {
+            let dir = tempfile::tempdir().unwrap();
+            let config = config(dir.path(), 1 << 20, 2);
+            let sink = sink_of(LogWriter::start().unwrap().pipe(config.clone()));
+            let mut out = sink.open(Channel::Stdout);
+            let line = "x".repeat(shift) + &"𝄞".repeat(5000) + &"€é".repeat(5000);
+            for piece in format!("{line}\n").as_bytes().chunks(write_bytes) {
+                out.write(Bytes::copy_from_slice(piece)).unwrap();
+            }
+            sink.flushed().await;
+            let text = fs::read_to_string(&config.path).expect("each part is valid UTF-8");
+            assert_eq!(without_stamps(&text).iter().map(|part| &part[9..]).collect::<String>(), line);
+        }
     }
 
     #[tokio::test]

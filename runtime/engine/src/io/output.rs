@@ -175,13 +175,22 @@ impl Line {
         }
         rest.extend_from_slice(&bytes[whole..]);
         if rest.len() >= LINE_BYTES_MAX {
-            pipe.push(self.chunk(rest.split().freeze(), true));
+            let end = character_boundary(&rest);
+            pipe.push(self.chunk(rest.split_to(end).freeze(), true));
         }
     }
 
     fn chunk(&self, bytes: Bytes, partial: bool) -> Chunk {
         Chunk { at: SystemTime::now(), channel: self.channel, partial, bytes }
     }
+}
+
+/// Returns the length of a text without an unfinished UTF-8 character at its end. Readers may decode the parts of a long
+/// line separately.
+pub(super) fn character_boundary(text: &[u8]) -> usize {
+    let first_byte = text.iter().rev().zip(1..4).find(|(byte, _)| byte.leading_ones() != 1);
+    let unfinished = first_byte.filter(|(byte, present)| byte.leading_ones() > *present);
+    text.len() - unfinished.map_or(0, |(_, present)| present as usize)
 }
 
 impl Drop for Line {
