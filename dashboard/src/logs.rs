@@ -17,8 +17,9 @@ use tokio::task::JoinSet;
 
 /// Maximum containers that one request follows. Others take their place as they are deleted; the user gets a notice.
 const CONTAINERS_MAX: usize = 50;
-/// Maximum size of a line. The rest is cut off.
+/// Maximum size of a line. [`CUT_MARK`] replaces the rest.
 const LINE_BYTES_MAX: usize = 16 << 10;
+const CUT_MARK: &str = " [dhow: line cut at 16 KiB; `dhow logs` prints all of it]";
 const TAIL_DEFAULT: u32 = 200;
 const TAIL_MAX: u32 = 10_000;
 const RETRY: Duration = Duration::from_secs(1);
@@ -188,10 +189,10 @@ impl Reader {
             time => format!("sinceTime={}", escape(time)),
         };
         let path = format!("{pod}/log?container={}&timestamps=true&{mode}=true&{start}", escape(&self.container));
-        let mut lines = Lines::open(&self.client, &path, "*/*", LINE_BYTES_MAX).await?;
+        let mut lines = Lines::open(&self.client, &path, "*/*", LINE_BYTES_MAX + 1).await?;
         let sent_until = self.last_time.clone();
         while let Some(line) = lines.next().await? {
-            let line = String::from_utf8_lossy(line);
+            let line = decode(line);
             let (time, text) = match line.split_once(' ') {
                 Some((time, text)) if time.ends_with('Z') => (time.to_owned(), text),
                 _ => (self.last_time.clone(), &*line),
@@ -203,5 +204,28 @@ impl Reader {
             }
         }
         Ok(())
+    }
+}
+
+/// Decodes a line, and marks it if it is too long.
+fn decode(line: &[u8]) -> String {
+    let mut text = String::from_utf8_lossy(line).into_owned();
+    if line.len() > LINE_BYTES_MAX {
+        // The last character crosses the limit, and may be incomplete.
+        text.pop();
+        text.push_str(CUT_MARK);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_line_is_cut_between_characters_and_marked() {
+        let (fits, long) = ("x".repeat(LINE_BYTES_MAX), "€".repeat(LINE_BYTES_MAX));
+        assert_eq!(decode(fits.as_bytes()), fits);
+        assert_eq!(decode(&long.as_bytes()[..=LINE_BYTES_MAX]), "€".repeat(LINE_BYTES_MAX / 3) + CUT_MARK);
     }
 }

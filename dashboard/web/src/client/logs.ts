@@ -1,6 +1,6 @@
 // Logs that are followed on the stream, and searches of the logs that the nodes keep.
 import { useEffect, useRef, useState } from "preact/hooks";
-import { identify, LINES_MAX, type Line, merge } from "../core/logs.ts";
+import { advance, type Cursor, identify, LINES_MAX, type Line, merge } from "../core/logs.ts";
 import { type Query, withQuery } from "../core/resources.ts";
 import type { LogsRequest } from "../protocol.ts";
 import { ApiError, asError, kube } from "./api.ts";
@@ -52,13 +52,13 @@ interface Found {
   time: string;
   lines: Line[];
   continue?: string;
-  warnings: { message: string }[];
+  warnings: { node: string; reason: string; message: string }[];
 }
 
 interface Search {
   key: string;
   lines: Line[];
-  time?: string;
+  cursor?: Cursor;
   next?: string;
   notice?: string;
 }
@@ -73,11 +73,12 @@ export function useLogSearch(query: Query): Log {
   const [, render] = useState({});
   const poll = async (): Promise<true> => {
     const found = await kube<Found>(
-      search.time ? path({ since: new Date(Date.parse(search.time) - SEARCH_OVERLAP_MS).toISOString() }) : key,
+      search.cursor ? path({ since: new Date(Date.parse(search.cursor.time) - SEARCH_OVERLAP_MS).toISOString() }) : key,
     );
-    const skipped = search.time && found.continue ? ["Lines arrive faster than the page reads them, so some are missing."] : [];
-    if (!search.time) search.next = found.continue;
-    search.time = found.time;
+    const skipped = search.cursor && found.continue ? ["Lines arrive faster than the page reads them, so some are missing."] : [];
+    if (!search.cursor) search.next = found.continue;
+    const absent = found.warnings.filter(({ reason }) => reason !== "Incomplete").map(({ node }) => node);
+    search.cursor = advance(search.cursor, found.time, absent);
     search.lines = merge(search.lines, found.lines);
     search.notice = [...found.warnings.map(({ message }) => `${message}.`), ...skipped].join(" ");
     return true;
@@ -93,6 +94,6 @@ export function useLogSearch(query: Query): Log {
     }
     render({});
   };
-  const { lines, time, next, notice } = search;
-  return { lines, started: !!time, notice, error, older: next && lines.length < LINES_MAX ? older : undefined };
+  const { lines, cursor, next, notice } = search;
+  return { lines, started: !!cursor, notice, error, older: next && lines.length < LINES_MAX ? older : undefined };
 }

@@ -34,6 +34,23 @@ export function merge(lines: Line[], added: Line[]): Line[] {
         .slice(-LINES_MAX);
 }
 
+/** The state of a repeated search. Times are in one fixed format, so they sort as text. */
+export interface Cursor {
+  /** The start of the next search. */
+  time: string;
+  /** For each node that did not answer, the time from which its lines are missing. */
+  absent: Map<string, string>;
+}
+
+/** Moves past a search that ran at `time`. If a node has returned, the next search goes back for its lines. */
+export function advance(cursor: Cursor | undefined, time: string, absentNodes: string[]): Cursor {
+  const searched = cursor?.time ?? time;
+  const absent = new Map(absentNodes.map((node) => [node, cursor?.absent.get(node) ?? searched]));
+  let next = time;
+  for (const [node, since] of cursor?.absent ?? []) if (!absent.has(node) && since < next) next = since;
+  return { time: next, absent };
+}
+
 /** Splits text at the matches of a search. The parts at odd positions are the matches. */
 export function splitMatches(text: string, query: string): string[] {
   return query ? text.split(new RegExp(`(${query.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")})`, "i")) : [text];

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { parse, print } from "../vendor/yaml.ts";
 import { diff } from "./diff.ts";
 import { quantity, visible } from "./format.ts";
-import { identify, LINES_MAX, merge, splitMatches } from "./logs.ts";
+import { advance, identify, LINES_MAX, merge, splitMatches } from "./logs.ts";
 import { conceal, conflicts, editPatch, mergePatch, nameFromFile, objectsOf, sameObject } from "./manifest.ts";
 
 test("a diff has the changed lines and three lines around them", () => {
@@ -121,4 +121,13 @@ test("log lines merge by time, once each, up to the limit", () => {
 
 test("quantities", () => {
   assert.deepEqual(["250m", "2", "1Ki", "1e3", "2E", "junk", undefined].map(quantity), [0.25, 2, 1024, 1000, 2e18, 0, 0]);
+});
+
+test("a repeated search goes back once for a node that returns", () => {
+  let cursor = advance(undefined, "1", []);
+  const starts = [["far"], ["far"], [], ["far"], [], []].map((absent, round) => {
+    cursor = advance(cursor, String(round + 2), absent);
+    return cursor.time;
+  });
+  assert.deepEqual(starts, ["2", "3", "1", "5", "1", "7"]);
 });
