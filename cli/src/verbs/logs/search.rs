@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use dhow_cli_core::log_lines::Format;
 use dhow_cli_core::selector;
 use dhow_client::ClientError;
-use dhow_logs::{Follower, Line, PAGE_LINES_MAX, Page, WORKLOAD_KINDS, Warning, WarningReason, parse_time};
+use dhow_logs::{Follower, Line, PAGE_LINES_MAX, Page, WORKLOAD_KINDS, Warning, parse_time};
 use dhow_types::Time;
 use http::Method;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ const PATH: &str = "/dhow/v1/logs";
 const LINES_DEFAULT: usize = 10_000;
 /// The number of lines that are printed first when following without `--tail` or `--since`.
 const FOLLOW_LINES_DEFAULT: usize = 10;
-/// Maximum number of lines in one round of following. A note says if there were more.
+/// Maximum number of new lines in one round of following. A note says if there were more.
 const ROUND_LINES_MAX: usize = 50_000;
 const ROUND_EVERY: Duration = Duration::from_secs(1);
 
@@ -66,7 +66,7 @@ struct Found {
     time: Time,
     lines: Vec<Line>,
     has_older: bool,
-    warnings: Vec<WarningReason>,
+    warnings: Vec<Warning>,
 }
 
 struct Search<'a> {
@@ -93,7 +93,7 @@ pub(super) async fn run(args: &Args, session: &Session) -> anyhow::Result<()> {
     let since = args.search.since.clone().or(args.since_seconds.map(|seconds| format!("{seconds}s")));
     let tail = args.tail.map(|lines| usize::try_from(lines).unwrap_or(usize::MAX));
     let tail = tail.or((args.follow && since.is_none()).then_some(FOLLOW_LINES_DEFAULT));
-    let found = search.newest(since.as_deref().unwrap_or_default(), tail.unwrap_or(LINES_DEFAULT)).await?;
+    let found = search.newest(since.as_deref().unwrap_or_default(), tail.unwrap_or(LINES_DEFAULT), |_| true).await?;
     if !args.follow {
         print(&found.lines);
     }
@@ -160,7 +160,7 @@ impl Search<'_> {
         print(&follower.handle_lines(first.time, first.lines, &first.warnings));
         loop {
             tokio::time::sleep(ROUND_EVERY).await;
-            match self.newest(follower.since(), ROUND_LINES_MAX).await {
+            match self.newest(follower.since(), ROUND_LINES_MAX, |line| follower.wants(line)).await {
                 Ok(found) => {
                     has_failed = false;
                     if found.has_older {
@@ -175,16 +175,16 @@ impl Search<'_> {
         }
     }
 
-    /// Fetches pages until it has the newest `count` lines, and prints new warnings.
-    async fn newest(&mut self, since: &str, count: usize) -> anyhow::Result<Found> {
+    /// Fetches pages until it has the newest `count` wanted lines, and prints new warnings.
+    async fn newest(&mut self, since: &str, count: usize, is_wanted: impl Fn(&Line) -> bool) -> anyhow::Result<Found> {
         let mut page = self.page(since, count, "").await?;
         let time = Time::parse(&page.time).context("reading the time of the search")?;
         let (mut lines, mut warnings) = (Vec::new(), BTreeSet::new());
         loop {
-            lines.extend(page.lines.into_iter().rev());
+            lines.extend(page.lines.into_iter().rev().filter(&is_wanted));
             warnings.extend(page.warnings);
             match &page.older {
-                Some(token) if lines.len() < count => page = self.page(since, count - lines.len(), token).await?,
+                Some(token) if lines.len() < count => page = self.page(since, count, token).await?,
                 _ => break,
             }
         }
@@ -193,7 +193,7 @@ impl Search<'_> {
         let has_older = page.older.is_some() || lines.len() > count;
         lines.truncate(count);
         lines.reverse();
-        Ok(Found { time, lines, has_older, warnings: self.warned.iter().map(|warning| warning.reason).collect() })
+        Ok(Found { time, lines, has_older, warnings: self.warned.iter().cloned().collect() })
     }
 
     async fn page(&self, since: &str, count: usize, token: &str) -> anyhow::Result<Page> {

@@ -1,15 +1,15 @@
 //! Follows logs by searching them repeatedly.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use dhow_types::Time;
 
-use crate::page::{Line, WarningReason};
-use crate::record::stamp;
+use crate::page::{Line, Warning, WarningReason};
+use crate::record::{STAMP_BYTES, stamp};
 
 /// The overlap of consecutive searches. A line is missed if its node's clock is further behind the control node's.
 const OVERLAP_MS: u64 = 5000;
-/// Maximum overlap while a node is busy or skips logs. Its older lines are missed.
+/// Maximum overlap while a node is busy or skips logs. Older lines that it has skipped are missed.
 const CATCH_UP_MS: u64 = 60_000;
 
 /// Remembers the lines that overlapping searches have returned.
@@ -19,7 +19,18 @@ pub struct Follower {
     since: String,
     /// Lines that sort before it are not wanted.
     floor: String,
-    seen: BTreeSet<String>,
+    /// The start of the lines of a node that is absent from the first search.
+    start: String,
+    /// The node of each line that a search may return again, by ID.
+    seen: BTreeMap<String, String>,
+    absent: BTreeMap<String, Absence>,
+}
+
+/// A node that has missed searches. That can last for days, so a search goes back for its lines only when it answers again.
+#[derive(Debug)]
+struct Absence {
+    since: String,
+    is_over: bool,
 }
 
 impl Follower {
@@ -29,22 +40,42 @@ impl Follower {
         // The oldest line is in the future if its node's clock is fast.
         let shown = lines.first().map_or(stamp(time), |oldest| oldest.id.clone().min(stamp(time)));
         let floor = since.map(stamp).max(has_older.then_some(shown)).unwrap_or_default();
-        Self { floor, ..Self::default() }
+        let start = floor.get(..STAMP_BYTES).map_or_else(|| stamp(time - OVERLAP_MS), str::to_owned);
+        Self { floor, start, ..Self::default() }
     }
 
     /// Returns the earliest time of the next search.
     pub fn since(&self) -> &str {
-        &self.since
+        let returned = self.absent.values().filter(|absence| absence.is_over);
+        returned.map(|absence| absence.since.as_str()).fold(self.since.as_str(), Ord::min)
+    }
+
+    /// Checks whether a line of the next search is new. The lines of a node that has just returned wait for the search
+    /// that has its older ones too.
+    pub fn wants(&self, line: &Line) -> bool {
+        let is_due = match self.absent.get(&line.node) {
+            Some(Absence { since, is_over }) => line.id >= *since && (*is_over || *since >= self.since),
+            None => line.id >= self.since,
+        };
+        is_due && line.id >= self.floor && !self.seen.contains_key(&line.id)
     }
 
     /// Takes the lines and warnings of a search that started at `time`, and returns the new lines.
-    pub fn handle_lines(&mut self, time: Time, mut lines: Vec<Line>, warnings: &[WarningReason]) -> Vec<Line> {
-        lines.retain(|line| line.id >= self.floor && self.seen.insert(line.id.clone()));
-        // The other reasons can last for days, during which every search would be twelve times as large.
-        let is_behind = warnings.iter().any(|reason| matches!(reason, WarningReason::Busy | WarningReason::Incomplete));
+    pub fn handle_lines(&mut self, time: Time, mut lines: Vec<Line>, warnings: &[Warning]) -> Vec<Line> {
+        lines.retain(|line| self.wants(line) && self.seen.insert(line.id.clone(), line.node.clone()).is_none());
+        let mut before = std::mem::take(&mut self.absent);
+        for Warning { node, .. } in warnings.iter().filter(|warning| warning.reason != WarningReason::Incomplete) {
+            let searched = if self.since.is_empty() { &self.start } else { &self.since };
+            let since = before.remove(node).map_or_else(|| searched.clone(), |absence| absence.since);
+            self.absent.entry(node.clone()).or_insert(Absence { since, is_over: false });
+        }
+        before.retain(|_, absence| !std::mem::replace(&mut absence.is_over, true) && absence.since < self.since);
+        self.absent.append(&mut before);
+        let is_behind =
+            warnings.iter().any(|one| matches!(one.reason, WarningReason::Busy | WarningReason::Incomplete));
         let overlap = if is_behind { CATCH_UP_MS } else { OVERLAP_MS };
         self.since = stamp(time - overlap).max(std::mem::take(&mut self.since));
-        self.seen = self.seen.split_off(&self.since);
+        self.seen.retain(|id, node| *id >= self.since || self.absent.contains_key(node.as_str()));
         lines
     }
 }
@@ -59,6 +90,35 @@ mod tests {
 
     fn lines(seconds: &[i64]) -> Vec<Line> {
         seconds.iter().map(|second| Line { id: stamp(at(*second)) + "/u", ..Line::default() }).collect()
+    }
+
+    fn warned(reasons: &[WarningReason]) -> Vec<Warning> {
+        reasons.iter().map(|&reason| Warning { node: "far".into(), reason, message: String::new() }).collect()
+    }
+
+    #[test]
+    fn a_node_that_returns_is_caught_up_in_order() {
+        use WarningReason::{Busy, Failed, Unreachable};
+        let line =
+            |node: &str, second| Line { id: stamp(at(second)) + "/" + node, node: node.into(), ..Line::default() };
+        let all: Vec<_> = (0..=200).flat_map(|second| [line("far", second), line("near", second)]).collect();
+        for (reason, away) in [(Unreachable, 30..190), (Unreachable, 20..22), (Failed, 30..31), (Busy, 30..150)] {
+            let (mut follower, mut printed) = (Follower::new(at(20), Some(at(0)), &[], false), Vec::new());
+            for now in 20..=200 {
+                // It fails once more, in the search that should catch up.
+                let is_away = away.contains(&now) || now == away.end + 1;
+                let end = stamp(at(now + 1));
+                let found = all.iter().filter(|line| line.id.as_str() >= follower.since() && line.id < end);
+                let found: Vec<_> = found.filter(|line| !is_away || line.node == "near").cloned().collect();
+                assert!(now != 140 || found.len() <= 62, "searches stay small during an absence");
+                printed.extend(follower.handle_lines(at(now), found, &warned(is_away.then_some(reason).as_slice())));
+            }
+            for node in ["far", "near"] {
+                let is_own = |line: &&Line| line.node == node;
+                assert!(printed.iter().filter(is_own).eq(all.iter().filter(is_own)), "{node} {reason:?} {away:?}");
+            }
+            assert_eq!((follower.since(), follower.seen.len()), (&*stamp(at(195)), 12));
+        }
     }
 
     #[test]
@@ -90,10 +150,10 @@ mod tests {
             (150, &[Unreachable, Incomplete], 95, &[]),
             (170, &[Busy], 110, &[]),
         ] {
-            assert_eq!(follower.handle_lines(at(time), lines(&[99]), warnings), lines(new));
+            assert_eq!(follower.handle_lines(at(time), lines(&[99]), &warned(warnings)), lines(new));
             assert_eq!(follower.since(), stamp(at(since)));
         }
-        assert_eq!(follower.handle_lines(at(171), lines(&[120]), &[Unreachable]), lines(&[120]));
+        assert_eq!(follower.handle_lines(at(171), lines(&[120]), &warned(&[Unreachable])), lines(&[120]));
         assert_eq!(follower.since(), stamp(at(166)));
     }
 }

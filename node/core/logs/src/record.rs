@@ -7,7 +7,7 @@ use dhow_types::Time;
 /// Maximum length of a record's text. The rest of a longer line becomes further records.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 /// The length of `2026-01-02T15:04:05.123456789Z`.
-const STAMP_BYTES: usize = 30;
+pub const STAMP_BYTES: usize = 30;
 /// The end of the year 9999, after which timestamps would not sort as text.
 const TIME_MAX: Time = Time::from_secs(253_402_300_799);
 
