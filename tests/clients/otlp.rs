@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 const FLOOD_LINES: u32 = 3000;
 
 #[test]
-fn logs_reach_a_collector_after_its_outage() {
+fn logs_reach_a_collector_after_its_outage_and_restarts_of_the_node() {
     let receiver = tool("otlp-receiver");
     if !Path::new(&receiver).exists() {
         return skip("the OTLP receiver is not installed: run `.ci/install otlp`");
@@ -27,34 +27,45 @@ fn logs_reach_a_collector_after_its_outage() {
     let cluster = Cluster::start(dir.path(), &flags);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let _entered = runtime.enter();
-    let client = Client::new(Config::from_kubeconfig(&cluster.kubeconfig()).unwrap()).unwrap();
-    let metric = |name: &str| {
-        let page = runtime.block_on(client.text(Method::GET, "/api/v1/nodes/dhow-1/proxy/metrics", None)).unwrap();
+    let client = |cluster: &Cluster| Client::new(Config::from_kubeconfig(&cluster.kubeconfig()).unwrap()).unwrap();
+    let metric = |cluster: &Cluster, name: &str| {
+        let (client, path) = (client(cluster), "/api/v1/nodes/dhow-1/proxy/metrics");
+        let page = eventually(|| runtime.block_on(client.text(Method::GET, path, None)).map_err(|err| err.to_string()));
         let value = std::str::from_utf8(&page).unwrap().lines().find_map(|line| line.strip_prefix(name));
         value.unwrap().trim().parse::<f64>().unwrap() as u32
     };
 
-    // No collector listens yet. The first Pod's line is in the request that is being retried, the second one's in the
-    // buffer, and the third Pod overfills the buffer without having to wait.
+    // No collector listens yet. The lines of the deleted Pods wait in the buffer, and the flood in its own log.
     create_namespace(&cluster, "loud");
     run(&cluster, ("default", "web-1"), spec(&cluster, "dhow-1", "first\n", 1));
     run(&cluster, ("default", "web-2"), spec(&cluster, "dhow-1", "second \"é\" \u{1b}\n", 1));
     run(&cluster, ("loud", "flood"), spec(&cluster, "dhow-1", &format!("{}\n", "x".repeat(1000)), FLOOD_LINES));
     cluster.dhow(&["delete", "pod", "web-1", "web-2"]);
-    let dropped = metric(r#"dhow_log_records_dropped_total{reason="buffer_full"}"#);
-    assert!(dropped > FLOOD_LINES / 2 && metric("dhow_log_export_buffer_bytes") <= 1 << 20, "{dropped}");
+    eventually(|| match metric(&cluster, "dhow_log_export_buffer_bytes") {
+        8192 => Ok(()),
+        bytes => Err(format!("{bytes} bytes in the buffer")),
+    });
+    assert!(cluster.stop().success());
 
     let mut receiver = Process(Command::new(receiver).arg(address).stdout(Stdio::piped()).spawn().unwrap());
     let received = Lines::read("collector", receiver.0.stdout.take().unwrap());
     let record = |text: &str| serde_json::from_str::<Value>(&received.line_with(text)).unwrap();
-    assert_eq!(record("first")["resource"]["k8s.pod.name"], "web-1");
+    let cluster = Cluster::start(dir.path(), &flags);
+    let first = &record("first")["resource"];
+    assert_eq!([&first["k8s.pod.name"], &first["k8s.pod.label.app"]], ["web-1", "web"]);
     assert_eq!(record("second")["body"], "second \"é\" \u{1b}");
-    eventually(|| {
-        let exported = metric("dhow_log_records_exported_total");
-        if exported + dropped == FLOOD_LINES + 2 { Ok(()) } else { Err(format!("{exported} + {dropped}")) }
-    });
+    let expect_exported = |cluster: &Cluster, records: u32| {
+        eventually(|| {
+            let found =
+                ["dhow_log_records_exported_total", "dhow_log_export_pending_bytes"].map(|name| metric(cluster, name));
+            if found == [records, 0] { Ok(()) } else { Err(format!("{found:?}")) }
+        });
+    };
+    expect_exported(&cluster, FLOOD_LINES + 2);
+    assert!(cluster.stop().success());
 
-    // A container that keeps running.
+    // Nothing is sent again, only the line of a container that keeps running.
+    let cluster = Cluster::start(dir.path(), &flags);
     cluster.dhow(&["push", "samples/echo-tcp/echo-tcp.wasm", "echo:1.0"]);
     let labels = json!({"app": "echo"});
     let template =
@@ -65,6 +76,8 @@ fn logs_reach_a_collector_after_its_outage() {
         &json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "echo"}, "spec": spec}),
     );
     let record = record("echo");
+    expect_exported(&cluster, 1);
+    let client = client(&cluster);
     let pod = &runtime.block_on(client.get("/api/v1/namespaces/default/pods")).unwrap()["items"][0]["metadata"];
     let resource = json!({
         "service.name": "echo", "service.namespace": "default",

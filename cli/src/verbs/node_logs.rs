@@ -21,7 +21,7 @@ pub(crate) struct NodeLogArgs {
     /// be set with OTEL_EXPORTER_OTLP_LOGS_ENDPOINT
     #[arg(long, value_name = "URL")]
     otlp_logs_endpoint: Option<String>,
-    /// Maximum memory for logs that wait for the collector, on each node
+    /// Maximum disk space for unsent lines of logs that are removed and not retained, on each node
     #[arg(long, value_name = "SIZE", default_value = "16Mi", value_parser = size)]
     otlp_logs_buffer: u64,
 }

@@ -8,6 +8,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::{HeaderMap, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
+use serde_json::Value;
 use std::io::Write;
 use std::pin::Pin;
 use std::time::{Duration, SystemTime};
@@ -19,6 +20,8 @@ const RETRY: Backoff = Backoff::from_ms(1000, 8000);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// The longest answer that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of a collector's message in the log. The rest is dropped.
+const MESSAGE_CHARS_MAX: usize = 512;
 
 /// The reason for a failed export.
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +51,8 @@ pub struct Collector {
     transport: Transport,
     /// Set after a failed attempt, so that an outage is logged once.
     has_failed: bool,
+    /// Set after a partial success, so that a series of them is logged once.
+    has_rejected: bool,
 }
 
 impl Collector {
@@ -55,7 +60,7 @@ impl Collector {
     pub fn new(settings: Settings) -> Self {
         settings.warnings.iter().for_each(|setting| tracing::warn!(setting, "a setting for OTLP export has no effect"));
         let transport = if settings.endpoint.is_secure { Transport::with_system_roots() } else { Transport::Plain };
-        Self { settings, transport, has_failed: false }
+        Self { settings, transport, has_failed: false, has_rejected: false }
     }
 
     /// The client's settings.
@@ -63,9 +68,9 @@ impl Collector {
         &self.settings
     }
 
-    /// Sends an export request in JSON, and returns the body of the response. Returns `None` if the collector refuses it
-    /// with a status that rules out a retry, or after `attempts` failures.
-    pub fn send(&mut self, body: Bytes, attempts: u32) -> Pin<Box<dyn Future<Output = Option<Bytes>> + Send + '_>> {
+    /// Sends an export request in JSON with so many spans or log records, and returns how many the collector has accepted.
+    /// Gives up on a status that rules out a retry, or after `attempts` failures.
+    pub fn send(&mut self, body: Bytes, items: u64, attempts: u32) -> Pin<Box<dyn Future<Output = u64> + Send + '_>> {
         Box::pin(async move {
             let mut backoff = RETRY;
             for attempt in 1..=attempts {
@@ -76,7 +81,7 @@ impl Collector {
                         if std::mem::replace(&mut self.has_failed, false) {
                             tracing::info!(endpoint = %self.settings.endpoint, "OTLP export recovered");
                         }
-                        return Some(answer);
+                        return items.saturating_sub(self.note_rejected(&answer));
                     }
                     Err(error) => error,
                 };
@@ -90,9 +95,26 @@ impl Collector {
                 let asked = if let ExportError::Refused { retry_after, .. } = error { retry_after } else { None };
                 sleep(backoff.next_delay().max(asked.unwrap_or_default())).await;
             }
-            None
+            0
         })
     }
+
+    /// Returns the number of items that a successful response rejects, and logs the reason.
+    fn note_rejected(&mut self, answer: &[u8]) -> u64 {
+        let (rejected, reason) = partial_success(answer);
+        if !std::mem::replace(&mut self.has_rejected, rejected > 0) && rejected > 0 {
+            tracing::warn!(rejected, ?reason, endpoint = %self.settings.endpoint, "the OTLP collector rejected data");
+        }
+        rejected
+    }
+}
+
+fn partial_success(answer: &[u8]) -> (u64, String) {
+    let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
+    let partial = &answer["partialSuccess"];
+    let count = |field: &str| partial[field].as_u64().or_else(|| partial[field].as_str()?.parse().ok());
+    let reason = partial["errorMessage"].as_str().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect();
+    (count("rejectedSpans").or_else(|| count("rejectedLogRecords")).unwrap_or(0), reason)
 }
 
 async fn post(settings: &Settings, transport: &Transport, body: Bytes) -> Result<Bytes, ExportError> {
@@ -126,6 +148,16 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partial_success_counts_rejected_items() {
+        for field in ["rejectedSpans", "rejectedLogRecords"] {
+            let partial = |count: &str| format!(r#"{{"partialSuccess":{{"{field}":{count}}}}}"#);
+            for (answer, expected) in [(partial("\"3\""), 3), (partial("4"), 4), ("{}".into(), 0), (String::new(), 0)] {
+                assert_eq!(partial_success(answer.as_bytes()).0, expected, "{answer}");
+            }
+        }
+    }
 
     #[test]
     fn the_collector_may_ask_for_a_longer_pause() {

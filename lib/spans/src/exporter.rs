@@ -81,16 +81,11 @@ impl Sender {
     /// Sends a batch, or drops it after some attempts.
     async fn send(&mut self, batch: &[Ended]) {
         let body = Bytes::from(otlp::encode(batch, &self.collector.settings().attributes));
-        // The response lists rejected spans, which cannot be retried.
-        match self.collector.send(body, ATTEMPTS).await {
-            Some(_) => self.count(batch, |counts| &counts.exported),
-            None => self.count(batch, |counts| &counts.dropped),
-        }
-    }
-
-    fn count(&self, batch: &[Ended], which: impl Fn(&Inner) -> &std::sync::atomic::AtomicU64) {
+        let spans = batch.len() as u64;
+        let accepted = self.collector.send(body, spans, ATTEMPTS).await;
         if let Some(counts) = &self.counts {
-            which(counts).fetch_add(batch.len() as u64, Ordering::Relaxed);
+            counts.exported.fetch_add(accepted, Ordering::Relaxed);
+            counts.dropped.fetch_add(spans - accepted, Ordering::Relaxed);
         }
     }
 }

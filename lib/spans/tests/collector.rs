@@ -4,7 +4,7 @@
 use dhow_spans::{Exporter, Owner, Settings, Tracer};
 use flate2::read::GzDecoder;
 use http::{Request, Response, StatusCode};
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -14,6 +14,9 @@ use std::convert::Infallible;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+
+/// Stands for status 200 with more rejected spans than were sent.
+const REJECTS: u16 = 0;
 
 /// A collector that answers with these statuses in turn. Gives its port, and what it is sent.
 async fn collector(mut statuses: Vec<u16>) -> (u16, mpsc::UnboundedReceiver<(String, Value)>) {
@@ -35,7 +38,11 @@ async fn collector(mut statuses: Vec<u16>) -> (u16, mpsc::UnboundedReceiver<(Str
                         false => serde_json::from_slice(&body).unwrap(),
                     };
                     told.send((place, body)).unwrap();
-                    let mut response = Response::new(Empty::<Bytes>::new());
+                    let (status, answer) = match status {
+                        REJECTS => (200, r#"{"partialSuccess":{"rejectedSpans":"91"}}"#),
+                        status => (status, ""),
+                    };
+                    let mut response = Response::new(Full::<Bytes>::from(answer));
                     *response.status_mut() = StatusCode::from_u16(status).unwrap();
                     Ok::<_, Infallible>(response)
                 }
@@ -119,7 +126,7 @@ async fn a_collector_is_told_of_requests_in_its_own_form() {
 #[tokio::test]
 async fn what_a_collector_refuses_is_counted_and_a_busy_one_is_asked_again() {
     // The pause of a second before the second attempt is the only wait.
-    let (port, mut heard) = collector(vec![400, 503, 200]).await;
+    let (port, mut heard) = collector(vec![400, 503, 200, REJECTS]).await;
     let (tracer, exporter) = Exporter::start(settings(port));
     let begin = || tracer.begin(&mut Request::new(())).unwrap();
     begin().end(owner(), 200);
@@ -131,6 +138,8 @@ async fn what_a_collector_refuses_is_counted_and_a_busy_one_is_asked_again() {
         bodies.push(body);
     }
     assert!(bodies.len() == 3 && bodies[1] == bodies[2]);
+    begin().end(owner(), 200);
+    until(&tracer, 1, 2).await;
     exporter.stop().await;
 }
 

@@ -337,7 +337,7 @@ fn container_logs(
     } else {
         latest
     };
-    let reader = LogReader::open(&logs.file(attempt), options)
+    let reader = LogReader::open_among(&shared.logs.readers, &logs.file(attempt), options)
         .map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot read the log: {err}")))?;
     let (shared, container) = (shared.clone(), container.to_owned());
     let running = move || is_running(&shared, &uid, &container, attempt);

@@ -14,7 +14,7 @@
 //! Secrets are saved only with a key (`secret_key`), and always encrypted.
 
 pub(crate) mod contact;
-mod journal;
+pub(crate) mod journal;
 pub(crate) mod secret_key;
 
 use std::collections::{BTreeMap, BTreeSet};

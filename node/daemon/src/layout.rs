@@ -22,6 +22,8 @@
 //! logs/<xx>/<ns>_<pod>_<uid>_<container>.<n>.core core dump of attempt n, if it trapped and the Pod enables dumps
 //! retained-logs/<name of a log>                   a log of a deleted Pod
 //! retained-logs/<uid>.json                        that Pod's name, labels and owners
+//! log-export/positions, positions.copy            the progress of the export in each log
+//! log-export/<name of a log>                      the unsent end of a log that was removed
 //! ```
 //!
 //! `<xx>` is the start of the UID: a directory per Pod would take more space than most Pods write.
@@ -168,11 +170,12 @@ impl ContainerLogs {
     }
 
     /// Removes the files of attempts before this one, except the last of their exits: without it, a container that has
-    /// completed could run again.
-    pub(crate) fn prune(&self, first_kept: u32) {
+    /// completed could run again. The logs of the `spared` attempts stay too.
+    pub(crate) fn prune(&self, first_kept: u32, spared: &[u32]) {
         let attempt = |name: &str| name.split_once('.')?.0.parse::<u32>().ok();
         let first_kept = |name: &str| first_kept.saturating_sub(name.ends_with(".exit").into());
-        self.remove(|name| attempt(name).is_some_and(|of| of < first_kept(name)));
+        let is_spared = |name: &str, of: u32| name.contains(".log") && spared.contains(&of);
+        self.remove(|name| attempt(name).is_some_and(|of| of < first_kept(name) && !is_spared(name, of)));
     }
 
     fn remove(&self, which: impl Fn(&str) -> bool) {
@@ -349,6 +352,11 @@ impl Layout {
         self.root.join("retained-logs")
     }
 
+    /// Returns the directory with the state of the log export.
+    pub(crate) fn log_export(&self) -> PathBuf {
+        self.root.join("log-export")
+    }
+
     /// Removes a Pod's own volumes and files, but not its logs.
     fn remove_files(&self, uid: &Uid) {
         self.free_memory(uid);
@@ -368,9 +376,13 @@ impl Layout {
 
     /// The records of how containers ended, of all Pods.
     pub(crate) fn exits(&self) -> impl Iterator<Item = PathBuf> {
+        self.log_files().filter(|path| path.extension().is_some_and(|extension| extension == "exit"))
+    }
+
+    /// Lists the logs, exits and core dumps of all Pods.
+    pub(crate) fn log_files(&self) -> impl Iterator<Item = PathBuf> + use<> {
         let entries = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-        let files = entries(self.root.join("logs")).flat_map(entries);
-        files.filter(|path| path.extension().is_some_and(|extension| extension == "exit"))
+        entries(self.root.join("logs")).flat_map(entries)
     }
 
     /// Returns the Pods that have any file or directory.
@@ -547,7 +559,7 @@ mod tests {
             std::fs::write(dir.path().join(format!("pod_{name}")), "").unwrap();
         }
         (0..2).for_each(|attempt| std::fs::write(logs.exit(attempt), "").unwrap());
-        logs.prune(2);
+        logs.prune(2, &[]);
         assert_eq!((logs.latest(), logs.latest_core()), (Some(3), Some(logs.core(2))));
         let mut left: Vec<_> = std::fs::read_dir(dir.path()).unwrap().flatten().map(|e| e.file_name()).collect();
         left.sort();

@@ -1,16 +1,18 @@
 //! Retains the logs of deleted Pods, searches logs, and exports them to a collector.
 //!
 //! `sources` describes Pods, and `files` lists their logs. `retained` holds the logs of deleted Pods, and `search` reads
-//! both kinds. `export` follows running containers with a `tail` for each. The rules are in `dhow-logs`; `kubectl logs`
-//! is served by `kubelet::logs`.
+//! both kinds. `export` sends both kinds to a collector, and `removal` hands files over to their readers before they go.
+//! The rules are in `dhow-logs`; `kubectl logs` is served by `kubelet::logs`.
 
 pub(crate) mod export;
 pub(crate) mod files;
+pub(crate) mod removal;
 pub(crate) mod retained;
 pub(crate) mod search;
 pub(crate) mod sources;
-mod tail;
 
+use std::cell::LazyCell;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use dhow_agent::k8s::Pod;
@@ -21,11 +23,14 @@ use dhow_tasks::{Shares, Tasks};
 use dhow_types::NodeName;
 
 use crate::clock::now;
+use crate::last_known::{LastKnown, Saved};
 use crate::layout::Layout;
 use crate::parts::BUILT;
 use export::Exporter;
+use files::LogFile;
+use removal::Readers;
 use retained::Retained;
-use sources::Namespaces;
+use sources::{Namespaces, describe};
 
 /// The settings for a node's container logs. By default, logs are removed with their Pod and are not exported.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +47,7 @@ pub struct LogConfig {
 pub struct LogExport {
     /// The collector's address and the settings for requests.
     pub collector: dhow_spans::Settings,
-    /// Maximum memory for records that wait for the collector.
+    /// Maximum disk space for unsent records of logs that the node removes and does not retain.
     pub buffer_bytes: u64,
 }
 
@@ -51,28 +56,45 @@ pub(crate) struct Logs {
     pub(crate) namespaces: Namespaces,
     pub(crate) retained: Arc<Retained>,
     pub(crate) exporter: Option<Arc<Exporter>>,
+    pub(crate) readers: Arc<Readers>,
     searches: Shares,
 }
 
 impl Logs {
-    /// Starts the expiry of retained logs, and the export.
-    pub(crate) fn start(config: LogConfig, layout: &Layout, node: &NodeName, tasks: &Tasks) -> Self {
+    /// Starts the expiry of retained logs, and the export. Blocks.
+    pub(crate) fn start(
+        config: LogConfig,
+        layout: &Layout,
+        node: &NodeName,
+        last_known: &LastKnown,
+        tasks: &Tasks,
+    ) -> Self {
         let LogConfig { retention, export } = config;
         let retained = Arc::new(Retained::new(layout.retained_logs(), retention));
         tasks.spawn("retained logs", retained.clone().keep_expiring(tasks.stop_token()));
-        let exporter =
-            if BUILT.traces { export.map(|export| Exporter::start(export, node.clone(), tasks)) } else { None };
-        Self { namespaces: Namespaces::default(), retained, exporter, searches: Shares::new(search::SEARCHES_MAX) }
+        let saved = LazyCell::new(|| last_known.saved());
+        let find_pod = |uid: &str| retained.source(uid).or_else(|| saved.pod(uid).as_ref().map(describe));
+        let start = |export| Exporter::start(export, (layout, node), &find_pod, tasks);
+        let exporter = if BUILT.traces { export.map(start) } else { None };
+        let (readers, searches) = (Arc::new(Readers::new(exporter.clone())), Shares::new(search::SEARCHES_MAX));
+        Self { namespaces: Namespaces::default(), retained, exporter, readers, searches }
     }
 
-    /// Retains the logs of a Pod whose files are about to be removed. Blocks.
-    pub(crate) fn retain(&self, layout: &Layout, pod: &Pod) {
-        let uid = pod.metadata.uid.as_deref().unwrap_or_default();
-        let Some(dir) = layout.log_dir(uid).filter(|_| self.retained.is_enabled()) else { return };
+    /// Releases the logs of a Pod whose files are about to be removed, and retains them if its object is known. Blocks.
+    pub(crate) fn release_pod(&self, layout: &Layout, uid: &str, pod: Option<&Pod>) {
+        let Some(dir) = layout.log_dir(uid) else { return };
         let files = files::list(&dir, |other| other == uid);
-        if !files.is_empty() {
-            self.retained.retain(self.namespaces.source(pod), files, now());
-        }
+        self.readers.release(&files, || {
+            if let Some(pod) = pod.filter(|_| !files.is_empty()) {
+                self.retained.retain(self.namespaces.source(pod), files.clone(), now());
+            }
+        });
+    }
+
+    /// Does the same for the files of Pods that were deleted while no agent ran. Blocks.
+    pub(crate) fn release_orphans(&self, orphans: &[PathBuf], saved: Option<&Saved>) {
+        let files: Vec<_> = orphans.iter().filter_map(|path| LogFile::at(path.clone(), |_| true)).collect();
+        self.readers.release(&files, || saved.iter().for_each(|saved| self.retained.retain_orphans(&files, saved)));
     }
 
     /// Adds the families of `/metrics`.

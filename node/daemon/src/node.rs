@@ -258,7 +258,7 @@ impl Node {
             client: client.clone(),
             feed: crate::feed::Feed::new(client.clone()),
             control: control.clone(),
-            logs: Logs::start(logs, &layout, &name, &background),
+            logs: Logs::start(logs, &layout, &name, &last_known, &background),
             layout,
             switch: switch.clone(),
             engine: engine.clone(),

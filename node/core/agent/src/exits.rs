@@ -60,6 +60,11 @@ impl SavedExit {
         Self { uid: at.uid.clone(), container: at.container.to_string(), attempt, terminated }
     }
 
+    /// Returns how long the attempt ran.
+    pub fn run_ms(&self) -> Option<u64> {
+        Some(self.terminated.finished_at.as_ref()?.0.ms_since(self.terminated.started_at.as_ref()?.0))
+    }
+
     /// Puts this exit into a Pod's status, unless the status knows of it or of a later attempt.
     pub fn apply_to(self, pod: &mut Pod) {
         let Some(spec) = &pod.spec else { return };

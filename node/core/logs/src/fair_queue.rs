@@ -60,6 +60,20 @@ impl<T> FairQueue<T> {
         removed
     }
 
+    /// Removes and returns the matching items, wherever they are.
+    pub fn extract(&mut self, matches: impl Fn(&T) -> bool) -> Vec<T> {
+        let mut removed = Vec::new();
+        if self.iter().any(&matches) {
+            (self.cost, self.by_cost) = (0, BTreeSet::new());
+            for (namespace, queue) in std::mem::take(&mut self.queues) {
+                for (cost, item) in queue.items {
+                    if matches(&item) { removed.push(item) } else { self.push(&namespace, cost, item) }
+                }
+            }
+        }
+        removed
+    }
+
     /// Removes the oldest item of the next namespace in turn.
     pub fn pop(&mut self) -> Option<T> {
         let later = self.queues.range::<str, _>((Bound::Excluded(self.turn.as_str()), Bound::Unbounded));

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::record::{records, unix_ns};
 use crate::source::{Source, WORKLOAD_KINDS};
@@ -106,24 +105,4 @@ fn resource<'a>(chunk: &'a Chunk, node: &'a str, common: &'a [(String, String)])
     let mut values: BTreeMap<_, _> = texts.into_iter().map(|(key, text)| (key, AnyValue::Text(text.into()))).collect();
     values.insert("k8s.container.restart_count".into(), AnyValue::Integer(chunk.attempt.to_string()));
     Resource { attributes: values.into_iter().map(|(key, value)| Attribute { key, value }).collect() }
-}
-
-/// Returns the number of records that a collector has rejected, from the body of its successful response.
-pub fn rejected(response: &[u8]) -> u64 {
-    let response: Value = serde_json::from_slice(response).unwrap_or_default();
-    let count = &response["partialSuccess"]["rejectedLogRecords"];
-    count.as_u64().or_else(|| count.as_str()?.parse().ok()).unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_partial_success_counts_rejected_records() {
-        let partial = |count: &str| format!(r#"{{"partialSuccess":{{"rejectedLogRecords":{count}}}}}"#);
-        for (response, expected) in [(partial("\"3\""), 3), (partial("4"), 4), ("{}".into(), 0), (String::new(), 0)] {
-            assert_eq!(rejected(response.as_bytes()), expected, "{response}");
-        }
-    }
 }

@@ -36,13 +36,7 @@ impl Retention {
     /// Returns how many bytes to keep from the end of each file of a Pod. The most important file comes first.
     pub fn plan_files(&self, sizes: impl Iterator<Item = u64>) -> Vec<u64> {
         // One block is for the metadata.
-        let mut blocks = (self.bytes_max / POD_FRACTION / BLOCK_BYTES).saturating_sub(1);
-        let keep = |size: u64| {
-            let kept = size.min(blocks * BLOCK_BYTES);
-            blocks -= kept.div_ceil(BLOCK_BYTES);
-            kept
-        };
-        sizes.map(keep).collect()
+        plan_tails((self.bytes_max / POD_FRACTION).saturating_sub(BLOCK_BYTES), sizes)
     }
 
     /// Returns the disk space of files with these sizes.
@@ -55,6 +49,17 @@ impl Retention {
         let memory = self.bytes_max.saturating_mul(metadata_bytes.max(POD_METADATA_BYTES_MIN));
         disk_bytes.max(memory.div_ceil(METADATA_BYTES_MAX))
     }
+}
+
+/// Returns how many bytes of each file fit into some disk space. The most important file comes first.
+pub fn plan_tails(disk_bytes: u64, sizes: impl Iterator<Item = u64>) -> Vec<u64> {
+    let mut blocks = disk_bytes / BLOCK_BYTES;
+    let keep = |size: u64| {
+        let kept = size.min(blocks * BLOCK_BYTES);
+        blocks -= kept.div_ceil(BLOCK_BYTES);
+        kept
+    };
+    sizes.map(keep).collect()
 }
 
 #[cfg(test)]

@@ -4,18 +4,22 @@
 //! the next one. The file is rotated to `<file>.1`, `<file>.2`…, with 1 the newest. A reader starts in the oldest file
 //! that it needs and continues through the newer ones. When following, it waits at the end of the file, across
 //! rotations, until the container exits. It keeps unread files open, because rotation renames them and removes the
-//! oldest. A follower that is so slow that it still misses a file gets a line that reports the gap.
+//! oldest. A follower that is so slow that it still misses a file gets a line that reports the gap. When the node
+//! removes the whole log, it hands the last files to the follower.
 
 use std::cmp::Reverse;
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dhow_logs::record::Part;
 use dhow_types::Time;
+
+use crate::logs::removal::{Handover, Readers};
 
 /// How long a follower waits before it looks for more.
 const POLL_EVERY: Duration = Duration::from_millis(100);
@@ -107,6 +111,7 @@ pub(crate) struct LogReader {
     file: Option<File>,
     /// Those that come after it, the next one last. While there are any, it is complete.
     younger: Vec<Younger>,
+    handover: Arc<Handover>,
     /// What was read and not yet ended by a newline.
     partial: Vec<u8>,
     /// Whether the next text begins a line of output.
@@ -145,8 +150,14 @@ enum Step {
 }
 
 impl LogReader {
+    /// Opens a log so that a follower reads it to its end, even if the node removes it meanwhile.
+    pub(crate) fn open_among(readers: &Readers, path: &Path, options: LogOptions) -> io::Result<Self> {
+        let handover = if options.follow { readers.follow(path) } else { Arc::default() };
+        Ok(Self { handover, ..Self::open(path, options)? })
+    }
+
     /// A reader of the log at `path`; a file that is not there (yet) is an empty one.
-    pub(crate) fn open(path: &Path, options: LogOptions) -> io::Result<Self> {
+    fn open(path: &Path, options: LogOptions) -> io::Result<Self> {
         let mut files = files_of(path)?;
         if let Some(lines) = options.tail_lines {
             let (first, offset) = tail(&mut files, lines)?;
@@ -164,6 +175,7 @@ impl LogReader {
             options,
             file,
             younger,
+            handover: Arc::default(),
             partial: Vec::new(),
             at_line_start: true,
             left,
@@ -242,10 +254,13 @@ impl LogReader {
         let youngest = self.younger.first().map(|younger| &younger.file).or(self.file.as_ref());
         let youngest = youngest.map(identity).transpose()?;
         let newest = std::fs::metadata(&self.path).ok().map(|there| identity_of(&there));
-        if newest.is_none() || newest == youngest {
-            return Ok(());
-        }
-        let mut files = files_of(&self.path)?;
+        let listed = if newest.is_none() || newest == youngest { Vec::new() } else { files_of(&self.path)? };
+        // Checked last: if there is no handover yet, no file was removed during the listing.
+        let mut files = match self.handover.get() {
+            Some(Ok(files)) => files.iter().map(File::try_clone).collect::<io::Result<_>>()?,
+            Some(Err(err)) => return Err(err.kind().into()),
+            None => listed,
+        };
         let ids = files.iter().map(identity).collect::<io::Result<Vec<_>>>()?;
         let known = ids.iter().position(|id| Some(*id) == youngest);
         files.drain(..known.map_or(0, |at| at + 1));
@@ -481,6 +496,24 @@ mod tests {
             }
         }
         assert_eq!(text, (1..=13).map(|number| format!("{number}\n")).collect::<String>());
+    }
+
+    #[tokio::test]
+    async fn a_follower_reads_files_that_were_created_and_removed_between_two_polls() {
+        for earlier in [None, Some("first")] {
+            let (dir, readers) = (tempfile::tempdir().unwrap(), Readers::default());
+            let path = dir.path().join("shop_web_u1_c.0.log");
+            earlier.iter().for_each(|text| fs::write(&path, line(1, "F", text)).unwrap());
+            let options = LogOptions { follow: true, ..LogOptions::default() };
+            let followers = [(); 2].map(|()| LogReader::open_among(&readers, &path, options.clone()).unwrap());
+            earlier.iter().for_each(|_| fs::rename(&path, path.with_extension("log.1")).unwrap());
+            fs::write(&path, line(2, "F", "last")).unwrap();
+            let files = crate::logs::files::list(dir.path(), |_| true);
+            readers.release(&files, || dir.close().unwrap());
+            for follower in followers {
+                assert!(read(follower).await.lines().eq(earlier.into_iter().chain(["last"])), "{earlier:?}");
+            }
+        }
     }
 
     #[tokio::test]

@@ -28,10 +28,10 @@ const COMMIT: &str = "commit";
 pub(super) const GROWTH_BYTES: u64 = 1 << 20;
 
 /// New values by key. `None` removes the key.
-pub(super) type Batch = BTreeMap<String, Option<String>>;
+pub(crate) type Batch = BTreeMap<String, Option<String>>;
 
 /// The log. Any thread may read it, but only one may write at a time.
-pub(super) struct Journal {
+pub(crate) struct Journal {
     paths: [PathBuf; 2],
     view: RwLock<View>,
 }
@@ -130,7 +130,7 @@ impl View {
 
 impl Journal {
     /// Opens the better of the two copies. The log is empty if neither is usable.
-    pub(super) fn open(path: &Path) -> Self {
+    pub(crate) fn open(path: &Path) -> Self {
         let paths = [path.to_owned(), path.with_extension("copy")];
         let files = paths.each_ref().map(|path| File::open(path).ok());
         let [first, second] = files.each_ref().map(|file| {
@@ -142,7 +142,7 @@ impl Journal {
         let is_longer = conditions == [Condition::Torn; 2] && second.1.end.offset > first.1.end.offset;
         let (condition, index) = if second.0 > first.0 || is_longer { second } else { first };
         if needs_rewrite && condition == Condition::Unusable {
-            tracing::warn!(?paths, "the saved state is damaged or from a later release; Pods wait for a control node");
+            tracing::warn!(?paths, "the saved state is damaged or from a later release; starting without it");
         } else if needs_rewrite && condition != Condition::Format1 {
             tracing::warn!(?paths, ?conditions, "repairing the saved state from the better of its two copies");
         }
@@ -150,22 +150,22 @@ impl Journal {
     }
 
     /// Returns the keys that start with `prefix`.
-    pub(super) fn keys(&self, prefix: &str) -> Vec<String> {
+    pub(crate) fn keys(&self, prefix: &str) -> Vec<String> {
         with_prefix(&self.view.read().index.entries, prefix).map(|(key, _)| key.clone()).collect()
     }
 
-    pub(super) fn contains(&self, key: &str) -> bool {
+    pub(crate) fn contains(&self, key: &str) -> bool {
         self.view.read().index.entries.contains_key(key)
     }
 
     /// Returns a value, unless it is missing or damaged in both copies.
-    pub(super) fn get(&self, key: &str) -> Option<String> {
+    pub(crate) fn get(&self, key: &str) -> Option<String> {
         let view = self.view.read();
         view.read(*view.index.entries.get(key)?)
     }
 
     /// Writes the values that differ from the saved ones. Former values of confidential keys do not stay in the files.
-    pub(super) fn write(&self, mut batch: Batch, is_confidential: fn(&str) -> bool) -> io::Result<()> {
+    pub(crate) fn write(&self, mut batch: Batch, is_confidential: fn(&str) -> bool) -> io::Result<()> {
         let view = self.view.read();
         batch.retain(|key, value| !view.has(key, value.as_deref()));
         if batch.is_empty() && !view.needs_rewrite {

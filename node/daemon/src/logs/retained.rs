@@ -5,8 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
+use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::clock::now;
 use crate::last_known::Saved;
 use crate::layout::remove;
-use crate::logs::files::{self, LogFile};
+use crate::logs::files::{self, LogFile, copy_from};
 use crate::logs::sources::Namespaces;
 
 /// The interval at which expired logs are removed. Searches skip them at once.
@@ -126,11 +125,11 @@ impl Retained {
     }
 
     /// Takes over the logs of Pods that were deleted while no agent ran, as far as the last agent has saved their objects.
-    pub(crate) fn retain_orphans(&self, orphans: &[PathBuf], saved: &Saved) {
+    pub(crate) fn retain_orphans(&self, orphans: &[LogFile], saved: &Saved) {
         let namespaces = Namespaces::default();
         namespaces.begin_pods();
         saved.all::<Tree>("namespace/").iter().for_each(|namespace| namespaces.put(namespace));
-        for (uid, files) in by_pod(orphans.iter().filter_map(|path| LogFile::at(path.clone(), |_| true))) {
+        for (uid, files) in by_pod(orphans.iter().cloned()) {
             if let Some(pod) = saved.pod(&uid) {
                 self.retain(namespaces.source(&pod), files, now());
             }
@@ -140,6 +139,12 @@ impl Retained {
     /// Returns the Pods whose logs have not expired.
     pub(crate) fn pods(&self, now: Time) -> Vec<Arc<RetainedPod>> {
         self.lock().queue.iter().filter(|pod| !self.retention.has_expired(pod.deleted, now)).cloned().collect()
+    }
+
+    /// Returns the description of a retained Pod.
+    pub(super) fn source(&self, uid: &str) -> Option<Source> {
+        let text = fs::read(self.metadata_path(&Source { uid: uid.to_owned(), ..Source::default() })).ok()?;
+        serde_json::from_slice::<Metadata>(&text).ok().map(|metadata| metadata.pod)
     }
 
     /// Removes all logs, because the node's disk is nearly full.
@@ -257,16 +262,6 @@ fn by_pod(files: impl Iterator<Item = LogFile>) -> BTreeMap<String, Vec<LogFile>
     let mut pods = BTreeMap::<_, Vec<_>>::new();
     files.for_each(|file| pods.entry(file.uid.clone()).or_default().push(file));
     pods
-}
-
-/// Copies the lines of a file that start at an offset or later.
-fn copy_from(from: &Path, offset: u64, to: &Path) -> io::Result<()> {
-    let mut from = BufReader::new(File::open(from)?);
-    if offset > 0 {
-        from.seek(SeekFrom::Start(offset - 1))?;
-        from.skip_until(b'\n')?;
-    }
-    io::copy(&mut from, &mut File::create(to)?).map(drop)
 }
 
 #[cfg(test)]

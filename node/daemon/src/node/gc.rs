@@ -82,12 +82,12 @@ async fn collect(shared: &Shared) {
 /// of containers that have ended and of deleted Pods.
 pub(crate) async fn reclaim(shared: &Shared) {
     let (layout, attempts) = (shared.layout.clone(), shared.sandboxes.attempts());
-    let retained = shared.logs.retained.clone();
+    let (retained, readers) = (shared.logs.retained.clone(), shared.logs.readers.clone());
     let pruned = dhow_tasks::spawn_blocking(move || {
         retained.relieve_pressure();
         for (pod, container, attempt, runs) in attempts {
             let first_kept = if runs { attempt } else { attempt.saturating_add(1) };
-            layout.logs(&pod, &container).into_iter().for_each(|logs| logs.prune(first_kept));
+            layout.logs(&pod, &container).into_iter().for_each(|logs| readers.prune(&logs, first_kept, &[]));
         }
     });
     if let Err(err) = pruned.await {

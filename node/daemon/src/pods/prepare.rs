@@ -15,7 +15,9 @@ use dhow_switch::PodNet;
 use dhow_types::{Chain, IpPair};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
+use crate::clock::now;
 use crate::layout::AttemptDir;
+use crate::logs::files::{FILE_BYTES_MAX, FILES_MAX};
 use crate::pods::container_files::{ContainerFiles, TMP};
 use crate::pods::images::apply_defaults;
 use crate::pods::slots::Lease;
@@ -27,9 +29,6 @@ use crate::volumes::set_up::PodVolumes;
 
 /// Where an attempt keeps what its program stores in no volume, among the files of its own.
 const STORES: &str = "stores";
-/// A container's log is rotated at this size, as a kubelet does, and so many files are kept.
-const LOG_BYTES_MAX: u64 = 10 * 1024 * 1024;
-const LOG_FILES_MAX: u32 = 5;
 /// Maximum total size of the environment's copies for the other components of an application.
 const ENV_COPIES_BYTES_MAX: usize = 16 << 20;
 
@@ -98,15 +97,18 @@ pub(crate) async fn prepare<'a>(
     // Within the limit of starts, so that few slots are taken whose mappings cannot be counted yet.
     lease.start(&at.uid, stays_awake(shared, &program, &spec))?;
     let logs = shared.layout.logs(&pod, &at.container).ok_or_else(gone)?;
-    // As a kubelet, it keeps those of the previous attempt.
     if attempt > 1 {
-        logs.prune(attempt - 1);
+        let (readers, logs) = (shared.logs.readers.clone(), logs.clone());
+        let pruned = dhow_tasks::spawn_blocking(move || readers.prune_for_restart(&logs, attempt - 1, now()));
+        if let Err(err) = pruned.await {
+            tracing::error!(%err, "removing logs panicked");
+        }
     }
     let log = logs.file(attempt);
     spec.core_dump = spec::wants_core_dump(&pod).then(|| logs.core(attempt));
     let last_word =
         spec::container(&pod, &at.container).map(|container| TerminationMessage::of(container, &view, &log));
-    let io = Io::Log(LogConfig { path: log, max_bytes: LOG_BYTES_MAX, max_files: LOG_FILES_MAX });
+    let io = Io::Log(LogConfig { path: log, max_bytes: FILE_BYTES_MAX, max_files: FILES_MAX });
     Ok(Prepared { program, spec, others, io, net, last_word, lease, permit })
 }
 

@@ -395,12 +395,12 @@ impl Runner {
         // Found now, before new pods have files, and removed while they start.
         // Pods that ran offline lose their files when they are torn down.
         let known = present.iter().chain(self.agent.pods()).map(|uid| uid.as_str().to_owned()).collect();
-        let (orphans, retained) = (self.shared.layout.orphans(&known), self.shared.logs.retained.clone());
-        let saved = (retained.is_enabled() && !orphans.is_empty()).then(|| self.shared.last_known.saved());
+        let (orphans, shared) = (self.shared.layout.orphans(&known), self.shared.clone());
+        let saved = (shared.logs.retained.is_enabled() && !orphans.is_empty()).then(|| shared.last_known.saved());
         self.exits.retain(|uid, _| present.contains(uid));
         self.shared.sandboxes.inherit(&self.shared.layout.pods_with_files() & &present);
         self.work.spawn_blocking(move || {
-            saved.iter().for_each(|saved| retained.retain_orphans(&orphans, saved));
+            shared.logs.release_orphans(&orphans, saved.as_ref());
             layout::remove_orphans(&orphans);
             None
         });

@@ -87,9 +87,11 @@ pub(crate) async fn tear_down(shared: &Arc<Shared>, pod: PodRef, object: Option<
         return In::SandboxRemoved(pod.uid);
     }
     let removal = Removal { layout: shared.layout.clone(), pod: pod.clone(), keep };
-    let (retaining, object) = (shared.clone(), object.filter(|_| keep == Keep::Nothing));
+    let shared = shared.clone();
     let removed = dhow_tasks::spawn_blocking(move || {
-        object.iter().for_each(|object| retaining.logs.retain(&retaining.layout, object));
+        if keep == Keep::Nothing {
+            shared.logs.release_pod(&shared.layout, removal.pod.uid.as_str(), object.as_deref());
+        }
         match volumes {
             Some(volumes) => volumes.remove(removal),
             None => removal.run(),

@@ -13,7 +13,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::clock::now;
 use crate::interner::Interner;
-use crate::logs::export::LogStart;
 use crate::pods::images::PullRequest;
 use crate::pods::panics::catch_panic;
 use crate::pods::prepare::{Prepared, prepare};
@@ -181,14 +180,12 @@ async fn start_container(
         _ = &mut given_up => return Err(StartFault::Run("the start was canceled".to_owned()).into()),
         prepared = prepare(shared, starts, answers, (at, attempt), pod) => prepared?,
     };
-    let exported = exported.and_then(|(exporter, pod)| {
-        let path = shared.layout.logs(&pod, &at.container)?.file(attempt);
-        Some((exporter, LogStart::new(shared.sandboxes.object(&at.uid).unwrap_or(pod), path)))
-    });
     let has_files = !spec.mounts.is_empty() || !others.is_empty();
     let container = shared.engine.start_application((&program, spec), others, io, net);
-    if let Some((exporter, start)) = exported {
-        exporter.follow(at, attempt, container.clone(), start);
+    if let Some((exporter, pod)) = exported
+        && let Some(logs) = shared.layout.logs(&pod, &at.container)
+    {
+        exporter.follow(at, shared.sandboxes.object(&at.uid).unwrap_or(pod), container.clone(), &logs.file(attempt));
     }
     let running = RunningContainer { attempt, container, meter: Arc::default() };
     shared.sandboxes.started(&at.uid, &at.container, running.clone());
