@@ -35,7 +35,7 @@ const LOOKS: [(&str, &str, &str, &str); 6] = [
     ("default", "dhow.dev/keyvalue: cluster", "get, counts, /there", "Some(\"80\")\n"),
     ("default", "", "get, counts, /there", "None\n"),
     ("other", "dhow.dev/keyvalue: cluster", "get, counts, /there", "None\n"),
-    ("other", "dhow.dev/keyvalue: cluster", "get, not/a/label, x", "is not a valid label value"),
+    ("other", "dhow.dev/keyvalue: cluster", "key-names, not/a/label", "ok\n"),
     (
         "other",
         "dhow.dev/keyvalue: cluster",

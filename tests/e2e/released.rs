@@ -42,6 +42,7 @@ fn a_data_directory_of_an_earlier_version_opens_whole() {
     check_objects(&cluster);
     assert!(http_get(cluster.node_port("hello-http"), "/x").contains("you asked for /x"));
     assert!(http_get(cluster.node_port("visits"), "/").contains("visit 4"), "its volume is as it was");
+    assert!(http_get(cluster.node_port("counter"), "/").contains("asked for 4 times"), "so is its key-value store");
     // Its secrets were not encrypted, and are once everything is written anew.
     let store = dir.path().join("data/server/store");
     assert!(!leaks(&store).is_empty());

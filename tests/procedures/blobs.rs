@@ -53,13 +53,14 @@ fn programs_keep_their_blobs_in_s3() {
     for (container, object, variables, want) in [
         ("theirs", "logo.txt", &[all][..], "Ok(\"from curl\")"),
         ("my-files", "logo.txt", &[own], "Ok(\"from curl\")"),
-        ("my-files", "../theirs/logo.txt", &[own], "has a segment that is empty, `.` or `..`"),
+        ("my-files", "../theirs/logo.txt", &[own], "does not exist"),
         ("my-files", "logo.txt", &[own, ("AWS_SECRET_ACCESS_KEY", "wrong")], "403 Forbidden SignatureDoesNotMatch"),
         ("theirs", "logo.txt", &[(all.0, &no_bucket)], "NoSuchBucket"),
     ] {
         let output = run("stores", &["blob", container, object], variables);
         assert!(output.contains(want), "{container} {object}: {output}");
     }
+    assert_eq!(run("stores", &["blob-names", &"键/".repeat(256)], &[all]), "ok\n");
     let policy = json!({"podSelector": {}, "policyTypes": ["Egress"]});
     apply(
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "p"}, "spec": policy}),

@@ -138,7 +138,7 @@ impl Bucket {
     }
 
     /// Prepends the prefix. Clients and servers normalize a URL's path, so a key that they would change is refused.
-    pub(crate) fn full_key(&self, key: &str) -> Result<String, Error> {
+    pub fn full_key(&self, key: &str) -> Result<String, Error> {
         if self.prefix.len() + key.len() > KEY_BYTES_MAX {
             return Err(self.failed(format_args!("a key and its prefix may have at most {KEY_BYTES_MAX} bytes")));
         }

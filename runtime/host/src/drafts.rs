@@ -15,6 +15,8 @@ pub(crate) mod keyvalue;
 #[cfg(feature = "logging")]
 pub(crate) mod logging;
 #[cfg(any(feature = "keyvalue", feature = "blobstore"))]
+pub(crate) mod names;
+#[cfg(any(feature = "keyvalue", feature = "blobstore"))]
 pub(crate) mod stores;
 
 /// The destructor of a resource that needs no cleanup.

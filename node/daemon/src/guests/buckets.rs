@@ -72,7 +72,7 @@ impl ClusterBuckets for Buckets {
     fn read(&self, bucket: &BucketId, key: &str) -> Answer<Option<Entry>> {
         let (client, name, collection) = (self.client.clone(), name(bucket, key), collection(bucket));
         self.ask(bucket, async move {
-            match client.get(&format!("{collection}/{}", name?)).await {
+            match client.get(&format!("{collection}/{name}")).await {
                 Ok(map) => entry(&map).map(Some),
                 Err(err) if err.is(404) => Ok(None),
                 Err(err) => Err(failed(err)),
@@ -84,7 +84,7 @@ impl ClusterBuckets for Buckets {
         let (client, collection) = (self.client.clone(), collection(bucket));
         let (id, key) = (bucket.clone(), key.to_owned());
         self.ask(bucket, async move {
-            let name = name(&id, &key)?;
+            let name = name(&id, &key);
             let mut map = config_map(&id, &key, &value)?;
             let is_new = seen.is_none();
             let written = match seen {
@@ -111,7 +111,7 @@ impl ClusterBuckets for Buckets {
             let (mut maps, mut bytes) = (Map::new(), 0);
             for (key, value) in &changes {
                 let map = value.as_ref().map_or(Ok(Tree::Null), |value| config_map(&id, key, value))?;
-                maps.insert(name(&id, key)?, map);
+                maps.insert(name(&id, key), map);
                 bytes += value.as_ref().map_or(0, Bytes::len);
                 if bytes > CHANGES_BYTES_MAX {
                     return Err(refused(format!(
@@ -124,11 +124,10 @@ impl ClusterBuckets for Buckets {
     }
 
     fn keys(&self, bucket: &BucketId) -> Answer<Vec<String>> {
-        let (client, checked) = (self.client.clone(), name(bucket, ""));
-        let selector = escape(&format!("{BUCKET}={}", bucket.name));
+        let client = self.client.clone();
+        let selector = escape(&format!("{BUCKET}={}", label(bucket)));
         let path = format!("{}?limit={KEYS_MAX}&labelSelector={selector}", collection(bucket));
         self.ask(bucket, async move {
-            checked?;
             let list = client.get_as(&path, METADATA).await.map_err(failed)?;
             if !meta::text(&list, "metadata.continue").is_empty() {
                 return Err(refused(format!("cannot list more than {KEYS_MAX} keys")));
@@ -143,26 +142,32 @@ fn collection(bucket: &BucketId) -> String {
     resource_path("", "v1", "configmaps", Some(&bucket.namespace), None)
 }
 
+/// The bucket's name, or its digest if the name is not a valid label value.
+fn label(bucket: &BucketId) -> String {
+    if validate::label_value(&bucket.name).is_empty() {
+        return bucket.name.clone();
+    }
+    let digest = format!("{:x}", Sha256::digest(&bucket.name));
+    format!("sha256-{digest:.56}")
+}
+
 /// The name of a key's ConfigMap.
-fn name(bucket: &BucketId, key: &str) -> io::Result<String> {
-    if let [fault, ..] = &validate::label_value(&bucket.name)[..] {
-        return Err(refused(format!("bucket name `{}` is not a valid label value: {fault}", bucket.name)));
-    }
-    if key.len() > KEY_BYTES_MAX {
-        return Err(refused(format!("keys are limited to {KEY_BYTES_MAX} bytes, got {}", key.len())));
-    }
-    // No name of a bucket has a zero byte.
-    let hash = Sha256::new().chain_update(&bucket.name).chain_update([0]).chain_update(key).finalize();
-    Ok(hash.iter().fold(NAME_PREFIX.to_owned(), |name, byte| format!("{name}{byte:02x}")))
+fn name(bucket: &BucketId, key: &str) -> String {
+    // No label has a zero byte.
+    let hash = Sha256::new().chain_update(label(bucket)).chain_update([0]).chain_update(key).finalize();
+    format!("{NAME_PREFIX}{hash:x}")
 }
 
 /// What a key's ConfigMap says.
 fn config_map(bucket: &BucketId, key: &str, value: &[u8]) -> io::Result<Tree> {
+    if key.len() > KEY_BYTES_MAX {
+        return Err(refused(format!("keys are limited to {KEY_BYTES_MAX} bytes, got {}", key.len())));
+    }
     if value.len() > VALUE_BYTES_MAX {
         let len = value.len();
         return Err(refused(format!("values are limited to {VALUE_BYTES_MAX} bytes, got {len}")));
     }
-    let meta = json!({"labels": {BUCKET: bucket.name}, "annotations": {KEY: key}});
+    let meta = json!({"labels": {BUCKET: label(bucket)}, "annotations": {KEY: key}});
     Ok(json!({"metadata": meta, "binaryData": {VALUE: STANDARD.encode(value)}}))
 }
 
@@ -195,25 +200,23 @@ mod tests {
 
     #[test]
     fn each_key_has_a_map_of_its_own() {
-        let name = |bucket: &str, key: &str| {
-            let bucket = BucketId { namespace: "a".to_owned(), name: bucket.to_owned() };
-            name(&bucket, key).map_err(|err| err.to_string())
-        };
-        let names = [("", ""), ("a", ""), ("", "a"), ("a", "b"), ("ab", ""), ("a", "\0b"), ("a", "../b")];
-        let names = names.map(|(bucket, key)| name(bucket, key).unwrap());
+        let id = |bucket: &str| BucketId { namespace: "a".to_owned(), name: bucket.to_owned() };
+        let names = [("", ""), ("a", ""), ("", "a"), ("a", "b"), ("ab", ""), ("a", "\0b"), ("a", "../b"), ("a\0", "b")];
+        let names = names.map(|(bucket, key)| name(&id(bucket), key));
         for (at, name) in names.iter().enumerate() {
             assert_eq!(validate::dns1123_subdomain(name), [""; 0]);
             assert!(!names[..at].contains(name), "{name}");
         }
         let long = "x".repeat(KEY_BYTES_MAX + 1);
-        for (bucket, key, why) in [
-            ("a/b", "", "bucket name `a/b` is not a valid label value"),
-            (&long, "", "must be no more than 63"),
-            ("a", &long, "keys are limited to 1024 bytes, got 1025"),
-        ] {
-            let refused = name(bucket, key).unwrap_err();
-            assert!(refused.contains(why), "{refused}");
+        for bucket in ["a/b", "键", &long] {
+            assert_eq!(validate::label_value(&label(&id(bucket))), [""; 0]);
         }
+        assert_eq!(
+            name(&id("a"), "b"),
+            "dhow-keyvalue-59b271ae1bbcb1d31d41929817f4b16fb439eb4f31520b5ad1d5ce98920a7138"
+        );
+        let refused = config_map(&id("a"), &long, &[]).unwrap_err().to_string();
+        assert!(refused.contains("keys are limited to 1024 bytes, got 1025"), "{refused}");
     }
 
     #[test]

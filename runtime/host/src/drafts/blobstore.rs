@@ -20,8 +20,10 @@ use wasmtime_wasi::p2::pipe::AsyncReadStream;
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
 
 use crate::accounts::memory::Charge;
+#[cfg(feature = "s3")]
 use crate::drafts::calls::bytes_of;
 use crate::drafts::dropped;
+use crate::drafts::names::ENCODED_BYTES_MAX;
 use crate::drafts::stores::blocking;
 use crate::guest::Guest;
 use crate::link::Wasi;
@@ -63,9 +65,14 @@ struct OutgoingValue {
 struct Names(std::vec::IntoIter<String>, #[expect(dead_code, reason = "dropping it frees the memory")] Charge);
 
 impl Names {
-    /// The names from a server count toward the container's memory, because no disk of the node bounds them.
+    /// Names count toward the container's memory, except short ones on a volume, which the node's disk bounds.
     fn new(names: Vec<String>, container: &Container, mut charge: Charge) -> Result<Self> {
-        if !matches!(container, Container::Volume(_)) && !charge.resize(bytes_of(&names)) {
+        let bytes = match container {
+            Container::Volume(_) => names.iter().map(String::len).filter(|len| *len > ENCODED_BYTES_MAX).sum(),
+            #[cfg(feature = "s3")]
+            Container::S3(_) => bytes_of(&names),
+        };
+        if !charge.resize(bytes) {
             return Err(format!("a list of {} names exceeds the container's memory limit", names.len()));
         }
         Ok(Self(names.into_iter(), charge))

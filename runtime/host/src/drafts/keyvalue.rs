@@ -6,6 +6,7 @@
 //! key are serialized across all containers that share the bucket.
 
 mod bucket;
+mod listing;
 #[cfg(feature = "redis")]
 mod redis;
 mod shared;
@@ -13,6 +14,7 @@ mod spin;
 mod wasmcloud;
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use wasmtime::StoreContextMut;
@@ -25,6 +27,7 @@ use crate::link::Wasi;
 use crate::optional::Row;
 use crate::services::grants::Grant;
 use bucket::{Bucket, Swapped, ValueDigest, seen};
+use listing::{Cursor, KEYS_MAX, Listing, Page, Query};
 pub(crate) use shared::Shared;
 
 /// Every interface that is offered.
@@ -46,9 +49,6 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 const URL_VARIABLE: &str = "DHOW_KEYVALUE_URL";
-
-/// Keys that one answer lists; a guest asks again for more.
-const KEYS_MAX: usize = 1000;
 
 /// A failure that the guest sees.
 #[derive(ComponentType, Debug, Lower, PartialEq)]
@@ -94,6 +94,19 @@ enum CasError {
     Failed(Resource<Cas>),
 }
 
+impl From<Page> for KeysDraft2 {
+    fn from(page: Page) -> Self {
+        Self { cursor: page.text_cursor(), keys: page.keys }
+    }
+}
+
+/// A guest's handle of a bucket.
+#[derive(Clone)]
+struct Handle {
+    bucket: Bucket,
+    listing: Arc<Listing>,
+}
+
 /// A value as it was seen last, to be replaced if it still is the same. The value itself may be large, and a guest may have
 /// many of these.
 struct Cas {
@@ -106,18 +119,18 @@ struct Cas {
 type Next<T> = (Option<Bytes>, T);
 
 type Store<'a> = StoreContextMut<'a, Guest>;
-type Of = Resource<Bucket>;
+type Of = Resource<Handle>;
 
 fn opened(store: &mut Store<'_>, this: &Of) -> wasmtime::Result<Bucket> {
-    Ok(store.data_mut().table().get(this)?.clone())
+    Ok(store.data_mut().table().get(this)?.bucket.clone())
 }
 
 fn bucket_of(access: &Accessor<Guest>, this: &Of) -> wasmtime::Result<Bucket> {
-    access.with(|mut store| Ok(store.data_mut().table().get(this)?.clone()))
+    access.with(|mut store| Ok(store.data_mut().table().get(this)?.bucket.clone()))
 }
 
 /// Opens a bucket, if the program has a grant for it.
-fn open(guest: &Guest, name: String) -> impl Future<Output = Result<Bucket, Error>> + Send + use<> {
+fn open(guest: &Guest, name: String) -> impl Future<Output = Result<Handle, Error>> + Send + use<> {
     let granted = guest.services.dialer.grants.allows(Grant::Store, &name);
     let (stores, shared) = (guest.stores.clone(), guest.shared.clone());
     let external = Setting::find(&guest.environment.variables, URL_VARIABLE, &stores, &name).map(|setting| {
@@ -127,24 +140,23 @@ fn open(guest: &Guest, name: String) -> impl Future<Output = Result<Bucket, Erro
         Err(Error::Other(setting.unsupported()))
     });
     async move {
-        match external {
+        let bucket = match external {
             _ if !granted => Err(Error::AccessDenied),
             Some(bucket) => bucket,
             None => Bucket::open(stores, shared, name).await,
-        }
+        };
+        Ok(Handle { bucket: bucket?, listing: Arc::default() })
     }
 }
 
-/// One page of sorted keys; `None` if the cursor is malformed. A cursor is `>` and the last key of the previous page.
-fn page_after(mut keys: Vec<String>, cursor: Option<&str>) -> Option<KeysDraft2> {
-    if let Some(cursor) = cursor {
-        let last = cursor.strip_prefix('>')?;
-        keys.retain(|key| key.as_str() > last);
-    }
-    let more = keys.len() > KEYS_MAX;
-    keys.truncate(KEYS_MAX);
-    let cursor = keys.last().filter(|_| more).map(|last| format!(">{last}"));
-    Some(KeysDraft2 { keys, cursor })
+/// Lists one page of sorted keys.
+fn list(
+    guest: &mut Guest,
+    this: &Of,
+    query: Query,
+) -> wasmtime::Result<impl Future<Output = Result<Page, Error>> + Send + use<>> {
+    let (Handle { bucket, listing }, charge) = (guest.table().get(this)?.clone(), guest.memory.charge());
+    Ok(async move { listing.page(query, charge, bucket.keys()).await })
 }
 
 /// Replaces each pair that has no value with `None`.
@@ -176,7 +188,7 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 }
 
 fn link_store(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
-    l.resource("bucket", ResourceType::host::<Bucket>(), dropped::<Bucket>)?;
+    l.resource("bucket", ResourceType::host::<Handle>(), dropped::<Handle>)?;
     l.func_wrap_async("open", |mut store: Store<'_>, (name,): (String,)| {
         Box::new(async move {
             Ok((match open(store.data(), name).await {
@@ -199,26 +211,28 @@ fn link_store(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     })
 }
 
-/// A cursor of `0.2.0-draft` says how many keys have been told; one of a key that is removed meanwhile is off by one.
+/// A cursor of `0.2.0-draft` is the number of keys in the earlier pages.
 fn link_list_draft(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_async("[method]bucket.list-keys", |mut store: Store<'_>, (this, cursor): (Of, Option<u64>)| {
-        let page = move |all: Vec<String>| {
-            let begin = usize::try_from(cursor.unwrap_or(0)).unwrap_or(usize::MAX);
-            let keys: Vec<String> = all.iter().skip(begin).take(KEYS_MAX).cloned().collect();
-            let end = begin.saturating_add(keys.len());
-            KeysDraft { keys, cursor: (end < all.len()).then_some(end as u64) }
-        };
-        Box::new(async move { Ok((opened(&mut store, &this)?.keys().await.map(page),)) })
+        let begin = usize::try_from(cursor.unwrap_or(0)).unwrap_or(usize::MAX);
+        let query = Query { prefix: String::new(), cursor: Cursor::Skip(begin), keys_max: KEYS_MAX };
+        let numbered =
+            move |Page { keys, has_more }| KeysDraft { cursor: has_more.then(|| (begin + keys.len()) as u64), keys };
+        Box::new(async move { Ok((list(store.data_mut(), &this, query)?.await.map(numbered),)) })
     })
 }
 
 fn link_list_draft2(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     l.func_wrap_async("[method]bucket.list-keys", |mut store: Store<'_>, (this, cursor): (Of, Option<String>)| {
-        let page = move |keys| {
-            page_after(keys, cursor.as_deref())
-                .ok_or_else(|| Error::Other("the cursor is not one that `list-keys` returned".to_owned()))
-        };
-        Box::new(async move { Ok((opened(&mut store, &this)?.keys().await.and_then(page),)) })
+        Box::new(async move {
+            let Some(cursor) = Cursor::parse(cursor.as_deref()) else {
+                return Ok((Err(Error::Other("the cursor is not one that `list-keys` returned".to_owned())),));
+            };
+            // Spin returns all keys and refuses cursors, so its programs do not ask for a second page.
+            let keys_max = if store.data().services.dialer.grants.is_spin() { usize::MAX } else { KEYS_MAX };
+            let query = Query { prefix: String::new(), cursor, keys_max };
+            Ok((list(store.data_mut(), &this, query)?.await.map(KeysDraft2::from),))
+        })
     })
 }
 

@@ -2,14 +2,13 @@
 //!
 //! One file per name means that stored data can be inspected and copied with ordinary tools. Writes are atomic, even
 //! across a power failure. A guest that also mounts the volume can put anything there, including symlinks, so links are
-//! never followed.
+//! never followed. Only listing and clearing read a directory, so other operations do not slow down as a store grows.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
@@ -18,20 +17,19 @@ use dhow_runtime_contract::Mount;
 use dhow_types::Backoff;
 use dhow_volume::{Flush, Offset, Times, Volume};
 use parking_lot::Mutex;
-use rustix::fs::{self as sys, FileType, FlockOperation, Mode, OFlags};
+use rustix::fs::{self as sys, AtFlags, FileType, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 use tokio::time::{Instant, sleep};
 
 use crate::accounts::file_account::FileAccount;
 use crate::accounts::quota::{Quota, SpaceNeeded};
+use crate::drafts::names::{self, NAME_BYTES_MAX, decode, encode, file_name, name_file};
 
 /// The store that is there without a volume. Unless the Pod mounts a volume of this name, it lasts as long as the start
 /// of its container.
 const DEFAULT: &str = "default";
 /// Where all of this lies in a volume. It is hidden, because it is not the guest's own files.
 const HIDDEN: &str = ".dhow";
-/// The longest file name of Linux, without room for our marks.
-const NAME_BYTES_MAX: usize = 240;
 /// The file whose lock makes one change follow the other.
 const LOCK: &str = ".lock";
 /// How long a change waits for the others of its directory. A hundred on a slow disk take less; the guest hears of it
@@ -39,8 +37,10 @@ const LOCK: &str = ".lock";
 const LOCK_MAX: Duration = Duration::from_secs(30);
 /// Delays between attempts of a write that competes with other writers.
 pub(crate) const WRITE_RETRY: Backoff = Backoff::from_ms(1, 64);
-/// What begins the name of a file that is being written.
-const UNFINISHED: &str = ".new.";
+/// The file that the holder of the lock is writing. With one fixed name, a leftover is found without a listing.
+const UNFINISHED: &str = ".new.file";
+/// Earlier releases put a number after this prefix.
+const UNFINISHED_PREFIX: &str = ".new.";
 /// Different buckets and databases that a container may have open, as many as Spin allows an instance. Each takes a
 /// file descriptor; beyond the limit, opening fails.
 #[cfg(feature = "keyvalue")]
@@ -48,9 +48,6 @@ const OPEN_STORES_MAX: usize = 256;
 
 /// The bytes of a value or blob that are written at a time.
 const PIECE_BYTES: usize = 64 << 10;
-
-/// Tells the files apart that one process writes at a time.
-static COUNTER: AtomicU64 = AtomicU64::new(0);
 
 /// What a container may store in.
 #[derive(Debug, Default)]
@@ -182,15 +179,15 @@ impl StoreLocation {
         }
         let found = Found::open(&self.root, &self.below)?;
         let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
-        let mut dir = Dir { quota: self.account.quota(&fd)?, fd, volume };
+        let mut dir = Dir { quota: self.account.quota(&fd)?, fd, volume, read_only: self.read_only };
         for name in [HIDDEN].iter().chain(path) {
             match dir.enter(name, !self.read_only)? {
                 Some(below) => dir = below,
                 None => return Ok(None),
             }
         }
-        if !self.read_only {
-            dir.remove_unfinished()?;
+        if dir.has_unfinished() {
+            dir.remove_leftover(UNFINISHED)?;
         }
         Ok(Some(dir))
     }
@@ -219,7 +216,7 @@ impl StoreLocation {
     pub(crate) fn file_names(&self) -> io::Result<Vec<String>> {
         let found = Found::open(&self.root, &self.below)?;
         let fd = sys::open(found.path(), DIRECTORY, Mode::empty())?;
-        let mut names = Dir { fd, quota: None, volume: self.checked_volume()? }.file_names()?;
+        let mut names = Dir { fd, quota: None, volume: self.checked_volume()?, read_only: true }.file_names()?;
         names.sort_unstable();
         Ok(names)
     }
@@ -233,6 +230,7 @@ pub(crate) struct Dir {
     quota: Option<Arc<Quota>>,
     /// Makes all changes.
     pub(crate) volume: Arc<Volume>,
+    read_only: bool,
 }
 
 impl AsFd for Dir {
@@ -263,7 +261,9 @@ impl Dir {
             found => found,
         };
         match found {
-            Ok(fd) => Ok(Some(Self { fd, quota: self.quota.clone(), volume: self.volume.clone() })),
+            Ok(fd) => {
+                Ok(Some(Self { fd, quota: self.quota.clone(), volume: self.volume.clone(), read_only: self.read_only }))
+            }
             Err(Errno::NOENT) => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -293,10 +293,14 @@ impl Dir {
 
     /// The file of this name, for reading.
     pub(crate) fn open(&self, name: &str) -> io::Result<Option<File>> {
+        self.open_file(&file_name(name))
+    }
+
+    fn open_file(&self, file: &str) -> io::Result<Option<File>> {
         self.volume.check()?;
         // Not to wait for ever at a named pipe that a guest has put there.
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        match sys::openat(&self.fd, encode(name)?, flags, Mode::empty()) {
+        match sys::openat(&self.fd, file, flags, Mode::empty()) {
             Ok(file) if FileType::from_raw_mode(sys::fstat(&file)?.st_mode) == FileType::RegularFile => {
                 Ok(Some(file.into()))
             }
@@ -313,21 +317,38 @@ impl Dir {
     }
 
     /// Writes a file, in place of the one that may be there. `content` is copied to its end. The caller holds the lock.
-    pub(crate) fn write(&self, name: &str, mut content: impl Read, _: &Locked) -> io::Result<()> {
-        let name = encode(name)?;
+    pub(crate) fn write(&self, name: &str, content: impl Read, _: &Locked) -> io::Result<()> {
+        let file = encode(name)?;
+        let Some(name_file) = name_file(&file) else { return self.replace(&file, content) };
+        // The name is durable first, so no crash leaves a value that listings miss.
+        if !self.read_name(&name_file).is_ok_and(|stored| stored.as_deref() == Some(name.as_bytes())) {
+            self.replace(&name_file, name.as_bytes())?;
+        }
+        self.replace(&file, content).inspect_err(|_| {
+            if matches!(self.open_file(&file), Ok(None)) {
+                // A name without a value only takes space.
+                self.unlink(&name_file).ok();
+            }
+        })
+    }
+
+    /// Replaces a file atomically and durably.
+    fn replace(&self, name: &str, mut content: impl Read) -> io::Result<()> {
+        if self.has_unfinished() {
+            self.unlink(UNFINISHED)?;
+        }
         self.take(SpaceNeeded::Name)?;
-        let unfinished = format!("{UNFINISHED}{}", COUNTER.fetch_add(1, Ordering::Relaxed));
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW;
-        let file = self.volume.open(self, &unfinished, flags)?;
+        let file = self.volume.open(self, UNFINISHED, flags)?;
         let mut writer = BufWriter::with_capacity(PIECE_BYTES, Bounded { file: &file, dir: self, len: 0 });
         let copied = io::copy(&mut content, &mut writer).and_then(|_| writer.flush());
         // The kernel's own timestamps are too coarse to tell two writes apart. Not every file system accepts this.
         self.volume.set_times(&file, Times { accessed: None, modified: Some(SystemTime::now()) }).ok();
         let written = copied.and_then(|()| self.volume.sync_local(&file, Flush::All));
-        let named = written.and_then(|()| self.volume.rename(self, &unfinished, self, &name));
+        let named = written.and_then(|()| self.volume.rename(self, UNFINISHED, self, name));
         if let Err(error) = named {
-            // Who opens the directory next removes it.
-            self.volume.remove_file(self, &unfinished).ok();
+            // If this fails, the next write removes it.
+            self.volume.remove_file(self, UNFINISHED).ok();
             return Err(error);
         }
         self.sync()
@@ -335,7 +356,24 @@ impl Dir {
 
     /// Removes a file; nothing if it is not there.
     pub(crate) fn remove(&self, name: &str, _: &Locked) -> io::Result<()> {
-        match self.volume.remove_file(self, encode(name)?) {
+        self.remove_value(&file_name(name))
+    }
+
+    /// Removes all values.
+    #[cfg(feature = "blobstore")]
+    pub(crate) fn clear(&self, _: &Locked) -> io::Result<()> {
+        let is_value = |file: &&String| decode(file).is_some() || name_file(file).is_some();
+        self.file_names()?.iter().filter(is_value).try_for_each(|file| self.remove_value(file))
+    }
+
+    fn remove_value(&self, file: &str) -> io::Result<()> {
+        self.unlink(file)?;
+        name_file(file).map_or(Ok(()), |name_file| self.unlink(&name_file))
+    }
+
+    /// Removes a file durably, if it exists.
+    fn unlink(&self, file: &str) -> io::Result<()> {
+        match self.volume.remove_file(self, file) {
             Ok(()) => self.sync(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
@@ -357,9 +395,24 @@ impl Dir {
 
     /// What is stored here, in order.
     pub(crate) fn names(&self) -> io::Result<Vec<String>> {
-        let mut names: Vec<String> = self.file_names()?.iter().filter_map(|name| decode(name)).collect();
+        let (mut names, mut hashed_bytes) = (Vec::new(), 0);
+        for file in self.file_names()? {
+            if let Some(name_file) = name_file(&file) {
+                // The name is gone if the value was removed meanwhile.
+                let Some(content) = self.read_name(&name_file)? else { continue };
+                names.push(names::listed(&file, content, &mut hashed_bytes)?);
+            } else if file.starts_with(UNFINISHED_PREFIX) {
+                self.remove_leftover(&file)?;
+            } else {
+                names.extend(decode(&file));
+            }
+        }
         names.sort_unstable();
         Ok(names)
+    }
+
+    fn read_name(&self, name_file: &str) -> io::Result<Option<Vec<u8>>> {
+        self.open_file(name_file)?.map(|file| read_at_most(file, NAME_BYTES_MAX)).transpose()
     }
 
     #[cfg(feature = "blobstore")]
@@ -382,22 +435,20 @@ impl Dir {
         Ok(names)
     }
 
-    /// What nobody finished: whoever writes holds the lock until the file has its name. While somebody does, it can wait.
-    fn remove_unfinished(&self) -> io::Result<()> {
-        let is_unfinished = |name: &String| name.starts_with(UNFINISHED);
-        if !self.file_names()?.iter().any(is_unfinished) {
+    fn has_unfinished(&self) -> bool {
+        sys::statat(&self.fd, UNFINISHED, AtFlags::SYMLINK_NOFOLLOW).is_ok()
+    }
+
+    /// Removes an unfinished file, unless a writer holds the lock and may still finish it.
+    fn remove_leftover(&self, file: &str) -> io::Result<()> {
+        if self.read_only {
             return Ok(());
         }
-        let Some(_locked) = self.try_lock()? else { return Ok(()) };
-        for name in self.file_names()?.iter().filter(|name| is_unfinished(name)) {
-            self.volume.remove_file(self, name)?;
-        }
-        Ok(())
+        self.try_lock()?.map_or(Ok(()), |_locked| self.unlink(file))
     }
 }
 
 /// Reads a file; fails if it is larger than `bytes_max`.
-#[cfg(any(test, feature = "keyvalue"))]
 pub(crate) fn read_at_most(file: File, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
@@ -432,48 +483,6 @@ impl Write for Bounded<'_> {
 pub(crate) fn modified_s(file: &File) -> io::Result<u64> {
     let modified = file.metadata()?.modified()?;
     Ok(modified.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs())
-}
-
-/// A name as that of a file: what might mean something to a file system is written as `%` and two digits.
-pub(crate) fn encode(name: &str) -> io::Result<String> {
-    let mut file = String::with_capacity(name.len() + 1);
-    for byte in name.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => file.push(char::from(byte)),
-            b'.' if !file.is_empty() => file.push('.'),
-            _ => file.push_str(&format!("%{byte:02x}")),
-        }
-    }
-    // A name of nothing is a name, too.
-    if file.is_empty() {
-        file.push('%');
-    }
-    if file.len() > NAME_BYTES_MAX {
-        let why = format!("a name may be at most {NAME_BYTES_MAX} bytes, and special characters count as three");
-        return Err(io::Error::new(io::ErrorKind::InvalidFilename, why));
-    }
-    Ok(file)
-}
-
-fn decode(file: &str) -> Option<String> {
-    if file == "%" {
-        return Some(String::new());
-    }
-    if file.starts_with('.') {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(file.len());
-    let mut rest = file.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let mut digit = || char::from(rest.next()?).to_digit(16);
-                u8::try_from(digit()? * 16 + digit()?).ok()?
-            }
-            byte => byte,
-        });
-    }
-    String::from_utf8(bytes).ok()
 }
 
 /// Changes a directory while nobody else does. Who waits for that takes no thread: they are few, and all guests' files

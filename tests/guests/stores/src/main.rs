@@ -20,6 +20,12 @@ fn main() {
         ["store-draft", bucket] => old_draft(bucket),
         ["blobs", name] => blobs(name),
         ["blob", name, object] => println!("{:?}", blob(name, object)),
+        ["key-names", bucket] => key_names(bucket),
+        ["blob-names", name] => blob_names(name),
+        ["first-page", bucket] => {
+            let page = wasi::keyvalue0_2_0_draft2::store::open(bucket).and_then(|bucket| bucket.list_keys(None));
+            println!("{:?}", page.map(|page| (page.keys.len(), page.cursor.is_some())));
+        }
         ["whoami"] => {
             println!("{:?}", identity::get());
             println!("{:?}", identity::labels());
@@ -133,4 +139,50 @@ fn blob(name: &str, object: &str) -> Result<String, String> {
     let value = blobstore::get_container(name)?.get_data(object, 0, u64::MAX)?;
     let bytes = IncomingValue::incoming_value_consume_sync(value)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Sorted names of up to 1,024 bytes, most of which are neither file names nor keys of S3.
+fn odd_names() -> Vec<String> {
+    let mut names = ["", "..", "/a", "https://example.test/?q=ü", "plain"].map(str::to_owned).to_vec();
+    names.extend(["🦀".repeat(256), "x".repeat(1024), "\0\n/ ".repeat(256), format!("%%{}.name", "0".repeat(64))]);
+    names.sort();
+    names
+}
+
+fn key_names(bucket: &str) {
+    let (bucket, names) = (wasi::keyvalue0_2_0_draft2::store::open(bucket).expect("open"), odd_names());
+    assert!(!bucket.exists(&"x".repeat(100_000)).expect("exists"));
+    for name in &names {
+        assert!(!bucket.exists(name).expect("exists"));
+        bucket.set(name, name.as_bytes()).expect("set");
+    }
+    assert_eq!(bucket.list_keys(None).expect("list").keys, names);
+    for name in &names {
+        assert_eq!(bucket.get(name).expect("get").as_deref(), Some(name.as_bytes()));
+        bucket.delete(name).expect("delete");
+    }
+    assert!(bucket.list_keys(None).expect("list").keys.is_empty());
+    println!("ok");
+}
+
+fn blob_names(container_name: &str) {
+    let (container, names) = (blobstore::create_container(container_name).expect("container"), odd_names());
+    let list = || container.list_objects().and_then(|names| names.read_stream_object_names(100)).expect("list").0;
+    for name in &names {
+        assert!(!container.has_object(name).expect("has"));
+        let value = OutgoingValue::new_outgoing_value();
+        container.write_data(name, &value).expect("write");
+        value.outgoing_value_write_body().expect("once").blocking_write_and_flush(name.as_bytes()).expect("body");
+        OutgoingValue::finish(value).expect("finish");
+    }
+    assert_eq!(list(), names);
+    for name in &names {
+        assert_eq!(blob(container_name, name).as_ref(), Ok(name));
+    }
+    container.delete_objects(&names[..3]).expect("delete");
+    assert_eq!(list(), names[3..]);
+    container.clear().expect("clear");
+    assert!(list().is_empty());
+    blobstore::delete_container(container_name).expect("delete");
+    println!("ok");
 }

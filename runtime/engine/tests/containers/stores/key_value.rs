@@ -49,6 +49,27 @@ async fn a_spin_component_opens_only_the_stores_that_it_was_granted() {
 }
 
 #[tokio::test]
+async fn stores_keys_and_blobs_can_have_any_name() {
+    let (root, store) = (tempfile::tempdir().unwrap(), "键/".repeat(256));
+    for command in ["key-names", "blob-names"] {
+        assert_eq!(lines("stores", with(root.path(), "default", false, &["x", command, &store])).await, ["ok"]);
+    }
+}
+
+#[tokio::test]
+async fn a_spin_component_gets_all_keys_in_one_page() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("data/.dhow/keyvalue");
+    std::fs::create_dir_all(&dir).unwrap();
+    (0..1001).for_each(|key| std::fs::write(dir.join(key.to_string()), "").unwrap());
+    let spin = Arc::new(SpinComponent { key_value_stores: vec!["data".into()], ..Default::default() });
+    for (spin, expected) in [(None, "Ok((1000, true))"), (Some(spin), "Ok((1001, false))")] {
+        let spec = ContainerSpec { spin, ..with(root.path(), "data", true, &["x", "first-page", "data"]) };
+        assert_eq!(lines("stores", spec).await, [expected]);
+    }
+}
+
+#[tokio::test]
 async fn wasmclouds_buckets_have_conditional_writes() {
     let root = tempfile::tempdir().unwrap();
     let expected = [

@@ -41,6 +41,7 @@ async fn every_interface_gives_the_same_results_as_on_a_volume() {
     for (guest, command, bucket) in [
         ("stores", "store", "a"),
         ("stores", "store-draft", "a:*"),
+        ("stores", "key-names", &"键*".repeat(256)),
         ("spin_stores", "kv", ""),
         ("spin_stores", "kv-unversioned", ""),
         ("async_stores", "spin-kv", ""),

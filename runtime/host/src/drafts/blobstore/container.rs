@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use wasmtime::component::{ComponentType, Lift, Lower};
 
-use crate::drafts::stores::{Dir, Locked, StoreLocation, Stores, change, encode, modified_s};
+use crate::drafts::names::encode;
+use crate::drafts::stores::{Dir, Locked, StoreLocation, Stores, change, modified_s};
 
 /// The directory of the containers that are not volumes.
 const CONTAINERS: &str = "containers";
@@ -151,8 +152,7 @@ impl VolumeContainer {
     }
 
     pub(super) async fn clear(&self) -> Result<()> {
-        let clear = |dir: &Dir, locked: &Locked| dir.names()?.iter().try_for_each(|name| dir.remove(name, locked));
-        Ok(change(self.writable()?, clear).await??)
+        Ok(change(self.writable()?, Dir::clear).await??)
     }
 
     /// The bytes from `begin` to `end`, both inclusive, as far as they exist.

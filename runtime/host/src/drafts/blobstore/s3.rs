@@ -2,6 +2,8 @@
 //!
 //! An object's name is its key below the container's prefix. Its content passes through an unnamed file on the node, so
 //! a guest reads one whole version and gets every failure from the call that it made.
+//!
+//! A name that cannot be a key is hashed as on a volume, with a second object that holds the name.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -20,7 +22,8 @@ use super::body::OBJECT_BYTES_MAX;
 use super::container::{ContainerMetadata, Error, ObjectMetadata, Part, Result};
 use crate::accounts::memory::{Charge, MemoryMeter};
 use crate::drafts::external::Setting;
-use crate::drafts::stores::{Stores, blocking, encode};
+use crate::drafts::names::{self, NAME_BYTES_MAX, NAME_SUFFIX, encode, hashed, name_file};
+use crate::drafts::stores::{Stores, blocking};
 use crate::guest::Guest;
 use crate::http::Outgoing;
 
@@ -32,8 +35,8 @@ const REQUEST_MAX: Duration = Duration::from_secs(60);
 const NAMES_MAX: usize = 100_000;
 /// Objects that `clear` lists at a time.
 const CLEARED_MAX: usize = 1000;
-/// Concurrent requests of an operation that deletes several objects.
-const DELETES_MAX: usize = 8;
+/// Concurrent requests of an operation on several objects.
+const REQUESTS_MAX: usize = 8;
 /// The size of a read from the file that is uploaded.
 const READ_BYTES: u64 = 256 << 10;
 /// The folder with an empty object for each created container. No encoded name starts with a dot.
@@ -86,7 +89,7 @@ impl S3Container {
     }
 
     pub(super) fn url(&self, name: &str) -> String {
-        format!("{}/{name}", self.objects.url())
+        format!("{}/{}", self.objects.url(), self.key(name))
     }
 
     /// A prefix that other tools have filled is a container too.
@@ -125,23 +128,31 @@ impl S3Container {
 
     pub(super) async fn names(&self) -> Result<Vec<String>> {
         let _turn = self.turn().await;
-        let names = self.objects.list("", NAMES_MAX + 1).await?;
-        if names.len() > NAMES_MAX {
+        let keys = self.objects.list("", NAMES_MAX + 1).await?;
+        if keys.len() > NAMES_MAX {
             let why = format!("container `{}` has more than {NAMES_MAX} objects, and cannot be listed", self.name);
             return Err(io::Error::other(why).into());
         }
+        let values = keys.into_iter().filter(|key| !holds_name(key));
+        let (digests, mut names): (Vec<_>, Vec<_>) = values.partition(|key| name_file(key).is_some());
+        let read = |key: String| async move { self.read_name(&key).await.map(|content| (key, content)) };
+        let (mut contents, mut hashed_bytes) = (stream::iter(digests).map(read).buffered(REQUESTS_MAX), 0);
+        while let Some((key, content)) = contents.try_next().await? {
+            names.extend(content.map(|content| names::listed(&key, content, &mut hashed_bytes)).transpose()?);
+        }
+        names.sort_unstable();
         Ok(names)
     }
 
     pub(super) async fn info(&self, name: String) -> Result<ObjectMetadata> {
         let _turn = self.turn().await;
-        let Some(object) = self.objects.head(&name).await? else { return Err(self.no_such_object(name)) };
+        let Some(object) = self.objects.head(&self.key(&name)).await? else { return Err(self.no_such_object(name)) };
         Ok(ObjectMetadata { name, container: self.name.clone(), created_at: object.modified_s, size: object.size })
     }
 
     pub(super) async fn part(&self, name: String, range: Range<u64>) -> Result<Part> {
         let _turn = self.turn().await;
-        let Some(mut download) = self.objects.download(&name, range).await? else {
+        let Some(mut download) = self.objects.download(&self.key(&name), range).await? else {
             return Err(self.no_such_object(name));
         };
         let (len, stores) = (download.remaining(), self.stores.clone());
@@ -167,32 +178,66 @@ impl S3Container {
             })
         };
         let _turn = self.turn().await;
-        Ok(self.objects.upload(name, stream::try_unfold(content, read)).await.map(drop)?)
+        let key = names::check(name).map(|()| self.key(name))?;
+        self.write_name(&key, name).await?;
+        self.objects.upload(&key, stream::try_unfold(content, read)).await?;
+        // S3 has no lock, so a concurrent deletion may have removed the name.
+        self.write_name(&key, name).await
     }
 
     pub(super) async fn remove(&self, names: Vec<String>) -> Result<()> {
         let _turn = self.turn().await;
-        let delete = |name: String| async move { self.objects.delete(&name).await };
-        Ok(stream::iter(names).map(Ok).try_for_each_concurrent(DELETES_MAX, delete).await?)
+        let delete = |name: String| async move {
+            let key = self.key(&name);
+            self.objects.delete(&key).await?;
+            let Some(name_key) = name_file(&key) else { return Ok(()) };
+            self.objects.delete(&name_key).await?;
+            // A concurrent write may have ended between the two requests.
+            if self.objects.head(&key).await?.is_some() { self.write_name(&key, &name).await } else { Ok(()) }
+        };
+        stream::iter(names).map(Ok).try_for_each_concurrent(REQUESTS_MAX, delete).await
     }
 
     pub(super) async fn clear(&self) -> Result<()> {
         let mut previous_last = None;
         loop {
-            let names = {
-                let _turn = self.turn().await;
-                self.objects.list("", CLEARED_MAX).await?
-            };
-            let last = names.get(CLEARED_MAX - 1).cloned();
+            let _turn = self.turn().await;
+            let keys = self.objects.list("", CLEARED_MAX).await?;
+            let last = keys.get(CLEARED_MAX - 1).cloned();
             if last.is_some() && last == previous_last {
                 return Err(io::Error::other("the store still lists objects that were deleted").into());
             }
-            self.remove(names).await?;
+            let delete = |key: String| async move { self.objects.delete(&key).await };
+            stream::iter(keys).map(Ok).try_for_each_concurrent(REQUESTS_MAX, delete).await?;
             if last.is_none() {
                 return Ok(());
             }
             previous_last = last;
         }
+    }
+
+    /// Returns the key of an object. A name that looks like a hashed key is hashed too, so that it reaches no other object.
+    fn key(&self, name: &str) -> String {
+        let is_plain = self.objects.full_key(name).is_ok() && name_file(name).is_none() && !holds_name(name);
+        if is_plain { name.to_owned() } else { hashed(name) }
+    }
+
+    /// Stores the name of a key, if the key is hashed.
+    async fn write_name(&self, key: &str, name: &str) -> Result<()> {
+        let Some(name_key) = name_file(key) else { return Ok(()) };
+        Ok(self.objects.upload(&name_key, stream::iter([Ok(Bytes::from(name.to_owned()))])).await.map(drop)?)
+    }
+
+    /// Reads the name of a hashed key, unless the object was deleted meanwhile.
+    async fn read_name(&self, key: &str) -> Result<Option<Vec<u8>>> {
+        let (name_key, mut name) = (format!("{key}{NAME_SUFFIX}"), Vec::new());
+        let Some(mut download) = self.objects.download(&name_key, 0..NAME_BYTES_MAX as u64).await? else {
+            return Ok(None);
+        };
+        while let Some(piece) = download.next().await? {
+            name.extend_from_slice(&piece);
+        }
+        Ok(Some(name))
     }
 
     async fn turn(&self) -> SemaphorePermit<'_> {
@@ -202,6 +247,11 @@ impl S3Container {
     fn no_such_object(&self, object: String) -> Error {
         Error::NoSuchObject { container: self.name.clone(), object }
     }
+}
+
+/// Returns whether a key is that of the name of a hashed key.
+fn holds_name(key: &str) -> bool {
+    key.strip_suffix(NAME_SUFFIX).and_then(name_file).is_some()
 }
 
 impl Network {

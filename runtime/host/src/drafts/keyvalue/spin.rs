@@ -3,7 +3,7 @@
 use wasmtime::component::{ComponentType, FutureReader, Lift, Linker, Lower, Resource, ResourceType, StreamReader};
 
 use super::bucket::Bucket;
-use super::{Of, Store, bucket_of, open, opened};
+use super::{Handle, Of, Store, bucket_of, open, opened};
 use crate::drafts::calls::turn;
 use crate::drafts::dropped;
 use crate::drafts::items::Items;
@@ -70,7 +70,7 @@ fn reply<T>(result: Result<T, super::Error>) -> wasmtime::Result<(Result<T, Erro
 
 pub(super) fn link_v2(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     let mut l = linker.instance(V2)?;
-    l.resource("store", ResourceType::host::<Bucket>(), dropped::<Bucket>)?;
+    l.resource("store", ResourceType::host::<Handle>(), dropped::<Handle>)?;
     l.func_wrap_async("[static]store.open", |mut store: Store<'_>, (label,): (String,)| {
         Box::new(async move {
             match open(store.data(), label).await {
@@ -98,7 +98,7 @@ pub(super) fn link_v2(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 
 pub(super) fn link_v3(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     let mut l = linker.instance(V3)?;
-    l.resource("store", ResourceType::host::<Bucket>(), dropped::<Bucket>)?;
+    l.resource("store", ResourceType::host::<Handle>(), dropped::<Handle>)?;
     l.func_wrap_concurrent("[static]store.open", |access, (label,): (String,)| {
         Box::pin(async move {
             let _turn = turn(access, label.len()).await?;
@@ -170,7 +170,7 @@ pub(super) fn link_unversioned(linker: &mut Linker<Guest>) -> wasmtime::Result<(
     l.func_wrap_async("open", |mut store: Store<'_>, (label,): (String,)| {
         Box::new(async move {
             Ok((match open(store.data(), label).await {
-                Ok(bucket) => Ok(store.data_mut().table().push(Numbered(bucket))?.rep()),
+                Ok(Handle { bucket, .. }) => Ok(store.data_mut().table().push(Numbered(bucket))?.rep()),
                 Err(error) => Err(UnversionedError::from(error)),
             },))
         })

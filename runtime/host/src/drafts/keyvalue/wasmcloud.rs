@@ -3,7 +3,8 @@
 use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower, ResourceType};
 
 use super::bucket::Bucket;
-use super::{Of, bucket_of, open, page_after};
+use super::listing::{Cursor, KEYS_MAX, Query};
+use super::{Handle, KeysDraft2, Of, bucket_of, list, open};
 use crate::cluster;
 use crate::drafts::calls::{bytes_of, turn};
 use crate::drafts::dropped;
@@ -123,7 +124,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
 }
 
 fn link_types(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
-    l.resource("bucket", ResourceType::host::<Bucket>(), dropped::<Bucket>)?;
+    l.resource("bucket", ResourceType::host::<Handle>(), dropped::<Handle>)?;
     l.func_wrap_concurrent("[method]bucket.get", |access, (this, key): (Of, String)| {
         Box::pin(async move {
             let _turn = turn(access, key.len()).await?;
@@ -155,13 +156,11 @@ fn link_types(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         "[method]bucket.list-keys",
         |access, (this, prefix, cursor): (Of, Option<String>, Option<String>)| {
             let bytes = [&prefix, &cursor].into_iter().flatten().map(String::len).sum();
-            let page = move |mut keys: Vec<String>| {
-                keys.retain(|key| key.starts_with(prefix.as_deref().unwrap_or_default()));
-                page_after(keys, cursor.as_deref()).ok_or(Error::InvalidArgument)
-            };
             Box::pin(async move {
                 let _turn = turn(access, bytes).await?;
-                Ok((bucket_of(access, &this)?.keys().await.map_err(Error::from).and_then(page),))
+                let Some(cursor) = Cursor::parse(cursor.as_deref()) else { return Ok((Err(Error::InvalidArgument),)) };
+                let query = Query { prefix: prefix.unwrap_or_default(), cursor, keys_max: KEYS_MAX };
+                reply(access.with(|mut store| list(store.data_mut(), &this, query))?.await.map(KeysDraft2::from))
             })
         },
     )

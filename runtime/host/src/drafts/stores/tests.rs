@@ -23,7 +23,8 @@ fn names_come_back_as_they_were() {
         assert!(!file.contains('/') && !file.starts_with('.') && !file.contains('\0'), "{file}");
         assert_eq!(decode(&file).as_deref(), Some(name), "{file}");
     }
-    assert!(encode(&"x".repeat(241)).is_err());
+    assert_eq!(encode(&"x".repeat(240)).unwrap(), "x".repeat(240), "the longest name of earlier releases");
+    assert_eq!(decode(&encode(&"x".repeat(241)).unwrap()), None);
     assert_eq!([decode(".lock"), decode("%zz"), decode("%a"), decode("%ff")], [None, None, None, None]);
 }
 
@@ -48,6 +49,67 @@ fn what_is_written_is_there_and_what_was_begun_is_not() {
     dir.remove("a/b", &locked).unwrap();
     dir.remove("a/b", &locked).unwrap();
     assert_eq!(dir.read("a/b", 3).unwrap(), None);
+}
+
+#[test]
+fn long_names_are_stored_listed_and_removed() {
+    let root = tempfile::tempdir().unwrap();
+    let (dir, path) = (place(root.path(), false).dir(&["kv"]).unwrap().unwrap(), root.path().join(".dhow/kv"));
+    let (locked, long) = (dir.try_lock().unwrap().unwrap(), "x".repeat(241));
+    let mut all = [file_name(&long), long.clone(), "x".repeat(NAME_BYTES_MAX), "键".repeat(27), "/\0🦀".repeat(200)];
+    all.sort();
+    for name in &all {
+        assert_eq!(dir.read(name, 0).unwrap(), None);
+        dir.write(name, &b"old"[..], &locked).unwrap();
+        dir.write(name, name.as_bytes(), &locked).unwrap();
+    }
+    assert_eq!(dir.names().unwrap(), all);
+
+    let too_long = "x".repeat(NAME_BYTES_MAX + 1);
+    assert!(dir.write(&too_long, io::empty(), &locked).unwrap_err().to_string().contains("at most 16384 bytes"));
+    assert_eq!(dir.read(&too_long, 0).unwrap(), None);
+    for name in [&long, &"y".repeat(241)] {
+        let unreadable = File::open(&path).unwrap();
+        dir.write(name, unreadable, &locked).unwrap_err();
+    }
+    assert_eq!(dir.names().unwrap(), all, "a failed write changes nothing");
+    std::fs::write(path.join(name_file(&file_name(&long)).unwrap()), "other").unwrap();
+    assert!(dir.names().unwrap_err().to_string().contains("is damaged"));
+
+    for name in &all {
+        assert_eq!(dir.read(name, NAME_BYTES_MAX).unwrap().unwrap(), name.as_bytes());
+        dir.remove(name, &locked).unwrap();
+    }
+    assert_eq!(dir.file_names().unwrap(), [LOCK]);
+}
+
+#[test]
+fn only_a_listing_reads_the_directory() {
+    use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+
+    let root = tempfile::tempdir().unwrap();
+    let (open, path) = (|| place(root.path(), false).dir(&["kv"]).unwrap().unwrap(), root.path().join(".dhow/kv"));
+    open();
+    let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
+    inotify::add_watch(&events, &path, WatchFlags::ACCESS).unwrap();
+    let was_listed = || {
+        let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
+        let mut reader = inotify::Reader::new(&events, &mut buffer);
+        std::iter::from_fn(|| Some(reader.next().ok()?.file_name().is_none())).any(|is_directory| is_directory)
+    };
+    for name in ["a".to_owned(), "a".repeat(1024)] {
+        std::fs::write(path.join(UNFINISHED), "left by a crash").unwrap();
+        let dir = open();
+        assert!(!dir.has_unfinished());
+        std::fs::write(path.join(UNFINISHED), "left by a crash of another node").unwrap();
+        let locked = dir.try_lock().unwrap().unwrap();
+        dir.write(&name, &b"1"[..], &locked).unwrap();
+        assert_eq!(dir.read(&name, 1).unwrap().unwrap(), b"1");
+        dir.remove(&name, &locked).unwrap();
+    }
+    assert!(!was_listed());
+    open().names().unwrap();
+    assert!(was_listed());
 }
 
 #[test]
