@@ -25,7 +25,7 @@ use crate::manifest::{
     MANIFEST_BYTES_MAX, SPIN_APPLICATION, SPIN_ARCHIVE, SPIN_FILE, SPIN_LAYERS_MAX, SPIN_PROGRAM, digest_of,
 };
 use crate::pull::lock::LockedApp;
-use manifest::{AppManifest, Component};
+use manifest::AppManifest;
 
 const MANIFEST_NAME: &str = "spin.toml";
 /// A file up to this size is stored in the lock file instead of in a layer.
@@ -81,12 +81,14 @@ async fn pack(path: &Path) -> Result<SpinApp, String> {
     // Mistakes in the manifest are reported before anything is downloaded.
     let used = check(&lock)?;
     let (mut programs, mut contents, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
-    let mut room = IMAGE_BYTES_MAX;
+    let (mut room, mut directories) = (IMAGE_BYTES_MAX, Vec::new());
     for (id, component) in manifest.components.iter().filter(|(id, _)| used.contains(id)) {
         let in_component = |problem| format!("component `{id}`: {problem}");
         programs.push((id.clone(), sources::program(root, component, &manifest).await.map_err(in_component)?));
-        let found = read_files(root, component, &mut room, &mut |warning| warnings.push(in_component(warning)));
-        contents.push(found.map_err(in_component)?);
+        let mut warn = |warning| warnings.push(in_component(warning));
+        let found = files::find(root, &component.files, &component.exclude_files, &mut warn).map_err(in_component)?;
+        contents.push(read_files(found.files, &mut room).map_err(in_component)?);
+        directories.push(found.directories);
     }
     let count: usize = contents.iter().map(Contents::len).sum();
     if count > FILES_MAX {
@@ -97,6 +99,9 @@ async fn pack(path: &Path) -> Result<SpinApp, String> {
     for ((component, (_, program)), files) in components.iter_mut().zip(&programs).zip(&contents) {
         component["source"] = json!({"content_type": "application/wasm", "digest": digest_of(program)});
         component["files"] = files.iter().map(locked_file).collect();
+    }
+    for (component, directories) in components.iter_mut().zip(directories).filter(|(_, paths)| !paths.is_empty()) {
+        component["dhow_directories"] = json!(directories);
     }
     let lock = Bytes::from(lock.to_string());
     if lock.len() > MANIFEST_BYTES_MAX {
@@ -126,14 +131,9 @@ fn check(lock: &Value) -> Result<Vec<String>, String> {
     Ok(used)
 }
 
-fn read_files(
-    root: &Path,
-    component: &Component,
-    room: &mut u64,
-    warn: &mut dyn FnMut(String),
-) -> Result<Contents, String> {
+fn read_files(files: BTreeMap<String, PathBuf>, room: &mut u64) -> Result<Contents, String> {
     let mut contents = Contents::new();
-    for (guest, path) in files::find(root, &component.files, &component.exclude_files, warn)? {
+    for (guest, path) in files {
         let content = read(&path, *room).map_err(|error| match error.kind() {
             io::ErrorKind::FileTooLarge => format!("the application's `files` exceed {} MiB", IMAGE_BYTES_MAX >> 20),
             _ => format!("reading `{}` failed: {error}", path.display()),

@@ -53,6 +53,9 @@ pub(crate) struct Component {
     pub(crate) source: Source,
     pub(crate) env: BTreeMap<String, String>,
     pub(crate) files: Vec<ContentPath>,
+    /// Directories that exist even without a file. Spin's format has no entry for them.
+    #[serde(rename = "dhow_directories")]
+    pub(crate) directories: Vec<String>,
     metadata: Grants,
     /// The templates of its variables.
     config: BTreeMap<String, String>,

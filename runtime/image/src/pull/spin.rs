@@ -36,21 +36,23 @@ impl Pull<'_> {
                 "the programs of its Spin application total {bytes} bytes; the limit is {max}"
             )));
         }
-        let (mut all, mut files) = (Vec::new(), Vec::new());
+        let (mut all, mut files, mut directories) = (Vec::new(), Vec::new(), Vec::new());
         for (component, spin) in locked.describe().map_err(refused)? {
             let mut parts = self.bare(program_of(&component, programs).map_err(refused)?).await?;
             let (env, routes) = (component.env.into_iter().collect(), spin.routes.clone());
             parts.defaults = Defaults { env, routes, spin: Some(Arc::new(spin)), ..Defaults::default() };
             all.push(parts);
             files.push(component.files);
+            directories.push(component.directories);
         }
-        let with_files: Vec<usize> = (0..files.len()).filter(|number| !files[*number].is_empty()).collect();
+        let with_files: Vec<usize> =
+            (0..files.len()).filter(|number| !files[*number].is_empty() || !directories[*number].is_empty()).collect();
         if !with_files.is_empty() {
             let (scratch, paths) = self.fetched(&layers).await?;
             let fetched: Vec<_> = layers.iter().cloned().zip(paths).collect();
             let packed = self.unpack(scratch, move |dir| {
                 let own = dir.join("own");
-                pack(&files, contents(fetched, dir)?, &own)?;
+                pack(&files, &directories, contents(fetched, dir)?, &own)?;
                 Archive::open(vec![own], LIMITS)
             });
             let (archive, scratch) = packed.await?;
@@ -119,12 +121,27 @@ fn find(dir: &Path, found: &mut BTreeMap<String, Content>, more: &mut usize) -> 
 /// a directory that is its number.
 fn pack(
     components: &[Vec<ContentPath>],
+    directories: &[Vec<String>],
     mut contents: BTreeMap<String, Content>,
     at: &Path,
 ) -> Result<(), ArchiveError> {
     let mut archive = Builder::new(File::create(at)?);
     // A file with holes would get a form that is not read.
     archive.sparse(false);
+    for (number, paths) in directories.iter().enumerate() {
+        for path in paths {
+            if path.contains('\0') {
+                return Err(ArchiveError::Image(format!(
+                    "its directory `{}` has an invalid name",
+                    path.escape_debug()
+                )));
+            }
+            let mut header = Header::new_gnu();
+            header.set_entry_type(EntryType::Directory);
+            header.set_size(0);
+            archive.append_data(&mut header, format!("{number}/{}", clean(path)), io::empty())?;
+        }
+    }
     let inlined = at.with_extension("inline");
     let files = components.iter().enumerate().flat_map(|(number, files)| files.iter().map(move |file| (number, file)));
     for (number, ContentPath { path, inline, digest }) in files {

@@ -1,6 +1,6 @@
 //! Finds the files that a component's `files` and `exclude_files` select.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use glob::Pattern;
@@ -8,17 +8,25 @@ use glob::Pattern;
 use super::manifest::FileMount;
 use crate::manifest::clean;
 
-/// The selected files, by their paths in the guest. A later entry replaces an earlier one.
+/// The selection of one component, by paths in the guest.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) files: BTreeMap<String, PathBuf>,
+    /// The destinations of directories without a selected file. Spin creates these, but no empty directory below them.
+    pub(super) directories: BTreeSet<String>,
+}
+
+/// Applies the entries of `files`. A later entry replaces an earlier one.
 pub(super) fn find(
     root: &Path,
     mounts: &[FileMount],
     excluded: &[String],
     warn: &mut dyn FnMut(String),
-) -> Result<BTreeMap<String, PathBuf>, String> {
+) -> Result<Found, String> {
     let root = root.canonicalize().map_err(|error| format!("reading `{}` failed: {error}", root.display()))?;
     let parse = |text: &String| Pattern::new(text).map_err(|error| format!("`{text}` in `exclude_files`: {error}"));
     let excluded = excluded.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-    let mut found = BTreeMap::new();
+    let mut found = Found::default();
     for mount in mounts {
         let (source, destination) = match mount {
             FileMount::Pattern(pattern) => (pattern, None),
@@ -26,10 +34,12 @@ pub(super) fn find(
         };
         let selected = select(&root, source, destination, &excluded);
         let selected = selected.map_err(|problem| format!("`{source}` in `files` {problem}"))?;
-        if selected.is_empty() {
+        if selected.is_empty() && root.join(source).is_dir() {
+            found.directories.insert(clean(destination.unwrap_or(source)));
+        } else if selected.is_empty() {
             warn(format!("`{source}` in `files` matches no file"));
         }
-        found.extend(selected);
+        found.files.extend(selected);
     }
     Ok(found)
 }

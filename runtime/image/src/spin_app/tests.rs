@@ -12,6 +12,7 @@ const ROUTE: &str = "[[trigger.http]]\nroute = '/...'\ncomponent = 'web'\n";
 async fn packed(manifest: &str) -> Result<SpinApp, String> {
     let dir = tempfile::Builder::new().prefix("app[1]").tempdir().unwrap();
     fs::create_dir_all(dir.path().join("site/css")).unwrap();
+    fs::create_dir(dir.path().join("empty")).unwrap();
     for name in ["a.wasm", "site/index.html", "site/css/a.css", "site/css/a.map"] {
         fs::write(dir.path().join(name), name).unwrap();
     }
@@ -49,6 +50,14 @@ async fn files_are_selected_by_patterns_and_placed() {
         assert_eq!(app.warnings.len(), usize::from(expected.is_empty()), "{keys}");
         assert_eq!(packed(&web(keys)).await.unwrap().digest, app.digest);
     }
+}
+
+#[tokio::test]
+async fn a_directory_without_files_is_recorded() {
+    let app = packed(&web("files = [{source = 'empty', destination = '/up/'}, 'empty', 'site']")).await.unwrap();
+    let locked: LockedApp = serde_json::from_slice(&app.layers.last().unwrap().1).unwrap();
+    assert_eq!(locked.describe().unwrap()[0].0.directories, ["empty", "up"]);
+    assert_eq!(app.warnings, [""; 0]);
 }
 
 #[tokio::test]

@@ -94,6 +94,18 @@ async fn a_component_has_its_files_where_its_application_says() {
     }
 }
 
+#[tokio::test]
+async fn a_component_without_files_has_its_empty_directories() {
+    let (registry, node) = set_up().await;
+    let application = json!({"components": [{"id": "c", "source": {}, "dhow_directories": ["", "a/up", "../../b"]}]});
+    let application = registry.blob("app", APPLICATION, application.to_string().as_bytes()).await;
+    let manifest = json!({"config": application, "layers": [registry.blob("app", PROGRAM, WASM).await]});
+    registry.manifest("app", "1", MANIFEST, &manifest).await;
+    let image = node.pull(&format!("{}/app:1", registry.authority)).await.unwrap();
+    let root = node.store.files(&image.files.unwrap());
+    assert!(root.join("a/up").is_dir() && root.join("b").is_dir());
+}
+
 /// A trigger of HTTP.
 fn http(component: &str, route: &Value) -> Value {
     json!({"id": "t", "trigger_type": "http", "trigger_config": {"component": component, "route": route}})
