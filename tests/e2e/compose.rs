@@ -1,9 +1,10 @@
 //! Tests `dhow compose` against a cluster.
 
-use crate::harness::{Cluster, Lines, eventually, http_get, signal};
+use crate::harness::{Cluster, Lines, eventually, http_get, signal, text};
 use dhow_testing::ChildExt as _;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 const DHOW: &str = env!("CARGO_BIN_EXE_dhow");
@@ -108,6 +109,82 @@ fn a_changed_file_keeps_ports_networks_and_external_objects() {
     write(&port, "", "", external);
     compose("down -v");
     assert_eq!(names("deployments,pvc,secrets"), "a b-1 kept");
+
+    check_shared_names(&cluster);
+    check_volumes(&cluster, dir.path());
+}
+
+fn check_shared_names(cluster: &Cluster) {
+    let up = |blue: &str, green: &str| {
+        let text = format!("services: {{blue: {{image: 'hello:1', {blue}}}, green: {{image: 'hello:1', {green}}}}}");
+        cluster.dhow(&["compose", "-f", &cluster.manifest("names.yaml", &text), "-p", "names", "up", "-d"]);
+    };
+    up("hostname: web", "");
+    up("hostname: web", "networks: {default: {aliases: [web]}}");
+    eventually(|| {
+        let pods = cluster.dhow(&["get", "endpoints/web", "-n", "names", "-o", "jsonpath={..targetRef.name}"]);
+        if pods.contains("blue-") && pods.contains("green-") { Ok(()) } else { Err(pods) }
+    });
+    up("", "");
+    assert_eq!(cluster.dhow(&["get", "services", "-n", "names", "-o", "name"]), "service/blue\nservice/green\n");
+}
+
+/// Follows the files of an anonymous and a named volume, from a project that an earlier release has deployed.
+fn check_volumes(cluster: &Cluster, data: &Path) {
+    let compose = |project: &str, variables: &str, words: &str| {
+        let variables = cluster.manifest("volumes.env", &variables.replace(' ', "\n"));
+        let flags =
+            vec!["compose", "-f", "tests/fixtures/compose/compose.yaml", "-p", project, "--env-file", &variables];
+        let output = cluster.run(DHOW, &[flags, words.split(' ').collect()].concat());
+        assert!(output.status.success(), "{project} {words}: {}", text(&output.stderr));
+        text(&output.stderr)
+    };
+    let names = |kind: &str, namespace: &str| cluster.dhow(&["get", kind, "-n", namespace, "-o", "name"]);
+    // Appends to a file in each Pod, and returns the sorted contents.
+    let append = |namespace: &str, file: &str, word: &str| {
+        let script = format!("printf {word} >> {file}; cat {file}");
+        let exec = |pod| cluster.dhow(&["exec", "-n", namespace, pod, "--", "sh", "-c", &script]);
+        let pods = names("pods", namespace);
+        let mut contents: Vec<_> = pods.lines().map(exec).collect();
+        contents.sort();
+        contents.join(" ")
+    };
+    let namespace = cluster.manifest("old.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: old}}");
+    cluster.dhow(&["apply", "-f", &namespace]);
+    cluster.dhow(&["apply", "-n", "old", "-f", "tests/fixtures/compose/released.yaml"]);
+    cluster.dhow(&["rollout", "status", "-n", "old", "deployment/app"]);
+    assert_eq!([append("old", "/own/f", "a"), append("old", "/team/f", "a")], ["a", "a"]);
+    assert!(compose("old", "", "up -d").contains("whose files end with the next update"));
+    assert_eq!(append("old", "/own/f", "b"), "ab");
+    assert!(compose("old", "VERSION=2", "up -d").contains("whose files end with this update"));
+    assert_eq!(append("old", "/own/f", "c"), "c");
+    compose("old", "VERSION=3 SCALE=2", "up -d");
+    assert_eq!(append("old", "/own/f", "d"), "cd d");
+    compose("old", "VERSION=3", "up -d --renew-anon-volumes");
+    assert_eq!(append("old", "/own/f", "e"), "e");
+
+    compose("new", "", "up -d");
+    assert_eq!([append("new", "/team/f", "b"), append("old", "/team/f", "c")], ["ab", "abc"]);
+    let volume = cluster.dhow(&["get", "pvc/team-files", "-n", "old", "-o", "jsonpath={.spec.volumeName}"]);
+    assert!(compose("old", "", "down -v").contains("are kept for the namespace `new`"));
+    assert_eq!(names("pvc", "old"), "");
+    eventually(|| Some(names("pv", "old")).filter(|all| all.contains(volume.trim())).map_or(Ok(()), Err));
+
+    append("new", "/own/f", "a");
+    compose("new", "", "down");
+    compose("new", "", "up -d");
+    assert_eq!((append("new", "/own/f", "b").as_str(), names("pvc", "new").lines().count()), ("b", 3));
+    compose("guest", "EXTERNAL=true", "up -d");
+    assert_eq!(append("guest", "/team/f", "d"), "abcd");
+    cluster.dhow(&["delete", "namespace", "guest"]);
+    eventually(|| Some(names("pvc", "guest")).filter(|all| !all.is_empty()).map_or(Ok(()), Err));
+
+    let directory = data.join("nodes/dhow-1/volumes").join(volume.trim());
+    assert!(directory.join("f").exists());
+    compose("new", "", "down -v");
+    eventually(|| {
+        Some(names("pv", "new")).filter(|all| all.contains("compose-") || directory.exists()).map_or(Ok(()), Err)
+    });
 }
 
 #[test]

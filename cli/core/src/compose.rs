@@ -6,6 +6,7 @@
 //! Invariants: files are read through the caller's [`Reader`]. Every key of a selected service is converted, or named
 //! in an error or a warning: `node` tracks the keys that the conversion has read, and reports all others.
 
+pub mod anonymous;
 mod container;
 mod convert;
 mod image;
@@ -16,6 +17,7 @@ mod network;
 mod node;
 mod normalize;
 mod select;
+pub mod shared;
 pub mod status;
 #[cfg(test)]
 mod tests;
@@ -24,7 +26,7 @@ pub use convert::{Plan, Selection, Service, convert};
 pub use image::{Image, external_hint};
 pub use load::{Project, Sources, has_files, is_compose_file, load, project_name};
 pub use mounts::external_objects;
-pub use network::PublishedPort;
+pub use network::{PublishedPort, is_unused_shared_name};
 pub use select::{Condition, Dependency};
 
 use std::path::Path;

@@ -14,7 +14,7 @@ use dhow_client::{ClientError, PatchType};
 use serde_json::{Map, Value as Tree};
 use std::path::PathBuf;
 
-const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// How often a patch is made anew when somebody else was faster.
 const ATTEMPTS_MAX: u32 = 5;

@@ -4,6 +4,7 @@ mod logs;
 mod ports;
 mod stack;
 mod up;
+mod volumes;
 
 use crate::kube::Global;
 use crate::{clock, output};
@@ -11,7 +12,7 @@ use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::{self, Entry, FILE_BYTES_MAX, Plan, Project, Selection, Sources, status};
 use dhow_cli_core::variables::Variables;
 use dhow_cli_core::yaml;
-use stack::{PODS, SERVICES, Stack};
+use stack::{CLAIMS, PODS, SERVICES, Stack};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Read as _};
@@ -93,7 +94,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
                 }
                 loaded => loaded.map(|project| compose::external_objects(&project)).unwrap_or_default(),
             };
-            stack()?.down(volumes, &external).await
+            down(&stack()?, volumes, &external).await
         }
         Action::Ps { services, .. } => ps(&stack()?, &services).await,
         Action::Logs(args) => logs::run(&stack()?, &args).await,
@@ -125,6 +126,17 @@ pub(crate) fn read(path: &Path) -> Result<Entry, String> {
         Ok(Entry::File(bytes))
     };
     read().or_else(|err| if err.kind() == ErrorKind::NotFound { Ok(Entry::Missing) } else { Err(err.to_string()) })
+}
+
+/// Removes the project except its external objects.
+async fn down(stack: &Stack, removes_volumes: bool, external: &[(&str, String)]) -> anyhow::Result<()> {
+    let mut count = stack.remove(|kind, object| kind != CLAIMS && !kind.is_listed(object, external)).await?;
+    if removes_volumes {
+        count += volumes::remove(stack, external).await?;
+    } else {
+        volumes::detach(stack, |_| true).await?;
+    }
+    stack.remove_namespace(count).await
 }
 
 async fn ps(stack: &Stack, services: &[String]) -> anyhow::Result<()> {

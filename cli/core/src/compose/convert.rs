@@ -5,12 +5,13 @@ use super::mounts::Mounts;
 use super::network::{self, Network, PublishedPort};
 use super::node::{Node, Report};
 use super::select::{Condition, Dependency, Selected, enabled, select};
+use super::shared::SharedVolume;
 use super::{Diagnostic, HASH_ANNOTATION, PROJECT_LABEL, Project, Reader, SERVICE_LABEL};
-use super::{container, is_label, object_name};
+use super::{anonymous, container, is_label, object_name};
 use serde_json::{Map, Value as Tree, json};
 use sha2::{Digest as _, Sha256};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Compose's default for `stop_grace_period`.
 const GRACE_SECONDS_DEFAULT: u32 = 10;
@@ -28,7 +29,7 @@ pub struct Selection<'a> {
 /// The objects of a project.
 #[derive(Debug)]
 pub struct Plan {
-    /// All objects except workloads: Services, claims, Secrets, ConfigMaps and NetworkPolicies.
+    /// All objects except [`Service::objects`]: Services, claims, Secrets, ConfigMaps and NetworkPolicies.
     pub objects: Vec<Tree>,
     /// The NetworkPolicies of the services that share a network with all others. Only orphans make them necessary.
     pub spare_policies: Vec<Tree>,
@@ -40,6 +41,8 @@ pub struct Plan {
     pub defined: Vec<String>,
     /// The kinds and names of the `external` claims, Secrets and ConfigMaps.
     pub required: Vec<(&'static str, String)>,
+    /// The volumes that other projects can have too.
+    pub shared: BTreeSet<SharedVolume>,
     /// Keys that have no effect, or another one than in Docker.
     pub warnings: Vec<Diagnostic>,
 }
@@ -51,8 +54,11 @@ pub struct Service {
     pub name: String,
     /// Its program.
     pub image: Image,
-    /// Its Deployment or Job.
+    /// Its Deployment or Job, with an `emptyDir` for each anonymous volume.
     pub workload: Tree,
+    /// The objects that run it: the workload, or the claims and the workload of each replica.
+    pub objects: Vec<Tree>,
+    pub(super) anonymous: Vec<anonymous::Volume>,
     /// The number of its Pods.
     pub replicas: usize,
     /// The services to wait for.
@@ -80,12 +86,13 @@ impl Plan {
             let own = hash(&json!([template, service.files_hash, others]));
             template["metadata"]["annotations"][HASH_ANNOTATION] = json!(own);
             hashes.insert(service.name.clone(), own);
+            service.attach(&[]);
         }
     }
 
     /// Returns all objects, in the order of their creation.
     pub fn all_objects(&self) -> impl Iterator<Item = &Tree> {
-        self.objects.iter().chain(self.services.iter().map(|service| &service.workload))
+        self.objects.iter().chain(self.services.iter().flat_map(|service| &service.objects))
     }
 }
 
@@ -145,6 +152,7 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
         selected: services.iter().map(|service| service.name.to_owned()).collect(),
         defined: root.get("services").entries().iter().map(|(name, _)| (*name).to_owned()).collect(),
         required: Vec::new(),
+        shared: BTreeSet::new(),
         warnings: Vec::new(),
     };
     let (external, inside): (Vec<_>, Vec<_>) = services.iter().partition(|it| it.node.get(EXTERNAL_KEY).is_set());
@@ -197,7 +205,7 @@ fn add_service(plan: &mut Plan, context: &Context<'_>, service: &Selected<'_>, i
             "a service's name has at most 63 letters, digits, `-`, `_` and `.`, with a letter or digit at each end",
         );
     }
-    let (mounts, network) = (Mounts::of(context, name, node), Network::of(context, service));
+    let (mut mounts, network) = (Mounts::of(context, name, node), Network::of(context, service));
     let health = container::health(node);
     let mut container = container::container(context, node);
     container["name"] = json!(object_name(name));
@@ -225,13 +233,25 @@ fn add_service(plan: &mut Plan, context: &Context<'_>, service: &Selected<'_>, i
                 .error("`service_healthy` needs a `healthcheck` in that service");
         }
     }
+    if replicas > anonymous::REPLICAS_MAX && !mounts.anonymous.is_empty() {
+        let max = anonymous::REPLICAS_MAX;
+        node.get("volumes").warn(format!("with more than {max} replicas, each update empties anonymous volumes"));
+        mounts.anonymous.clear();
+    }
+    let mut workload = without_unset(workload(context, service, replicas, pod));
+    for label in &network.labels {
+        workload["spec"]["template"]["metadata"]["labels"][label] = json!("true");
+    }
     plan.required.extend(mounts.required);
+    plan.shared.extend(mounts.shared);
     let files_hash = hash(&json!(mounts.objects));
     add_objects(plan, node, [mounts.objects, network.objects].concat());
     plan.services.push(Service {
         name: (*name).to_owned(),
         image,
-        workload: without_unset(workload(context, service, replicas, pod)),
+        workload,
+        objects: Vec::new(),
+        anonymous: mounts.anonymous,
         replicas,
         dependencies: dependencies.clone(),
         published: network.published,
@@ -370,7 +390,7 @@ fn without_unset(tree: Tree) -> Tree {
     }
 }
 
-fn hash(tree: &Tree) -> String {
+pub(super) fn hash(tree: &Tree) -> String {
     let digest = Sha256::digest(crate::goform::json(tree));
     digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -2,7 +2,8 @@
 
 use super::convert::Context;
 use super::node::{Node, Report};
-use super::{Entry, FILE_BYTES_MAX, Project, Reader, VOLUME_ANNOTATION, object_name};
+use super::shared::SharedVolume;
+use super::{Entry, FILE_BYTES_MAX, Project, Reader, VOLUME_ANNOTATION, anonymous, object_name};
 use crate::run::extras::{claim_spec, is_dns_name};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,6 +25,10 @@ pub(super) struct Mounts {
     pub(super) objects: Vec<Tree>,
     /// The kinds and names of those that must exist already.
     pub(super) required: Vec<(&'static str, String)>,
+    /// The volumes that other projects can have too.
+    pub(super) shared: Vec<SharedVolume>,
+    /// The `emptyDir`s that stand for anonymous volumes.
+    pub(super) anonymous: Vec<anonymous::Volume>,
 }
 
 impl Mounts {
@@ -61,6 +66,13 @@ impl Mounts {
             ("volume", Some(source)) => {
                 let definition = declared(context, "volumes", &source, entry)?;
                 let (claim, is_external) = identity(&definition, &source);
+                if is_external || definition.get("name").is_set() {
+                    self.shared.push(SharedVolume {
+                        name: given_name(&definition, &source),
+                        claim: claim.clone(),
+                        is_external,
+                    });
+                }
                 if is_external {
                     self.required.push(("PersistentVolumeClaim", claim.clone()));
                 } else {
@@ -75,6 +87,7 @@ impl Mounts {
             ("volume", None) => {
                 // Its options are checked like those of a named volume.
                 entry.get("volume");
+                self.anonymous.push(anonymous::Volume { index: self.volumes.len(), target: target.clone() });
                 self.add(last_segment, json!({"emptyDir": {}}), mount);
             }
             ("tmpfs", None) => {

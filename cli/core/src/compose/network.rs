@@ -1,9 +1,11 @@
 //! Converts ports, host names and networks.
 //!
 //! Each name of a service is a headless Service, so that every port is reachable without being declared. Published
-//! ports are a second Service, of type LoadBalancer, which the nodes open.
+//! ports are a second Service, of type LoadBalancer, which the nodes open. A name that several services share selects
+//! their Pods by a label.
 
 use super::convert::{Context, Service};
+use super::image::EXTERNAL_KEY;
 use super::mounts::declared;
 use super::node::Node;
 use super::normalize::port_range;
@@ -18,6 +20,9 @@ const MESSAGING_PORT: u16 = 4223;
 
 /// The name and the address under which Pods reach the loopback of their node.
 const NODE_LOOPBACK: (&str, &str) = ("host.dhow.internal", "169.254.68.1");
+
+/// The prefix of the label of the Pods that share a name.
+const NAME_LABEL_PREFIX: &str = "compose-name.dhow.dev/";
 
 /// A port that is opened outside the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,16 +45,29 @@ pub(super) struct Network {
     pub(super) container_ports: Vec<Tree>,
     /// Its Services.
     pub(super) objects: Vec<Tree>,
+    /// The keys of the labels for the names that it shares.
+    pub(super) labels: Vec<String>,
 }
 
 impl Network {
     pub(super) fn of(context: &Context<'_>, service: &Selected<'_>) -> Self {
         let Selected { name, node, .. } = service;
         let published = published_ports(node);
-        let mut declared: BTreeSet<_> = published.iter().map(|port| (port.target, port.protocol)).collect();
-        declared.extend(node.get("expose").items().iter().filter_map(exposed_ports).flatten());
+        let declared = declared_ports(node);
         let mut network =
             Self { container_ports: container_ports(&declared, &published), published, ..Self::default() };
+        let mut hosts = host_names(context, service);
+        for alias in aliases(service).keys() {
+            let host = object_name(alias);
+            if let Some(object) = shared_name(context, service, alias) {
+                network.objects.push(object);
+                network.labels.push(format!("{NAME_LABEL_PREFIX}{host}"));
+                // Two services whose own names have the same DNS label must still collide.
+                if alias == name || host != object_name(name) {
+                    hosts.remove(&host);
+                }
+            }
+        }
         let selector = json!({PROJECT_LABEL: context.project.name, SERVICE_LABEL: name});
         let mut add = |object_name: &str, mut spec: Tree| {
             spec["selector"] = selector.clone();
@@ -60,7 +78,7 @@ impl Network {
             network.objects.push(object);
         };
         let ports: Tree = declared.iter().map(|(port, protocol)| service_port(*port, *port, protocol)).collect();
-        for host in host_names(context, service) {
+        for host in hosts {
             add(&host, json!({"clusterIP": "None", "ports": ports}));
         }
         for (suffix, kind, is_fixed) in [("published", "LoadBalancer", true), ("node-ports", "NodePort", false)] {
@@ -77,6 +95,55 @@ impl Network {
         check_networks(context, node);
         network
     }
+}
+
+/// Returns the Service for a name that several services have. Those of inactive profiles count, as they may be running.
+fn shared_name(context: &Context<'_>, service: &Selected<'_>, alias: &str) -> Option<Tree> {
+    let inside = context.defined.iter().filter(|other| other.node.raw()[EXTERNAL_KEY].is_null());
+    let peers: Vec<_> = inside.filter_map(|other| Some((other, aliases(other).remove(alias)?))).collect();
+    let [(_, first), _, ..] = &peers[..] else { return None };
+    if peers.iter().any(|(_, networks)| networks != first) {
+        service.node.warn(format!("`{alias}` names services on different networks, but resolves to all of them"));
+    }
+    let ports: BTreeSet<_> = peers.iter().flat_map(|(peer, _)| declared_ports(&peer.node)).collect();
+    let ports: Tree = ports.iter().map(|(port, protocol)| service_port(*port, *port, protocol)).collect();
+    let host = object_name(alias);
+    let mut object = context.object("Service", &host, None);
+    let selector = json!({PROJECT_LABEL: context.project.name, format!("{NAME_LABEL_PREFIX}{host}"): "true"});
+    object["spec"] =
+        json!({"clusterIP": "None", "ports": ports, "selector": selector, "publishNotReadyAddresses": true});
+    Some(object)
+}
+
+/// Returns the names that a service can share, each with its networks. A `container_name` is unique, and a link's
+/// alias means one service to the service that declares it.
+fn aliases<'a>(service: &Selected<'a>) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
+    let (mut aliases, tree) = (BTreeMap::<_, BTreeSet<_>>::new(), service.node.raw());
+    for network in networks(tree) {
+        let given = tree["networks"][network]["aliases"].as_array().into_iter().flatten().chain([&tree["hostname"]]);
+        for alias in given.filter_map(Tree::as_str).chain([service.name]) {
+            aliases.entry(alias).or_default().insert(network);
+        }
+    }
+    aliases
+}
+
+fn networks(service: &Tree) -> BTreeSet<&str> {
+    let own: BTreeSet<_> = service["networks"].as_object().into_iter().flatten().map(|(name, _)| &**name).collect();
+    if own.is_empty() { ["default"].into() } else { own }
+}
+
+/// Returns whether a Service is for a shared name that none of these workloads has.
+pub fn is_unused_shared_name(service: &Tree, workloads: &[Tree]) -> bool {
+    let label = format!("{NAME_LABEL_PREFIX}{}", dhow_api::meta::name(service));
+    service["spec"]["selector"][&label].is_string()
+        && workloads.iter().all(|it| it["spec"]["template"]["metadata"]["labels"][&label].is_null())
+}
+
+/// Returns the container ports in `ports` and `expose`.
+fn declared_ports(service: &Node<'_>) -> BTreeSet<(u16, &'static str)> {
+    let published = published_ports(service).into_iter().map(|port| (port.target, port.protocol));
+    published.chain(service.get("expose").items().iter().filter_map(exposed_ports).flatten()).collect()
 }
 
 /// Returns the Services that point the names of a service at a host, or the entries of the Pods' hosts files for an
@@ -239,11 +306,6 @@ fn check_networks(context: &Context<'_>, service: &Node<'_>) {
 
 /// Returns a policy that admits only services with a common network, and whether any service has none with this one.
 pub(super) fn policy(context: &Context<'_>, service: &Selected<'_>) -> (Tree, bool) {
-    let networks = |service: &Tree| -> BTreeSet<String> {
-        let own: BTreeSet<_> =
-            service["networks"].as_object().into_iter().flat_map(|all| all.keys().cloned()).collect();
-        if own.is_empty() { ["default".to_owned()].into() } else { own }
-    };
     let own = networks(service.node.raw());
     // Services that are not enabled count too, because they can be started later.
     let peers = context.defined.iter().filter(|other| !networks(other.node.raw()).is_disjoint(&own));

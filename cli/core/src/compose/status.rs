@@ -59,7 +59,7 @@ pub fn needs_replacement(current: &Tree, wanted: &Tree) -> bool {
 }
 
 /// Returns the hash of the Pod template of a Deployment or a Job.
-fn template_hash(workload: &Tree) -> &Tree {
+pub(super) fn template_hash(workload: &Tree) -> &Tree {
     hash_of(&workload["spec"]["template"])
 }
 

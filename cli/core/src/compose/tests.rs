@@ -100,6 +100,18 @@ fn keys_become_fields() {
         ),
         ("volumes: ['dotted:/d']", "POD/volumes/0/persistentVolumeClaim/claimName", json!("a.b")),
         ("volumes: ['a_b:/d', 'same:/e']", "POD/volumes/1/persistentVolumeClaim/claimName", json!("a-b")),
+        (
+            "hostname: db",
+            "/Service.db/spec/selector",
+            json!({PROJECT_LABEL: "shop", "compose-name.dhow.dev/db": "true"}),
+        ),
+        (
+            "networks: {default: {aliases: [db]}}",
+            "/Deployment.db/spec/template/metadata/labels/compose-name.dhow.dev~1db",
+            json!("true"),
+        ),
+        ("volumes: [/d], scale: 2, restart: 'no'", "/Job.web/spec/completions", json!(1)),
+        ("volumes: [/d], scale: 101", "POD/volumes/0/emptyDir", json!({})),
         ("expose: [4223]", "CONTAINER/ports", Tree::Null),
         ("links: ['db:store']", "/Service.store/spec/selector/dhow.dev~1compose-service", json!("db")),
         (
@@ -257,6 +269,50 @@ fn a_changed_secret_restarts_its_service_and_those_that_ask_for_it() {
     let changed: Vec<_> =
         old.services.iter().zip(&new.services).map(|(old, new)| old.workload != new.workload).collect();
     assert_eq!(changed, [true, true, false]);
+}
+
+#[test]
+fn an_anonymous_volume_follows_its_path_and_one_detached_claim_is_kept() {
+    let claims = |keys: &str, existing: &[Tree]| {
+        let mut service = web(keys).unwrap().services.remove(0);
+        service.attach(existing);
+        service.objects.into_iter().filter(|it| it["kind"] == "PersistentVolumeClaim").collect::<Vec<_>>()
+    };
+    let mut all = claims("volumes: [/a/data]", &[]);
+    let more = claims("volumes: [/b/data, /a/data], scale: 2", &all);
+    let name = |claim: &Tree| dhow_api::meta::name(claim).to_owned();
+    assert_eq!((&more[1], more.iter().map(name).collect::<BTreeSet<_>>().len()), (&all[0], 4));
+
+    all[0]["metadata"]["annotations"][anonymous::DETACHED_ANNOTATION] = json!("true");
+    assert_eq!(anonymous::plan_detachment(&all, |_| true), Default::default());
+    all.extend(claims("volumes: [/a/data]", &all));
+    assert_ne!(name(&all[0]), name(&all[1]));
+    assert_eq!(claims("volumes: [/a/data]", &all[1..]), all[1..]);
+    assert_eq!(anonymous::plan_detachment(&all, |service| service == "db"), Default::default());
+    let expected = anonymous::Detachment { detached: vec![name(&all[1])], superseded: vec![name(&all[0])] };
+    assert_eq!(anonymous::plan_detachment(&all, |service| service == "web"), expected);
+}
+
+#[test]
+fn a_volume_is_linked_only_if_it_is_one_plain_directory() {
+    let wanted = web("volumes: ['data:/d', 'same:/e']").unwrap().shared;
+    assert_eq!(wanted.iter().map(|it| &it.name).collect::<Vec<_>>(), ["a_b"]);
+    let volume = |name: &str, driver: &str, handle: &str| {
+        let metadata = json!({"name": name, "annotations": {VOLUME_ANNOTATION: "a_b"}});
+        json!({"metadata": metadata, "spec": {"csi": {"driver": format!("dhow.dev/{driver}"), "volumeHandle": handle}}})
+    };
+    let mut moved = volume("a", "local", "1");
+    moved["metadata"]["annotations"][dhow_replication::RECORD_ANNOTATION] = json!("{}");
+    for (volumes, expected) in [
+        (vec![], "Ok(None)"),
+        (vec![volume("a", "local", "1"), volume("b", "local", "1")], "Ok(Some("),
+        (vec![volume("a", "local", "1"), volume("b", "local", "2")], "different volumes named `a_b`"),
+        (vec![volume("a", "replicated", "1")], "is replicated"),
+        (vec![moved], "was moved"),
+    ] {
+        let source = format!("{:?}", wanted.first().unwrap().source(&volumes));
+        assert!(source.contains(expected), "{source}");
+    }
 }
 
 #[test]

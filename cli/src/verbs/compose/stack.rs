@@ -162,11 +162,9 @@ impl Stack {
         Ok(count)
     }
 
-    /// Removes the project except its external objects, and its namespace if `up` created it and nothing else is in it.
-    pub(super) async fn down(&self, removes_volumes: bool, external: &[(&str, String)]) -> anyhow::Result<()> {
+    /// Removes the namespace if `up` created it and nothing is left in it. `count` objects were removed before.
+    pub(super) async fn remove_namespace(&self, count: usize) -> anyhow::Result<()> {
         let name = &self.session.namespace;
-        let is_doomed = |kind: Kind, it: &Tree| (removes_volumes || kind != CLAIMS) && !kind.is_listed(it, external);
-        let count = self.remove(is_doomed).await?;
         let namespace = match self.session.client.get(&self.namespace_path()).await {
             Err(err) if err.is(403) || err.is(404) => Tree::Null,
             namespace => namespace?,
@@ -215,14 +213,14 @@ impl Stack {
         resource_path("", "v1", "namespaces", None, Some(&self.session.namespace))
     }
 
-    async fn find(&self, path: &str) -> anyhow::Result<Option<Tree>> {
+    pub(super) async fn find(&self, path: &str) -> anyhow::Result<Option<Tree>> {
         match self.session.client.get(path).await {
             Err(err) if err.is(404) => Ok(None),
             found => Ok(Some(found?)),
         }
     }
 
-    async fn delete(&self, path: &str, object: &Tree) -> anyhow::Result<()> {
+    pub(super) async fn delete(&self, path: &str, object: &Tree) -> anyhow::Result<()> {
         let options = json!({
             "apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Foreground",
             "preconditions": {"uid": object["metadata"]["uid"]},

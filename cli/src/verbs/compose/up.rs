@@ -1,13 +1,15 @@
 //! `dhow compose up`: checks a project against the cluster, builds it, and starts its services in order.
 
 use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, POLICIES, POLL_INTERVAL, SERVICES, Stack};
-use super::{logs, ports};
+use super::{logs, ports, volumes};
 use crate::kube::{Discovery, Global, name_of};
 use crate::verbs::apply::{self, DryRun};
 use crate::{clock, output, project, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::status::{self, Progress, service_of};
-use dhow_cli_core::compose::{Condition, Dependency, Plan, Project, Service, VOLUME_ANNOTATION, external_objects};
+use dhow_cli_core::compose::{
+    Condition, Dependency, Plan, Project, Service, VOLUME_ANNOTATION, external_objects, is_unused_shared_name,
+};
 use serde_json::Value as Tree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -30,6 +32,9 @@ pub(super) struct Args {
     /// Remove the services that are no longer in the files
     #[arg(long)]
     remove_orphans: bool,
+    /// Give the services new, empty anonymous volumes
+    #[arg(short = 'V', long)]
+    renew_anon_volumes: bool,
     /// Accepted for compatibility: `up` always builds
     #[arg(long)]
     build: bool,
@@ -41,6 +46,7 @@ pub(super) async fn run(args: &Args, project: &Project, profiles: &[String], glo
     if !args.remove_orphans {
         keep_orphans_apart(&stack, &mut plan).await?;
     }
+    volumes::check_shared(&stack, &mut plan).await?;
     check_objects(&stack, &plan).await?;
     ports::check(&stack, &plan, |service| is_replaced(&plan, args, service)).await?;
     let mut images = BTreeMap::new();
@@ -57,9 +63,17 @@ pub(super) async fn run(args: &Args, project: &Project, profiles: &[String], glo
     plan.set_images(&images);
     let is_detached = args.detach || args.wait;
     let work = async {
-        start(&stack, &plan, args).await?;
+        stack.create_namespace().await?;
+        let is_renewed = |name: &str| {
+            args.renew_anon_volumes && (args.services.is_empty() || args.services.iter().any(|it| it == name))
+        };
+        volumes::attach(&stack, &mut plan, is_renewed).await?;
+        volumes::link(&stack, &plan).await?;
+        let started = start(&stack, &plan, args).await;
+        // The services that did start may have written to their volumes.
+        started.and(volumes::publish(&stack, &plan).await)?;
         if args.services.is_empty() {
-            remove_unused_files(&stack, &plan, project).await?;
+            remove_unused(&stack, &plan, project).await?;
         }
         if is_detached { Ok(()) } else { logs::follow(&stack, &plan.selected, "").await }
     };
@@ -129,7 +143,6 @@ async fn check_objects(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
 }
 
 async fn start(stack: &Stack, plan: &Plan, args: &Args) -> anyhow::Result<()> {
-    stack.create_namespace().await?;
     for (kind, name) in &plan.required {
         stack.release(Kind::named(kind), name).await?;
     }
@@ -165,11 +178,14 @@ async fn remove_outdated(stack: &Stack, plan: &Plan, args: &Args) -> anyhow::Res
     stack.remove(is_outdated).await.map(drop)
 }
 
-/// Removes the secrets and configs that nothing uses. Orphans and the services of other profiles count as users.
-async fn remove_unused_files(stack: &Stack, plan: &Plan, project: &Project) -> anyhow::Result<()> {
+/// Removes the secrets, configs and shared names that nothing uses, not even an orphan or another profile.
+async fn remove_unused(stack: &Stack, plan: &Plan, project: &Project) -> anyhow::Result<()> {
     let workloads = [stack.list(DEPLOYMENTS).await?, stack.list(JOBS).await?].concat();
     let external = external_objects(project);
     let is_unused = |kind: Kind, object: &Tree| {
+        if kind == SERVICES {
+            return is_unused_shared_name(object, &workloads);
+        }
         let mut users = workloads.iter().chain(plan.services.iter().map(|service| &service.workload));
         matches!(kind.name, "Secret" | "ConfigMap")
             && !kind.is_listed(object, &external)
@@ -239,7 +255,9 @@ impl Launch<'_> {
                 let name = &service.name;
                 if blocked.iter().any(|it| it.name == *name) {
                     if self.may_start(service, &blocked, &snapshot)? {
-                        self.apply(&service.workload).await?;
+                        for object in &service.objects {
+                            self.apply(object).await?;
+                        }
                         blocked.retain(|it| it.name != *name);
                     }
                 } else {
@@ -281,9 +299,10 @@ impl Launch<'_> {
     }
 
     fn progress(&mut self, service: &Service, condition: Condition, snapshot: &Snapshot) -> Progress {
-        let workload = snapshot.workloads.iter().find(|workload| service_of(workload) == service.name);
+        let of = |workload| status::progress(service, condition, workload, &snapshot.pods, clock::now());
+        let workloads = snapshot.workloads.iter().filter(|workload| service_of(workload) == service.name);
         let progress =
-            status::progress(service, condition, workload.unwrap_or(&Tree::Null), &snapshot.pods, clock::now());
+            workloads.map(of).find(|it| matches!(it, Progress::Failed(_))).unwrap_or_else(|| of(&Tree::Null));
         if let Progress::Pending(Some(why)) = &progress {
             self.note(format!("{}: {why}", service.name));
         }

@@ -1,0 +1,138 @@
+//! Gives each replica of a service its own claim for each anonymous volume.
+//!
+//! The Pods of a Deployment share their claims, so each such replica is a workload of its own. A claim belongs to a
+//! *slot*: a service, a replica and a path. It passes from one version of the service to the next until it is
+//! *detached*, by `down` or `--renew-anon-volumes`.
+
+use super::convert::{Service, hash};
+use super::status::{needs_replacement, template_hash};
+use super::{PROJECT_LABEL, object_name};
+use crate::run::extras::claim_spec;
+use dhow_api::meta;
+use serde_json::{Value as Tree, json};
+
+/// The annotation of a claim that no later version of its service gets.
+pub const DETACHED_ANNOTATION: &str = "dhow.dev/compose-detached";
+
+/// The annotation of a claim with its slot, as `SERVICE:REPLICA:PATH`.
+const SLOT_ANNOTATION: &str = "dhow.dev/compose-anonymous";
+
+/// The label with the number of a replica that is its own workload, except the first.
+const REPLICA_LABEL: &str = "dhow.dev/compose-replica";
+
+/// Maximum replicas that get claims, each of which reserves disk space. A larger service gets a warning and `emptyDir`s.
+pub(super) const REPLICAS_MAX: usize = 100;
+
+/// An anonymous volume of a service.
+#[derive(Debug)]
+pub(super) struct Volume {
+    /// Its index in the Pod's `volumes`.
+    pub(super) index: usize,
+    pub(super) target: String,
+}
+
+/// The changes that detach the claims of some services.
+#[derive(Debug, Default, PartialEq)]
+pub struct Detachment {
+    /// The claims to mark.
+    pub detached: Vec<String>,
+    /// Their predecessors, which are deleted so that repeated `up` and `down` do not reserve the whole disk.
+    pub superseded: Vec<String>,
+}
+
+/// Plans to detach the anonymous volumes of the services for which `is_chosen` holds.
+pub fn plan_detachment(claims: &[Tree], is_chosen: impl Fn(&str) -> bool) -> Detachment {
+    let mut plan = Detachment::default();
+    for claim in claims.iter().filter(|claim| !is_detached(claim)) {
+        if slot_of(claim).and_then(|slot| slot.split(':').next()).is_some_and(&is_chosen) {
+            plan.detached.push(meta::name(claim).to_owned());
+            let earlier = claims.iter().filter(|it| is_detached(it) && slot_of(it) == slot_of(claim));
+            plan.superseded.extend(earlier.map(|it| meta::name(it).to_owned()));
+        }
+    }
+    plan
+}
+
+impl Service {
+    /// Returns whether it has anonymous volumes that become claims.
+    pub fn has_anonymous_volumes(&self) -> bool {
+        !self.anonymous.is_empty()
+    }
+
+    /// Sets [`Self::objects`], given the project's claims. A slot without an attached claim gets a new one.
+    pub fn attach(&mut self, claims: &[Tree]) {
+        self.objects = if self.anonymous.is_empty() || self.replicas == 0 {
+            vec![self.workload.clone()]
+        } else {
+            (1..=self.replicas).flat_map(|number| self.replica(number, claims)).collect()
+        };
+    }
+
+    /// Leaves the `emptyDir`s of a workload from an earlier release in place for as long as its Pods can stay, because
+    /// they hold its data. Returns a warning if `current` is such a workload.
+    pub fn keep_empty_dirs(&mut self, current: &Tree) -> Option<String> {
+        let pod = &current["spec"]["template"]["spec"];
+        let is_empty_dir = |volume: &&Volume| {
+            let mounts = meta::list(&pod["containers"][0], "volumeMounts");
+            mounts.iter().filter(|mount| mount["mountPath"] == volume.target).any(|mount| {
+                meta::list(pod, "volumes").iter().any(|it| it["name"] == mount["name"] && it["emptyDir"] == json!({}))
+            })
+        };
+        let found = self.anonymous.iter().find(is_empty_dir).filter(|_| current["spec"]["replicas"] != 0)?;
+        let subject = format!("the anonymous volume `{}` of `{}` is an emptyDir", found.target, self.name);
+        if template_hash(current) != template_hash(&self.workload) || needs_replacement(current, &self.workload) {
+            return Some(format!("{subject}, whose files end with this update; later updates keep them"));
+        }
+        self.anonymous.clear();
+        Some(format!(
+            "{subject}, whose files end with the next update\nhint: save them with `dhow cp`, then run `dhow compose up \
+             --renew-anon-volumes {}`",
+            self.name
+        ))
+    }
+
+    /// Returns the claims and the workload of one replica.
+    fn replica(&self, number: usize, claims: &[Tree]) -> Vec<Tree> {
+        let (mut objects, mut workload, name) = (Vec::new(), self.workload.clone(), object_name(&self.name));
+        let project = &self.workload["metadata"]["labels"][PROJECT_LABEL];
+        for Volume { index, target } in &self.anonymous {
+            let slot = format!("{}:{number}:{target}", self.name);
+            let attached = claims.iter().find(|it| slot_of(it) == Some(&slot) && !is_detached(it));
+            let mut unused = (0..=claims.len())
+                .map(|generation| format!("{name:.40}-{}", hash(&json!([project, slot, generation]))))
+                .filter(|name| claims.iter().all(|it| meta::name(it) != name));
+            let claim = attached.map(|it| meta::name(it).to_owned()).or_else(|| unused.next());
+            let volume = &mut workload["spec"]["template"]["spec"]["volumes"][index];
+            *volume = json!({"name": volume["name"], "persistentVolumeClaim": {"claimName": claim}});
+            objects.push(json!({
+                "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+                "metadata": {"name": claim, "labels": {PROJECT_LABEL: project}, "annotations": {SLOT_ANNOTATION: slot}},
+                "spec": claim_spec(),
+            }));
+        }
+        for key in ["replicas", "completions", "parallelism"] {
+            if let Some(count) = workload["spec"].get_mut(key) {
+                *count = json!(1);
+            }
+        }
+        if number > 1 {
+            // The hash keeps the name apart from that of a service such as `web-2`.
+            workload["metadata"]["name"] = json!(format!("{name:.40}-{number}-{:.5}", hash(&json!(name))));
+            for path in ["/spec/selector/matchLabels", "/spec/template/metadata/labels"] {
+                if let Some(labels) = workload.pointer_mut(path) {
+                    labels[REPLICA_LABEL] = json!(number.to_string());
+                }
+            }
+        }
+        objects.push(workload);
+        objects
+    }
+}
+
+fn slot_of(claim: &Tree) -> Option<&str> {
+    meta::annotation(claim, SLOT_ANNOTATION)
+}
+
+fn is_detached(claim: &Tree) -> bool {
+    meta::annotation(claim, DETACHED_ANNOTATION).is_some()
+}
