@@ -26,6 +26,21 @@ metadata: {name: data, namespace: other}
 spec: {storageClassName: nfs, accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}
 ";
 
+const EXISTING: &str = "
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: existing}
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteMany]
+  csi: {driver: dhow.dev/shared, volumeHandle: photos, volumeAttributes: {share: nfs}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data, namespace: other}
+spec: {storageClassName: '', accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}
+";
+
 /// Starts a Pod that runs `tool` with the claim at `/data`.
 fn start(cluster: &Cluster, place: [&str; 3], args: &[&str]) {
     start_with(cluster, place, args, json!([{"name": "data", "mountPath": "/data"}]));
@@ -100,4 +115,10 @@ fn pods_on_two_nodes_share_a_claim_and_an_unmounted_share_is_never_used() {
     let mut left: Vec<_> = fs::read_dir(&share).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     left.sort();
     assert_eq!(left, [".dhow-share", &ours]);
+
+    cluster.dhow(&["apply", "-f", &cluster.manifest("existing.yaml", EXISTING)]);
+    start(&cluster, ["other", "existing", "dhow-1"], &["write", "/data/word", "found"]);
+    shows(&cluster, "get events -n other", "has no directory `photos`");
+    fs::create_dir(share.join("photos")).unwrap();
+    shows(&cluster, "logs existing -n other", "written");
 }

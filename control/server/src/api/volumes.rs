@@ -7,7 +7,7 @@ use dhow_api::kinds::{Kind, Kinds};
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
-use dhow_gate::access::shares::is_in_share_of;
+use dhow_gate::access::shares::may_report;
 use dhow_gate::authorize::VOLUMES_PATH;
 use dhow_gate::write::{self as plan, Name};
 use serde::Deserialize;
@@ -34,7 +34,7 @@ pub(crate) async fn mark_created(
     let name = Name { namespace: "", name: &report.name };
     let written = admission.write(kind, false, |ctx| {
         let volume = ctx.view.get(&plan::key_of(kind, name)).map(|volume| volume.tree());
-        let is_on_node = |volume: &Tree| is_only_on(node, volume) || is_in_share_of(node, volume, ctx.view);
+        let is_on_node = |volume: &Tree| is_only_on(node, volume) || may_report(node, volume, ctx.view);
         let Some(mut volume) = volume.filter(is_on_node) else {
             return Err(ApiError::refused("persistentvolumes", name.name, "the volume is not on the reporting node"));
         };

@@ -76,7 +76,7 @@ impl Shares {
         self.0.contains_key(name)
     }
 
-    /// Returns a volume's directory, and creates it unless that has been reported before.
+    /// Returns a volume's directory. Creates that of a provisioned volume, unless its creation has been reported before.
     pub(crate) async fn open(&self, volume: &SharedVolume) -> Result<PathBuf, String> {
         let share = self.share(volume)?;
         let opened = tokio::time::timeout(RESPONSE_MAX, share.run(&share.threads, volume, open)).await;
@@ -118,7 +118,7 @@ fn open(share: &Path, volume: &SharedVolume) -> Result<PathBuf, String> {
     let (dir, SharedVolume { name, share: share_name, .. }) = (locate(share, volume)?, volume);
     let failed =
         |error: &(dyn std::error::Error + 'static)| format!("cannot use the share `{share_name}`: {}", Chain(error));
-    if !volume.was_created {
+    if volume.is_provisioned && !volume.was_created {
         match fs::create_dir(&dir) {
             Ok(()) => open_to_all(&dir).map_err(|error| failed(&error))?,
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -130,6 +130,11 @@ fn open(share: &Path, volume: &SharedVolume) -> Result<PathBuf, String> {
         Ok(found) if found.is_dir() => Ok(dir),
         // A link could lead to another claim.
         Ok(_) => Err(format!("`{}` in the share `{share_name}` is not a directory", volume.handle)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !volume.is_provisioned => Err(format!(
+            "the share `{share_name}` has no directory `{}`; check the volumeHandle of PersistentVolume `{name}`, or \
+             create the directory",
+            volume.handle
+        )),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(format!(
             "the data of PersistentVolume `{name}` is missing in the share `{share_name}`; check that all nodes mount the \
              same file system, or start empty with `kubectl annotate pv {name} {CREATED_ANNOTATION}-`"
@@ -175,7 +180,13 @@ mod tests {
     use super::*;
 
     fn volume(handle: &str, was_created: bool) -> SharedVolume {
-        SharedVolume { name: "pv".into(), share: "nfs".into(), handle: handle.into(), was_created }
+        SharedVolume {
+            name: "pv".into(),
+            share: "nfs".into(),
+            handle: handle.into(),
+            was_created,
+            is_provisioned: true,
+        }
     }
 
     fn shares(dir: &Path) -> Shares {

@@ -83,7 +83,7 @@ pub(super) fn runs(node: &str, pod: &Object) -> bool {
 }
 
 /// Whether a Pod that is bound to the node refers to the object.
-fn is_named(node: &str, resource: &str, Name { namespace, name }: Name<'_>, view: &dyn View) -> bool {
+pub(super) fn is_named(node: &str, resource: &str, Name { namespace, name }: Name<'_>, view: &dyn View) -> bool {
     if name.is_empty() || namespace.is_empty() {
         return false;
     }

@@ -1,6 +1,6 @@
 //! Volumes of the driver `dhow.dev/shared`: directories in a network file system that several nodes have mounted.
 
-use super::claims::{CREATED_ANNOTATION, PersistentVolume};
+use super::claims::{CREATED_ANNOTATION, DATA_FINALIZER, PersistentVolume};
 
 const DRIVER: &str = "dhow.dev/shared";
 
@@ -15,6 +15,8 @@ pub struct SharedVolume {
     pub handle: String,
     /// True if a node has reported the directory's creation. No node creates it after that.
     pub was_created: bool,
+    /// False if an administrator has made it for existing data. No node creates its directory then.
+    pub is_provisioned: bool,
 }
 
 impl SharedVolume {
@@ -26,6 +28,7 @@ impl SharedVolume {
             name: volume.metadata.name.clone().unwrap_or_default(),
             share: share.cloned().unwrap_or_default(),
             handle: source.volume_handle.clone(),
+            is_provisioned: volume.metadata.finalizers.iter().flatten().any(|name| name == DATA_FINALIZER),
             was_created: volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(CREATED_ANNOTATION)),
         })
     }
