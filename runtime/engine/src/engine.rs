@@ -401,7 +401,8 @@ impl Engine {
         &self.inner.pods
     }
 
-    pub(crate) fn quotas(&self) -> &Quotas {
+    /// Returns the size limits of the volumes that containers are using.
+    pub fn quotas(&self) -> &Quotas {
         &self.inner.quotas
     }
 

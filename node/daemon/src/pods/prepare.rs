@@ -94,6 +94,10 @@ pub(crate) async fn prepare<'a>(
     }
     // Only now, or the replicas of a program that is being compiled would hold up all other starts.
     let permit = starts.acquire().await.expect("the semaphore is never closed");
+    // A volume may have been expanded during the compilation.
+    for (dir, max) in &mut spec.size_limits {
+        *max = shared.volume_sizes.read().get(dir).copied().unwrap_or(*max);
+    }
     // Within the limit of starts, so that few slots are taken whose mappings cannot be counted yet.
     lease.start(&at.uid, stays_awake(shared, &program, &spec))?;
     let logs = shared.layout.logs(&pod, &at.container).ok_or_else(gone)?;

@@ -113,9 +113,17 @@ fn note_sizes(shared: &Shared, event: &Event<PersistentVolume>) {
         Some((shared.layout.local_volume(&handle)?, bytes))
     };
     let mut sizes = shared.volume_sizes.write();
+    let grow = |(dir, bytes): &(std::path::PathBuf, u64)| {
+        if sizes.get(dir) != Some(bytes) {
+            shared.engine.quotas().grow(dir, *bytes);
+        }
+    };
     match event {
-        Event::Restarted(list) => *sizes = list.iter().filter_map(of).collect(),
-        Event::Applied(volume) => sizes.extend(of(volume)),
+        Event::Restarted(list) => *sizes = list.iter().filter_map(of).inspect(grow).collect(),
+        Event::Applied(volume) => {
+            let size = of(volume).inspect(grow);
+            sizes.extend(size);
+        }
         Event::Deleted(volume) => {
             if let Some((dir, _)) = of(volume) {
                 sizes.remove(&dir);

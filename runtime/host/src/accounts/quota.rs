@@ -46,6 +46,14 @@ impl Quotas {
         quota.join(max, open);
         quota
     }
+
+    /// Raises the limit of a directory for the containers that are using it.
+    pub fn grow(&self, dir: &Path, max: u64) {
+        let dir = std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
+        if let Some(quota) = self.0.lock().get(&dir).and_then(Weak::upgrade) {
+            quota.max.fetch_max(max, Ordering::Relaxed);
+        }
+    }
 }
 
 /// An operation that takes space in a volume.
