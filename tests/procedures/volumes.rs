@@ -95,7 +95,7 @@ fn count(dir: &Path) -> usize {
 #[test]
 fn snapshots_and_clones_of_volumes_in_use_are_of_one_instant() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Machine::server(dir.path(), "a", &[]).started();
+    let mut server = Machine::server(dir.path(), "a", &[]).started();
     let agents = ["n1", "n2"].map(|name| agent(&server, name));
     for (class, other) in [("local", "replicated"), ("replicated", "local")] {
         let [writer, restored, clone] = ["writer", "restored", "clone"].map(|name| format!("{name}-{class}"));
@@ -122,6 +122,25 @@ fn snapshots_and_clones_of_volumes_in_use_are_of_one_instant() {
     start(&server, "lost", ("lost", "n2"), READER);
     server.shows(&["describe", "pvc", "lost"], "node n1: the data of snapshot");
     assert_eq!(server.dhow(&["get", "pvc", "lost", "-o", "jsonpath={.status.phase}"]).trim(), "Pending");
+    server.kill();
+    server.start();
+    let status = "jsonpath={.status.readyToUse} {.status.error.message}";
+    server.shows(&["get", "vs", "local", "-o", status], "false node n1 has no snapshot");
+}
+
+#[test]
+fn a_running_container_can_use_an_expansion() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Machine::server(dir.path(), "a", &[]).started();
+    let _agent = agent(&server, "n1");
+    let mut data = claim("data", "replicated", Value::Null);
+    data["spec"]["resources"]["requests"]["storage"] = "16Ki".into();
+    server.apply(&data);
+    let script = "seq 20000 > /tmp/f; until cp /tmp/f /v/f; do echo refused; sleep 0.2; done";
+    start(&server, "writer", ("data", "n1"), script);
+    server.shows(&["logs", "writer"], "refused");
+    server.apply(&claim("data", "replicated", Value::Null));
+    finish(&server, "writer");
 }
 
 #[test]

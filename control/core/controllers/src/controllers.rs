@@ -16,6 +16,7 @@ pub use network::acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Pr
 pub use network::address_pool::{is_pool, pools_overlap};
 pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
 pub(crate) use scaling::node_groups::NodeGroupMemory;
+pub use storage::snapshots::content::NO_SNAPSHOT;
 pub use storage::snapshots::data::VolumeData;
 pub use workloads::spin_app::spin_app_definition;
 

@@ -3,6 +3,7 @@
 use crate::streams::Streams;
 use crate::streams::kubelet::{error_from, get};
 use bytes::Bytes;
+use dhow_controllers::NO_SNAPSHOT;
 use dhow_quic::channels::{Channel, read_frame, write_frame};
 use dhow_replication::transfer::{Outcome, PATH, Place, Request, Source, Transfer};
 use futures_util::{Stream, StreamExt as _};
@@ -33,7 +34,7 @@ pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), Str
         }
         Transfer::FindSnapshot(handle) => {
             let is_there = has(streams, &handle.node, Place::Snapshot(handle.name.clone())).await?;
-            is_there.then_some(()).ok_or_else(|| format!("node {} has no snapshot \"{}\"", handle.node, handle.name))
+            is_there.then_some(()).ok_or_else(|| format!("node {} {NO_SNAPSHOT} \"{}\"", handle.node, handle.name))
         }
         Transfer::RemoveSnapshot(handle) => {
             ask(streams, &handle.node, &Request::RemoveSnapshot(handle.name)).await.map(drop)

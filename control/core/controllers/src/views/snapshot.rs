@@ -39,6 +39,8 @@ pub(crate) struct SnapshotContent {
     pub(crate) handle: Option<SnapshotHandle>,
     pub(crate) deletes_data: bool,
     pub(crate) is_ready: bool,
+    /// True if it is ready, or has been.
+    pub(crate) is_taken: bool,
     pub(crate) restore_bytes: Option<i64>,
 }
 
@@ -86,6 +88,7 @@ impl SnapshotContent {
             handle: handle.as_deref().and_then(SnapshotHandle::parse),
             deletes_data: meta::text(&tree, "spec.deletionPolicy") == "Delete",
             is_ready: meta::truth(&tree, "status.readyToUse"),
+            is_taken: text(&tree, "status.snapshotHandle").is_some(),
             restore_bytes: meta::int(&tree, "status.restoreSize"),
         }
     }

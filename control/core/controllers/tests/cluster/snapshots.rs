@@ -181,6 +181,7 @@ fn a_retained_snapshot_can_be_bound_again_but_only_by_the_snapshot_that_its_cont
     add(&mut world, of_claim("s", "data"));
     assert_eq!(world.get(SNAPSHOTS, "default", "s").unwrap()["spec"]["volumeSnapshotClassName"], "keep");
     let (handle, content) = (only_handle(&world), world.list(CONTENTS).remove(0));
+    let taken = status(&world, "s");
     world.transfers.clear();
     remove(&mut world, SNAPSHOTS, "s");
     assert!(world.list(SNAPSHOTS).is_empty() && only_handle(&world) == handle);
@@ -195,6 +196,47 @@ fn a_retained_snapshot_can_be_bound_again_but_only_by_the_snapshot_that_its_cont
         assert_eq!(status(&world, name)["readyToUse"], namespace == "default");
     }
     assert_eq!(world.transfers[0], Transfer::FindSnapshot(handle));
+    for field in ["creationTime", "restoreSize"] {
+        assert_eq!(status(&world, "ours")[field], taken[field]);
+    }
+}
+
+#[test]
+fn a_snapshot_is_ready_only_while_its_data_exists_and_is_never_taken_again() {
+    let mut world = world(8);
+    add(&mut world, of_claim("s", "data"));
+    let (handle, taken) = (only_handle(&world), status(&world, "s"));
+    let is_unready = |world: &World, why: &str| {
+        let status = status(world, "s");
+        assert!(status["readyToUse"] == false && meta::text(&status, "error.message").contains(why), "{status}");
+    };
+    world.transfers.clear();
+    world.lose(&[&handle.node], true);
+    world.settle();
+    is_unready(&world, "which is not ready");
+    world.bring_back(&handle.node);
+    world.settle();
+    assert_eq!(status(&world, "s"), taken);
+
+    world.refuse_transfers = Some("the node is not connected yet".into());
+    world.change_leader();
+    world.settle();
+    assert_eq!(status(&world, "s"), taken);
+    world.refuse_transfers = None;
+    world.pass(40_000);
+    world.refuse_transfers = Some(dhow_controllers::NO_SNAPSHOT.into());
+    world.pass(600_000);
+    is_unready(&world, "has no snapshot");
+    world.refuse_transfers = None;
+    world.pass(40_000);
+    assert_eq!(status(&world, "s"), taken);
+
+    world.dead.insert(handle.node.clone());
+    world.delete("nodes", "", &handle.node, Propagation::Background);
+    world.settle();
+    is_unready(&world, "which is not in the cluster");
+    assert!(world.transfers.iter().all(|transfer| *transfer == Transfer::FindSnapshot(handle.clone())));
+    assert_eq!(meta::finalizers(&world.get(CLAIMS, "default", "data").unwrap()), ["kubernetes.io/pvc-protection"]);
 }
 
 #[test]

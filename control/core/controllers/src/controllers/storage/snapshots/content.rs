@@ -1,15 +1,17 @@
 //! Reconciles a VolumeSnapshotContent: has a node create, find or remove its data.
 
-use super::{AGAIN_MS, data_of, has_finalizer, sides, snapshot, start, volume_of, with_error, with_finalizers};
+use super::name::Facts;
+use super::{
+    AGAIN_MS, BUSY_MS, data_of, has_finalizer, sides, snapshot, start, volume_of, with_error, with_finalizers,
+};
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Controller, Ctx, Plan, Planned, delete, without_finalizer};
-use crate::views::{Node, Snapshot, SnapshotContent, Volume, resource};
+use crate::views::{ConditionStatus, Node, Snapshot, SnapshotContent, Volume, resource};
 use dhow_api::{Tree, meta};
 use dhow_replication::transfer::{Place, SnapshotHandle, Transfer};
 use dhow_state::Key;
-use serde_json::json;
 use std::sync::Arc;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "snapshot-content-controller", wakes, reconcile };
@@ -20,12 +22,20 @@ pub(super) const FINALIZER: &str = "snapshot.storage.kubernetes.io/volumesnapsho
 const TARGET: &str = "dhow.dev/snapshot-target";
 /// The least time between two errors in the status. Each one ends the back-off of the retries.
 const ERROR_INTERVAL_MS: u64 = 30_000;
+/// The interval at which a node is asked whether it still has a ready snapshot, unless its Site reports less often.
+const CHECK_INTERVAL_MS: u64 = 600_000;
+/// Part of the error of a node that has answered, and lacks the data.
+pub const NO_SNAPSHOT: &str = "has no snapshot";
 
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     if seen.is(resource::SNAPSHOT_CONTENTS) {
         wake(seen.key.clone());
-    } else if seen.is(resource::NODES) && seen.new.is_none() {
-        cache.all::<SnapshotContent>("").for_each(|content| wake(content.object.key.clone()));
+    } else if let (old, new) = seen.views::<Node>()
+        && old.map(|node| node.ready) != new.map(|node| node.ready)
+    {
+        let contents = cache.all::<SnapshotContent>("");
+        let affected = contents.filter(|it| it.handle.as_ref().is_none_or(|handle| handle.node == *seen.key.name));
+        affected.for_each(|content| wake(content.object.key.clone()));
     }
     sides::<Snapshot>(seen).for_each(|snapshot| wake(snapshot.content.clone()));
 }
@@ -41,6 +51,8 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         plan.write(Write::Update { tree });
     } else if !content.is_ready {
         provide(ctx, content, &mut plan);
+    } else if let Some(handle) = &content.handle {
+        verify(ctx, content, handle, &mut plan);
     }
     plan
 }
@@ -60,11 +72,8 @@ fn is_abandoned(cache: &Cache, content: &SnapshotContent) -> bool {
 /// Takes the next step towards a ready content, or records why the last one failed.
 fn provide(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
     let step = match (&content.volume, &content.handle) {
-        (Some(volume), _) => take(ctx.cache, content, volume),
-        (None, Some(handle)) => {
-            let then = ready(content.object.tree(), handle);
-            Ok(Write::AfterTransfer { transfer: Box::new(Transfer::FindSnapshot(handle.clone())), then })
-        }
+        (_, Some(handle)) => find(ctx.cache, content, handle),
+        (Some(volume), None) => take(ctx.cache, content, volume),
         (None, None) => Err("spec.source.snapshotHandle must have the form NODE/NAME".to_owned()),
     };
     let tree = content.object.tree();
@@ -79,18 +88,52 @@ fn provide(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
     }
 }
 
+/// Keeps a content ready only while its node is ready and has the data. A new leader asks at once, which covers a restore.
+fn verify(ctx: &Ctx<'_>, content: &SnapshotContent, handle: &SnapshotHandle, plan: &mut Plan) {
+    let site = ctx.cache.named::<Node>(&handle.node).and_then(|node| ctx.cache.profile_of(node));
+    let interval_ms = site.map_or(0, |profile| profile.status_ms).max(CHECK_INTERVAL_MS);
+    let missing = ctx.history.last_fault.clone().filter(|why| why.contains(NO_SNAPSHOT));
+    match missing.map_or_else(|| find(ctx.cache, content, handle), Err) {
+        Err(why) => plan.write(with_error(ctx, content.object.tree(), &why)),
+        Ok(_) if ctx.history.failures == 0 && plan.defers(ctx, interval_ms) => {}
+        Ok(write) => {
+            // A successful check changes nothing that would wake the key, and a failed one also waits for this timer.
+            plan.again_in(BUSY_MS);
+            start(ctx, write.into(), plan);
+        }
+    }
+}
+
+/// Plans to ask a node for existing data, and then to mark the content as ready.
+fn find(cache: &Cache, content: &SnapshotContent, handle: &SnapshotHandle) -> Result<Write, String> {
+    let name = &handle.node;
+    let node = cache.named::<Node>(name);
+    let node = node.ok_or_else(|| format!("the data is on node {name}, which is not in the cluster"))?;
+    if node.ready != Some(ConditionStatus::True) {
+        return Err(format!("the data is on node {name}, which is not ready"));
+    }
+    let tree = content.object.tree();
+    let facts = Facts::of_status(&tree).or_else(|| Facts::of_name(&handle.name)).or_else(|| {
+        let same = cache.all::<SnapshotContent>("").filter(|it| it.is_ours && it.handle.as_ref() == Some(handle));
+        same.map(|other| other.object.tree()).find_map(|other| Facts::of_status(&other))
+    });
+    let transfer = Box::new(Transfer::FindSnapshot(handle.clone()));
+    Ok(Write::AfterTransfer { transfer, then: ready(tree, handle, facts) })
+}
+
 /// Plans the copy of a volume on the node that has its directory.
 fn take(cache: &Cache, content: &SnapshotContent, volume: &str) -> Result<Write, String> {
     let found = source(cache, content, volume)?;
     let (node, from) = data_of(found)?;
-    let handle = SnapshotHandle { node, name: format!("snapshot-{}", content.object.index.uid) };
-    let mut tree = content.object.tree();
-    if meta::annotation(&tree, TARGET) != Some(&handle.to_string()) {
-        meta::set_annotation(&mut tree, TARGET, &handle.to_string());
+    let (mut tree, uid) = (content.object.tree(), &content.object.index.uid);
+    let facts = Facts::new(&tree, found.offered.bytes);
+    // An earlier attempt may have left data, so its name stays even if the volume has grown since.
+    let target = meta::annotation(&tree, TARGET).and_then(SnapshotHandle::parse);
+    let Some(handle) = target.filter(|target| target.node == node && target.name.contains(uid.as_str())) else {
+        meta::set_annotation(&mut tree, TARGET, &SnapshotHandle { node, name: facts.name(uid) }.to_string());
         return Ok(Write::Update { tree });
-    }
-    meta::set(&mut tree, "status.restoreSize", found.offered.bytes);
-    let then = ready(tree, &handle);
+    };
+    let then = ready(tree, &handle, Some(facts));
     let SnapshotHandle { node, name } = handle;
     let transfer = Transfer::Copy { from_node: node.clone(), from, to_node: node, to: Place::Snapshot(name) };
     Ok(Write::AfterTransfer { transfer: Box::new(transfer), then })
@@ -115,14 +158,14 @@ fn source<'a>(cache: &'a Cache, content: &SnapshotContent, handle: &str) -> Resu
     }
 }
 
-/// Builds the write that marks a content as ready. Its time is that of the request: all earlier writes are included.
-fn ready(mut tree: Tree, handle: &SnapshotHandle) -> Box<Write> {
-    let ns = meta::creation_timestamp(&tree).unwrap_or_default().as_ms().saturating_mul(1_000_000);
-    let mut status = json!({"snapshotHandle": handle.to_string(), "creationTime": ns, "readyToUse": true});
-    if let Some(bytes) = meta::int(&tree, "status.restoreSize") {
-        status["restoreSize"] = bytes.into();
+/// Builds the write that marks a content as ready.
+fn ready(mut tree: Tree, handle: &SnapshotHandle, facts: Option<Facts>) -> Box<Write> {
+    meta::set(&mut tree, "status.snapshotHandle", handle.to_string());
+    meta::set(&mut tree, "status.readyToUse", true);
+    meta::remove(&mut tree, "status.error");
+    if let Some(facts) = facts {
+        facts.set_status(&mut tree);
     }
-    tree["status"] = status;
     Box::new(Write::UpdateStatus { tree })
 }
 

@@ -4,7 +4,7 @@ use super::{sides, volume_of, with_finalizers};
 use crate::cache::{Cache, Seen};
 use crate::io::Write;
 use crate::plan::{Controller, Ctx, Plan};
-use crate::views::{Claim, DataSource, Snapshot, resource};
+use crate::views::{Claim, DataSource, Snapshot, SnapshotContent, resource};
 use dhow_state::Key;
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "volume-source-protection-controller", wakes, reconcile };
@@ -34,7 +34,8 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     }
     let mut snapshots = ctx.cache.all::<Snapshot>(&key.namespace).filter(|it| it.claim.as_ref() == Some(key));
     let is_taken = snapshots.any(|snapshot| {
-        let is_lost = snapshot.was_bound && ctx.cache.object(&snapshot.content).is_none();
+        let content = ctx.cache.get::<SnapshotContent>(&snapshot.content);
+        let is_lost = snapshot.was_bound && content.is_none_or(|content| content.is_taken);
         !snapshot.is_ready && !is_lost && !snapshot.object.index.deleting
     });
     let wanted = [(SNAPSHOT_SOURCE, is_taken), (CLONE_SOURCE, is_read(ctx.cache, key))];

@@ -195,6 +195,7 @@ fn copy_status(snapshot: &Snapshot, content: &SnapshotContent, plan: &mut Plan) 
     let done = match meta::text(&status, "error.message") {
         _ if content.is_ready => Some(Note::normal(&snapshot.object, "SnapshotReady", "the snapshot is ready to use")),
         "" => None,
+        why if content.is_taken => Some(Note::warning(&snapshot.object, "SnapshotUnavailable", why)),
         why => Some(Note::warning(&snapshot.object, "SnapshotCreationFailed", why)),
     };
     tree["status"] = status;
@@ -204,7 +205,7 @@ fn copy_status(snapshot: &Snapshot, content: &SnapshotContent, plan: &mut Plan) 
 /// Takes the next step in the deletion of a snapshot.
 fn release(ctx: &Ctx<'_>, snapshot: &Snapshot, content: Option<&SnapshotContent>, plan: &mut Plan) {
     let content = content.filter(|content| content.is_of(snapshot));
-    if content.is_some_and(|content| content.is_ready) && protection::is_read(ctx.cache, &snapshot.object.key) {
+    if content.is_some_and(|content| content.is_taken) && protection::is_read(ctx.cache, &snapshot.object.key) {
         let message = "the snapshot is deleted when no pending claim is restored from it";
         return plan.notes.push(Note::warning(&snapshot.object, "SnapshotDeletePending", message));
     }
