@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Rebuilds app.wasm and load.wasm. Needs the target wasm32-wasip2 (`rustup target add wasm32-wasip2`).
+# Rebuilds the .wasm files. Needs the target wasm32-wasip2 (`rustup target add wasm32-wasip2`).
 set -euo pipefail
 cd "$(dirname "$0")"
 # Panic messages name source files. Keep this machine's paths out of them.
@@ -8,4 +8,5 @@ for sources in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
 done
 export RUSTFLAGS
 cargo build --release --locked --target wasm32-wasip2
-cp "${CARGO_TARGET_DIR:-target}"/wasm32-wasip2/release/{app,load}.wasm .
+cargo build --release --locked --target wasm32-wasip2 --examples
+cp "${CARGO_TARGET_DIR:-target}"/wasm32-wasip2/release/{app,load,examples/lookup}.wasm .

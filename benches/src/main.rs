@@ -13,6 +13,7 @@ mod dashboard;
 mod flash;
 mod fleet;
 mod heap;
+mod key_value;
 mod kubernetes;
 mod namespace;
 mod network;
@@ -108,6 +109,8 @@ enum What {
     Ingress,
     /// Requests per second with one PostgreSQL query each, and the logins that they cause
     Postgres,
+    /// A request that opens a key-value store on a claim and reads one key, with 3 and with 100,000 keys
+    KeyValue,
     /// Part of `runtime`: SQLite point queries from a guest, compared with `rusqlite`
     Sqlite,
     /// Part of `runtime`: ten thousand idle programs
@@ -215,6 +218,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(What::Postgres) {
         runtime::postgres(args.seconds).await?;
+    }
+    if wants(What::KeyValue) {
+        key_value::measure(seconds).await?;
     }
     if wants(What::Network) {
         network::measure(network).await?;
