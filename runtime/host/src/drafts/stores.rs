@@ -250,7 +250,7 @@ impl Dir {
         let open = || sys::openat(&self.fd, name, DIRECTORY | OFlags::NOFOLLOW, Mode::empty());
         let found = match open() {
             Err(Errno::NOENT) if make => {
-                self.take(SpaceNeeded::Name)?;
+                self.take(SpaceNeeded::Directory)?;
                 match self.volume.create_dir(self, name) {
                     Ok(()) => self.sync()?,
                     Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
