@@ -70,9 +70,13 @@ impl Stage<'_> {
     pub(super) fn delete_set_aside(&mut self) -> anyhow::Result<()> {
         for node in AGENTS {
             for name in self.cluster.poll(soon(), |api| set_aside(api, node))? {
-                self.command(&format!("dhow volume delete {node} {name} --accept-data-loss"))?;
+                // The command fails if the node has removed the directory meanwhile.
+                let line = format!("dhow volume delete {node} {name} --accept-data-loss");
+                self.note(&format!("$ {line}"));
+                let kubeconfig = self.machine(SERVERS[0]).kubeconfig();
                 self.cluster.poll(soon(), |api| {
-                    ensure!(!set_aside(api, node)?.contains(&name), "{node} still lists the deleted copy `{name}`");
+                    let printed = api.command_line(&kubeconfig, &line).unwrap_or_else(|error| error.to_string());
+                    ensure!(!set_aside(api, node)?.contains(&name), "{node} still lists the copy `{name}`: {printed}");
                     Ok(())
                 })?;
             }
