@@ -1,6 +1,6 @@
 //! Measures a request that opens a key-value store on a claim and reads one key, in a small store and in a large one.
 //!
-//! Requests alternate between the stores and never overlap, so each opens its store anew. Needs 400 MB of disk.
+//! Requests alternate between the stores and never overlap, so each opens its store again. Needs 400 MB of disk.
 
 use crate::cluster::{Cluster, Sum, post, until};
 use crate::figure;

@@ -62,7 +62,7 @@ struct Stored {
     volumes: VolumeList,
 }
 
-/// What becomes of a backup that lacks a volume.
+/// The handling of a backup that lacks a volume.
 #[derive(Clone, Copy, PartialEq)]
 enum IfIncomplete {
     Keep,

@@ -191,7 +191,7 @@ impl Bucket {
 /// A request with a signed URL, without its body.
 type Signed = http::request::Builder;
 
-/// Signs each attempt anew, because a signature expires with its attempt's timeout.
+/// Signs each attempt separately, because a signature expires with its attempt's timeout.
 type Sign<'a> = &'a (dyn Fn() -> Signed + Sync);
 
 pub(crate) fn signed<'a, A: S3Action<'a>>(action: &A) -> Signed {

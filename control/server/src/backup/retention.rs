@@ -13,7 +13,7 @@ pub(super) fn series(mut names: Vec<String>, latest: &str) -> Vec<String> {
     names
 }
 
-/// What to do with a series of backups.
+/// The backups of a series to delete, and those to read first.
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {
     pub(super) expired: Vec<&'a str>,

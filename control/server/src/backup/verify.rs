@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// What a backup can restore.
+/// The contents that a backup can restore.
 #[derive(Debug)]
 pub struct Contents {
     pub objects: usize,
