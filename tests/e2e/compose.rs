@@ -174,6 +174,8 @@ fn check_volumes(cluster: &Cluster, data: &Path) {
     compose("new", "", "down");
     compose("new", "", "up -d");
     assert_eq!((append("new", "/own/f", "b").as_str(), names("pvc", "new").lines().count()), ("b", 3));
+    compose("new", "", "down");
+    assert_eq!(names("pvc", "new").lines().count(), 3, "only `down -v` deletes a claim");
     compose("guest", "EXTERNAL=true", "up -d");
     assert_eq!(append("guest", "/team/f", "d"), "abcd");
     cluster.dhow(&["delete", "namespace", "guest"]);

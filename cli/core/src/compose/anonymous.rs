@@ -31,26 +31,12 @@ pub(super) struct Volume {
     pub(super) target: String,
 }
 
-/// The changes that detach the claims of some services.
-#[derive(Debug, Default, PartialEq)]
-pub struct Detachment {
-    /// The claims to mark.
-    pub detached: Vec<String>,
-    /// Their predecessors, which are deleted so that repeated `up` and `down` do not reserve the whole disk.
-    pub superseded: Vec<String>,
-}
-
-/// Plans to detach the anonymous volumes of the services for which `is_chosen` holds.
-pub fn plan_detachment(claims: &[Tree], is_chosen: impl Fn(&str) -> bool) -> Detachment {
-    let mut plan = Detachment::default();
-    for claim in claims.iter().filter(|claim| !is_detached(claim)) {
-        if slot_of(claim).and_then(|slot| slot.split(':').next()).is_some_and(&is_chosen) {
-            plan.detached.push(meta::name(claim).to_owned());
-            let earlier = claims.iter().filter(|it| is_detached(it) && slot_of(it) == slot_of(claim));
-            plan.superseded.extend(earlier.map(|it| meta::name(it).to_owned()));
-        }
-    }
-    plan
+/// Returns the attached anonymous claims of the services for which `is_chosen` holds.
+pub fn to_detach(claims: &[Tree], is_chosen: impl Fn(&str) -> bool) -> Vec<String> {
+    let is_due = |claim: &&Tree| {
+        !is_detached(claim) && slot_of(claim).and_then(|slot| slot.split(':').next()).is_some_and(&is_chosen)
+    };
+    claims.iter().filter(is_due).map(|claim| meta::name(claim).to_owned()).collect()
 }
 
 impl Service {

@@ -284,13 +284,12 @@ fn an_anonymous_volume_follows_its_path_and_one_detached_claim_is_kept() {
     assert_eq!((&more[1], more.iter().map(name).collect::<BTreeSet<_>>().len()), (&all[0], 4));
 
     all[0]["metadata"]["annotations"][anonymous::DETACHED_ANNOTATION] = json!("true");
-    assert_eq!(anonymous::plan_detachment(&all, |_| true), Default::default());
+    assert_eq!(anonymous::to_detach(&all, |_| true), Vec::<String>::new());
     all.extend(claims("volumes: [/a/data]", &all));
     assert_ne!(name(&all[0]), name(&all[1]));
     assert_eq!(claims("volumes: [/a/data]", &all[1..]), all[1..]);
-    assert_eq!(anonymous::plan_detachment(&all, |service| service == "db"), Default::default());
-    let expected = anonymous::Detachment { detached: vec![name(&all[1])], superseded: vec![name(&all[0])] };
-    assert_eq!(anonymous::plan_detachment(&all, |service| service == "web"), expected);
+    assert_eq!(anonymous::to_detach(&all, |service| service == "db"), Vec::<String>::new());
+    assert_eq!(anonymous::to_detach(&all, |service| service == "web"), [name(&all[1])]);
 }
 
 #[test]

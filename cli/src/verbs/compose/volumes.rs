@@ -6,7 +6,7 @@ use crate::output;
 use crate::verbs::apply::LAST_APPLIED;
 use anyhow::Context as _;
 use dhow_api::meta;
-use dhow_cli_core::compose::anonymous::{DETACHED_ANNOTATION, Detachment, plan_detachment};
+use dhow_cli_core::compose::anonymous::{DETACHED_ANNOTATION, to_detach};
 use dhow_cli_core::compose::shared::{self, SharedVolume, has_same_data, namespace_of};
 use dhow_cli_core::compose::status::service_of;
 use dhow_cli_core::compose::{PROJECT_LABEL, Plan, VOLUME_ANNOTATION};
@@ -36,12 +36,11 @@ pub(super) async fn attach(stack: &Stack, plan: &mut Plan, is_renewed: impl Fn(&
 
 /// Detaches the anonymous volumes of stopped services.
 pub(super) async fn detach(stack: &Stack, is_chosen: impl Fn(&str) -> bool) -> anyhow::Result<()> {
-    let Detachment { detached, superseded } = plan_detachment(&stack.list(CLAIMS).await?, is_chosen);
-    remove_claims(stack, |claim| superseded.iter().any(|name| name == name_of(claim))).await?;
+    let detached = to_detach(&stack.list(CLAIMS).await?, is_chosen);
     let patch = json!({"metadata": {"annotations": {DETACHED_ANNOTATION: "true"}}});
     for name in detached {
         stack.session.client.patch(&stack.path(CLAIMS, Some(&name)), PatchType::Merge, &patch).await?;
-        output::line(format!("persistentvolumeclaim/{name} detached"));
+        output::line(format!("persistentvolumeclaim/{name} detached; `down -v` or `dhow delete pvc` frees its space"));
     }
     Ok(())
 }
